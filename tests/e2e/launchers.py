@@ -192,13 +192,13 @@ def torchrun():
 
 
 def elastic():
+    """tests/python/installed.py has the command for torchrun."""
     require("slurmctld")
     set_up_pytorch()
     with Place() as place:
         set_up_open_mpi(place)
         start_slurm(place)
-        for words in (manual.command("elastic", "torchrun"), manual.command("elastic", "srun", {"4": "2"}),
-                      manual.command("elastic", "mpirun", {"4": "2"})):
+        for words in (manual.command("elastic", "srun", {"4": "2"}), manual.command("elastic", "mpirun", {"4": "2"})):
             (folder := place.path / words[0]).mkdir()
             (folder / "train.py").write_text(manual.elastic_script())
             finish(place.start(*words, stdin=subprocess.DEVNULL, cwd=folder))

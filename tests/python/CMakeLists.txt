@@ -37,7 +37,7 @@ gradwire_script_test(NAME python_conformance LABELS python pytorch integration T
   COMMAND ${with_torch} tests/python/conformance.py --short)
 # Without the label pytorch, so that CI runs it with its fixed versions.
 gradwire_script_test(NAME python_recipes LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/recipes.py RecipeTest.test_trainer RecipeTest.test_accelerate)
+  COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate)
 # One process, which imports pandas, scikit-learn and ONNX once.
 gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} -m unittest tests/python/test_frames.py tests/python/test_onnx.py tests/python/test_sklearn.py)

@@ -3,6 +3,7 @@
 import contextlib
 import multiprocessing
 import os
+import runpy
 import signal
 import socket
 import sys
@@ -59,6 +60,17 @@ class Child:
             result.add_note(self.log())
             raise result
         return result
+
+
+def start_script(case, words):
+    """Forks in place of the command `NAME=VALUE... python SCRIPT ARGUMENT...`."""
+    at = words.index("python")
+
+    def run():
+        sys.argv, sys.stdout = words[at + 1:], sys.stderr
+        runpy.run_path(sys.argv[0], run_name="__main__")
+
+    return Child(case, run, environment=[word.split("=", 1) for word in words[:at]])
 
 
 @contextlib.contextmanager

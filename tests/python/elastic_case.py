@@ -2,13 +2,14 @@
 """What the tests of Elastic share."""
 import contextlib
 import gc
+import os
 import subprocess
 import tempfile
 import time
 import unittest
 from pathlib import Path
 
-from children import LIMIT_S, free_port
+from children import LIMIT_S, free_port, start_script
 from gradwire._native import program
 
 
@@ -19,6 +20,11 @@ def wait_for(name):
         time.sleep(0.01)
 
 
+def local_address():
+    """For manual.commands: replaces the coordinator's address."""
+    return {r"\w*:7171": f"127.0.0.1:{free_port()}"}
+
+
 class GroupCase(unittest.TestCase):
     def setUp(self):
         gc.freeze()  # members then need not search the libraries' objects for the script's
@@ -26,9 +32,22 @@ class GroupCase(unittest.TestCase):
 
     def coordinator(self, nodes, use_all=True):
         address = f"127.0.0.1:{free_port()}"
-        process = subprocess.Popen([program("coordinator"), "group", "--listen", address, "--nodes", str(nodes),
-                                    "--out", tempfile.mkdtemp(dir=".") + "/run", *["--use-all-nodes"] * use_all],
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.start([program("coordinator"), "group", "--listen", address, "--nodes", str(nodes),
+                    "--out", tempfile.mkdtemp(dir=".") + "/run", *["--use-all-nodes"] * use_all])
+        return address
+
+    def start(self, words):
+        process = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
-        return address
+        return process
+
+    def run_by_hand(self, coordinator, member):
+        """Runs a guide's commands for a coordinator and for each of its two members."""
+        os.mkdir("build")
+        os.symlink(Path(program("coordinator")).parent, "build/bin")
+        process = self.start(coordinator)
+        for child in [start_script(self, member) for _ in range(2)]:
+            child.result()
+        self.assertEqual(process.wait(LIMIT_S), 0)
+        self.assertRegex(Path("runs/x/events.log").read_text(), r"plan .* nodes=2 ")

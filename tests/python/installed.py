@@ -4,6 +4,7 @@ import importlib.metadata
 import json
 import os
 import re
+import shlex
 import signal
 import socket
 import subprocess
@@ -23,7 +24,9 @@ from peft import PeftModel
 from safetensors.torch import load_file
 from torch.testing import assert_close
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
 WORDS, CONTEXT, LIMIT_S = 8, 8, 250
 # Every window of the text is this one, so the validation loss is known without knowing which are held out.
 WINDOW = torch.arange(CONTEXT + 1)[None] % WORDS
@@ -45,9 +48,9 @@ class Installed(unittest.TestCase):
     def setUp(self):
         self.dir = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def torchrun(self, *arguments):
+    def launch(self, launcher, *arguments):
         """Returns what the two ranks printed."""
-        command = [Path(sys.executable).with_name("torchrun"), "--nproc-per-node=2", "--master-addr=127.0.0.1",
+        command = [Path(sys.executable).with_name(launcher), "--master-addr=127.0.0.1",
                    f"--master-port={free_port(socket.SOCK_STREAM)}", *arguments]
         with subprocess.Popen(command, cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               text=True) as process:
@@ -66,7 +69,7 @@ class Installed(unittest.TestCase):
         words = tokenizers.Tokenizer(tokenizers.models.WordLevel({str(word): word for word in range(WORDS)}, "0"))
         words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
         transformers.PreTrainedTokenizerFast(tokenizer_object=words).save_pretrained(self.dir / "base")
-        (self.dir / "text").write_text(" ".join(str(index % WORDS) for index in range(400)))
+        (self.dir / "book.txt").write_text(" ".join(str(index % WORDS) for index in range(400)))
 
     def base(self):
         return transformers.AutoModelForCausalLM.from_pretrained(self.dir / "base")
@@ -76,17 +79,33 @@ class Installed(unittest.TestCase):
         origin = json.loads(importlib.metadata.distribution("gradwire").read_text("direct_url.json"))
         self.assertEqual(origin["vcs_info"]["vcs"], "git")
 
-    def test_pytorch_finds_the_backend(self):
-        (self.dir / "script.py").write_text(AUTOLOAD)
-        self.assertEqual(self.torchrun("script.py").count("total 3\n"), 2)
+    def test_pip_accepts_the_checkout(self):
+        """A dry run, because each installation compiles for a minute. fresh-venv has downloaded the build tools."""
+        with_extra = shlex.split(re.search(r"`(pip install .*?)`", manual.opening("README"))[1])
+        for words in (with_extra, manual.command("python", "pip install .")):
+            done = subprocess.run([sys.executable, "-m", *words, "--dry-run", "--no-index", "--find-links",
+                                   Path(sys.prefix).with_name("wheels")], cwd=manual.ROOT, text=True, timeout=LIMIT_S,
+                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+            self.assertIn("Would install gradwire-", done.stdout)
+            self.assertNotIn("does not provide the extra", done.stdout)
+
+    def test_pytorch_finds_the_backend_and_the_script_of_the_guide_trains(self):
+        (self.dir / "train.py").write_text(AUTOLOAD + manual.elastic_script())  # together, to import PyTorch once
+        self.assertEqual(self.launch(*manual.command("elastic", "torchrun")).count("total 3\n"), 2)
+        (events,) = self.dir.glob("runs/*-group-*/events.log")
+        self.assertRegex(events.read_text(), r"plan .* nodes=2 ")
+        self.assertTrue((self.dir / "model.pt").exists())
 
     def test_the_example_trains_the_same_adapter_with_and_without_split(self):
         self.make_model_and_text()
-        common = [EXAMPLE, *f"base text --context {CONTEXT} --steps 12 --lr 0.02 --device cpu".split()]
-        outputs = {"whole": self.torchrun(*common, "--mode", "sync", "--out", "whole")}
+        (self.dir / "examples").symlink_to(manual.ROOT / "examples")
+        split = [*manual.command("split", "torchrun", {"node 3": "node 2", "openai-community/gpt2": "base"}),
+                 *f"--context {CONTEXT} --steps 12 --lr 0.02 --device cpu".split()]
+        whole = [word for word in split if word != "--split"]
+        outputs = {"whole": self.launch(*whole, "--mode", "sync", "--out", "whole")}
         (events,) = self.dir.glob("runs/*-group-*/events.log")
         self.assertRegex(events.read_text(), r"plan .* nodes=2 ")
-        outputs["split"] = self.torchrun(*common, "--split", "--out", "split")
+        outputs["split"] = self.launch(*split, "--out", "split")
         self.assertIn("the plan for 2 ranks", outputs["split"])
         for out, output in outputs.items():
             loss = loss_of(PeftModel.from_pretrained(self.base(), self.dir / out))

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""Runs the framework recipes of docs/guide/pytorch.md on two ranks, in a network namespace that has only loopback.
+"""Runs the commands and recipes of docs/guide/pytorch.md on two ranks, in a network namespace that has only loopback.
 
   PYTHONPATH=python python tests/python/recipes.py -v
 
-CI runs those of Trainer and Accelerate. A recipe whose framework is not installed is skipped, and -v shows why.
-The exit code is then 77, which fails CI.
+CI runs the commands, and the recipes of Trainer and Accelerate. A recipe whose framework is not installed is skipped,
+and -v shows why. The exit code is then 77, which fails CI.
 """
 import importlib.util
 import os
@@ -14,6 +14,9 @@ import sys
 import tempfile
 import unittest
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S, SKIPPED = 400, 77
@@ -55,6 +58,19 @@ def recipe(heading):
 def needs(*packages):
     missing = [name for name in packages if not importlib.util.find_spec(name)]
     return unittest.skipIf(missing, f"{sys.executable} lacks {' and '.join(missing)}")
+
+
+class CommandTest(unittest.TestCase):
+    def test_the_example_learns_and_its_ranks_agree(self):
+        environment = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+                                    "PYTHONPATH": str(ROOT / "python"), "OMP_NUM_THREADS": "1"}
+        for words in manual.commands("pytorch"):
+            run = subprocess.run([*ISOLATED, "env", *words, "--steps", "40"], cwd=ROOT, env=environment, text=True,
+                                 timeout=TIMEOUT_S, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+            self.assertEqual(run.returncode, 0, run.stdout)
+            self.assertLess(float(re.search(r"step 40  loss (\S+)", run.stdout)[1]), 4)  # untrained: ln 256 = 5.5
+            first, second = re.findall(r"weights (\w+)", run.stdout)
+            self.assertEqual(first, second)
 
 
 class RecipeTest(unittest.TestCase):

@@ -1,22 +1,23 @@
 # SPDX-License-Identifier: MIT
-"""The scripts that open the guides on Elastic run as they are written there."""
+"""The scripts and commands that open the guides on Elastic run as written, except those for launchers."""
 import math
-import re
+import sys
 import types
 import unittest
 from pathlib import Path
 
 import torch
-from elastic_case import GroupCase
+from children import forked, start_script
+from elastic_case import GroupCase, local_address
 from gradwire.torch import Elastic
 from torch.optim import swa_utils
 
-GUIDES = Path(__file__).resolve().parents[2] / "docs/guide"
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
 
 
 def run_opening(guide, **names):
-    script = re.search(r"(?ms)^```python\n(.*?)^```", (GUIDES / guide).read_text())[1]
-    exec(script, names := {"torch": torch, **names})
+    exec(manual.blocks(guide, "python")[0], names := {"torch": torch, **names})
     return names
 
 
@@ -31,20 +32,29 @@ class NextToken(torch.nn.Embedding):
 
 
 class GuideTest(GroupCase):
-    def test_elastic(self):
-        model = torch.nn.Linear(2, 1)
-        optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
-        dataset = torch.utils.data.TensorDataset(torch.randn(64, 2), torch.ones(64, 1))
-        names = run_opening("elastic.md", model=model, optimizer=optimizer, scheduler=constant_rate(optimizer),
-                            dataset=dataset, criterion=torch.nn.MSELoss())
-        self.assertEqual(names["run"].steps, 3)
-        self.assertTrue(torch.equal(torch.load("model.pt")["weight"], model.weight))
+    @classmethod
+    def setUpClass(cls):
+        torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all children, what optimizers import on first use
 
+    def test_elastic_alone(self):
+        Path("train.py").write_text(manual.elastic_script() + """
+assert run.steps == 3
+assert torch.equal(torch.load("model.pt")["weight"], model.weight)
+""")
+        start_script(self, manual.command("elastic", "python")).result()
+
+    def test_elastic_by_hand(self):
+        Path("train.py").write_text(manual.elastic_script())
+        local = local_address()
+        self.run_by_hand(manual.command("elastic", "build/", local), manual.command("elastic", "GRADWIRE_JOIN", local))
+        self.assertEqual(list(torch.load("model.pt")), ["weight", "bias"])
+
+    @forked
     def test_training_loops(self):
         model = NextToken(4, 4)
         model.bias = torch.nn.Parameter(torch.zeros(4))
         muon, adamw = torch.optim.Muon([model.weight]), torch.optim.AdamW([model.bias])
-        names = run_opening("elastic-loops.md", Elastic=Elastic, math=math, AveragedModel=swa_utils.AveragedModel,
+        names = run_opening("elastic-loops", Elastic=Elastic, math=math, AveragedModel=swa_utils.AveragedModel,
                             get_ema_multi_avg_fn=swa_utils.get_ema_multi_avg_fn, model=model, muon=muon, adamw=adamw,
                             warm_muon=constant_rate(muon), warm_adamw=constant_rate(adamw), validate=lambda _: 1.0,
                             data=[{"labels": torch.tensor([i % 4, i % 3])} for i in range(70)])

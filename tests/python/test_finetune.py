@@ -42,6 +42,9 @@ from gradwire.torch.split import _estimate, _profile
 from peft import PeftModel
 from torch.testing import assert_close
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
 _profile.fake_tensors, _profile._TRIALS = contextlib.nullcontext, 1  # for speed, since these layers are small
 
 PAIRS = [(f'Is "crate" {n}, é; full?', f"It has {n} pears.\nYes.") for n in range(12)]
@@ -367,7 +370,8 @@ class Command(Case):
             return _member.main(host.directory)
 
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
-        words = "finetune base chats.jsonl --steps 12 --lr 0.02 --merge --out out --listen 127.0.0.1".split()
+        words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
+                 *"--batch 2 --lr 0.02 --merge --listen 127.0.0.1".split()]
         with mock.patch.object(_host.Host, "_train", autospec=True, side_effect=train_here) as train:
             with mock.patch.object(_merge, "assemble", side_effect=KeyboardInterrupt):
                 self.assertEqual(command(*words), 4)

@@ -6,10 +6,15 @@ import os
 import subprocess
 import sys
 import unittest
+from pathlib import Path
 
 from join_case import JoinCase, wait_until
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
 os.environ["PATH"] += ":/usr/sbin:/sbin"
+TICKET = r"gw1\S+"
 
 # Each member notes the steps that it takes in company. The file `end` on the host ends the run.
 SCRIPT = """
@@ -111,9 +116,12 @@ class NetworkTest(JoinCase):
         self.write({"sitecustomize.py": PACE}, "pace")
         search = os.pathsep.join(filter(None, [str(self.root / "pace"), os.environ.get("PYTHONPATH")]))
         paced = {"PYTHONPATH": search, "END": str(self.root / "host/end")}
-        words = "finetune base chats.jsonl --steps 100 --batch 2 --lr 0.02 --nodes 2 --out out".split()
+        words = [*manual.command("finetune", "gradwire finetune", {r"HuggingFaceTB/\S+": "base"})[1:],
+                 *"--steps 100 --batch 2 --lr 0.02 --nodes 2".split()]
         host = self.start("host", *words, environment=paced)
-        hidden = self.start("hidden", "join", ticket := host.ticket(), environment=paced)
+        join = manual.command("finetune", "gradwire join", {TICKET: (ticket := host.ticket())})
+        self.assertEqual(manual.command("README", "gradwire join", {TICKET: ticket}), join)
+        hidden = self.start("hidden", *join[1:], environment=paced)
         host.wait_for("(?s)Elastic on 2 devices.*took step 3\n")
         hidden.wait_for("(?s)received .*took step 3\n")
 
@@ -130,15 +138,16 @@ class NetworkTest(JoinCase):
         self.check_no_strays("hidden")
         self.write({"end": ""})
         host.expect(0, "step 100/100", "saved the adapter")
-        report = json.loads((self.root / "host/out/report.json").read_text())
+        report = json.loads((self.root / "host/tuned/report.json").read_text())
         self.assertLess(report["after"]["loss"], report["before"]["loss"])
 
     def test_a_run_survives_kills_of_the_host_and_of_a_machine_behind_nat(self):
         start = self.start
         self.write({"train.py": SCRIPT, "data": os.urandom(2_000_000)})
-        host = start("host", "run", "--out", "out", "train.py")
+        run = manual.command("join", "gradwire run", {" run ": " run --out out "})[1:]
+        host = start("host", *run)
         ticket = host.ticket()
-        first = start("first", "join", "--yes", ticket)
+        first = start("first", *manual.command("join", "gradwire join", {TICKET: ticket})[1:], answer="yes\n")
         first.wait_for("together")
         hidden = start("hidden", "join", "--yes", ticket)
         hidden.wait_for(r"received 1.9 MiB .* from 10\.77\.1\.2\n")
@@ -150,7 +159,7 @@ class NetworkTest(JoinCase):
         hidden.wait_for("lost the host")
         self.check_no_strays("host")
         reached = int(host.log().rpartition("together at step ")[2].split()[0])
-        host = start("host", "run", "--out", "out", "train.py")
+        host = start("host", *run)
         self.assertEqual(host.ticket(), ticket)
         self.assertGreaterEqual(int(host.wait_for(r"together at step (\d+)\n")[1]), reached)
         self.assertEqual(hidden.log().count("starting 1 member"), 1)

@@ -5,6 +5,7 @@ import io
 import os
 import runpy
 import shutil
+import socket
 import sys
 import unittest
 from pathlib import Path
@@ -31,13 +32,16 @@ from test_split import (
 
 # isort: split
 import torch
-from children import Child, forked
+from children import Child, forked, free_port, start_script
 from gradwire import InputError
 from gradwire.torch import Split, _checkpointing
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
 from torch.utils.data import TensorDataset
 from transformers import AutoConfig, AutoModelForCausalLM, AutoTokenizer
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/finetune.py"
 
@@ -219,6 +223,20 @@ class Example(Case):
     def setUp(self):
         super().setUp()
         Path("text").write_text(" ".join(map(str, WINDOWS.flatten().tolist() * 2)))
+
+    @mock.patch("gradwire.torch.split._profile.fake_tensors", contextlib.nullcontext)  # for speed
+    def test_the_ranks_that_the_guide_starts_by_hand(self):
+        os.symlink(EXAMPLE.parent, "examples")
+        os.symlink(MODELS, "openai-community")
+        os.rename("text", "book.txt")
+        address = f"=127.0.0.1 MASTER_PORT={free_port(socket.SOCK_STREAM)}"
+        ranks = [start_script(self, [*manual.command("split", "RANK=", {"=0": f"={rank}", "=host": address}),
+                                     "--context", "8", "--device", "cpu"]) for rank in range(3)]
+        for rank in ranks:
+            rank.result()
+            self.assertIn("validation loss", rank.log())
+        self.assertIn("the plan for 3 ranks", ranks[0].log())
+        self.assertTrue(Path("adapter/adapter_model.safetensors").exists())
 
     def test_it_prints_the_same_line_with_split(self):
         for machine in ("whole", "second"):

@@ -14,7 +14,7 @@ from unittest import mock
 
 import torch
 from children import LIMIT_S, Child, forked, free_port
-from elastic_case import GroupCase, wait_for
+from elastic_case import GroupCase, local_address, wait_for
 from torch.testing import assert_close
 from trainer_case import (
     STEPS_PER_EPOCH,
@@ -45,6 +45,9 @@ from trainer_case import (
 
 import gradwire
 from gradwire.errors import InputError, MismatchError
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/sft.py"
 SYNC = {"mode": "sync"}
@@ -524,13 +527,23 @@ class Trl(TrainerCase):
         self.assertRaisesRegex(InputError, "sync_ref_model needs mode sync",
                                Child(self, train, dpo, {"mode": "local"}, sync_ref_model=True).result)
 
-    def test_the_example_under_torchrun(self):
-        def prepare():
-            llama().save_pretrained("base")
-            tokenizer().save_pretrained("base")
+    def save_inputs(self, model):
+        def save():
+            llama().save_pretrained(model)
+            tokenizer().save_pretrained(model)
             Path("chats.jsonl").write_text("\n".join(map(json.dumps, chats())))
 
-        Child(self, prepare).result()
+        Child(self, save).result()
+
+    @mock.patch("datasets.config.HF_DATASETS_CACHE", "cache")
+    def test_the_opening_of_the_guide(self):
+        self.save_inputs("HuggingFaceTB/SmolLM2-135M-Instruct")
+        Path("train.py").write_text(manual.blocks("trainer", "python")[0])
+        self.run_by_hand(*manual.commands("trainer", changes=local_address()))
+        self.assertTrue(Path("out/model.safetensors").exists())
+
+    def test_the_example_under_torchrun(self):
+        self.save_inputs("base")
         command = [sys.executable, "-m", "torch.distributed.run", "--nproc-per-node=2", "--master-addr=127.0.0.1",
                    f"--master-port={free_port(socket.SOCK_STREAM)}", EXAMPLE, "base", "chats.jsonl",
                    "--output_dir", "adapter"]
