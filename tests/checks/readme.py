@@ -3,7 +3,7 @@
 """The commands in README.md, docs/guide and the results page work as written after a build, without installing.
 
 readme.py BUILD.  Programs, their options and the files of the tree are there; nothing is trained.
-tests/e2e/guides.py runs those with which the guides open.
+Each command in README.md and in the opening of a guide is also taken by a test; see tests/e2e/manual.py.
 """
 import functools
 import itertools
@@ -14,9 +14,18 @@ import shlex
 import subprocess
 import sys
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PYTHON = "/usr/bin/python3"  # has Debian's NumPy
 IN_PATH = "export PATH=$PWD/build/bin"  # from there on the names alone will do
+# These take minutes, so CI runs each once, in a stage of its own.
+STAGES = {
+    "tools/test": "release",
+    "pip install gradwire-*.whl": "wheel",
+    "pip install git+file:///path/to/gradwire": "venv-build",
+}
 
 
 @functools.cache
@@ -52,11 +61,22 @@ def commands_of(page):
     return [line for line in lines if re.match(r"build/bin/|gradwire[- ]", line) or re.search(r"(examples|tools)/", line)]
 
 
+def untested():
+    sources = "".join(path.read_text() for path in ROOT.glob("tests/*/*.py"))
+    calls = re.findall(r'manual\.commands?\("([\w-]+)"(?:, "([^"]*)")?', sources)
+    taken = {(page, line) for page, start in calls for line in manual.lines(page, start)}
+    stages = re.findall(r"(?m)^(?:stage|start) (\S+)", (ROOT / ".ci/run").read_text())
+    return [f"{page}.md: {line}: is run by no test"
+            for page in ("README", *sorted(path.stem for path in ROOT.glob("docs/guide/*.md")))
+            for line in manual.lines(page) if (page, line) not in taken and STAGES.get(line) not in stages]
+
+
 def main():
     pages = [ROOT / "README.md", ROOT / "docs/benchmarks/README.md", *sorted(ROOT.glob("docs/guide/*.md"))]
     commands = [(page, line) for page in pages for line in commands_of(page)]
     faults = [f"{page.relative_to(ROOT)}: {line}: {fault}" for page, line in commands
               for fault in faults_of(shlex.split(line, comments=True), pathlib.Path(sys.argv[1]))]
+    faults += untested()
     if len(commands) < 15:
         faults.append(f"only {len(commands)} commands were found")
     print("\n".join(faults) or f"readme: {len(commands)} commands, no fault")
