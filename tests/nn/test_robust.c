@@ -283,6 +283,8 @@ START_TEST(robust__dates_that_may_be_misread_are_named)
     }
     nn_schema_free(fit("d,y\n15-03-21,1\n28-04-22,2\n", (struct nn_robust){.dates = "d"}));
     nn_schema_free(fit("d,y\n01-03-05,1\n01-04-22,2\n", (struct nn_robust){.dates = "d"}));
+    nn_schema_free(fit("d,y\n01/01/01,1\n12/01/25,2\n", (struct nn_robust){.dates = "d"}));
+    nn_schema_free(fit("d,y\n31/01/05,1\n30/04/22,2\n", (struct nn_robust){.dates = "d"}));
     ck_assert(!has_note("year last"));
     nn_schema_free(fit("d,y\n21-03-15,1\n22-04-28,2\n", (struct nn_robust){.dates = "d"}));
     ck_assert(has_note("year last"));

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-enum { MONTHS = 12, FEBRUARY_2002 = 11719 /* a day since 1970 */ };
+enum { MONTHS = 12 };
 
 struct span {
     uint64_t count;
@@ -18,6 +18,7 @@ struct reading {
     struct span ordered;    /* the days of those that depend on the order */
     struct span year_first; /* their days as yy-mm-dd */
     uint32_t days;          /* a bit for each day of the month among them */
+    bool has_inner_day;     /* one of them is neither the first nor the last of its month */
     unsigned spelling;
     bool has_day, has_time, has_points, has_several_names;
     struct span zones, month_zones[MONTHS];
@@ -66,7 +67,10 @@ static void add_cell(struct reading *reading, struct cell cell, bool day_first, 
     if (date.year_first_day != 0)
         widen(&reading->year_first, date.year_first_day);
     reading->spelling |= date.spelling;
-    reading->days |= UINT32_C(1) << nn_date_calendar(date.day).day;
+    const int day = nn_date_calendar(date.day).day;
+    reading->days |= UINT32_C(1) << day;
+    if (!reading->has_inner_day && day != 1)
+        reading->has_inner_day = nn_date_calendar(date.day + 1).day != 1;
     reading->has_points |= cell.len > 2 && (cell.at[1] == '.' || cell.at[2] == '.');
 }
 
@@ -110,12 +114,12 @@ static void fit_zones(struct schema_column *fitted, const struct reading *readin
 }
 
 /* Days that are taken for years scatter the dates over decades.  Monthly dates such as 01/03/21
- * would seem to lie close together too, in 2001. */
+ * or 31/03/21 would seem to lie close together too. */
 static void warn_of_year_first(const struct frame *frame, size_t idx, const struct reading *reading)
 {
     const struct span other = reading->year_first;
 
-    if (other.count == reading->ordered.count && other.high >= FEBRUARY_2002 &&
+    if (other.count == reading->ordered.count && reading->has_inner_day &&
         2 * length_of(other) < length_of(reading->ordered)) {
         nn_note_warning(frame->load->notes, frame->load->path,
                         "the dates in column '%s' were read with the year last; if it comes "
