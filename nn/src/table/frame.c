@@ -245,8 +245,9 @@ static bool is_totals_row(const struct frame *frame, struct pass *pass, const st
 
     pass->has_caption = first.len > 0 && first.at[0] >= 'A' &&
                         nn_cell_is_in(first, "total\ntotals\ntotal:\ngrand total\nsum");
+    pass->totals += pass->has_caption;
     if (!pass->has_caption || frame->load->source->layout != NN_LAYOUT_BASIC ||
-        frame->origin.format == ORIGIN_JSON || pass->totals++ > 0 || frame->rows == 0)
+        frame->origin.format == ORIGIN_JSON || pass->totals > 1 || frame->rows == 0)
         return false;
     const bool last = !nn_frame_next(frame, &rest, &next) && !next.fault;
     nn_record_close(&next);
