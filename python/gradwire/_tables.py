@@ -84,9 +84,10 @@ def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[st
 def without_overlaps(settings: Json, names: Sequence[str]) -> Json:
     """Takes a column out of a list that another one overrides, with a warning, since `init` would refuse it."""
     def items(key: str) -> list[str]:
-        value = settings.get(f"data.columns.{key}") or []
-        return list(map(str, value if isinstance(value, Collection) and not isinstance(value, str)
-                        else str(value).split(",")))
+        value = settings.get(f"data.columns.{key}")
+        if isinstance(value, str):
+            return value.split(",") if value else []
+        return list(map(str, value)) if isinstance(value, Collection) else []
 
     positions = {f"#{index}": name for index, name in enumerate(names, 1)}
     for winner, loser in (("drop", "keep"), ("categorical", "dates"), ("categorical", "text"), ("dates", "text")):

@@ -3,6 +3,7 @@
 import importlib.util
 import json
 import pickle
+import re
 import subprocess
 import tempfile
 import unittest
@@ -98,6 +99,11 @@ class EstimatorTest(unittest.TestCase):
         with self.assertWarnsRegex(UserWarning, "text does not apply to column '#1', .* data.columns.dates"):
             model = Regressor(epochs=1, settings=settings).fit(x, SOLD[:60])
         self.assertRegex(model.report_, "day .* date or time")
+
+    def test_a_list_of_columns_may_be_an_index(self):
+        x = SALES[["heat", "shop"]][:60].assign(noise=np.sin(np.arange(60)))
+        model = Regressor(epochs=1, settings={"data.columns.drop": x.columns[1:]}).fit(x, SOLD[:60])
+        self.assertEqual(re.findall(r"(\w+) .* left out", model.report_), ["shop", "noise"])
 
     def test_every_format_gives_the_same_predictions(self):
         x = pd.DataFrame({"at": pd.date_range("1969-11-01", periods=60, freq="7001h", tz="+09:00"),
