@@ -443,7 +443,8 @@ def schemas():
         "columns": [{"name": "a", "role": "number", "sentinel": 3, "log": 1, "range": [0, 2], "bins": 2,
                      "knots": [0, 1, 2], "mark_missing": True},
                     {"name": "b", "role": "text", "categories": ["p", "r"], "open": True},
-                    {"name": "d", "role": "date", "calendar": True, "clock": True, "day_first": True},
+                    {"name": "d", "role": "date", "calendar": True, "clock": True, "day_first": True,
+                     "zone_months": [3, 192], "zone_name": "EST", "spelling": 1},
                     {"name": "y", "role": "answer", "log": 1}],
         "answers": ["y"], "classes": ["1", "2"], "features": [[1, 0.5], [0, 0], [18000, 100]],
         "targets": [[1, 2]], "split": {"fraction": 0, "seed": 1}}).encode()})
