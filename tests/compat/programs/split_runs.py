@@ -14,7 +14,7 @@ import sys
 import torch
 from gradwire.torch import Split, Stopped
 from interface import members
-from peft import LoraConfig
+from peft import LoraConfig, get_peft_model
 from safetensors.torch import load_file
 from torch import distributed as dist
 from torch import nn
@@ -104,6 +104,8 @@ def observe():
     return seen
 
 
+# The first adapter imports bitsandbytes; doing that once, before the forks, saves seconds.
+get_peft_model(nn.Sequential(nn.Linear(1, 1)), LoraConfig(target_modules=["0"]))
 if sys.argv[1:] == ["save"]:
     save()
 print(json.dumps(observe()))
