@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: MIT
+"""Runs test files, each in a process of its own that is forked after the slow imports.
+
+  together.py JOBS LOGS 'FILE [ARGUMENT...]'... [--transformers 'FILE [ARGUMENT...]'...]
+
+The files start in this order, JOBS at a time. Only those after --transformers find transformers and peft imported.
+The output of each goes to the directory LOGS, and is shown if it fails.
+"""
+import contextlib
+import gc
+import os
+import runpy
+import signal
+import sys
+import time
+from pathlib import Path
+
+LIMIT_S = 600
+
+
+def import_torch():
+    import torch
+
+    torch.optim.SGD([torch.zeros(1)]).step()  # loads what optimizers import on first use
+
+
+def import_transformers():
+    os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_DISABLE_PROGRESS_BARS="1")  # read once
+    import peft
+    import torch
+
+    # The first adapter imports bitsandbytes, and with it PyTorch's compiler.
+    peft.get_peft_model(torch.nn.Sequential(torch.nn.Linear(1, 1)), peft.LoraConfig(target_modules=["0"]))
+
+
+class Tests:
+    def __init__(self, logs):
+        self._logs, self._running, self.has_failed = logs, {}, False
+
+    def start(self, file, *arguments):
+        """The child exits as a script does, so that its exit handlers run."""
+        gc.freeze()  # a collection would otherwise copy every page that holds an object of the libraries
+        name = Path(file).name
+        log = self._logs / f"{name}.log"
+        if pid := os.fork():
+            self._running[pid] = name, log, time.monotonic()
+            return
+        os.setpgid(0, 0)
+        signal.alarm(LIMIT_S)
+        with log.open("w") as output:
+            os.dup2(output.fileno(), 1)
+            os.dup2(output.fileno(), 2)
+        sys.argv = [os.path.abspath(file), *arguments]
+        runpy.run_path(sys.argv[0], run_name="__main__")
+        sys.exit(0)
+
+    def wait_until_at_most(self, count):
+        while len(self._running) > count:
+            pid, status, usage = os.wait4(-1, 0)
+            name, log, start = self._running.pop(pid)
+            if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(pid, signal.SIGKILL)
+            if status:
+                self.has_failed = True
+                print(log.read_text(errors="replace"))
+            verdict = f"FAILED with exit code {os.waitstatus_to_exitcode(status)}" if status else "ok"
+            print(f"== {name}: {verdict} ({time.monotonic() - start:.0f} s, "
+                  f"CPU {usage.ru_utime + usage.ru_stime:.0f} s)", flush=True)
+
+
+def main(jobs, logs, *commands):
+    tests = Tests(Path(logs))
+    import_torch()
+    for command in commands:
+        tests.wait_until_at_most(int(jobs) - 1)
+        if command == "--transformers":
+            import_transformers()
+        else:
+            tests.start(*command.split())
+    tests.wait_until_at_most(0)
+    gc.unfreeze()  # or Triton would list its objects as leaks
+    return tests.has_failed
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
