@@ -162,6 +162,8 @@ if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   # In unrolled tiles these checks take most of the compile time.  Accesses are still checked.
   set_source_files_properties(src/kernels/rows.c src/kernels/dots.c PROPERTIES COMPILE_OPTIONS
     "-fno-sanitize=pointer-overflow,null,alignment,object-size;-fno-sanitize-address-use-after-scope")
+  # At -O1 this file takes eight times as long to compile.
+  set_source_files_properties(src/kernels/transforms.c PROPERTIES COMPILE_OPTIONS -Og)
 elseif(GRADWIRE_SANITIZE)
   set(NN_LOOPS_OPTIONS)
 endif()
