@@ -28,6 +28,7 @@ RANKS = 3
 TIMEOUT = timedelta(seconds=100)
 os.environ["GRADWIRE_BIND"] = "127.0.0.1:0"
 torch.set_num_threads(1)
+os.register_at_fork(after_in_child=lambda: torch.set_num_threads(1))  # before autograd's thread can race for the pool
 torch.manual_seed(1)
 BATCHES = torch.randn(6, RANKS, 4, 16)  # (step, rank, sample, input)
 KEY, KEY_FILE = os.urandom(32), tempfile.NamedTemporaryFile(buffering=0)  # noqa: SIM115

@@ -22,6 +22,8 @@ def import_torch():
     import torch
 
     torch.optim.SGD([torch.zeros(1)]).step()  # loads what optimizers import on first use
+    # PyTorch rebuilds its thread pool after a fork without a lock, and aborts if autograd's thread does so at once.
+    os.register_at_fork(after_in_child=lambda: torch.set_num_threads(torch.get_num_threads()))
 
 
 def import_transformers():
