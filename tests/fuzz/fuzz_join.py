@@ -10,7 +10,8 @@ import random
 import zlib
 
 from gradwire import InputError
-from gradwire.cli import _kinds, _manifest, _messages, _terminal
+from gradwire import _terminal
+from gradwire.cli import _kinds, _manifest, _messages
 from gradwire.cli._ticket import Address, Ticket
 
 TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])

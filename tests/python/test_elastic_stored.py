@@ -23,9 +23,10 @@ import torch
 from children import Child, forked
 from elastic_case import GroupCase, wait_for
 from gradwire import InputError
-from gradwire.torch import Elastic, _pieces, _stored
-from gradwire.torch._hashing import checksum
-from gradwire.torch._safetensors import OpenFile
+from gradwire.torch import Elastic
+from gradwire.torch._common import _pieces, _stored
+from gradwire.torch._common._hashing import checksum
+from gradwire.torch._common._safetensors import OpenFile
 from gradwire.torch.elastic import _held, _session
 from gradwire.torch.elastic._loading import Filler, load_module, loaded
 from gradwire.torch.elastic._serialization import plain

@@ -35,7 +35,8 @@ import torch
 import transformers
 from children import Child, forked, free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError
-from gradwire.torch import Split, _pieces, _safetensors
+from gradwire.torch import Split
+from gradwire.torch._common import _pieces, _safetensors
 from gradwire.torch.split import (
     _checkpoints,
     _memory,

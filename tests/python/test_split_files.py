@@ -34,7 +34,8 @@ from test_split import (
 import torch
 from children import Child, forked, free_port, start_script
 from gradwire import InputError
-from gradwire.torch import Split, _checkpointing
+from gradwire.torch import Split
+from gradwire.torch._common import _checkpointing
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
 from torch.utils.data import TensorDataset

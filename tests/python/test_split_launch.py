@@ -13,8 +13,8 @@ from children import LIMIT_S, Child, forked, free_port
 from gradwire import InputError, PeerError
 from gradwire._native import program
 from gradwire.torch import Split
-from gradwire.torch._console import log
-from gradwire.torch.elastic import _launch
+from gradwire.torch._common._console import log
+from gradwire.torch._common import _launch
 from torch import distributed as dist
 from torch import nn
 

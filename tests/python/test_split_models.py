@@ -14,7 +14,8 @@ import torch
 import standin
 from children import Child, forked
 from gradwire import InputError, MismatchError
-from gradwire.torch import Split, _pieces
+from gradwire.torch import Split
+from gradwire.torch._common import _pieces
 from gradwire.torch.split import _lengths, _profile, _stack
 from gradwire.torch.split._memory import RESERVE_BYTES
 from peft import PeftModel

@@ -5,8 +5,8 @@ import importlib
 import sys
 from collections.abc import Sequence
 
+from .._terminal import log
 from ..errors import Error, InputError, NumericError, PeerError
-from ._terminal import log
 
 # Each module has add_arguments(parser) and main(args), which returns the exit code.
 _COMMANDS = {

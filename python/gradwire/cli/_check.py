@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from .._native import program
+from .._terminal import log
 from ..errors import InputError
 from ._machine import installed_version, own_version
-from ._terminal import log
 
 RANKS = 2
 # Name, and the largest difference from plain PyTorch that passes, as a part of the change that training makes.

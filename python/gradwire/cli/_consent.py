@@ -6,10 +6,10 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
+from .._terminal import counted, log, plain, size_text, write
 from ..errors import Error, InputError
 from ._machine import installed_version, own_version
 from ._messages import Message
-from ._terminal import counted, log, plain, size_text, write
 
 # Those of them that a job imports are compared between the machines.
 PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", "bitsandbytes")

@@ -3,9 +3,9 @@
 import time
 from pathlib import Path
 
+from .._terminal import log
 from ..errors import Error, PeerError, Timeout
 from ._link import Link, dial_all
-from ._terminal import log
 from ._ticket import Address, Ticket
 
 _ATTEMPT_S, _PAUSE_S = 2, 0.3

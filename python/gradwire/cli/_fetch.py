@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from .._terminal import Meter, log, size_text
 from ..errors import Error, PeerError
 from ._link import Link, Range, Unusable
 from ._manifest import Manifest, entry_of
-from ._terminal import Meter, log, size_text
 
 _TRIAL_S = 1.5  # for each of several sources, before the fastest gets the rest
 _ASKED_MAX = 256  # requests in flight, so that small files do not cost a round trip each

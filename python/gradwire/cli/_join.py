@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from .._cache import cache_directory, cache_path
+from .._terminal import counted, log, parse_size, size_text, write
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
 from ._consent import check_packages, confirm
@@ -27,7 +28,6 @@ from ._manifest import Entry, Manifest, offer, offer_all, parse_manifest, total_
 from ._messages import PROTOCOL, Disconnected, Message
 from ._processes import POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, try_lock, write_private
 from ._roster import PEERS_MAX
-from ._terminal import counted, log, parse_size, size_text, write
 from ._ticket import Ticket
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7

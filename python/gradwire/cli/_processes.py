@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import IO, Any
 
 from .. import _finished
+from .._terminal import log
 from . import STOPPED
 from ._machine import Machine, device_environments
-from ._terminal import log
 
 POLL_S = 0.1
 _HANDOVER_S = 150  # a member that stops may take 120 s to hand over its state

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from .._terminal import counted, log, size_text
 from ..errors import Error, InputError
 from . import STOPPED
 from ._fetch import Fetch
@@ -17,7 +18,6 @@ from ._machine import Machine, devices_text, own_version
 from ._manifest import Manifest, parse_manifest, total_size
 from ._messages import PROTOCOL, Disconnected, Message, parse_machine
 from ._processes import POLL_S, ending_text
-from ._terminal import counted, log, size_text
 from ._ticket import Address
 
 MACHINES_MAX = 64

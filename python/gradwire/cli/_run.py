@@ -7,12 +7,12 @@ import shutil
 import zlib
 from pathlib import Path
 
+from .._terminal import counted, log, parse_size, size_text
 from ..errors import InputError
 from ._consent import PACKAGES
 from ._folder import select
 from ._kinds import RUN
 from ._manifest import check_names
-from ._terminal import counted, log, parse_size, size_text
 from .host import Host, Job, add_host_arguments
 
 _NAMED_MAX = 5

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import IO, Any, Self
 
 from .._native import library, program
+from .._terminal import counted, log
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
 from ._folder import regular_files
@@ -27,7 +28,6 @@ from ._manifest import check_names, offer_all
 from ._messages import encode
 from ._processes import POLL_S, Members, Process, Processes, ending_text, try_lock, write_private
 from ._roster import MACHINES_MAX, Roster, Welcome
-from ._terminal import counted, log
 from ._ticket import ADDRESSES_MAX, Address, Ticket
 
 _PORT, _PORTS_TRIED = 7171, 64

@@ -15,11 +15,11 @@ from torch import nn
 from transformers import AutoModelForCausalLM
 from transformers.pytorch_utils import Conv1D
 
+from .._terminal import counted, size_text
 from ..cli._machine import Device
-from ..cli._terminal import counted, size_text
 from ..errors import InputError
+from ..torch._lm._files import vocabulary
 from ..torch.split import Estimate, estimate
-from ._base import vocabulary
 from ._progress import duration_text
 from ._settings import Settings
 from ._training import split_options
@@ -41,6 +41,7 @@ class Choice(NamedTuple):
     settings: Settings
     reason: str
     step_s: float = math.nan  # for the longest samples
+    fits: bool = True
 
 
 def _trainable(config: Any, rank: int) -> int:
@@ -135,7 +136,7 @@ def _as_split(wanted: Settings, task: Task) -> Choice:
     has = size_text(sum(device.memory for device in task.devices))
     reason = (f"the model needs about {size_text(sum(found.memory))} of their {has}" if found.fits else
               f"{size_text(found.missing)} of memory is missing. {found.advice}")
-    return Choice(settings._replace(micro_batch=found.micro_batch), reason, found.seconds)
+    return Choice(settings._replace(micro_batch=found.micro_batch), reason, found.seconds, found.fits)
 
 
 def _choose(wanted: Settings, task: Task) -> Choice:
@@ -148,8 +149,10 @@ def _choose(wanted: Settings, task: Task) -> Choice:
                       f"its memory is not estimated, because {error}")
 
 
-def choose(wanted: Settings, task: Task) -> Choice:
+def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Choice:
     """A `micro_batch` of 0 in `wanted` is chosen. Elastic comes first, since it sends less and waits for no member."""
+    if earlier:
+        return Choice(earlier, "as before")
     wanted = wanted._replace(micro_batch=min(wanted.micro_batch, wanted.batch))
     if task.devices[0].kind == "cpu":
         return _choose(wanted, task)

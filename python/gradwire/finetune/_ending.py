@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from ..cli._terminal import log
-from ._base import GENERATION, read_object
+from .._terminal import log
+from ..torch._lm._files import GENERATION, read_object
 from ._chat import Chat
 from ._records import BadRecord, Conversation
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TextIO
 
-from ..cli._terminal import log
+from .._terminal import log
 from ..errors import InputError
 from ._encodings import INVALID, find_encoding, open_text
 from ._records import BadRecord, Layouts, quoted

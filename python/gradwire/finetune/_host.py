@@ -8,12 +8,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from ..cli._terminal import log
+from .._terminal import log
 from ..cli.host import Host, Job
 from ..errors import InputError
-from ..torch._checkpointing import RUNS
-from . import PACKAGES
-from ._base import (
+from ..torch._common._checkpointing import RUNS
+from ..torch._lm._files import (
     ADAPTER_CONFIG,
     CONFIG,
     INDEX,
@@ -26,6 +25,7 @@ from ._base import (
     read_object,
     vocabulary,
 )
+from . import PACKAGES
 from ._chat import add_plain_template
 from ._choice import Task, choose, explain
 from ._ending import adopt_end_token, end_tokens, save_end_tokens

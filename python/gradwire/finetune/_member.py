@@ -13,9 +13,9 @@ from pathlib import Path
 import torch
 from transformers.utils import logging
 
-from ..cli._terminal import log
+from .._terminal import log
 from ..errors import Error, InputError
-from ._base import find_files, read_config, read_object, vocabulary
+from ..torch._lm._files import find_files, read_config, read_object, vocabulary
 from ._ending import end_tokens
 from ._progress import Bar
 from ._report import measure, measure_split, write_report

@@ -8,9 +8,9 @@ from peft import PeftModel
 from safetensors.torch import load_file
 from transformers import AutoModelForCausalLM
 
-from ..torch._pieces import memory_of
-from ..torch._safetensors import DTYPES, Stored, assemble, read_header
-from ._base import ADAPTER_CONFIG, CONFIG, INDEX, WEIGHTS, read_object
+from ..torch._common._pieces import memory_of
+from ..torch._common._safetensors import DTYPES, Stored, assemble, read_header
+from ..torch._lm._files import ADAPTER_CONFIG, CONFIG, INDEX, WEIGHTS, read_object
 
 _DOWN, _UP = ".lora_A.weight", ".lora_B.weight"
 

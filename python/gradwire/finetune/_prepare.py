@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, NamedTuple
 import numpy as np
 from tqdm import tqdm
 
-from ..cli._terminal import plain
+from .._terminal import plain
 from ..errors import InputError
 from ._chat import Chat, Encoded
 from ._formats import DataFile

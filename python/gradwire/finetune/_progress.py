@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from tqdm import tqdm
 from tqdm.contrib import DummyTqdmFile
 
-from ..torch._console import Position, Progress, log
+from ..torch._common._console import Position, Progress, log
 
 _MEASURED_S = 3  # before the estimate
 

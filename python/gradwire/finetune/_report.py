@@ -8,7 +8,7 @@ import torch
 
 from ..errors import InputError
 from ..torch import Split
-from ._base import context_max, read_object
+from ..torch._lm._files import context_max, read_object
 from ._prepare import printable
 from ._tokens import IGNORED, TokenSamples
 from ._training import evaluate, forward

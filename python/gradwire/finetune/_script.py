@@ -13,8 +13,8 @@ import torch
 from transformers import AutoConfig
 
 from ..errors import InputError
-from ..torch._console import Progress, log
-from ._base import check_save, context_max, load_tokenizer, vocabulary
+from ..torch._common._console import Progress, log
+from ..torch._lm._files import check_save, context_max, load_tokenizer, vocabulary
 from ._prepare import Reading, prepare
 from ._settings import Settings
 from ._tokens import TRAINING, VALIDATION, TokenSamples, Windows

@@ -3,12 +3,15 @@
 import math
 from typing import Any, NamedTuple
 
+from .._terminal import size_text
 from ..errors import InputError
 
-_RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12)}
+_RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12),
+           "micro_batch_max": (0, 1 << 16)}
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "recompute": (False, True),
-            "computes_in_bfloat16": (False, True)}
+            "computes_in_bfloat16": (False, True), "adapts_text_only": (False, True)}
+_TABLES = ("footprint", "least_memory")
 
 
 class Settings(NamedTuple):
@@ -23,6 +26,10 @@ class Settings(NamedTuple):
     mode: str = "auto"  # of Elastic
     codec: str = "f32"  # of Split
     computes_in_bfloat16: bool = False  # of Split; in Elastic, that follows each member's frozen weights
+    micro_batch_max: int = 0  # the user's limit on the samples of a forward pass; 0 leaves it to each device
+    adapts_text_only: bool = True  # whether the adapter leaves out the model's parts for images and audio
+    footprint: dict[str, int] = {}  # the fields of a `Footprint`, from which each device chooses its method
+    least_memory: dict[str, int] = {}  # bytes without which a device cannot help, by `device_class`
 
     @property
     def steps(self) -> int:
@@ -43,6 +50,31 @@ def checked(fields: Any) -> Settings:
     for name, choices in _CHOICES.items():
         if type(fields[name]) is not type(choices[0]) or fields[name] not in choices:
             raise InputError(f"the run's {name} is {fields[name]!r:.40}; expected {' or '.join(map(str, choices))}")
+    for name in _TABLES:
+        table = fields[name]
+        if not isinstance(table, dict) or not all(type(size) is int and 0 <= size < 1 << 62 for size in table.values()):
+            raise InputError(f"the run's {name} is {table!r:.40}; expected sizes by name")
     if type(fields["lr"]) is not float or not 0 < fields["lr"] <= 1:
         raise InputError(f"the run's lr is {fields['lr']!r:.40}; expected a number above 0 and up to 1")
     return Settings(**fields)
+
+
+def from_record(fields: dict[str, Any]) -> Settings:
+    """Reads the settings that an unfinished run has stored, also those of release 0.3.0."""
+    added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "least_memory": {}}
+    return checked({**added_since, **fields})
+
+
+def device_class(device: Any) -> str:
+    """Devices of one class need the same memory."""
+    if device.kind == "cpu":
+        return "cpu"
+    return "gpu" if device.has_bfloat16 else "older gpu"
+
+
+def why_unusable(settings: Settings, device: Any) -> str:
+    """Returns the reason why the device cannot help with this run, or "" if it can."""
+    least = settings.least_memory.get(device_class(device), 0)
+    if device.memory >= least:
+        return ""
+    return f"it has {size_text(device.memory)} of free memory, and the run needs at least {size_text(least)}"

@@ -18,7 +18,7 @@ from transformers.pytorch_utils import Conv1D
 
 from ..errors import InputError
 from ..torch import Elastic, Split
-from ..torch._console import Position, Progress
+from ..torch._common._console import Position, Progress
 from ._settings import Settings
 from ._tokens import IGNORED, Pair, TokenSamples, collate
 

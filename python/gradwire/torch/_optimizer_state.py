@@ -7,7 +7,7 @@ import torch
 from torch import Tensor
 from torch.optim import Optimizer
 
-from ._pieces import is_dense
+from ._common._pieces import is_dense
 
 
 def _uncast(cast: Any, given: Any) -> Any:

@@ -7,7 +7,7 @@ from typing import Any
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from ..torch._console import Position, Progress
+from ..torch._common._console import Position, Progress
 from ..torch.elastic import Elastic
 from ._frozen import random_copies
 

@@ -8,7 +8,7 @@ from typing import Any, Self
 from transformers import TrainerCallback
 
 from ..errors import InputError
-from ..torch._console import log
+from ..torch._common._console import log
 from ._frozen import reference_state
 from ._loop import Loop
 from ._record import Record

@@ -18,8 +18,8 @@ import torch
 import torch.utils.data as data
 
 from ...errors import InputError
-from .._hashing import checksum
-from .._randomness import Generators, order_seed
+from .._common._hashing import checksum
+from .._common._randomness import Generators, order_seed
 
 _MICRO_BATCHES_MAX = 4096  # of a step
 _ENDLESS_FACTOR, _ENDLESS_LEAST = 100, 1 << 20  # samples of an epoch, over those of the data set and in all

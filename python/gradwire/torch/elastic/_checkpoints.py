@@ -15,12 +15,12 @@ from typing import Any, BinaryIO
 import torch
 
 from ...errors import InputError
-from .._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
-from .._console import log
-from .._safetensors import OpenFile
-from .._settings import first_difference
-from .._stored import read_state, write_state
-from .._structure import Namer
+from .._common._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
+from .._common._console import log
+from .._common._safetensors import OpenFile
+from .._common._settings import first_difference
+from .._common._stored import read_state, write_state
+from .._common._structure import Namer
 from ._held import on_cpu
 from ._serialization import StateDict, mismatch
 

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 import torch
 from torch import Tensor, nn
 
-from .._hashing import checksum
+from .._common._hashing import checksum
+from .._common._settings import optimizer_lines, scheduler_lines, text
 from .._internals import uncompiled
-from .._settings import optimizer_lines, scheduler_lines, text
 from .._update import Update
 from ._fingerprints import fingerprints, is_plain, is_quantized_by_bitsandbytes
 from ._member import DESCRIPTION_MAX

@@ -14,7 +14,7 @@ from torch import nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
-from .._console import Warnings
+from .._common._console import Warnings
 from .._internals import uncompiled
 from .._update import Update
 from ._fingerprints import fingerprints

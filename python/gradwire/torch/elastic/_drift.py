@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 
 import torch
 
-from .._console import Warnings
+from .._common._console import Warnings
 from .._hyperparameters import Hyperparameters
 from .._internals import version_of
 from ._fingerprints import fingerprints, is_checked

@@ -9,7 +9,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from .._hashing import checksum
+from .._common._hashing import checksum
 from .._internals import version_of
 from .._staging import Download
 from ._layout import as_real

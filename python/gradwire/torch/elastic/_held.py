@@ -11,10 +11,10 @@ from typing import IO, Any
 import torch
 from torch import Tensor
 
+from .._common._pieces import Deferred, identity_of, is_dense
+from .._common._safetensors import OpenFile
+from .._common._stored import read_state, write_state
 from .._internals import version_of
-from .._pieces import Deferred, identity_of, is_dense
-from .._safetensors import OpenFile
-from .._stored import read_state, write_state
 from ._fingerprints import fingerprints
 from ._loading import loaded
 from ._serialization import StateDict, mapped, tensors_of

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
+from .._common._options import TensorSpec
 from .._staging import PIECE_FLOATS
-from ._member import TensorSpec
 
 _ALIGNMENT = 128  # floats that share a scale in the int8 codec
 _HOST_PIECE_FLOATS = 1 << 17  # so that a piece stays in the cache between two operations

@@ -13,7 +13,7 @@ from torch.optim.lr_scheduler import ReduceLROnPlateau
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
 from ...errors import InputError
-from .._console import Warnings
+from .._common._console import Warnings
 from .._internals import version_of
 from .._update import Update, with_parts
 from ._fingerprints import on_host

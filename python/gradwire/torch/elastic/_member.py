@@ -10,7 +10,8 @@ from typing import Any
 from ..._binding import api, check
 from ..._native import library
 from ...errors import NumericError
-from .._signals import Stopped
+from .._common._options import Log, Options
+from .._common._signals import Stopped
 
 MODES = ("auto", "sync", "local")
 MERGES = ("auto", "mean", "equalize")
@@ -20,7 +21,6 @@ SAMPLES_TEXT_MAX = 127
 _PROGRESS_MAX = 65536
 _ESTOPPED, _ENUMERIC = -8, -9
 _WAIT_MS = 200  # Python handles signals only between calls into C
-Log = ctypes.CFUNCTYPE(None, c_void_p, c_char_p)
 
 
 class Kind(enum.IntEnum):
@@ -35,20 +35,6 @@ class Kind(enum.IntEnum):
     LOAD = 8
     GET_GRADIENT = 9
     SAVE_RESULT = 10
-
-
-class TensorSpec(ctypes.Structure):
-    _fields_ = [("first", c_size_t), ("rows", c_size_t), ("columns", c_size_t), ("dtype", c_int),
-                ("uses_mean", c_uint32)]
-
-
-class Options(ctypes.Structure):
-    _fields_ = [("size", c_size_t), ("coordinator", c_char_p), ("name", c_char_p), ("key_file", c_char_p),
-                ("impair", c_char_p), ("wait_ms", c_int64), ("threads", c_uint32), ("mode", c_int),
-                ("codec", c_char_p), ("count", c_size_t), ("description", c_char_p), ("state_hash", c_uint64),
-                ("progress", c_char_p), ("progress_len", c_size_t), ("log", Log), ("context", c_void_p),
-                ("tensors", POINTER(TensorSpec)), ("tensors_count", c_size_t), ("uses_files", c_uint32),
-                ("merge", c_int), ("parameters", c_size_t)]
 
 
 class Pass(ctypes.Structure):

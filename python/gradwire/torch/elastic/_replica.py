@@ -9,9 +9,9 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError, NumericError
-from .._console import Warnings
+from .._common._console import Warnings
+from .._common._randomness import Generators, micro_batch_seed, step_seed
 from .._hyperparameters import Hyperparameters
-from .._randomness import Generators, micro_batch_seed, step_seed
 from .._staging import wait_for
 from .._update import Update
 from ._discovery import Discovery

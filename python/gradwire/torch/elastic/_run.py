@@ -18,17 +18,17 @@ from torch.optim.lr_scheduler import LRScheduler
 
 from ..._keys import KeyFile, key_path
 from ...errors import Error, InputError, NumericError
-from .._checkpointing import RUNS, check_interval, default_directory
-from .._console import Progress, log
+from .._common._checkpointing import RUNS, check_interval, default_directory
+from .._common._console import Progress, log
+from .._common._launch import Placement
+from .._common._randomness import Generators, epoch_seed
+from .._common._samples import Collate, has_batch_norm
+from .._common._settings import integer
+from .._common._signals import Signals, Stopped
 from .._internals import require_torch
-from .._randomness import Generators, epoch_seed
-from .._samples import Collate, has_batch_norm
-from .._settings import integer
-from .._signals import Signals, Stopped
 from .._update import Update
 from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
-from ._launch import Placement
 from ._member import MERGES, MODES, ROLES, Kind, Options, Status
 from ._replica import Replica
 from ._sampler import Arguments, MicroBatch, Sampler, describe_samples

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from torch.utils.data import default_collate
 
 from ...errors import InputError, MismatchError
-from .._hashing import checksum
-from .._samples import Collate, Samples
-from .._settings import integer
+from .._common._hashing import checksum
+from .._common._samples import Collate, Samples
+from .._common._settings import integer
 from . import _stream
 from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, signature_of, state_holder
 from ._loops import Settings

@@ -10,11 +10,11 @@ from torch import Tensor, nn
 from torch.optim.lr_scheduler import LRScheduler
 
 from ...errors import InputError
-from .._console import log
-from .._hashing import checksum
-from .._pieces import Deferred
-from .._settings import scheduler_lines
-from .._stored import check_storable
+from .._common._console import log
+from .._common._hashing import checksum
+from .._common._pieces import Deferred
+from .._common._settings import scheduler_lines
+from .._common._stored import check_storable
 from .._update import Update, with_parts
 from ._fingerprints import fingerprint_of, is_plain
 from ._loading import Filler, copy_into, deferred, load_module, loaded

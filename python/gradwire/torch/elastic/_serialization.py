@@ -9,7 +9,7 @@ import numpy as np
 from torch import Tensor
 
 from ...errors import MismatchError
-from .._pieces import Deferred
+from .._common._pieces import Deferred
 
 StateDict = dict[str, Any]
 Origin = Path | None  # of a state: a checkpoint, or else the group

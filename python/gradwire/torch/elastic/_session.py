@@ -8,14 +8,14 @@ from typing import Any
 import torch
 
 from ...errors import Error, InputError, MismatchError, NumericError
-from .._console import Position, Progress, log
-from .._hashing import checksum
-from .._safetensors import OpenFile
-from .._signals import Signals, Stopped
-from .._stored import read_state, write_state
+from .._common._console import Position, Progress, log
+from .._common._hashing import checksum
+from .._common._launch import Placement
+from .._common._safetensors import OpenFile
+from .._common._signals import Signals, Stopped
+from .._common._stored import read_state, write_state
 from ._checkpoints import Checkpoints
 from ._held import Held, Holder
-from ._launch import Placement
 from ._loading import loaded
 from ._loops import Loops
 from ._member import MODES, ROLES, Kind, Member, Options, Status

@@ -6,10 +6,10 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from .._console import log
-from .._pieces import Deferred
-from .._stored import check_storable
-from .._structure import Keys, Namer, optimizer_name
+from .._common._console import log
+from .._common._pieces import Deferred
+from .._common._stored import check_storable
+from .._common._structure import Keys, Namer, optimizer_name
 from .._update import Update
 from ._fingerprints import is_quantized_by_bitsandbytes
 from ._held import Held, Holder, set_aside

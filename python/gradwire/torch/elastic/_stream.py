@@ -20,8 +20,8 @@ from torch import Tensor
 from torch.utils.data import DataLoader, IterableDataset
 
 from ...errors import InputError
-from .._console import Warnings, log
-from .._randomness import Generators, host_states, order_seed, set_host_states
+from .._common._console import Warnings, log
+from .._common._randomness import Generators, host_states, order_seed, set_host_states
 from ._prefetch import ignore_signals
 
 KEPT_BYTES = 64 << 20

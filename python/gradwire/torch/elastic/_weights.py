@@ -6,7 +6,7 @@ from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from ...errors import InputError
-from .._hashing import checksum
+from .._common._hashing import checksum
 from .._internals import COMPILED_CHILD
 from ._buckets import WeightBuckets
 from ._buffers import find_buffers

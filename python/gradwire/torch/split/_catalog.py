@@ -8,8 +8,8 @@ from torch import Tensor
 
 from ..._cache import cache_path, is_cache_off
 from ...errors import InputError
-from .._console import log, size_text
-from .._safetensors import DTYPES, Spec, Stored, assemble, copied_to
+from .._common._console import log, size_text
+from .._common._safetensors import DTYPES, Spec, Stored, assemble, copied_to
 from ._group import Group
 
 

@@ -18,12 +18,12 @@ import torch
 from torch import Tensor
 
 from ...errors import InputError, MismatchError
-from .._checkpointing import FINISHED, MANIFEST, replacing
-from .._console import log
-from .._settings import first_difference
+from .._common._checkpointing import FINISHED, MANIFEST, replacing
+from .._common._console import log
+from .._common._safetensors import Stored, contents, file_pieces, read_header, write
+from .._common._settings import first_difference
+from .._common._structure import optimizer_name
 from ._catalog import Catalog
-from .._safetensors import Stored, contents, file_pieces, read_header, write
-from .._structure import optimizer_name
 from ._group import Group
 from ._memory import machine_id
 from ._optimizer import State

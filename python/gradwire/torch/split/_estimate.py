@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 import torch
 
 from ...errors import InputError
-from .._console import size_text
+from .._common._console import size_text
+from .._common._settings import integer
 from .._internals import require_torch, require_transformers
-from .._settings import integer
 from ._group import Group
 from ._language import Files, LanguageModel, check_config, least_bytes
 from ._links import Link

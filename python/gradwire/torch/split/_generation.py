@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 import torch
 
-from .._samples import Samples
+from .._common._samples import Samples
 from ._group import Group
 from ._losses import IGNORED
 from ._training import Training

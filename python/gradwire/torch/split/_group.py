@@ -11,8 +11,8 @@ import torch
 from torch import Tensor
 
 from ... import errors
-from .._pieces import piece_sizes
-from .._settings import first_difference
+from .._common._pieces import piece_sizes
+from .._common._settings import first_difference
 from ._member import Member, Tag
 
 

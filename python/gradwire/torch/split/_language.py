@@ -13,12 +13,12 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from .._hashing import checksum
-from .._randomness import Generators
+from .._common._hashing import checksum
+from .._common._randomness import Generators
+from .._lm._renaming import stored_parts
 from ._model import Batch, Model, moved, replace_tensors
 from ._narrow import is_transposed
 from ._quantized import NF4, quantized_bytes
-from ._renaming import stored_parts
 from ._saving import Saver
 from ._source import COMPANIONS, CONFIG, INDEX, WEIGHTS, Source
 from ._stack import layers_of

@@ -10,9 +10,9 @@ from typing import Any
 import torch
 
 from ...errors import MismatchError
-from .._hashing import checksum
-from .._randomness import Generators, HostStates, host_states, set_host_states
-from .._samples import Samples
+from .._common._hashing import checksum
+from .._common._randomness import Generators, HostStates, host_states, set_host_states
+from .._common._samples import Samples
 from ._group import Group
 from ._model import Batch, Model
 from ._pipeline import MicroBatch

@@ -9,9 +9,9 @@ from typing import Any
 
 from ..._binding import PENDING, api, check
 from ..._native import library
-from .._console import log
-from .._signals import Stopped
-from ..elastic._member import Log, Options
+from .._common._console import log
+from .._common._options import Log, Options
+from .._common._signals import Stopped
 
 _CHANGED, _ESTOPPED = 2, -8
 _TEXT_MAX = 240

@@ -11,10 +11,10 @@ import torch
 from torch import distributed as dist
 
 from ...errors import Error, InputError, MismatchError, PeerError
-from .._console import log
-from .._signals import Signals, Stopped
-from ..elastic._launch import Placement
-from ..elastic._member import Options
+from .._common._console import log
+from .._common._launch import Placement
+from .._common._options import Options
+from .._common._signals import Signals, Stopped
 from ._default_group import close_default_group, open_default_group
 from ._group import Group
 from ._member import Member, State, Status

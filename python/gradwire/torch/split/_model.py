@@ -12,10 +12,10 @@ from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 
 from ...errors import InputError
-from .._hashing import checksum
+from .._common._hashing import checksum
+from .._common._safetensors import DTYPES, spec_of
+from .._common._samples import has_batch_norm
 from .._internals import map_tensors
-from .._samples import has_batch_norm
-from .._safetensors import DTYPES, spec_of
 from ._losses import Loss, Tally, weighted_loss
 from ._narrow import can_narrow, is_transposed, widen_on_use
 from ._quantized import NF4, quantize, quantized_bytes, restore_on_use

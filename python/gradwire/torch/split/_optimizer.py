@@ -11,9 +11,9 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
 from ...errors import InputError
+from .._common._settings import optimizer_lines, scheduler_lines, text
 from .._hyperparameters import Hyperparameters
 from .._internals import multiply_all
-from .._settings import optimizer_lines, scheduler_lines, text
 from .._optimizer_state import load_exactly
 from .._update import Update
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
-from .._randomness import Generators
+from .._common._randomness import Generators
 from ._group import Group
 from ._losses import Tally
 from ._model import Model

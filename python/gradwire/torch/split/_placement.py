@@ -10,9 +10,9 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from .._console import log
-from .._randomness import Generators
-from .._safetensors import DTYPES, OpenFile, assemble, contents, parse_header, write_from_start
+from .._common._console import log
+from .._common._randomness import Generators
+from .._common._safetensors import DTYPES, OpenFile, assemble, contents, parse_header, write_from_start
 from ._group import Group
 from ._links import Link
 from ._memory import Limit, capacity, free_memory, tune_allocator

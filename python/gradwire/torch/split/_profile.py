@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from .._console import muted
+from .._common._console import muted
 from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, map_tensors, observe_operations, tensors_in
 from ._model import Batch, Model, moved, tensors_of
 

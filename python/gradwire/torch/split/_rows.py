@@ -8,10 +8,10 @@ from torch import Tensor
 from torch.utils.data import TensorDataset
 
 from ...errors import MismatchError
-from .._hashing import checksum
+from .._common._hashing import checksum
+from .._common._randomness import Generators
+from .._common._samples import Samples
 from .._internals import tensors_in
-from .._randomness import Generators
-from .._samples import Samples
 from ._group import Group
 
 AT_ONCE_S = 10.0  # after which a data set that is slow to read is compared as it is used

@@ -15,12 +15,12 @@ from torch.utils.data import TensorDataset
 
 from ..._keys import KeyFile, key_path
 from ...errors import Error, InputError, PeerError
-from .._checkpointing import Timer, check_interval, default_directory
-from .._console import Position, Progress, log
+from .._common._checkpointing import Timer, check_interval, default_directory
+from .._common._console import Position, Progress, log
+from .._common._samples import Collate, Samples
+from .._common._settings import integer
+from .._common._signals import Signals, Stopped
 from .._internals import require_torch, require_transformers
-from .._samples import Collate, Samples
-from .._settings import integer
-from .._signals import Signals, Stopped
 from ._batches import Cut, Loop
 from ._calls import STEP, Calls
 from ._checkpoints import Checkpoints

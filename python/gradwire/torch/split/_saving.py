@@ -7,9 +7,9 @@ from pathlib import Path
 from torch import Tensor
 
 from ...errors import InputError
-from .._checkpointing import replacing
-from .._pieces import tensor_pieces
-from .._safetensors import Spec, assemble, header, in_file_order, spec_of, write
+from .._common._checkpointing import replacing
+from .._common._pieces import tensor_pieces
+from .._common._safetensors import Spec, assemble, header, in_file_order, spec_of, write
 from ._group import Group
 from ._source import INDEX, WEIGHTS
 

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 from ..._cache import cache_path
 from ...errors import InputError
-from .._hashing import checksum
+from .._common._hashing import checksum
+from .._common._safetensors import Spec, Stored, file_pieces, read_header, write
 from ._catalog import Catalog, digest_of, is_cached
-from .._safetensors import Spec, Stored, file_pieces, read_header, write
 from ._group import Group
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"

@@ -6,7 +6,7 @@ from typing import NamedTuple
 import torch
 
 from ...errors import InputError
-from .._console import log, size_text
+from .._common._console import log, size_text
 from .._internals import tensors_in
 from ._links import Link
 from ._memory import Limit

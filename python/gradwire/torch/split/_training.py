@@ -10,11 +10,11 @@ import torch
 from torch import Tensor
 
 from ...errors import Error, InputError, MismatchError, NumericError
-from .._console import log
-from .._hashing import checksum
-from .._randomness import micro_batch_seed, task_seed
-from .._samples import Samples
-from .._settings import first_difference
+from .._common._console import log
+from .._common._hashing import checksum
+from .._common._randomness import micro_batch_seed, task_seed
+from .._common._samples import Samples
+from .._common._settings import first_difference
 from ._batches import Loop
 from ._checkpoints import Checkpoints
 from ._group import Group

@@ -15,7 +15,7 @@ from torch import Tensor
 
 from ..._binding import api, check
 from ...errors import InputError, MismatchError
-from .._safetensors import COMMON_DTYPES
+from .._common._safetensors import COMMON_DTYPES
 
 DIMENSIONS_MAX = 8
 _TYPES = [None, *COMMON_DTYPES.values()]  # a message of zeros stands for a missing gradient, or follows a failure

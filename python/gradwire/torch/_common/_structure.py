@@ -16,8 +16,8 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from ..errors import InputError
-from ._internals import coordinates_of
+from ...errors import InputError
+from .._internals import coordinates_of
 from ._pieces import Deferred, identity_of, is_dense
 from ._safetensors import DTYPE_NAMES, METADATA
 

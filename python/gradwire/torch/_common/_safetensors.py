@@ -16,7 +16,7 @@ from typing import NamedTuple, Self
 import torch
 from torch import Tensor
 
-from ..errors import Error, InputError
+from ...errors import Error, InputError
 from ._checkpointing import replacing
 from ._pieces import Deferred, fill, memory_of, piece_sizes
 

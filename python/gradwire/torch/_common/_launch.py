@@ -17,8 +17,8 @@ from ..._finished import note_finish
 from ..._native import program
 from ..._waiting import slices
 from ...errors import Error, InputError
-from .._checkpointing import RUNS, script_name
-from .._console import log
+from ._checkpointing import RUNS, script_name
+from ._console import log
 
 _WAIT_S = 300  # for the other ranks, as in `launch`
 _LEAVE_S, _POLL_S = 3, 0.1

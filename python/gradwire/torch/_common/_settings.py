@@ -9,8 +9,8 @@ from typing import Any
 from torch import Tensor
 from torch.optim import Optimizer
 
-from ..errors import InputError
-from ._internals import MILESTONES, scheduler_parts
+from ...errors import InputError
+from .._internals import MILESTONES, scheduler_parts
 
 IMPLEMENTATION = ("foreach", "fused", "capturable", "differentiable")  # settings that may differ by member
 _CHANGING = ("last_epoch", "verbose", "T_cur", "T_i", "base_lrs", "lr_lambdas")  # of a scheduler's attributes

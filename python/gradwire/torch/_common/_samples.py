@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.utils.data import IterableDataset, TensorDataset, default_collate
 
-from ..errors import InputError
+from ...errors import InputError
 from ._hashing import checksum
 
 Collate = Callable[[list[Any]], Any]

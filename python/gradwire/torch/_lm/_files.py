@@ -8,9 +8,9 @@ from typing import Any
 from transformers import AutoConfig, AutoTokenizer
 from transformers.utils import cached_file
 
-from ..errors import InputError
-from ..torch._safetensors import read_header
-from ..torch.split._language import check_config
+from ...errors import InputError
+from .._common._safetensors import read_header
+from ..split._language import check_config
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
 GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"

@@ -13,8 +13,8 @@ from typing import Any
 
 import torch
 
-from .._safetensors import assemble, read_header
-from ._source import WEIGHTS
+from .._common._safetensors import assemble, read_header
+from ..split._source import WEIGHTS
 
 _SIDE = 6  # can be cut into two or three
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import torch
 
-from ..errors import InputError
+from ...errors import InputError
 from ._pieces import Deferred, memory_of
 from ._safetensors import DTYPES, OpenFile, contents, parse_header, write_from_start
 from ._structure import Decoder, Encoder, Namer

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""A language model under either engine: its files, adapter, storage, loss, memory, generation and export."""
