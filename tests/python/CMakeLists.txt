@@ -14,7 +14,7 @@ gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_pac
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 
 if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
-  add_custom_command(OUTPUT standin.stamp DEPENDS standin.cpp standin.py
+  add_custom_command(OUTPUT standin.stamp DEPENDS standin.h standin.cpp standin_kernels.cpp standin.py
     COMMAND env GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin $ENV{GRADWIRE_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/standin.py
     COMMAND ${CMAKE_COMMAND} -E touch standin.stamp)
   add_custom_target(standin ALL DEPENDS standin.stamp)

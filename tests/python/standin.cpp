@@ -2,9 +2,11 @@
 /*
  * DESIGN: a PyTorch device that turns every missing synchronization into a wrong value.  A stream
  * runs a copy only when something waits for it, new memory holds NaN, and device pointers fault on
- * the host.  All kernels run on the CPU, between such copies.
+ * the host.  All kernels run on the CPU, between such copies.  Each card has a limited memory,
+ * without a cache or fragmentation.  The cards of one process share their streams.
  */
-#define TORCH_ASSERT_ONLY_METHOD_OPERATORS
+#include "standin.h"
+
 #include <ATen/EmptyTensor.h>
 #include <ATen/detail/PrivateUse1HooksInterface.h>
 #include <ATen/ops/_reshape_alias_native.h>
@@ -13,6 +15,7 @@
 #include <ATen/ops/set_native.h>
 #include <ATen/ops/unfold_native.h>
 #include <ATen/ops/view_native.h>
+#include <c10/core/DeviceGuard.h>
 #include <c10/core/impl/DeviceGuardImplInterface.h>
 #include <torch/library.h>
 
@@ -22,22 +25,21 @@
 #include <map>
 #include <mutex>
 
-namespace at::native
-{
-/* Its header includes the whole dispatcher, which is slow to compile. */
-void cpu_fallback(const c10::OperatorHandle &, torch::jit::Stack *, bool, c10::DispatchKey);
-} // namespace at::native
-
 namespace
 {
+using namespace standin;
 using at::Tensor;
 using std::optional;
 using Bytes = std::shared_ptr<char[]>;
 using Lock = std::lock_guard<std::recursive_mutex>;
 
-constexpr c10::DeviceType TYPE = c10::DeviceType::PrivateUse1;
 constexpr uintptr_t UNMAPPED = uintptr_t(1) << 62;
-const c10::Device DEVICE(TYPE, 0);
+
+struct Block {
+    Bytes bytes;
+    size_t len;
+    Card *card; /* null for pinned host memory */
+};
 
 struct Stream {
     std::deque<std::function<void()>> jobs;
@@ -54,7 +56,8 @@ auto &streams = *new std::deque<Stream>(1);
 auto &pinned = *new std::map<const char *, size_t>;
 std::atomic<size_t> pageable_copies, downloaded_len, uploaded_len;
 thread_local size_t current;
-thread_local int kernel_depth;
+thread_local c10::DeviceIndex current_card;
+c10::DeviceIndex card_count;
 
 void enqueue(size_t stream, std::function<void()> job)
 {
@@ -88,7 +91,18 @@ bool is_pinned(const void *address)
 
 Bytes bytes_of(const c10::DataPtr &pointer)
 {
-    return *static_cast<Bytes *>(pointer.get_context());
+    return static_cast<Block *>(pointer.get_context())->bytes;
+}
+
+void take_memory(Card &card, size_t len)
+{
+    const bool is_injected = card.failing_allocation > 0 && --card.failing_allocation == 0;
+    const bool fits = len == 0 || card.used + len <= card.limit;
+    TORCH_CHECK_WITH(OutOfMemoryError, fits && !is_injected,
+                     "standin out of memory. Tried to allocate ", len, " bytes, with ", card.used,
+                     " of ", card.limit, " in use");
+    card.used += len;
+    card.peak = std::max(card.peak, card.used);
 }
 
 struct Allocator final : c10::Allocator {
@@ -101,19 +115,27 @@ struct Allocator final : c10::Allocator {
     static void release(void *context)
     {
         Lock lock(mutex);
-        pinned.erase(static_cast<Bytes *>(context)->get());
-        delete static_cast<Bytes *>(context);
+        auto *block = static_cast<Block *>(context);
+        if (block->card)
+            block->card->used -= block->len;
+        else
+            pinned.erase(block->bytes.get());
+        delete block;
     }
 
     c10::DataPtr allocate(size_t len) override
     {
-        auto *bytes = new Bytes(new char[len + 1]);
-        memset(bytes->get(), 0xff, len);
-        if (!on_host)
-            return {(void *)(uintptr_t(bytes->get()) | UNMAPPED), bytes, release, DEVICE};
         Lock lock(mutex);
-        pinned[bytes->get()] = len;
-        return {bytes->get(), bytes, release, at::kCPU};
+        Card *card = on_host ? nullptr : &cards[current_card];
+        if (card)
+            take_memory(*card, len);
+        char *bytes = new char[len + 1];
+        memset(bytes, 0xff, len);
+        auto *block = new Block{Bytes(bytes), len, card};
+        if (card)
+            return {(void *)(uintptr_t(bytes) | UNMAPPED), block, release, {TYPE, current_card}};
+        pinned[bytes] = len;
+        return {bytes, block, release, at::kCPU};
     }
 
     void copy_data(void *to, const void *from, size_t len) const override
@@ -125,6 +147,7 @@ struct Allocator final : c10::Allocator {
 
 void resize_storage(const c10::Storage &storage, size_t len)
 {
+    c10::DeviceGuard on_card(storage.device());
     c10::DataPtr fresh = device_memory.allocate(len);
     if (size_t kept = std::min(len, storage.nbytes()))
         enqueue(current, [to = bytes_of(fresh), from = bytes_of(storage.data_ptr()), kept] {
@@ -135,9 +158,10 @@ void resize_storage(const c10::Storage &storage, size_t len)
 }
 
 struct Guard final : c10::impl::DeviceGuardImplInterface {
-    static c10::Stream stream(size_t id)
+    static c10::Stream stream(c10::Device device, size_t id)
     {
-        return c10::Stream(c10::Stream::UNSAFE, DEVICE, id);
+        const c10::DeviceIndex card = device.has_index() ? device.index() : current_card;
+        return c10::Stream(c10::Stream::UNSAFE, {TYPE, card}, id);
     }
 
     c10::DeviceType type() const override
@@ -147,42 +171,48 @@ struct Guard final : c10::impl::DeviceGuardImplInterface {
 
     c10::DeviceIndex deviceCount() const noexcept override
     {
-        return 1;
+        return card_count;
     }
 
-    void setDevice(c10::Device) const override
+    void setDevice(c10::Device device) const override
     {
+        TORCH_CHECK(device.index() < card_count, "CUDA error: invalid device ordinal");
+        uncheckedSetDevice(device);
     }
 
-    void uncheckedSetDevice(c10::Device) const noexcept override
+    void uncheckedSetDevice(c10::Device device) const noexcept override
     {
+        if (device.has_index())
+            current_card = device.index();
     }
 
-    c10::Device exchangeDevice(c10::Device) const override
+    c10::Device exchangeDevice(c10::Device device) const override
     {
-        return DEVICE;
+        const c10::Device previous = getDevice();
+        setDevice(device);
+        return previous;
     }
 
     c10::Device getDevice() const override
     {
-        return DEVICE;
+        return {TYPE, current_card};
     }
 
-    c10::Stream getStream(c10::Device) const noexcept override
+    c10::Stream getStream(c10::Device device) const noexcept override
     {
-        return stream(current);
+        return stream(device, current);
     }
 
-    c10::Stream getDefaultStream(c10::Device) const override
+    c10::Stream getDefaultStream(c10::Device device) const override
     {
-        return stream(0);
+        return stream(device, 0);
     }
 
-    c10::Stream getNewStream(c10::Device, int) const override
+    c10::Stream getNewStream(c10::Device device, int) const override
     {
         Lock lock(mutex);
         streams.emplace_back();
-        return stream(streams.size() - 1);
+        return stream(device, streams.size() - 1);
     }
 
     c10::Stream getStreamFromGlobalPool(c10::Device device, bool) const override
@@ -192,7 +222,7 @@ struct Guard final : c10::impl::DeviceGuardImplInterface {
 
     c10::Stream exchangeStream(c10::Stream next) const noexcept override
     {
-        return stream(std::exchange(current, next.id()));
+        return stream(next.device(), std::exchange(current, next.id()));
     }
 
     void record(void **event, const c10::Stream &on, c10::DeviceIndex,
@@ -326,17 +356,19 @@ Tensor resize_and_copy(const Tensor &source, const Tensor &target)
 }
 
 Tensor empty(c10::IntArrayRef sizes, optional<at::ScalarType> dtype, optional<at::Layout>,
-             optional<at::Device>, optional<bool>, optional<at::MemoryFormat> format)
+             optional<at::Device> device, optional<bool>, optional<at::MemoryFormat> format)
 {
+    c10::OptionalDeviceGuard on_card(device);
     return at::detail::empty_generic(sizes, &device_memory,
                                      c10::DispatchKeySet(c10::DispatchKey::PrivateUse1),
                                      c10::dtype_or_default(dtype), format);
 }
 
 Tensor empty_strided(c10::IntArrayRef sizes, c10::IntArrayRef strides,
-                     optional<at::ScalarType> dtype, optional<at::Layout>, optional<at::Device>,
-                     optional<bool>)
+                     optional<at::ScalarType> dtype, optional<at::Layout>,
+                     optional<at::Device> device, optional<bool>)
 {
+    c10::OptionalDeviceGuard on_card(device);
     return at::detail::empty_strided_generic(sizes, strides, &device_memory,
                                              c10::DispatchKeySet(c10::DispatchKey::PrivateUse1),
                                              c10::dtype_or_default(dtype));
@@ -353,13 +385,6 @@ Tensor &set_storage(Tensor &tensor, c10::Storage storage, int64_t offset, c10::I
         impl->set_sizes_and_strides(sizes, strides);
     impl->set_storage_offset(offset);
     return tensor;
-}
-
-void run_on_cpu(const c10::OperatorHandle &op, torch::jit::Stack *stack)
-{
-    kernel_depth++;
-    std::shared_ptr<void> leave(nullptr, [](void *) { kernel_depth--; });
-    at::native::cpu_fallback(op, stack, false, c10::DispatchKey::CPU);
 }
 
 /* Jobs own the memory that they use, so a missing call of this goes unnoticed. */
@@ -388,12 +413,12 @@ TORCH_LIBRARY_IMPL(aten, PrivateUse1, kernels)
     kernels.impl("set_.source_Storage_storage_offset", set_storage);
     kernels.impl("record_stream", record_stream);
 }
-
-TORCH_LIBRARY_IMPL(_, PrivateUse1, others)
-{
-    others.fallback(torch::CppFunction::makeFromBoxedFunction<&run_on_cpu>());
-}
 } // namespace
+
+extern "C" Card *standin_add_card()
+{
+    return card_count < CARDS_MAX ? &cards[card_count++] : nullptr;
+}
 
 extern "C" size_t standin_pinned_buffers()
 {
