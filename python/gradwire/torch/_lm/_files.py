@@ -1,58 +1,125 @@
 # SPDX-License-Identifier: MIT
 """The base model's files: finding them, reading them without running their code, and never writing over them."""
-import json
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from transformers import AutoConfig, AutoTokenizer
-from transformers.utils import cached_file
-
+from ..._json_files import read_object as read_object
 from ...errors import InputError
 from .._common._safetensors import read_header
-from ..split._language import check_config
+from ._hub import Repository
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
 GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"
+VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
+COMPANIONS = (*VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
+              "chat_template.jinja", GENERATION)
+
+Check = Callable[[dict[str, Any]], None]  # raises if a config is not acceptable
 
 
-def read_object(path: Path) -> dict[str, Any]:
-    try:
-        value = json.loads(path.read_bytes())
-    except (ValueError, RecursionError) as error:
-        raise InputError(f"{path} is not JSON: {error}") from None
-    if not isinstance(value, dict):
-        raise InputError(f"{path} is not a JSON object")
-    return value
+class ModelFiles:
+    """A model in a directory, or one commit of a model on the hub, whose files are downloaded as they are asked for.
 
+    Only `read_config` and `load_tokenizer` need transformers.
+    """
 
-def _find(model: str, name: str) -> Path | None:
-    """Downloads it if the model is on the hub."""
-    if os.path.isdir(model):
-        return Path(model, name) if Path(model, name).is_file() else None
-    from huggingface_hub import hf_hub_download
-    from huggingface_hub.errors import EntryNotFoundError
+    def __init__(self, name: str, revision: str | None = None, *, downloads: bool = True) -> None:
+        self._name = name
+        self._hub = None if os.path.isdir(name) else Repository(name, revision, downloads=downloads)
 
-    try:
-        return Path(hf_hub_download(model, name))
-    except EntryNotFoundError:
-        return None
-    except (OSError, ValueError) as error:
-        raise InputError(f"{model} is no directory, and cannot be downloaded from the Hugging Face Hub: "
-                         f"{' '.join(str(error).split())}") from None
+    @property
+    def commit(self) -> str | None:
+        """It is known once a file has been found. A directory has none."""
+        return self._hub.commit if self._hub else None
+
+    def find(self, file: str, *, is_optional: bool = False) -> Path | None:
+        if self._hub:
+            return self._hub.find(file, is_optional=is_optional)
+        path = Path(self._name, file)
+        return path if path.is_file() else None
+
+    def find_config(self, check: Check | None = None) -> Path:
+        path = self.find(CONFIG)
+        if not path and self.find(ADAPTER_CONFIG, is_optional=True):
+            raise InputError(f"{self._name} is an adapter; expected a whole model, such as the model/ that --merge "
+                             "writes")
+        if not path:
+            raise InputError(f"{self._name} has no {CONFIG}; expected the directory of a Hugging Face model, or its "
+                             "name on the hub")
+        if check:
+            check(read_object(path))
+        if path.with_name(ADAPTER_CONFIG).exists():
+            raise InputError(f"{self._name} also has an {ADAPTER_CONFIG}, which transformers would apply; merge the "
+                             "adapter, or move it to a different directory")
+        return path
+
+    def find_companions(self) -> dict[str, Path]:
+        """Returns those of the tokenizer's files and the generation config that the model has."""
+        return {name: path for name in COMPANIONS if (path := self.find(name, is_optional=True))}
+
+    def find_weights(self) -> dict[str, Path]:
+        """Returns the single safetensors file, or the index and its shards."""
+        has_cached_index = self._hub is not None and self._hub.is_cached(INDEX)
+        if single := self.find(WEIGHTS, is_optional=has_cached_index):
+            return {WEIGHTS: single}
+        index = self.find(INDEX)
+        if not index:
+            raise InputError(f"{self._name} has no {WEIGHTS} or {INDEX}; .bin files can hold code and cannot be read "
+                             "in parts, so convert them with save_pretrained")
+        shards = read_object(index).get("weight_map")
+        if not isinstance(shards, dict) or not shards:
+            raise InputError(f"{index} has no weight_map")
+        files = {INDEX: index}
+        for shard in sorted(set(map(str, shards.values()))):
+            is_allowed = Path(shard).name == shard and shard.endswith(".safetensors")
+            path = self.find(shard) if is_allowed else None
+            if not path:
+                raise InputError(f"{self._name} lacks the shard {shard}; expected a safetensors file beside the index")
+            files[shard] = path
+        return files
+
+    def find_all(self) -> dict[str, Path]:
+        """Returns the files that training needs, by name. The tokenizer and its chat template stay on the host."""
+        files = {CONFIG: self.find_config(), **self.find_weights()}
+        for path in files.values():
+            if path.suffix == ".safetensors":
+                read_header(path)  # refuses an incomplete file
+        if generation := self.find(GENERATION, is_optional=True):
+            files[GENERATION] = generation
+        return {name: path.absolute() for name, path in files.items()}
+
+    def read_config(self) -> Any:
+        from transformers import AutoConfig
+
+        from ..split._language import check_config
+
+        return AutoConfig.from_pretrained(self.find_config(check_config).parent, trust_remote_code=False)
+
+    def load_tokenizer(self) -> Any:
+        from transformers import AutoTokenizer
+
+        self.find_companions()  # transformers would take a failed request for a file that does not exist
+        try:
+            tokenizer = AutoTokenizer.from_pretrained(self._name, revision=self.commit, trust_remote_code=False)
+        except (OSError, ValueError) as error:
+            raise InputError(f"cannot load the tokenizer of {self._name}: {' '.join(str(error).split())}") from None
+        if len(tokenizer) <= len(tokenizer.added_tokens_decoder):  # transformers makes an empty one from the config
+            raise InputError(f"{self._name} has no tokenizer; copy its tokenizer.json and tokenizer_config.json there")
+        return tokenizer
 
 
 def read_config(model: str) -> Any:
-    if not (path := _find(model, CONFIG)) and _find(model, ADAPTER_CONFIG):
-        raise InputError(f"{model} is an adapter; expected a whole model, such as the model/ that --merge writes")
-    if not path:
-        raise InputError(f"{model} has no {CONFIG}, or cannot be reached; expected the directory of a Hugging Face "
-                         "model, or its name on the hub")
-    check_config(read_object(path))
-    if path.with_name(ADAPTER_CONFIG).exists():
-        raise InputError(f"{model} also has an {ADAPTER_CONFIG}, which transformers would apply; merge the adapter, or "
-                         "move it to a different directory")
-    return AutoConfig.from_pretrained(path.parent, trust_remote_code=False)
+    return ModelFiles(model).read_config()
+
+
+def find_files(model: str) -> dict[str, Path]:
+    return ModelFiles(model).find_all()
+
+
+def load_tokenizer(model: str | Path) -> Any:
+    return ModelFiles(str(model)).load_tokenizer()
 
 
 def context_max(config: Any) -> int | None:
@@ -63,42 +130,9 @@ def vocabulary(config: Any) -> int:
     return int(config.get_text_config().vocab_size)
 
 
-def find_files(model: str) -> dict[str, Path]:
-    """Those that training needs, by name. The tokenizer and its chat template stay on the host."""
-    names = [WEIGHTS]
-    if not _find(model, WEIGHTS):
-        if not (index := _find(model, INDEX)):
-            raise InputError(f"{model} has no {WEIGHTS} or {INDEX}; a .bin file can hold code, so convert it with "
-                             "save_pretrained")
-        shards = read_object(index).get("weight_map")
-        if not isinstance(shards, dict) or not shards:
-            raise InputError(f"{index} has no weight_map")
-        names = [INDEX, *sorted(set(map(str, shards.values())))]
-    files = {}
-    for name in (CONFIG, *names):
-        is_allowed = name in (CONFIG, INDEX) or Path(name).name == name and name.endswith(".safetensors")
-        if not (path := _find(model, name) if is_allowed else None):
-            raise InputError(f"{model} lacks the safetensors file {name}")
-        if name.endswith(".safetensors"):
-            read_header(path)  # refuses an incomplete one
-        files[name] = path.absolute()
-    generation = _find(model, GENERATION)
-    return {**files, GENERATION: generation.absolute()} if generation else files
-
-
-def load_tokenizer(model: str | Path) -> Any:
-    try:
-        tokenizer = AutoTokenizer.from_pretrained(model, trust_remote_code=False)
-    except (OSError, ValueError) as error:
-        raise InputError(f"cannot load the tokenizer of {model}: {' '.join(str(error).split())}") from None
-    if len(tokenizer) <= len(tokenizer.added_tokens_decoder):  # transformers makes an empty one from the config
-        raise InputError(f"{model} has no tokenizer; copy its tokenizer.json and tokenizer_config.json there")
-    return tokenizer
-
-
 def check_save(models: set[str], is_model: bool, out: Path) -> None:
     """Compares files, not names, because links and the hub's cache give a model several."""
-    directories = [Path(name) if os.path.isdir(name) else Path(cached_file(name, CONFIG)).parent for name in models]
+    directories = [Path(name) if os.path.isdir(name) else ModelFiles(name).find_config().parent for name in models]
     files = [path for directory in directories for path in directory.iterdir() if path.is_file()]
     for path in out.resolve().glob("*"):
         if path.is_file() and any(map(path.samefile, files)):

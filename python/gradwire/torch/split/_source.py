@@ -1,29 +1,21 @@
 # SPDX-License-Identifier: MIT
 """Finds a model's files on some rank, or has one rank download them. Gives the others the config and tokenizer."""
-import contextlib
 import functools
 import json
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ..._cache import cache_path
 from ...errors import InputError
 from .._common._hashing import checksum
 from .._common._safetensors import Spec, Stored, file_pieces, read_header, write
+from .._lm._files import COMPANIONS, CONFIG, INDEX, VOCABULARIES, WEIGHTS, Check, ModelFiles, read_object
 from ._catalog import Catalog, digest_of, is_cached
 from ._group import Group
 
-CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
-_VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
-COMPANIONS = (*_VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
-              "chat_template.jinja", "generation_config.json")
-_ADAPTER = "adapter_config.json"
 _SAMPLED_BYTES = 4096  # of each tensor, to tell models apart without reading them
-
-Finder = Callable[[str], Path | None]  # the path of one of a model's files
-Check = Callable[[dict[str, Any]], None]  # of its config
 
 
 class Source(NamedTuple):
@@ -53,62 +45,18 @@ def _file_id(path: Path) -> list[int] | None:
     return [status.st_ino, status.st_size, status.st_mtime_ns]
 
 
-def _read_json(path: Path) -> dict[str, Any]:
-    with contextlib.suppress(ValueError, RecursionError):
-        if isinstance(value := json.loads(path.read_bytes()), dict):
-            return value
-    raise InputError(f"{path} is not a JSON object")
-
-
-def _tensors(name: str, find: Finder) -> dict[str, Stored]:
-    if single := find(WEIGHTS):
-        return read_header(single)
-    index = find(INDEX)
-    if not index:
-        raise InputError(f"{name} has no {WEIGHTS} or {INDEX}; weights in .bin files cannot be read in parts, so "
-                         "convert them with save_pretrained")
-    shards, tensors = _read_json(index).get("weight_map"), {}
-    if not isinstance(shards, dict):
-        raise InputError(f"{index} has no weight_map")
-    for shard in sorted(set(map(str, shards.values()))):
-        path = find(shard) if Path(shard).name == shard else None
-        if not path:
-            raise InputError(f"{name} lacks the shard {shard}")
-        tensors.update(read_header(path))
+def _tensors(files: ModelFiles) -> dict[str, Stored]:
+    tensors = {}
+    for name, path in files.find_weights().items():
+        if name != INDEX:
+            tensors.update(read_header(path))
     return tensors
 
 
-def _open(name: str, find: Finder, check: Check) -> _Copy:
-    config = find(CONFIG)
-    if not config:
-        raise InputError(f"{name} has no {CONFIG}, or cannot be reached")
-    check(_read_json(config))
-    if (config.parent / _ADAPTER).is_file():
-        raise InputError(f"{name} also has an {_ADAPTER}, which transformers would apply; merge the adapter, or move "
-                         "it to a different directory")
-    tensors = _tensors(name, find)
-    for companion in COMPANIONS:
-        find(companion)
-    return _Copy(config.parent, tensors)
-
-
-def _in_directory(directory: Path) -> Finder:
-    return lambda file: directory / file if (directory / file).is_file() else None
-
-
-def _on_hub(name: str, *, downloads: bool) -> Finder:
-    from huggingface_hub import hf_hub_download
-    from huggingface_hub.errors import EntryNotFoundError
-
-    def find(file: str) -> Path | None:
-        try:
-            return Path(hf_hub_download(name, file, local_files_only=not downloads))
-        except EntryNotFoundError:
-            return None
-        except (OSError, ValueError) as error:
-            raise InputError(f"cannot download {name}: {' '.join(str(error).split())}") from None
-
-    return find
+def _open(files: ModelFiles, check: Check) -> _Copy:
+    directory = files.find_config(check).parent
+    files.find_companions()
+    return _Copy(directory, _tensors(files))
 
 
 def _open_local(name: str, is_path: bool, check: Check | None) -> _Copy:
@@ -116,14 +64,14 @@ def _open_local(name: str, is_path: bool, check: Check | None) -> _Copy:
     if not check and path.is_file():
         return _Copy(path.parent, read_header(path))
     if path.is_dir():
-        find = _in_directory(path)
-        return _open(name, find, check) if check else _Copy(path, _tensors(name, find))
+        files = ModelFiles(name)
+        return _open(files, check) if check else _Copy(path, _tensors(files))
     if is_path or not check:
         raise InputError(f"{name} is not a directory" if check else f"{name} does not exist")
-    find = _on_hub(name, downloads=False)
-    if not any(map(find, _VOCABULARIES)):
+    files = ModelFiles(name, downloads=False)
+    if not any(map(files.find, VOCABULARIES)):
         raise InputError(f"{name} is not in the hub's cache with its tokenizer")
-    return _open(name, find, check)
+    return _open(files, check)
 
 
 def _attempt(group: Group, open_copy: Callable[[], _Copy] | None) -> tuple[_Copy | None, list[str | None]]:
@@ -145,7 +93,7 @@ def _find_copy(group: Group, name: str, check: Check | None) -> _Copy | None:
         return copy
     if check and not is_path:
         for rank in range(group.size):
-            download = functools.partial(_open, name, _on_hub(name, downloads=True), check)
+            download = functools.partial(_open, ModelFiles(name), check)
             copy, latest = _attempt(group, download if rank == group.rank else None)
             reasons[rank] = latest[rank]
             if None in reasons:
@@ -155,7 +103,7 @@ def _find_copy(group: Group, name: str, check: Check | None) -> _Copy | None:
 
 
 def _fingerprint(copy: _Copy, has_config: bool) -> str:
-    crc = checksum(json.dumps(_read_json(copy.directory / CONFIG), sort_keys=True) if has_config else "")
+    crc = checksum(json.dumps(read_object(copy.directory / CONFIG), sort_keys=True) if has_config else "")
     for name, stored in sorted(copy.tensors.items()):
         start = file_pieces(stored.path, min(stored.spec.nbytes, _SAMPLED_BYTES), stored.offset)
         crc = checksum([name, stored.spec, list(start)], crc)
@@ -165,7 +113,7 @@ def _fingerprint(copy: _Copy, has_config: bool) -> str:
 def _share_small_files(group: Group, copy: _Copy | None) -> Path:
     """From the rank that has the most. They are cached together, because transformers reads a directory."""
     own = {}
-    for path in map(_in_directory(copy.directory), (CONFIG, *COMPANIONS)) if copy else ():
+    for path in map(ModelFiles(str(copy.directory)).find, (CONFIG, *COMPANIONS)) if copy else ():
         if path:
             own[path.name] = Stored(Spec("U8", [path.stat().st_size]), path)
     offers = group.gather({name: [file.spec.nbytes, digest_of(file.pieces())] for name, file in own.items()})
@@ -201,6 +149,6 @@ def find_source(group: Group, name: str, check: Check | None) -> Source:
     directory = _share_small_files(group, copy) if check else Path(name)
     with group.together():
         if check:  # the config may have come from a peer
-            check(_read_json(directory / CONFIG))
+            check(read_object(directory / CONFIG))
     return Source(directory, Catalog(group, copy.tensors if copy else {}, caches=True),
                   next(filter(None, group.gather(fingerprint))), file_ids)
