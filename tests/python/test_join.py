@@ -17,6 +17,7 @@ from gradwire.cli._job_directory import JobDirectory
 from gradwire.cli._ledger import Ledger
 from gradwire.cli._ticket import Address, Ticket
 from gradwire.cli.host import Host, Job
+from gradwire.finetune._settings import Settings
 from join_case import LOOPBACK, JoinCase, wait_until
 
 # Keeps the host's command running until the test makes the file `end`.
@@ -259,7 +260,7 @@ class ResultTest(JoinCase):
             self.enterContext(context)
 
     def attempt(self, kind, saved):
-        settings = {"script": "t.py", "arguments": [], "rank": 8}
+        settings = {"script": "t.py", "arguments": []} if kind == "run" else Settings(8, 8, 1, 0.01, 8)._asdict()
         job = Job(settings, {"t.py" if kind == "run" else "d.txt": self.root / "mock/t.py"}, has_result=kind != "run")
         (self.root / "saved").unlink(missing_ok=True)
         with Host(argparse.Namespace(listen="127.0.0.1:0", address=[], nodes=2), kind, self.out) as host:

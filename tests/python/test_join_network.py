@@ -124,6 +124,7 @@ class NetworkTest(JoinCase):
         hidden = self.start("hidden", *join[1:], environment=paced)
         host.wait_for("(?s)Elastic on 2 devices.*took step 3\n")
         hidden.wait_for("(?s)received .*took step 3\n")
+        wait_until(lambda: "has_steps" in json.loads((self.root / "host/tuned/.gradwire/run.json").read_text()))
 
         host.kill()
         hidden.wait_for("lost the host")

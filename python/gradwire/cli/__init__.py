@@ -10,7 +10,7 @@ from ..errors import Error, InputError, NumericError, PeerError
 
 # Each module has add_arguments(parser) and main(args), which returns the exit code.
 _COMMANDS = {
-    "finetune": ("gradwire.finetune", "fine-tune a language model, and print a ticket for other machines"),
+    "finetune": ("gradwire.cli._finetune", "fine-tune a language model, and print a ticket for other machines"),
     "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
     "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),

@@ -11,8 +11,9 @@ from ..errors import Error, InputError
 from ._machine import installed_version, own_version
 from ._messages import Message
 
+QUANTIZER = "bitsandbytes"  # `finetune` needs it only for a base model in 4 bits
 # Those of them that a job imports are compared between the machines.
-PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", "bitsandbytes")
+PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", QUANTIZER)
 _MINIMUMS = {"torch": (2, 10), "transformers": (5, 3), "peft": (0, 18)}
 _VIEWED_MAX = 1 << 20  # bytes of a file
 _LISTED_MAX = 40
@@ -20,6 +21,11 @@ _LISTED_MAX = 40
 
 def _numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"[0-9]{1,9}", version)[:2]))
+
+
+def require_quantizer() -> None:
+    if not installed_version(QUANTIZER):
+        raise InputError(f"the run stores the model in 4 bits, which needs {QUANTIZER}. Run: pip install {QUANTIZER}")
 
 
 def check_packages(welcome: Message) -> None:

@@ -11,24 +11,25 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 from .._cache import cache_directory, cache_path
 from .._terminal import counted, log, parse_size, size_text, write
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
-from ._consent import check_packages, confirm
+from ._consent import QUANTIZER, check_packages, confirm, require_quantizer
 from ._dialling import reach
 from ._fetch import Fetch, Source
 from ._job_directory import JobDirectory
-from ._kinds import KINDS, RUN, prepare, script_command
+from ._kinds import FINETUNE, KINDS, RUN, prepare, script_command
 from ._link import Link, Server, dial, dial_all
-from ._machine import devices_text, this_machine
+from ._machine import own_version, this_machine
 from ._manifest import Entry, Manifest, offer, offer_all, parse_manifest, total_size
 from ._messages import PROTOCOL, Disconnected, Message
 from ._processes import POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, try_lock, write_private
 from ._roster import PEERS_MAX
 from ._ticket import Ticket
+from ._usable import Usable, add_memory_argument, apply_memory_limit
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone
@@ -44,6 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
                         help="the most that the job's files may add up to (default 64G)")
     parser.add_argument("--wait", type=int, default=10, metavar="SECONDS",
                         help="time to try to reach the host at the start (default 10)")
+    add_memory_argument(parser)
 
 
 class _Ended(Exception):
@@ -67,6 +69,7 @@ class _Joiner:
         self._delivered: Manifest = {}  # since the members started
         self._outcome: str | None = None
         self._kind = ""
+        self._quantizer_version: str | None = None  # on the host
         write_private(self._key_file, ticket.key.hex())
         shutil.rmtree(self._offered, ignore_errors=True)
         self._offered.mkdir()
@@ -118,6 +121,8 @@ class _Joiner:
     def _greet(self, port: int) -> None:
         self._link.send("hello", protocol=PROTOCOL, run=self._ticket.run)
         welcome = self._await("welcome")
+        if welcome["kind"] == FINETUNE:  # only the job will show whether it is needed
+            self._quantizer_version = welcome["packages"].pop(QUANTIZER, None)
         check_packages(welcome)
         if welcome["kind"] not in KINDS or self._kind not in ("", welcome["kind"]):
             raise InputError(f"the host's job is of an unknown kind; expected {' or '.join(KINDS)}")
@@ -194,6 +199,20 @@ class _Joiner:
             log(f"received {size_text(size)} in {seconds:.1f} s ({size * 8e-6 / seconds:.1f} Mbit/s) from "
                 + " and ".join(peer.rpartition(":")[0] for peer in fetch.received))
 
+    def _check_can_help(self, settings: dict[str, Any]) -> Usable:
+        """Raises unless this machine has a device and the packages for the job."""
+        usable = Usable(self._machine, self._kind, settings)
+        if not usable.indices:
+            remedy = "Raise --memory or free some memory" if self._args.memory else "Free some memory"
+            raise InputError(f"{'; '.join(usable.refusals)}. {remedy}, and join again")
+        for refusal in usable.refusals:
+            log(refusal)
+        if self._kind == FINETUNE and settings["precision"] == "nf4":
+            if self._quantizer_version:
+                check_packages({"version": own_version(), "packages": {QUANTIZER: self._quantizer_version}})
+            require_quantizer()
+        return usable
+
     def _start(self, job: Message) -> None:
         """Members that still run the same job reconnect by themselves."""
         manifest = parse_manifest(job["files"], allows_code=self._kind == RUN)
@@ -202,6 +221,7 @@ class _Joiner:
             return
         self.members.stop()
         command = script_command(job["settings"], manifest) if self._kind == RUN else None
+        usable = self._check_can_help(job["settings"])
         self._fetch(manifest, job["peers"])
         files = {name: cache_path(entry.digest) for name, entry in manifest.items()}
         if command and identity != self._accepted:
@@ -214,10 +234,10 @@ class _Joiner:
         (self._directory / "complete").unlink(missing_ok=True)
         self._job.set_shipped(manifest)
         launch = prepare(self._kind, self._job.path, job["settings"], files)
-        log(f"starting {counted(len(self._machine.devices), 'member')} on {devices_text(self._machine)}")
+        log(usable.starting_text())
         self.members.start(launch.command, launch.folder, self._machine,
                            {**launch.environment, "GRADWIRE_JOIN": str(self._address),
-                            "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "0"})
+                            "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "0"}, usable.indices)
         self._started, self._delivered = identity, {}
 
     def _has_result(self) -> bool:
@@ -245,6 +265,9 @@ class _Joiner:
         if code not in (0, STOPPED):
             log(f"a member on this machine {ending_text(code)}; the same command joins again")
             return code if code > 0 else 1
+        if self._outcome == "planned":
+            log("the host has only asked for a plan; the run itself will have a new ticket")
+            return 0
         if self._outcome == "finished" or (code == 0 and not self._outcome):
             if self._outcome or any(self._directory.glob("finished-*")):
                 _records.note_finished(self._ticket.run)
@@ -281,6 +304,7 @@ def _free_slot(run: str) -> tuple[Path, IO[str]]:
 
 
 def main(args: argparse.Namespace) -> int:
+    apply_memory_limit(args)
     ticket = _read_ticket(args)
     if _records.has_finished(ticket.run):
         log(_FINISHED)

@@ -109,7 +109,7 @@ class Processes:
 
 
 class Members:
-    """One process for each of the machine's devices."""
+    """One process for each of the machine's usable devices."""
 
     def __init__(self, processes: Processes, directory: Path) -> None:
         """`directory` is private to this command."""
@@ -122,16 +122,19 @@ class Members:
     def _marker(self, index: int) -> Path:
         return self._directory / f"finished-{index}"
 
-    def start(self, command: Sequence[str | Path], folder: Path, machine: Machine, added: Mapping[str, str]) -> None:
+    def start(self, command: Sequence[str | Path], folder: Path, machine: Machine, added: Mapping[str, str],
+              devices: Sequence[int]) -> None:
+        """`devices` has the indices of the machine's devices that get a member."""
         inherited = {name: value for name, value in os.environ.items() if name not in (*_LAUNCHER, TICKET_VARIABLE)}
         if search := inherited.get("PYTHONPATH"):  # a relative entry would be searched among the received files
             inherited["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search.split(os.pathsep)))
         self.all, self._late, self._late_time = [], [], None
-        for index, device in enumerate(device_environments(machine)):
+        environments = device_environments(machine)
+        for index, device in enumerate(devices):
             self._marker(index).unlink(missing_ok=True)
             own = {"GRADWIRE_LOCAL_MEMBER": str(index), _finished.VARIABLE: str(self._marker(index))}
             self.all.append(self._processes.start(command, signal.SIGTERM, cwd=folder,
-                                                  env={**inherited, **added, **device, **own}))
+                                                  env={**inherited, **added, **environments[device], **own}))
 
     def note_run_finished(self) -> None:
         """Members that have not taken part in the end are killed soon."""

@@ -19,6 +19,7 @@ from ._manifest import Manifest, parse_manifest, total_size
 from ._messages import PROTOCOL, Disconnected, Message, parse_machine
 from ._processes import POLL_S, ending_text
 from ._ticket import Address
+from ._usable import Usable
 
 MACHINES_MAX = 64
 PEERS_MAX = 2  # offered to a machine as further sources
@@ -50,7 +51,7 @@ class Roster:
         self._lock = threading.Lock()
         self.waiting_text = "the host is preparing the job"
         self.job: tuple[dict[str, Any], Manifest] | None = None
-        self.outcome: str | None = None  # "finished", "stopped" or "failed"
+        self.outcome: str | None = None  # "finished", "stopped", "failed" or "planned"
         self.has_failure = False  # of a joiner's member
         self.failed_at_end: list[str] = []  # machines with a member that failed after the run's last step
         self.ledger = Ledger(directory / "joiners.json")
@@ -120,6 +121,8 @@ class Roster:
             if outcome != self.outcome:
                 link.send("ended", outcome=(outcome := self.outcome))
             elif not outcome and not has_job and self.job:
+                for refusal in Usable(joiner.machine, self._welcome.kind, self.job[0]).refusals:
+                    log(refusal)
                 link.send("job", settings=self.job[0], files=self.job[1], peers=self._peers(joiner))
                 has_job = True
             elif not outcome and not has_job and text != self.waiting_text:

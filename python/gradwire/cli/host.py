@@ -14,7 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any, Self
+from typing import Any, Self
 
 from .._native import library, program
 from .._terminal import counted, log
@@ -26,16 +26,17 @@ from ._link import Server, own_hosts
 from ._machine import Machine, installed_version, this_machine
 from ._manifest import check_names, offer_all
 from ._messages import encode
-from ._processes import POLL_S, Members, Process, Processes, ending_text, try_lock, write_private
+from ._processes import POLL_S, Members, Process, Processes, ending_text, write_private
 from ._roster import MACHINES_MAX, Roster, Welcome
+from ._stored_run import StoredRun, Upgrade
 from ._ticket import ADDRESSES_MAX, Address, Ticket
+from ._usable import Usable
 
 _PORT, _PORTS_TRIED = 7171, 64
-_LOCK_S = 15  # the members of a killed command have 10 s to write their checkpoints
 _FAREWELL_S = 2  # for connected machines to learn the outcome
 _RESULT_S = 60  # for the machine that has the result to connect again
+_STEP_POLL_S = 2  # between questions to the coordinator, until the first step
 _MEMBERS_MAX = 64
-_COORDINATOR = "coordinator"
 
 
 @dataclasses.dataclass
@@ -81,14 +82,16 @@ class Host:
     """A context. Opened again with the same `out` and `identity`, it resumes an unfinished run under its ticket."""
 
     def __init__(self, args: argparse.Namespace, kind: str, out: Path, identity: Any = None,
-                 packages: Sequence[str] = ()) -> None:
+                 packages: Sequence[str] = (), upgrade: Upgrade | None = None) -> None:
         self._args, self._kind, self.out = args, kind, out.absolute()
         self._identity = json.loads(json.dumps([kind, identity], default=str))
         self._packages = {name: version for name in packages if (version := installed_version(name))}
-        self._private = self.out / ".gradwire"
-        self.directory, self.scratch = self._private / "job", self._private / "scratch"
+        self._stored, self._upgrade = StoredRun(self.out), upgrade
+        self._private = self._stored.private
+        self.directory, self.scratch = self._stored.job, self._private / "scratch"
         self._key_file = self._private / "key"
         self._machines: list[Machine] = []
+        self._next_step_poll = 0.0
         self._stack = contextlib.ExitStack()
 
     @staticmethod
@@ -100,9 +103,10 @@ class Host:
 
     def __enter__(self) -> Self:
         with self._stack as stack:
-            lock = stack.enter_context(self._lock())
+            lock = stack.enter_context(self._stored.lock())
             self._record = self._read_record()
-            self.earlier_settings: dict[str, Any] | None = self._record.get("settings")
+            has_taken_steps = self._stored.has_taken_steps(self._record)  # until then, no setting is binding
+            self.earlier_settings: dict[str, Any] | None = self._record["settings"] if has_taken_steps else None
             shutil.rmtree(self._private / "offered", ignore_errors=True)
             for directory in (self.directory, self.scratch, self._private / "offered"):
                 directory.mkdir(exist_ok=True)
@@ -119,37 +123,20 @@ class Host:
             while self._roster.joiners() and time.monotonic() < deadline:
                 time.sleep(POLL_S)
 
-    def _lock(self) -> IO[str]:
-        deadline = time.monotonic() + _LOCK_S
-        try:
-            self.out.mkdir(parents=True, exist_ok=True)
-            while not (lock := try_lock(self._private)):
-                if time.monotonic() > deadline:
-                    raise InputError(f"a different gradwire command is using {self.out}; stop it, or change --out")
-                time.sleep(POLL_S)
-        except OSError as error:
-            raise InputError(f"cannot write to {self.out}: {error.strerror}; change --out") from None
-        return lock
-
     def _read_record(self) -> dict[str, Any]:
-        path = self._private / "run.json"
-        if path.exists():
-            try:
-                record = dict(json.loads(path.read_text()))
-                Ticket.parse(record["ticket"])
-                is_same = record["identity"] == self._identity and isinstance(record["port"], int)
-            except (ValueError, TypeError, KeyError, AttributeError):
-                raise InputError(f"{path} is damaged; delete it to start a new run") from None
-            if is_same:
-                log(f"resuming the run in {self.out}, with the same ticket")
-                return record
-            if "settings" in record:
-                command = f" (gradwire {record['command']})" if "command" in record else ""
-                raise InputError(f"{self.out} holds an unfinished run with different arguments or files{command}; "
-                                 f"repeat those to resume it, change --out, or delete {self._private} to start anew")
+        record = self._stored.read(self._kind, self._upgrade)
+        command = shlex.join(sys.argv[1:])
+        has_taken_steps = record is not None and self._stored.has_taken_steps(record)
+        if record and record["identity"] == self._identity:
+            log(f"resuming the run in {self.out}, with the same ticket")
+            return record if has_taken_steps else {**record, "command": command}
+        if record and has_taken_steps:
+            earlier = f" (gradwire {record['command']})" if "command" in record else ""
+            raise InputError(f"{self.out} holds an unfinished run with different arguments or files{earlier}; "
+                             f"repeat those to resume it, change --out, or delete {self._private} to start anew")
         self._forget()
-        (self.out / _COORDINATOR / "group.id").unlink(missing_ok=True)
-        return {"identity": self._identity, "command": shlex.join(sys.argv[1:])}
+        self._stored.forget_group()
+        return {"identity": self._identity, "command": command, "events_start": len(self._stored.events())}
 
     def _forget(self) -> None:
         for path in self._private.iterdir():
@@ -158,7 +145,7 @@ class Host:
             elif path.name != "lock":
                 path.unlink()
 
-    def _remember(self, **fields: Any) -> None:
+    def remember(self, **fields: Any) -> None:
         self._record.update(fields)
         write_private(self._private / "run.json", json.dumps(self._record))
 
@@ -185,7 +172,7 @@ class Host:
         else:
             raise PeerError(f"cannot listen at UDP ports {port} and {port + 1} ({reason}); choose others with --listen")
         self.ticket = ticket._replace(addresses=self._addresses(ticket.addresses))
-        self._remember(ticket=self.ticket.word(), port=port)
+        self.remember(ticket=self.ticket.word(), port=port)
 
     def _addresses(self, earlier: list[Address]) -> list[Address]:
         host, port = self._listen
@@ -206,9 +193,9 @@ class Host:
             f"{' or '.join(address.host for address in self.ticket.addresses)}. Keep the ticket secret.")
         print(f"gradwire join {self.ticket.word()}", flush=True)
 
-    def wait_for_machines(self, count: int) -> list[Machine]:
-        """This machine comes first. The run starts once the members of all these have joined."""
-        own, shown = self._machines[0] if self._machines else this_machine(), 0
+    def wait_for_machines(self, count: int, own: Machine | None = None) -> list[Machine]:
+        """This machine, `own`, comes first. The run starts once the members of all these have joined."""
+        own, shown = self._machines[0] if self._machines else own or this_machine(), 0
         while len(machines := [own, *(joiner.machine for joiner in self._roster.joiners())]) < count:
             if shown != (shown := len(machines)):
                 self._roster.waiting_text = f"the run has {shown} of {count} machines"
@@ -217,6 +204,23 @@ class Host:
         self._roster.waiting_text = "the host is preparing the job"
         self._machines = machines[:count]
         return self._machines
+
+    def wait_for_further_machine(self) -> list[Machine]:
+        """Returns all connected machines, as soon as there is one that the previous wait did not return."""
+        own, *known = self._machines
+        self._roster.waiting_text = "the run does not fit yet, and needs a further machine"
+        while True:
+            others = [joiner.machine for joiner in self._roster.joiners()]
+            if any(machine not in known for machine in others):
+                break
+            time.sleep(POLL_S)
+        self._roster.waiting_text = "the host is preparing the job"
+        self._machines = [own, *others]
+        return self._machines
+
+    def end_without_run(self) -> None:
+        """Releases the machines that have connected only to be part of a plan."""
+        self._roster.outcome = "planned"
 
     def _accept_result(self, machine: str, files: Mapping[str, Path]) -> None:
         """The files of a script go to a directory for each machine, since every member may write the same names."""
@@ -244,16 +248,17 @@ class Host:
         return self._kind == FINETUNE and (self._private / "has-result").exists()
 
     def _start_coordinator(self, job: Job) -> Process:
-        members = min(sum(len(machine.devices) for machine in self._machines), _MEMBERS_MAX)
+        usable = sum(len(Usable(machine, self._kind, job.settings).indices) for machine in self._machines)
+        members = min(max(usable, 1), _MEMBERS_MAX)
         if len(self._machines) < self._args.nodes:  # a run that resumes has not waited for them
             members = self._record.get("members", members)
-        self._remember(members=members)
+        self.remember(members=members)
         self._reserved.close()
         with (self._private / "coordinator.log").open("w") as errors:
             # If it were stopped rather than killed with this process, it would stop the other machines' members.
             return self._processes.start(
                 [program("coordinator"), "group", "--listen", str(self._listen), "--token-file", self._key_file,
-                 "--out", self.out / _COORDINATOR, "--nodes", str(members), *job.coordinator_options],
+                 "--out", self._stored.coordinator, "--nodes", str(members), *job.coordinator_options],
                 signal.SIGKILL, stdout=subprocess.DEVNULL, stderr=errors)
 
     def _start_members(self, job: Job, members: Members) -> None:
@@ -263,12 +268,22 @@ class Host:
             launch = prepare(self._kind, self.directory, job.settings, job.files)
         host, port = self._listen
         own = Address("127.0.0.1" if host in ("", "0.0.0.0", "::") else host, port)
+        usable = Usable(self._machines[0], self._kind, job.settings)
+        log(usable.starting_text() if usable.indices else "this machine only hosts; the others train")
         members.start(launch.command, launch.folder, self._machines[0],
                       {**launch.environment, **job.host_environment, "GRADWIRE_JOIN": str(own),
-                       "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "1"})
+                       "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "1"}, usable.indices)
 
     def _others_work(self) -> bool:
         return any(joiner.is_working for joiner in self._roster.joiners())
+
+    def _note_first_step(self) -> None:
+        """If this command is killed, a run of Split may leave no other trace of its steps on this machine."""
+        if self._record.get("has_steps") or time.monotonic() < self._next_step_poll:
+            return
+        if self._stored.live_step():
+            self.remember(has_steps=True)
+        self._next_step_poll = time.monotonic() + _STEP_POLL_S
 
     def _supervise(self, coordinator: Process, members: Members) -> int:
         """Until the members of all machines have ended, or the run cannot go on."""
@@ -278,7 +293,7 @@ class Host:
                 log(f"a member on this machine {ending_text(failure)}")
                 return failure if failure > 0 else 1
             if code == 0 and not self._roster.outcome:
-                self._remember(is_finished=True)
+                self.remember(is_finished=True)
                 self._roster.finish()
                 members.note_run_finished()
             elif code == STOPPED:
@@ -292,14 +307,16 @@ class Host:
                 return 0
             own = members.exit_code()
             if code == 0 and own == 0 and not self._record.get("is_done_here"):
-                self._remember(is_done_here=True)
-            if own is not None and not self._others_work():
+                self.remember(is_done_here=True)
+            has_ended_here = bool(members.all) or code == 0  # a host without members waits for the coordinator
+            if own is not None and has_ended_here and not self._others_work():
                 return 0 if code == 0 else own
+            self._note_first_step()
             time.sleep(POLL_S)
 
     def _train(self, job: Job) -> int:
         if self._record.get("is_finished"):
-            self._remember(is_finished=False, is_done_here=False)
+            self.remember(is_finished=False, is_done_here=False)
         for name in self._roster.ledger.owing():  # the others may not take part this time
             self._roster.ledger.set_owing(name, False)
         members = Members(self._processes, self._private)
@@ -322,7 +339,7 @@ class Host:
     def _collect(self, job: Job) -> None:
         """Raises unless all results are here."""
         roster = self._roster
-        self._remember(is_finished=True, is_done_here=True)
+        self.remember(is_finished=True, is_done_here=True)
         roster.finish()
         if self._kind == FINETUNE and not self._has_result() and (files := regular_files(self.directory / "result")):
             self._store_result(self.out, files)
@@ -338,28 +355,31 @@ class Host:
                 break
             time.sleep(POLL_S)
         if has_failure and not owing:  # no machine has it, so the members must run again
-            self._remember(is_finished=False, is_done_here=False)
+            self.remember(is_finished=False, is_done_here=False)
         source = ", ".join(owing or roster.failed_at_end) or "any machine"
         raise PeerError(f"the run has finished, but no result has arrived from {source}; run the same command here "
                         f"and on the other machines, or delete {self._private} to start anew")
 
-    def _has_begun(self) -> bool:
-        events = self.out / _COORDINATOR / "events.log"
-        return any((self.directory / "state").glob("*")) or (events.exists() and b"run id=" in events.read_bytes())
+    def has_trained(self) -> bool:
+        """Whether an earlier command has left nothing to do but to collect and complete the result."""
+        is_done_here = self._record.get("is_done_here") or not any(self._private.glob("finished-*"))
+        return self._has_result() or bool(self._record.get("is_finished") and is_done_here)
 
     def run(self, job: Job) -> int:
         """Returns the command's exit code. After 0, the result is in `out`, and the ticket is void."""
         check_names(job.files, allows_code=self._kind == RUN)
         if not self._machines:
             self.wait_for_machines(1)
-        self._remember(settings=job.settings)
-        is_done_here = self._record.get("is_done_here") or not any(self._private.glob("finished-*"))
-        if self._has_result() or (self._record.get("is_finished") and is_done_here):
+        if not self.earlier_settings and job.settings != self._record.get("settings"):
+            self._stored.forget_group()
+            shutil.rmtree(self.directory / "state", ignore_errors=True)
+        self.remember(settings=job.settings)
+        if self.has_trained():
             log("the run has finished; collecting its result")
         elif code := self._train(job):
-            if not self._has_begun():  # so different arguments lose nothing
+            if not self._stored.has_taken_steps(self._record):
                 del self._record["settings"]
-                self._remember()
+                self.remember()
             log("run the same command to resume, with the same ticket")
             return code
         self._collect(job)

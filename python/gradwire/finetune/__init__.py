@@ -1,12 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire finetune`: its arguments. PyTorch is imported only after they are parsed. See docs/guide/finetune.md."""
+"""The data, the plan and the member of `gradwire finetune`. Importing this package does not import PyTorch."""
 import argparse
-import codecs
-import importlib.util
-import math
-from pathlib import Path
-
-from ..errors import InputError
+import importlib
+from typing import Any
 
 PACKAGES = ("torch", "transformers", "peft")  # that every machine needs
 
@@ -17,78 +13,8 @@ def positive(text: str) -> int:
     return int(text)
 
 
-def _rate(text: str) -> float:
-    try:
-        rate = float(text)
-    except ValueError:
-        rate = math.nan
-    if not 0 < rate <= 1:
-        raise argparse.ArgumentTypeError(f"expected a number above 0 and up to 1, such as 2e-4, not {text!r}")
-    return rate
-
-
-def _fields(text: str) -> tuple[str, ...]:
-    names = tuple(name.strip() for name in text.split(","))
-    if len(names) > 2 or not all(names):
-        raise argparse.ArgumentTypeError(f"expected PROMPT,ANSWER or one field of text, not {text!r}")
-    return names
-
-
-def _encoding(text: str) -> str:
-    try:
-        "".encode(text)
-    except LookupError:
-        raise argparse.ArgumentTypeError(f"expected an encoding such as cp1251 or gbk, not {text!r}") from None
-    return codecs.lookup(text).name
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    from ..cli.host import add_host_arguments
-
-    parser.add_argument("model", metavar="MODEL", help="a causal language model: a name on the Hugging Face Hub, or a "
-                        "directory")
-    parser.add_argument("data", metavar="DATA", type=Path, help="text, or chat, ShareGPT, Alpaca or prompt-completion "
-                        "records as JSON, JSON Lines, CSV or Parquet")
-    add_host_arguments(parser)
-    length = parser.add_mutually_exclusive_group()
-    length.add_argument("--steps", type=positive, metavar="N", help="optimizer steps (default: those of --epochs)")
-    length.add_argument("--epochs", type=positive, metavar="N", default=1, help="passes over the data (default 1)")
-    result = parser.add_mutually_exclusive_group()
-    result.add_argument("--merge", action="store_true", help="also save the whole model, with the adapter merged")
-    result.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
-
-    data = parser.add_argument_group("data")
-    data.add_argument("--context", type=positive, metavar="N",
-                      help="the most tokens of a sample (default 1024, and 256 for plain text)")
-    data.add_argument("--validation", type=positive, metavar="N", default=32,
-                      help="the most samples that are held out (default 32)")
-    data.add_argument("--fields", type=_fields, default=(), metavar="PROMPT,ANSWER",
-                      help="your own names of these fields or columns, or of one with text")
-    data.add_argument("--encoding", type=_encoding, metavar="NAME", help="of DATA (default: detected)")
-
-    training = parser.add_argument_group("training")
-    training.add_argument("--batch", type=positive, metavar="N", default=8,
-                          help="samples in a step, over all machines (default 8)")
-    training.add_argument("--lr", type=_rate, help="peak learning rate (default 5e-4, and 5e-5 with --full)")
-    training.add_argument("--rank", type=positive, metavar="N", default=8, help="LoRA's rank (default 8)")
-
-    chosen = parser.add_argument_group("chosen from the machines by default")
-    chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")
-    frozen = chosen.add_mutually_exclusive_group()
-    for name, precision, meaning in (("f32", "float32", "float32, also on a GPU"), ("bf16", "bfloat16", "bfloat16"),
-                                     ("nf4", "nf4", "4 bits; implies --split, and needs bitsandbytes")):
-        frozen.add_argument(f"--frozen-{name}", dest="precision", action="store_const", const=precision,
-                            help=f"store the frozen weights in {meaning}")
-    chosen.add_argument("--split", action="store_true", help="divide the layers among the machines")
-
-
-def main(args: argparse.Namespace) -> int:
-    if missing := [name for name in PACKAGES if not importlib.util.find_spec(name)]:
-        raise InputError(f"finetune needs {', '.join(missing)}; run `pip install {' '.join(missing)}`")
-    from ..torch._internals import require_torch, require_transformers
-
-    require_torch("gradwire finetune")
-    require_transformers("gradwire finetune", peft=True)
-    from ._host import fine_tune
-
-    return fine_tune(args)
+def __getattr__(name: str) -> Any:
+    """Release 0.3.0 had the command's two functions here. Nothing in this package uses these aliases."""
+    if name not in ("add_arguments", "main"):
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(importlib.import_module("gradwire.cli._finetune"), name)

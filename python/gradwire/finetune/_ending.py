@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """The tokens at which a model stops. A base model's chat template may end an answer with a different one."""
-import json
 from pathlib import Path
 from typing import Any
 
@@ -33,11 +32,3 @@ def adopt_end_token(tokenizer: Any, ends: list[int]) -> list[int]:
     log(f"warning: answers end with {tokenizer.eos_token}, at which the base model does not stop. A saved model will; "
         "with the adapter, pass eos_token_id=tokenizer.eos_token_id to generate")
     return [token, *ends]
-
-
-def save_end_tokens(directory: Path, ends: list[int]) -> None:
-    path, partial = directory / GENERATION, directory / f"{GENERATION}.partial"
-    fields = {**(read_object(path) if path.exists() else {}), "eos_token_id": ends}
-    fields.pop("_from_model_config", None)  # with it, transformers may take the values of config.json again
-    partial.write_text(json.dumps(fields, indent=2) + "\n")
-    partial.replace(path)

@@ -10,18 +10,18 @@ from typing import Any, BinaryIO, NamedTuple
 import numpy as np
 from tqdm import tqdm
 
-from .._terminal import plain
 from ..errors import InputError
 from ._chat import Chat, Encoded
 from ._formats import DataFile
 from ._records import BadRecord, Conversation, Layouts
+from ._summary import printable
 from ._tokens import NO_TARGET, POSITION, TOKENS, TRAINING, VALIDATION, WORD
 
 TEXT_CONTEXT, RECORD_CONTEXT = 256, 1024  # by default
 _VALIDATION_FRACTION = 0.05
 _BAD_FRACTION_MAX, _BAD_NAMED_MAX, _BAD_AT_START_MAX = 0.1, 10, 100
 _MARGIN, _PIECE_LEN = 1024, 1 << 16  # characters
-_SHOWN_LEN, _SHOWN_TOKENS = 300, 60
+_SHOWN_TOKENS = 60
 
 
 class Reading(NamedTuple):
@@ -55,13 +55,6 @@ def _added_tokens(tokenizer: Any) -> tuple[list[int], list[int]]:
     plain, whole = (tokenizer("a", add_special_tokens=adds)["input_ids"] for adds in (False, True))
     start = whole.index(plain[0]) if plain else len(whole)
     return whole[:start], whole[start + len(plain):]
-
-
-def printable(text: str) -> str:
-    """On one line and without escape sequences, shortened in the middle."""
-    if len(text) > _SHOWN_LEN:
-        text = f"{text[:_SHOWN_LEN // 2]} ... {text[-_SHOWN_LEN // 2:]}"
-    return plain(text)
 
 
 def _counted(count: int, noun: str) -> str:

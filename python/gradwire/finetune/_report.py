@@ -6,14 +6,12 @@ from typing import Any
 
 import torch
 
-from ..errors import InputError
 from ..torch import Split
-from ..torch._lm._files import context_max, read_object
-from ._prepare import printable
+from ..torch._lm._files import context_max
+from ._summary import REPORT, HeldOut
 from ._tokens import IGNORED, TokenSamples
 from ._training import evaluate, forward
 
-REPORT = "report.json"
 _ANSWER_MAX, _OPENING = 40, 16  # tokens that are generated, and those of a text that they continue
 
 Measured = dict[str, Any]  # "loss", and the tokens of an "answer"
@@ -62,26 +60,7 @@ def write_report(directory: Path, before: Measured | None, after: Measured) -> N
     (directory / REPORT).write_text(json.dumps({"before": before, "after": after}) + "\n")
 
 
-def _checked(path: Path, measured: Any, vocabulary: int) -> Measured:
-    answer = measured.get("answer", []) if isinstance(measured, dict) else None
-    is_valid = isinstance(answer, list) and all(type(token) is int and 0 <= token < vocabulary for token in answer)
-    if not is_valid or type(measured.get("loss")) is not float:
-        raise InputError(f"{path} lacks a loss, or has an answer that is not the model's tokens")
-    return dict(measured)
-
-
-def report_lines(directory: Path, validation: TokenSamples, tokenizer: Any) -> list[str]:
-    """The file may come from a peer."""
-    fields = read_object(path := directory / REPORT)
-    times = {name: _checked(path, fields.get(name), validation.vocabulary) for name in ("before", "after")
-             if name == "after" or fields.get(name)}
-    question, expected = _question(validation)
-    texts = {"prompt": question, "expected": expected, **{name: times[name].get("answer", []) for name in times}}
-    lines = ["a held-out sample:"]
-    for name, tokens in texts.items():
-        text = tokenizer.decode(tokens)
-        # A model's config may lack the end token of its chat template.
-        end = text.find(tokenizer.eos_token) if name != "prompt" and tokenizer.eos_token else -1
-        lines.append(f"  {name:8}  {printable(text if end < 0 else text[:end] + tokenizer.eos_token)}")
-    before = f" (before: {times['before']['loss']:.4f})" if "before" in times else ""
-    return [*lines, f"validation loss {times['after']['loss']:.4f}{before}"]
+def held_out(validation: TokenSamples, tokenizer: Any) -> HeldOut:
+    """Describes the sample that the members will answer, for the host's summary."""
+    prompt, expected = map(tokenizer.decode, _question(validation))
+    return HeldOut(prompt, expected, validation.vocabulary, tokenizer.eos_token, tokenizer.is_fast)

@@ -1,0 +1,185 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire finetune`: has a child process prepare the job, hosts its run, and completes the result.
+
+This process lasts as long as the run, so nothing that it imports before the end may import PyTorch.
+"""
+import argparse
+import contextlib
+import functools
+import hashlib
+import importlib.util
+import os
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from .._terminal import log, plain
+from ..errors import InputError
+from ..finetune import PACKAGES
+from ..finetune._formats import check_is_file
+from ..finetune._identity import commit_in, upgraded
+from ..finetune._result import Prepared, complete
+from ..finetune._settings import Settings, from_record
+from ..finetune._summary import summary_lines
+from ._consent import QUANTIZER, require_quantizer
+from ._finetune_arguments import add_arguments as add_arguments
+from ._kinds import FINETUNE
+from ._machine import Machine, this_machine
+from ._stored_run import Record, StoredRun
+from ._usable import Usable, apply_memory_limit
+from ._worker import Worker
+from .host import Host, Job
+
+_ANNOUNCED = (*PACKAGES, QUANTIZER)  # the packages whose versions a joiner receives
+_REMEDY = "free some memory, or lower --context"
+
+
+def default_out(args: argparse.Namespace) -> Path:
+    """Files of one name in different directories must not replace each other's results."""
+    place = hashlib.sha256(os.fsencode(f"{args.model}\0{args.data.absolute()}")).hexdigest()[:6]
+    model_name = Path(os.path.abspath(args.model)).name
+    data_name = args.data.name.partition(".")[0]
+    return Path("runs", f"{model_name}-{data_name}-{place}")
+
+
+def _check_arguments(args: argparse.Namespace) -> None:
+    if missing := [name for name in PACKAGES if not importlib.util.find_spec(name)]:
+        raise InputError(f"finetune needs {', '.join(missing)}; run `pip install {' '.join(missing)}`")
+    if args.full and args.precision in ("bfloat16", "nf4"):
+        raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
+    if args.revision and os.path.isdir(args.model):
+        raise InputError(f"--revision is for a model on the Hugging Face Hub, and {args.model} is a directory")
+    check_is_file(args.data)
+
+
+def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
+    """A run keeps its commit when the branch moves, unless the command names a different revision than at first."""
+    if not begun:
+        return args.revision
+    kind, identity = begun["identity"]
+    is_unchanged = args.revision in (None, begun.get("revision") or "main")
+    pinned = commit_in(identity, args.model) if kind == FINETUNE and is_unchanged else None
+    return pinned or args.revision
+
+
+def _open_preparation(args: argparse.Namespace, revision: str | None) -> object:
+    """Runs in the child process."""
+    from ..torch._internals import require_torch, require_transformers
+
+    require_torch("gradwire finetune")
+    require_transformers("gradwire finetune", peft=True)
+    from ..finetune._preparation import Preparation
+
+    return Preparation(args, revision)
+
+
+class _Command:
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._args = args
+        self._out = args.out or default_out(args)
+        self._stored = stored = StoredRun(self._out.absolute())
+        if not args.plan:
+            stored.wait_until_unused()
+        self._upgrade = functools.partial(upgraded, args.model, stored.job)
+        record = stored.read(FINETUNE, self._upgrade)
+        self._begun = record if record and stored.has_taken_steps(record) else None
+        # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
+        self._machine = this_machine()
+        self._preparation = Worker("prepares the job")
+
+    def close(self) -> None:
+        self._preparation.close()
+
+    def _open_model(self) -> list[Any]:
+        """Returns the run's identity."""
+        self._preparation.create(_open_preparation, self._args, _revision(self._args, self._begun))
+        self._preparation.call("check_out", self._out)
+        identity = self._preparation.call("identify")
+        if commit := commit_in(identity, self._args.model):
+            log(f"using revision {commit} of {self._args.model}")
+        return identity
+
+    def _plan(self, machines: list[Machine], stored: dict[str, Any] | None) -> tuple[Settings, bool, str]:
+        devices = [device for machine in machines for device in machine.devices]
+        return self._preparation.call("plan", devices, from_record(stored) if stored else None)
+
+    def _machines_for_plan(self, scratch: Path) -> list[Machine]:
+        if self._args.nodes == 1:
+            return [self._machine]
+        with Host(self._args, FINETUNE, scratch, packages=_ANNOUNCED) as host:
+            machines = host.wait_for_machines(self._args.nodes, self._machine)
+            host.end_without_run()
+        return machines
+
+    def show_plan(self) -> int:
+        """Writes nothing to --out."""
+        identity = self._open_model()
+        stored = None
+        if self._begun and self._begun["identity"] == [FINETUNE, identity]:
+            stored = self._begun["settings"]
+        elif self._begun:
+            log(f"warning: {self._out} holds a different unfinished run, so this one needs a different --out")
+        with tempfile.TemporaryDirectory(prefix="gradwire-") as scratch:
+            self._preparation.call("tokenize", Path(scratch))
+            machines = self._machines_for_plan(Path(scratch))
+            settings, fits, explanation = self._plan(machines, stored)
+        _print(explanation)
+        if not fits:
+            raise InputError(f"the run does not fit; add a machine with --nodes, {_REMEDY}")
+        for machine in machines:
+            for refusal in Usable(machine, FINETUNE, settings._asdict()).refusals:
+                _print(refusal)
+        return 0
+
+    def _plan_until_it_fits(self, host: Host) -> Settings:
+        is_restart = host.earlier_settings and self._stored.has_open_group()
+        machines = host.wait_for_machines(1 if is_restart else self._args.nodes, self._machine)
+        while True:
+            settings, fits, explanation = self._plan(machines, host.earlier_settings)
+            log(explanation)
+            if fits:
+                return settings
+            log(f"the run does not fit, so it is waiting for a further machine before it fetches any weights. Or press "
+                f"Ctrl-C, and {_REMEDY}")
+            machines = host.wait_for_further_machine()
+
+    def _settle(self, host: Host) -> Settings:
+        if host.earlier_settings and host.has_trained():  # collecting the result needs no device
+            return from_record(host.earlier_settings)
+        settings = self._plan_until_it_fits(host)
+        usable = Usable(self._machine, FINETUNE, settings._asdict())
+        for refusal in usable.refusals:
+            log(refusal)
+        if usable.indices and settings.precision == "nf4":
+            require_quantizer()
+        return settings
+
+    def fine_tune(self) -> int:
+        args, out = self._args, self._out
+        with Host(args, FINETUNE, out, self._open_model(), _ANNOUNCED, self._upgrade) as host:
+            if not host.earlier_settings:
+                host.remember(revision=args.revision)
+            self._preparation.call("tokenize", host.scratch)
+            settings = self._settle(host)
+            prepared: Prepared = self._preparation.call("gather_files", host.scratch)
+            self._preparation.close()
+
+            files = {f"model/{name}": path for name, path in prepared.model_files.items()}
+            files |= {f"data/{name}": path for name, path in prepared.data_files.items()}
+            if code := host.run(Job(settings._asdict(), files, complete=lambda: complete(args, out, prepared))):
+                return code
+        _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
+        return 0
+
+
+def _print(text: str) -> None:
+    encoding = sys.stdout.encoding or "utf-8"
+    print(plain(text, "\n").encode(encoding, "backslashreplace").decode(encoding), flush=True)
+
+
+def main(args: argparse.Namespace) -> int:
+    _check_arguments(args)
+    apply_memory_limit(args)
+    with contextlib.closing(_Command(args)) as command:
+        return command.show_plan() if args.plan else command.fine_tune()

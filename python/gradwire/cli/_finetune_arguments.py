@@ -1,0 +1,77 @@
+# SPDX-License-Identifier: MIT
+"""The arguments of `gradwire finetune`. See docs/guide/finetune.md."""
+import argparse
+import codecs
+import math
+from pathlib import Path
+
+from ..finetune import positive
+from ._usable import add_memory_argument
+from .host import add_host_arguments
+
+
+def _rate(text: str) -> float:
+    try:
+        rate = float(text)
+    except ValueError:
+        rate = math.nan
+    if not 0 < rate <= 1:
+        raise argparse.ArgumentTypeError(f"expected a number above 0 and up to 1, such as 2e-4, not {text!r}")
+    return rate
+
+
+def _fields(text: str) -> tuple[str, ...]:
+    names = tuple(name.strip() for name in text.split(","))
+    if len(names) > 2 or not all(names):
+        raise argparse.ArgumentTypeError(f"expected PROMPT,ANSWER or one field of text, not {text!r}")
+    return names
+
+
+def _encoding(text: str) -> str:
+    try:
+        "".encode(text)
+    except LookupError:
+        raise argparse.ArgumentTypeError(f"expected an encoding such as cp1251 or gbk, not {text!r}") from None
+    return codecs.lookup(text).name
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("model", metavar="MODEL", help="a causal language model: a name on the Hugging Face Hub, or a "
+                        "directory")
+    parser.add_argument("data", metavar="DATA", type=Path, help="text, or chat, ShareGPT, Alpaca or prompt-completion "
+                        "records as JSON, JSON Lines, CSV or Parquet")
+    parser.add_argument("--revision", metavar="NAME", help="a branch, tag or commit of MODEL on the hub (default main)")
+    parser.add_argument("--plan", action="store_true",
+                        help="check the data and the fit, print the plan, and stop without downloading weights")
+    add_memory_argument(parser)
+    add_host_arguments(parser)
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--steps", type=positive, metavar="N", help="optimizer steps (default: those of --epochs)")
+    length.add_argument("--epochs", type=positive, metavar="N", default=1, help="passes over the data (default 1)")
+    result = parser.add_mutually_exclusive_group()
+    result.add_argument("--merge", action="store_true", help="also save the whole model, with the adapter merged")
+    result.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
+
+    data = parser.add_argument_group("data")
+    data.add_argument("--context", type=positive, metavar="N",
+                      help="the most tokens of a sample (default 1024, and 256 for plain text)")
+    data.add_argument("--validation", type=positive, metavar="N", default=32,
+                      help="the most samples that are held out (default 32)")
+    data.add_argument("--fields", type=_fields, default=(), metavar="PROMPT,ANSWER",
+                      help="your own names of these fields or columns, or of one with text")
+    data.add_argument("--encoding", type=_encoding, metavar="NAME", help="of DATA (default: detected)")
+
+    training = parser.add_argument_group("training")
+    training.add_argument("--batch", type=positive, metavar="N", default=8,
+                          help="samples in a step, over all machines (default 8)")
+    training.add_argument("--lr", type=_rate, help="peak learning rate (default 5e-4, and 5e-5 with --full)")
+    training.add_argument("--rank", type=positive, metavar="N", default=8, help="LoRA's rank (default 8)")
+
+    chosen = parser.add_argument_group("chosen from the machines by default")
+    chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")
+    frozen = chosen.add_mutually_exclusive_group()
+    for name, precision, meaning in (("f32", "float32", "float32, also on a GPU"), ("bf16", "bfloat16", "bfloat16"),
+                                     ("nf4", "nf4", "4 bits; needs bitsandbytes")):
+        frozen.add_argument(f"--frozen-{name}", dest="precision", action="store_const", const=precision,
+                            help=f"store the frozen weights in {meaning}")
+    chosen.add_argument("--split", action="store_true", help="divide the layers among the machines")

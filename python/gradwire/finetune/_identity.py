@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: MIT
+"""What a command must share with an unfinished run to resume it: the list [model, hash of the data, options].
+
+A model in a directory is the list of its files. One on the hub is an object with its name and commit.
+"""
+import argparse
+import hashlib
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+# The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
+# so the planner compares it.
+_OPTIONS = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank")
+
+
+def local_model(files: Iterable[Path]) -> list[Any]:
+    return [[str(path.resolve()), path.stat().st_size, path.stat().st_mtime_ns] for path in files]
+
+
+def hub_model(name: str, commit: str) -> dict[str, str]:
+    return {"name": name, "commit": commit}
+
+
+def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
+    with args.data.open("rb") as file:
+        data = hashlib.file_digest(file, "sha256").hexdigest()
+    options = {name: getattr(args, name) for name in _OPTIONS}
+    return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
+
+
+def upgraded(name: str, job_directory: Path, identity: Any) -> list[Any]:
+    """Returns a stored identity in the present form, for a command whose model is `name`.
+
+    Release 0.3.0 stored more options, and listed files for a model on the hub too. Its job's links into the hub's cache
+    show the commit.
+    """
+    model, data, options = identity
+    link = job_directory / "files/model/config.json"
+    if isinstance(model, list) and not os.path.isdir(name) and link.is_symlink():
+        snapshot = link.readlink().parent
+        if snapshot.parts[-3:-1] == (f"models--{name.replace('/', '--')}", "snapshots"):
+            model = hub_model(name, snapshot.name)
+    return [model, data, {option: options[option] for option in _OPTIONS}]
+
+
+def commit_in(identity: list[Any], name: str) -> str | None:
+    """Returns the commit if the run's model is the one that has this name on the hub."""
+    model = identity[0]
+    return model.get("commit") if isinstance(model, dict) and model.get("name") == name else None

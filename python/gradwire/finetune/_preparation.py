@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: MIT
+"""The host's work before a run that needs PyTorch and transformers. The command does it in a process that ends."""
+import argparse
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from .._json_files import read_object, write_object
+from .._terminal import log
+from ..errors import InputError
+from ..torch._lm._files import ModelFiles, check_save, context_max, vocabulary
+from ._chat import add_plain_template
+from ._choice import Task, choose, explain
+from ._ending import adopt_end_token, end_tokens
+from ._identity import hub_model, identity_of, local_model
+from ._prepare import Reading, prepare
+from ._report import held_out
+from ._result import Prepared
+from ._settings import Settings, checked
+from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
+
+_LR_LORA, _LR_FULL = 5e-4, 5e-5
+
+
+class Preparation:
+    """Call the public methods in their order. Only the last one downloads weights.
+
+    Their results go to a process without PyTorch, so they must hold no type from a module that imports it.
+    """
+
+    def __init__(self, args: argparse.Namespace, revision: str | None) -> None:
+        self._args = args
+        self._model = ModelFiles(args.model, revision)
+        self._config = self._model.read_config()
+        self._tokenizer = self._model.load_tokenizer()
+        self._directory = self._model.find_config().parent
+
+    def check_out(self, out: Path) -> None:
+        base = {str(self._directory)}
+        check_save(base, False, out)
+        if not self._args.full:
+            check_save(base, False, out / "adapter")
+        if self._args.full or self._args.merge:
+            check_save(base, True, out / "model")
+
+    def identify(self) -> list[Any]:
+        if self._model.commit:
+            return identity_of(self._args, hub_model(self._args.model, self._model.commit))
+        try:
+            files = self._model.find_all()
+        except InputError:
+            if not self._args.plan:
+                raise
+            files = {}  # a plan needs no weights
+        return identity_of(self._args, local_model(files.values()))
+
+    def _write_tokens(self) -> dict[str, Any]:
+        args = self._args
+        had_template = bool(self._tokenizer.chat_template)
+        reading = Reading(args.context, context_max(self._config), args.validation, args.fields, args.encoding)
+        lines = prepare(args.data, self._tokenizer, reading, self._data)
+        return {"lines": lines, "is_plain": bool(self._tokenizer.chat_template) != had_template}
+
+    def tokenize(self, scratch: Path) -> None:
+        """A run that resumes keeps its tokens, since some chat templates write the date."""
+        self._data = scratch / "data"
+        report_path = self._data / "report.json"
+        if not report_path.exists():
+            write_object(report_path, self._write_tokens())
+        report = read_object(report_path)
+        if report["is_plain"]:
+            add_plain_template(self._tokenizer)
+        for line in report["lines"]:
+            log(line)
+        self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
+        self._end_tokens = []
+        if self._training.has_conversations():
+            self._end_tokens = adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
+
+    def _wanted(self) -> Settings:
+        args = self._args
+        wanted = Settings(
+            samples=args.steps * args.batch if args.steps else args.epochs * len(self._training),
+            batch=args.batch,
+            micro_batch=args.micro_batch or 1,
+            lr=args.lr or (_LR_FULL if args.full else _LR_LORA),
+            rank=0 if args.full else args.rank,
+            precision="float32" if args.full else args.precision or "auto",
+            split=args.split)
+        return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner
+
+    def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
+        """Returns the settings, whether the run fits on the devices, and an explanation."""
+        task = Task(self._config, self._training.mean_len, self._training.longest, devices)
+        choice = choose(self._wanted(), task, earlier)
+        return choice.settings, bool(choice.fits), explain(choice, task)
+
+    def gather_files(self, scratch: Path) -> Prepared:
+        """Downloads the weights, and saves the tokenizer for the result."""
+        tokenizer = scratch / "tokenizer"
+        shutil.rmtree(tokenizer, ignore_errors=True)
+        self._tokenizer.save_pretrained(tokenizer)
+        validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
+        return Prepared(
+            model_files=self._model.find_all(),
+            data_files={name: self._data / name for name in FILES},
+            commit=self._model.commit,
+            tokenizer=tokenizer,
+            end_tokens=self._end_tokens,
+            held_out=held_out(validation, self._tokenizer))

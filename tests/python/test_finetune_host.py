@@ -1,0 +1,276 @@
+# SPDX-License-Identifier: MIT
+"""The host's and the joiner's side of `gradwire finetune`. The planner is replaced, and only one test trains."""
+import contextlib
+import importlib.util
+import io
+import json
+import os
+import re
+import signal
+import sys
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from mock_hub import CUT_OFF, MockHub
+
+if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
+    print("skipped: GRADWIRE_PYTHON lacks transformers or peft")
+    sys.exit(77)
+os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", HF_HUB_DISABLE_IMPLICIT_TOKEN="1",
+                  HF_HUB_DISABLE_PROGRESS_BARS="1", HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_VERBOSITY="error",
+                  no_proxy="127.0.0.1", GRADWIRE_BIND="127.0.0.1:0", OMP_NUM_THREADS="1",
+                  TOKENIZERS_PARALLELISM="false")
+
+from gradwire import Error, InputError, cli
+from gradwire.cli import _finetune, _kinds
+from gradwire.cli._worker import Worker
+from gradwire.cli.host import Host
+from gradwire.finetune import _identity, _preparation
+from gradwire.finetune._settings import Settings
+from gradwire.torch._lm._files import ModelFiles
+from join_case import LOOPBACK, JoinCase, wait_until
+from test_join_network import tiny_llama
+
+FIRST, SECOND = "a" * 40, "b" * 40
+CHATS = '{"prompt": "ping", "completion": "pong"}\n' * 20
+WEIGHTS = "model.safetensors"
+
+# As a sitecustomize module, it makes the planner demand a device with 200 MiB.
+DEMANDING = """
+import sys
+
+if "gradwire.cli._worker" in " ".join(sys.orig_argv):
+    from gradwire.finetune._preparation import Preparation
+
+    def plan(self, devices, earlier, plan=Preparation.plan):
+        usable = [device for device in devices if device.memory >= 200 << 20]
+        if not usable:
+            return None, False, "too little memory"
+        settings, fits, text = plan(self, usable, earlier)
+        return settings._replace(least_memory={"cpu": 200 << 20}), fits, text
+
+    Preparation.plan = plan
+"""
+WITHOUT_QUANTIZER = """
+from gradwire.cli import _consent
+
+installed = _consent.installed_version
+_consent.installed_version = lambda name: None if name == "bitsandbytes" else installed(name)
+"""
+
+
+class InThisProcess:
+    """Replaces `Worker`, to save the time of importing transformers for each command."""
+
+    def __init__(self, _purpose):
+        self._held = None
+
+    def create(self, factory, *arguments):
+        self._held = factory(*arguments)
+
+    def call(self, method, *arguments):
+        return getattr(self._held, method)(*arguments)
+
+    def close(self):
+        self._held = None
+
+
+class Case(JoinCase):
+    def setUp(self):
+        super().setUp()
+        self.write(tiny_llama(), "host/base")
+        self.write({"chats.jsonl": CHATS})
+
+    def customized(self, name, source):
+        """Returns an environment in which Python runs the source at its start."""
+        self.write({"sitecustomize.py": source}, name)
+        return {"PYTHONPATH": os.pathsep.join(filter(None, [str(self.root / name), os.environ.get("PYTHONPATH")]))}
+
+
+class Preparing(Case):
+    def setUp(self):
+        super().setUp()
+        HUB.reset()
+        HUB.push(FIRST, tiny_llama())
+        self.fits, self.earlier = True, None
+        for context in (contextlib.chdir(self.root / "host"),
+                        mock.patch.dict(os.environ, GRADWIRE_CACHE=str(self.root / "cache")),
+                        mock.patch("huggingface_hub.constants.HF_HUB_CACHE", str(self.root / "hub")),
+                        mock.patch.object(_finetune, "Worker", InThisProcess),
+                        mock.patch.object(_preparation, "choose", self.choose),
+                        mock.patch.object(_preparation, "explain", return_value="the plan")):
+            self.enterContext(context)
+
+    def choose(self, wanted, _task, earlier):
+        self.earlier = earlier
+        return mock.Mock(settings=wanted._replace(micro_batch=wanted.micro_batch or 1), fits=self.fits)
+
+    def command(self, words, code, leaves=None):
+        """Returns the output. In place of training it saves a result, or is cut short and `leaves` files in --out."""
+        def train(host, job):
+            _kinds.prepare("finetune", host.directory, job.settings, job.files)
+            if leaves is not None:
+                self.write(leaves, "host/out")
+                raise KeyboardInterrupt  # from here, it skips all tidying, as a kill does
+            result = {"adapter/adapter_config.json": "{}", "report.json": '{"after": {"loss": 1.0, "answer": [3,0,2]}}'}
+            self.write(result, host.directory / "result")
+            return 0
+
+        output = io.StringIO()
+        with (mock.patch.object(Host, "_train", train), contextlib.redirect_stderr(output),
+              contextlib.redirect_stdout(output)):
+            found = cli.main(["finetune", *words.split(), "--out", "out", *LOOPBACK])
+        self.assertEqual(found, code, output.getvalue())
+        return output.getvalue()
+
+    def stop_after_steps(self, words):
+        self.command(words, 4, {".gradwire/job/state/step-3.safetensors": ""})
+
+    def adapter_revision(self):
+        return json.loads(Path("out/adapter/adapter_config.json").read_text())["revision"]
+
+    def test_the_data_and_the_fit_are_checked_before_weights_are_downloaded(self):
+        self.write({"bad.jsonl": '{"messages": 3}\n' * 20})
+        self.assertIn("No usable record", self.command("some/model bad.jsonl", 2))
+        self.assertIn("the plan", self.command("some/model chats.jsonl --plan", 0))
+        self.fits = False
+        self.assertIn("does not fit", self.command("some/model chats.jsonl --plan", 2))
+        with mock.patch.object(Host, "wait_for_further_machine", side_effect=KeyboardInterrupt):
+            self.assertIn("waiting for a further machine", self.command("some/model chats.jsonl", 4))
+        self.assertNotIn(WEIGHTS, HUB.requested)
+
+    def test_a_plan_needs_no_weights_and_changes_no_run(self):
+        self.stop_after_steps("base chats.jsonl")
+        before = {path: path.lstat().st_mtime_ns for path in Path("out").rglob("*")}
+        self.assertNotIn("gradwire join", self.command("base chats.jsonl --plan", 0))
+        self.assertIsNotNone(self.earlier)
+        Path("base", WEIGHTS).unlink()
+        self.assertIn("different unfinished run", self.command("base chats.jsonl --plan", 0))
+        self.assertEqual({path: path.lstat().st_mtime_ns for path in Path("out").rglob("*")}, before)
+
+    def test_a_plan_for_two_machines_releases_the_joiner(self):
+        joiners = []
+        with mock.patch.object(Host, "_print_ticket",
+                               lambda host: joiners.append(self.start("a", "join", host.ticket.word()))):
+            self.command("base chats.jsonl --plan --nodes 2", 0)
+        joiners[0].expect(0, "only asked for a plan")
+        self.assertFalse(Path("out").exists())
+
+    def test_a_run_keeps_its_revision(self):
+        self.stop_after_steps("some/model chats.jsonl --revision main")
+        HUB.push(SECOND, tiny_llama())
+        self.assertIn("unfinished run", self.command(f"some/model chats.jsonl --revision {SECOND}", 2))
+        for option, commit in (("--revision main", FIRST), ("", SECOND), (f"--revision {FIRST}", FIRST)):
+            self.command(f"some/model chats.jsonl {option}", 0)
+            self.assertEqual(self.adapter_revision(), commit)
+        self.assertIn("is a directory", self.command("base chats.jsonl --revision main", 2))
+
+    def test_a_cached_model_in_shards_needs_no_hub(self):
+        files = tiny_llama()
+        files["shard.safetensors"] = files.pop(WEIGHTS)
+        files["model.safetensors.index.json"] = '{"weight_map": {"tensor": "shard.safetensors"}}'
+        self.write(files, f"hub/models--some--model/snapshots/{SECOND}")
+        self.write({"main": SECOND}, "hub/models--some--model/refs")
+        with mock.patch("huggingface_hub.constants.HF_HUB_OFFLINE", True):
+            self.assertIn("after     pong </s>\n", self.command("some/model chats.jsonl", 0))
+            self.assertIn("not cached", self.command("other/model chats.jsonl", 2))
+        self.assertEqual(self.adapter_revision(), SECOND)
+        self.assertEqual(HUB.requested, [])
+
+    def test_a_run_of_release_0_3_0_with_a_model_on_the_hub_resumes(self):
+        self.stop_after_steps("some/model chats.jsonl")
+        path = Path("out/.gradwire/run.json")
+        record = json.loads(path.read_text())
+        identity = record["identity"][1]
+        identity[0] = _identity.local_model(ModelFiles("some/model").find_all().values())
+        identity[2].update(micro_batch=None, precision=None, split=False)
+        path.write_text(json.dumps({key: record[key] for key in ("identity", "ticket", "port", "settings")}))
+        HUB.push(SECOND, tiny_llama())
+        self.command("other/model chats.jsonl", 2)
+        self.assertIn("resuming", self.command("some/model chats.jsonl", 0))
+        self.assertEqual(self.adapter_revision(), FIRST)
+
+    def test_failures_of_the_hub_are_named(self):
+        cases = (("config.json", 401, "401 .*HF_TOKEN"), ("config.json", 403, r"403 \(the hub's reason"),
+                 ("chat_template.jinja", 503, "503"), (WEIGHTS, 503, "503"), (WEIGHTS, CUT_OFF, "broke off"))
+        for name, trouble, message in cases:
+            HUB.troubles = {name: trouble}
+            with self.subTest(name=name, trouble=trouble), mock.patch("time.sleep"):
+                self.assertRegex(self.command("some/model chats.jsonl", 2), f"error: .*{name}.*{message}")
+
+    def test_a_run_resumes_with_options_that_do_not_change_what_is_learned(self):
+        self.stop_after_steps("base chats.jsonl --micro-batch 4 --merge")
+        self.assertIn("resuming", self.command("base chats.jsonl --micro-batch 1 --split --frozen-bf16 --memory 1G", 0))
+        self.assertEqual(self.earlier.micro_batch, 4)
+
+    def test_a_killed_host_does_not_wait_for_its_machines_again(self):
+        self.command("base chats.jsonl", 4, {"coordinator/group.id": "", "coordinator/events.log": "plan step=1\n"})
+        with mock.patch("time.sleep", side_effect=AssertionError):
+            self.command("base chats.jsonl --nodes 2", 0)
+
+    def test_only_a_run_with_steps_blocks_a_different_one(self):
+        without_steps = {"coordinator/events.log": "run id=1\nplan step=0\n", ".gradwire/job/state/before.json": ""}
+        self.command("base chats.jsonl --lr 0.1", 4, without_steps)
+        self.command("base chats.jsonl --lr 0.1", 4, {})
+        self.assertIsNone(self.earlier)
+        for trace in ({"coordinator/events.log": without_steps["coordinator/events.log"] + "end code=4 step=3\n"},
+                      {"coordinator/group.step": "01 ab 08 01 00 name\n"},
+                      {".gradwire/job/state/step-5-0123abcd/manifest.json": ""}):
+            with self.subTest(trace):
+                self.command("base chats.jsonl", 4, trace)
+                self.assertIn("unfinished run", self.command("base chats.jsonl --lr 0.1", 2))
+                self.command("base chats.jsonl", 0)
+                self.command("base chats.jsonl --lr 0.1", 4, {})  # the finished run's traces do not count for this one
+
+    def test_a_joiner_hears_that_4_bits_need_bitsandbytes_before_it_fetches(self):
+        args = mock.Mock(listen="127.0.0.1:0", address=[])
+        with mock.patch.object(Host, "_print_ticket"), Host(args, "finetune", Path("out")) as host:
+            host._roster.job = Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), {}
+            joiner = self.start("a", "join", host.ticket.word(), environment=self.customized("bare", WITHOUT_QUANTIZER))
+            joiner.expect(2, "pip install bitsandbytes")
+        self.assertNotIn("the job has", joiner.log())
+
+
+class Processes(Case):
+    def test_a_small_host_waits_for_a_machine_supervises_in_little_memory_and_gets_the_result(self):
+        host = self.start("host", "finetune", *"base chats.jsonl --steps 2 --memory 100MiB --out out".split(),
+                          *LOOPBACK, environment=self.customized("demanding", DEMANDING))
+        host.wait_for("waiting for a further machine")
+        small = self.start("small", "join", "--memory", "150MiB", host.ticket())
+        host.wait_for("(?s)has connected.*waiting for a further machine")
+        large = self.start("large", "join", host.ticket(), environment=self.customized("bare", WITHOUT_QUANTIZER))
+        large.wait_for("starting 1 member")
+        peak_kib = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{host.process.pid}/status").read_text())[1])
+        print(f"the host's command has taken {peak_kib / 1024:.0f} MiB")
+        self.assertLess(peak_kib, 100 << 10)
+        wait_until(lambda: len(self.processes("host")) == 3)  # with its keeper and the coordinator
+
+        small.expect(2, "cannot help", "Raise --memory")
+        self.assertNotIn("the job has", small.log())
+        large.expect(0)
+        host.expect(0, "only hosts", "validation loss")
+        self.assertEqual(host.log().count("the run needs at least 200.0 MiB"), 2)
+        for name in ("adapter_model.safetensors", "tokenizer.json"):
+            self.assertTrue((self.root / "host/out/adapter" / name).exists())
+
+    def test_the_child_process_ends_with_the_command(self):
+        self.write({"torch/__init__.py": "import time; print('importing'); time.sleep(200)", "torch/version.py": ""},
+                   "slow")
+        for number, code in ((signal.SIGINT, 4), (signal.SIGKILL, -signal.SIGKILL)):
+            host = self.start("host", "finetune", "base", "chats.jsonl", *LOOPBACK,
+                              environment=self.customized("slow", ""))
+            host.wait_for("importing")
+            host.process.send_signal(number)
+            host.expect(code)
+            self.check_no_strays()
+
+    def test_errors_and_the_death_of_the_child_process_reach_the_command(self):
+        with contextlib.closing(Worker("is tested")) as worker:
+            self.assertRaisesRegex(InputError, "has not started", worker.create, _kinds.finetune_result, None, {})
+            self.assertRaisesRegex(OSError, "No such file", worker.create, os.stat, self.root / "absent")
+            self.assertRaisesRegex(Error, "is tested failed with exit code 7", worker.create, os._exit, 7)
+
+
+if __name__ == "__main__":
+    unittest.main()
