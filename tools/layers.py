@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Check that every #include obeys the map of docs/architecture.md.
+"""Check that every #include, and every import of the Python package, obeys the map of docs/architecture.md.
 
 Run from the root of the tree.  A layer is a path prefix.  A file may include its own
 layer, the layers its row names, and the system headers its row names (ANY: all of them).
@@ -13,6 +13,8 @@ import pathlib
 import posixpath
 import re
 import sys
+
+import python_layers
 
 PURE = {"assert.h", "errno.h", "float.h", "inttypes.h", "limits.h", "math.h", "stdalign.h",
         "stdbool.h", "stddef.h", "stdint.h", "stdlib.h", "string.h"}
@@ -237,6 +239,7 @@ def main():
         faults += faults_of(path, known, graph)
         faults += order_faults(path, graph.get(path, ()))
     faults += cycles(graph)
+    faults += python_layers.faults()
     print("\n".join(faults) or f"layers: {len(files)} files, no fault")
     return 1 if faults else 0
 

@@ -16,8 +16,8 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-PARTS = ("blocks", "cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "rdt", "tests",
-         "tools", "train")
+PARTS = ("blocks", "cmake", "cluster", "coordinator", "docs", "examples", "lib", "nn", "node", "python", "rdt",
+         "tests", "tools", "train")
 SPDX = "/* SPDX-License-Identifier: MIT */\n"
 failures = []
 cases = 0
@@ -77,6 +77,17 @@ def expect_in_files(what, root, command, texts, faults):
 
 def with_include(text, line):
     return text.replace(SPDX, SPDX + line + "\n", 1)
+
+
+def python_layers(root):
+    imports = {"finetune/planted.py": ("def late():\n    from ..cli import host", "cli"),
+               "torch/elastic/planted.py": ("from .. import Split", "torch.split"),
+               "torch/split/planted.py": ("import gradwire.torch.elastic._run", "torch.elastic"),
+               "torch/_lm/planted.py": ("from ..split._source import Source", "torch.split"),
+               "torch/_common/planted.py": ("from .. import _lm", "torch._lm")}
+    texts = {f"python/gradwire/{file}": text for file, (text, _) in imports.items()}
+    faults = [(f"python/gradwire/{file}", f"must not import gradwire.{part}") for file, (_, part) in imports.items()]
+    expect_in_files("Python layers", root, ["tools/layers.py"], texts, faults)
 
 
 def layers(root):
@@ -265,6 +276,7 @@ def main():
         for part in PARTS:
             shutil.copytree(SOURCE / part, root / part, ignore=shutil.ignore_patterns("build*"))
         layers(root)
+        python_layers(root)
         style(root)
         configuration(root)
         linters(root / "small")
