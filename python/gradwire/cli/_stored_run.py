@@ -77,7 +77,7 @@ class StoredRun:
 
     def live_step(self) -> int:
         """Asks the running coordinator for its step. Returns 0 if it does not answer."""
-        command = [program("coordinator"), "status", str(self.coordinator), "--json"]
+        command = [str(program("coordinator")), "status", str(self.coordinator), "--json"]
         try:
             done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_STATUS_S)
             status = json.loads(done.stdout)
