@@ -51,11 +51,20 @@ if "GRADWIRE_IS_HOST" in os.environ:
     (root / "saved").touch()
     os._exit(int(os.environ["SAVED"] == "fails"))
 """
+# As a sitecustomize module, it stands in for a member that prints what it was given.
+NAMING = """
+import os
+if "GRADWIRE_IS_HOST" in os.environ:
+    text = "member {GRADWIRE_LOCAL_MEMBER} has GPU {CUDA_VISIBLE_DEVICES} and {GRADWIRE_MEMORY}"
+    print(text.format_map(os.environ), flush=True)
+    os._exit(0)
+"""
+# Imported by the program that lists the GPUs, it answers in that program's place.
 MOCK_TORCH = """
-from types import SimpleNamespace as Space
-cuda = Space(is_available=lambda: True, device_count=lambda: 2,
-             get_device_properties=lambda index: Space(name="Mock", total_memory=8 << 30, major=7))
-xpu = Space(is_available=lambda: False)
+import json, sys
+gpus = [{"device": ["cuda", "Mock", gib << 30, True]} for gib in (2, 8)]
+print(json.dumps({"kind": "cuda", "gpus": gpus, "warning": ""}))
+sys.exit()
 """
 
 
@@ -220,7 +229,7 @@ class CommandTest(JoinCase):
         self.write({"torch/__init__.py": MOCK_TORCH, "torch/version.py": "cuda = '12'"}, "mock")
         mocked = {"GRADWIRE_TICKET": ticket, "CUDA_VISIBLE_DEVICES": "3,5",
                   "PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}"}
-        self.start("a", "join", answer="yes\n", environment=mocked).expect(0, "2 members on 2 x Mock")
+        self.start("a", "join", answer="yes\n", environment=mocked).expect(0, "on Mock (device 0), Mock (device 1)")
         saved = {path.name: path.read_text() for path in self.root.glob("host/out/from-*/saved/*")}
         self.assertEqual(saved, {"by3": "--lr \x1b[31m", "by5": "--lr \x1b[31m"})
         self.write({"end": ""})
@@ -242,6 +251,19 @@ class CommandTest(JoinCase):
         self.check_no_strays()
         self.assertEqual((self.root / "host/out/.gradwire").stat().st_mode & 0o077, 0)
         self.assertEqual(self.host("stay").ticket(), host.ticket())
+
+    def test_a_device_that_cannot_help_gets_no_member(self):
+        self.write({"torch/__init__.py": MOCK_TORCH, "torch/version.py": "cuda = '12'", "sitecustomize.py": NAMING},
+                   "mock")
+        mocked = {"CUDA_VISIBLE_DEVICES": "3,5", "PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}"}
+        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        with (contextlib.redirect_stderr(io.StringIO()) as host_log, contextlib.redirect_stdout(io.StringIO()),
+              Host(args, "finetune", self.root / "out") as host):
+            host._roster.job = Settings(8, 8, 1, 0.01, 8, least_memory={"gpu": 4 << 30})._asdict(), {}
+            joiner = self.start("a", "join", "--memory", "9.5G", host.ticket.word(), environment=mocked)
+            joiner.expect(0, "1 member on Mock (device 1)", "member 0 has GPU 5 and 9.5G")
+        for log in (joiner.log(), host_log.getvalue()):
+            self.assertRegex(log, r"Mock \(device 0\) of \S+ cannot help")
 
     def test_a_folder_over_the_limit_is_refused(self):
         self.write({"t.py": "", "data/x": bytes(3000)})
