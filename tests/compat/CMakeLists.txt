@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with releases 0.1.0, 0.2.0 and ed2dce32; see README.md.
+# Compatibility with releases 0.1.0, 0.2.0, ed2dce32 and 0.3.0; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
@@ -22,7 +22,7 @@ if(NOT GRADWIRE_SANITIZE)
   foreach(case libgradwire blocking_rdt python elastic_c group_directory)
     compat_test(${case} e2e)
   endforeach()
-  foreach(case pytorch elastic split estimators)
+  foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4)
     gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration
       COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
   endforeach()

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: MIT
 """usage: check.py BUILD_DIR [CASE...]
 
-Compares a build with what the releases did in the same cases (default: all).
+Compares a build with what the releases did in the same cases (default: all).  The Python package and the headers are
+those of this checkout, or of the one that GRADWIRE_SOURCE names.
 """
 import json
+import os
 import pathlib
 import sys
 
@@ -30,11 +32,12 @@ def differences(where, old, new):
 def main():
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(CASES):
         sys.exit(f"{__doc__}Cases: {' '.join(CASES)}")
+    source = pathlib.Path(os.environ.get("GRADWIRE_SOURCE", FIXTURES.parents[2])).resolve()
     failed = False
     for name in sys.argv[2:] or CASES:
         expected = json.loads((FIXTURES / f"expected/{name}.json").read_text())
         assert expected, f"nothing was recorded for {name}"
-        with Workspace(FIXTURES.parents[2], pathlib.Path(sys.argv[1]).resolve()) as work:
+        with Workspace(source, pathlib.Path(sys.argv[1]).resolve()) as work:
             found = list(differences(name, expected, CASES[name](work)))
         print("\n".join(found) or f"{name}: ok", flush=True)
         failed |= bool(found)

@@ -53,11 +53,18 @@ def blocking_rdt(work):
     return old_binary(work, "blocking", "rdt/librdt.so.1")(*map(work.private, KEYS))
 
 
+def python_environment(work):
+    """The releases were recorded on a CPU, so GPUs are hidden."""
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GRADWIRE_")}
+    return inherited | {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
+                        "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0",
+                        "GRADWIRE_CACHE": str(work.path / "cache"), "HF_HUB_OFFLINE": "1",
+                        "CUDA_VISIBLE_DEVICES": "", "OMP_NUM_THREADS": "1"}
+
+
 def run_python(work, interpreter, script, *arguments):
-    env = {name: value for name, value in os.environ.items() if not name.startswith("GRADWIRE_")}
-    env |= {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
-            "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0", "OMP_NUM_THREADS": "1"}
-    return json.loads(finish(work.start(interpreter, PROGRAMS / script, *arguments, env=env))[0])
+    process = work.start(interpreter, PROGRAMS / script, *arguments, env=python_environment(work))
+    return json.loads(finish(process)[0])
 
 
 def python(work, *arguments):

@@ -5,6 +5,7 @@ Writes the fixtures of the release built in RELEASE_TREE/build.  With cases, rec
 """
 import gzip
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -16,11 +17,13 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 
 import api
+import commands
 import groups
 import models
 import numpy as np
 import programs
 import strategies
+import unfinished
 from releases import CASES, COMMITS, RELEASES
 from workspace import FIXTURES, Workspace, finish
 
@@ -394,6 +397,44 @@ def write_ed2dce32(release, names):
         copy_run(work, "ed2dce32")
 
 
+def write_finetune_inputs(release):
+    words, rng = "red green blue pear plum fig one two three yes no".split(), np.random.RandomState(1)
+    lines = []
+    for _ in range(21):
+        question = rng.choice(words, rng.randint(2, 6))
+        messages = [{"role": "user", "content": " ".join(question)},
+                    {"role": "assistant", "content": " ".join(reversed(question))}]
+        lines.append(json.dumps({"messages": messages}) + "\n")
+    write(f"{commands.FINETUNE}/chat.jsonl", "".join(lines))
+    write(f"{commands.FINETUNE}/text.txt", "".join(" ".join(rng.choice(words, 12)) + "\n" for _ in range(25)))
+    with Workspace(release, release / "build") as work:
+        programs.run_python(work, os.environ["GRADWIRE_PYTHON"], "tiny_llama.py", commands.MODEL, *words)
+        copy_run(work, commands.MODEL)
+
+
+def write_finetune(release, name):
+    stopped = f"{commands.FINETUNE}/stopped/{name}"
+    search_path = f"{release / 'python'}:{programs.PROGRAMS / 'interrupting'}"
+    with Workspace(release, release / "build") as work:
+        finish(commands.start_finetune(work, name, commands.free_port_pair(), PYTHONPATH=search_path), 4)
+        out = commands.finetune_out(work, name)
+        assert list(out.rglob("step-*")), f"{name} left no checkpoint"
+        unfinished.store(work, out, stopped)
+        copy_run(work, stopped)
+        commands.resume_finetune(work, name)
+        for path in (out / "report.json", *out.glob("*/*.safetensors")):
+            write(f"{commands.FINETUNE}/finished/{name}/{path.relative_to(out)}", path.read_bytes())
+
+
+def write_0_3_0(release, names):
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.3.0", ignore_errors=True)
+    write_finetune_inputs(release)
+    for name in commands.FINETUNE_ARGUMENTS:
+        write_finetune(release, name)
+
+
 def name_of(release):
     commit = subprocess.check_output(["git", "-C", release, "rev-parse", "HEAD"], text=True).strip()
     for name, start in COMMITS.items():
@@ -410,7 +451,8 @@ def main():
     own = [case.__name__ for case in RELEASES[version]]
     if not set(names) <= set(own):
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
-    {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32}[version](release, names)
+    writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0}
+    writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:
             write_json(f"expected/{name}.json", CASES[name](work))

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: MIT
 """The release from which each case was recorded."""
 import cases
+import commands
 import groups
 import models
 import programs
 import strategies
 
 # A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
-COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32"}
+COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32", "0.3.0": "7cae5d31"}
 RELEASES = {
     "0.1.0": (cases.configs, cases.configs_on_nodes, cases.examples, cases.resume, cases.finished_run, cases.matmul,
               cases.cluster, cases.edges, cases.exit_codes, cases.libraries, cases.wire),
@@ -16,5 +17,6 @@ RELEASES = {
               programs.libgradwire, programs.blocking_rdt, programs.python, programs.pytorch),
     "ed2dce32": (groups.elastic, groups.split, groups.elastic_c, groups.group_directory, programs.headers_ed2dce32,
                  models.fast_math, models.robust_preprocessing, models.image_preprocessing, models.estimators),
+    "0.3.0": (commands.finetune_elastic, commands.finetune_split, commands.finetune_nf4),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}

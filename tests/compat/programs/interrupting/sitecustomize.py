@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: MIT
+"""With this folder in PYTHONPATH, `gradwire finetune` gets a signal after a fixed step.  Only recording uses it.
+
+That step also shrinks the weights.  Otherwise a run that ignored the checkpoint and started again would reach the same
+result as one that resumes.
+"""
+import os
+import signal
+import time
+
+STOP = 4
+
+
+def interrupt(optimizer, *_):
+    if not any(state["step"] == STOP for state in optimizer.state.values()):
+        return
+    for parameter in optimizer.state:
+        parameter.detach().mul_(0.75)
+    os.kill(os.getppid(), signal.SIGTERM)
+    time.sleep(2)  # for the command to pass the signal on
+
+
+if "GRADWIRE_LOCAL_MEMBER" in os.environ:
+    from torch.optim.optimizer import register_optimizer_step_post_hook
+
+    register_optimizer_step_post_hook(interrupt)
