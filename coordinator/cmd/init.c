@@ -149,9 +149,10 @@ static int inspect_table(struct init *init, const char *path)
     if (!is_given(init, "data.csv.errors_missing"))
         data->csv.errors_missing = profile.has_error_cells;
     printf("%s: %" PRIu64 " rows, %zu columns\n", args->first, profile.rows, profile.count);
-    int err = init_columns_check(data, &profile, !columns, &init->error);
+    init_columns_warn_of_format(&source, &csv, &profile);
+    const int err = columns ? 0 : guess_answer(init, &profile);
     if (!err && !columns)
-        err = guess_answer(init, &profile);
+        init_columns_warn_of_dropped_guess(data, &profile);
     if (!err)
         init_columns_choose(args, data, &profile);
     init->task.is_table = true;
@@ -228,10 +229,13 @@ static int measure(struct init *init)
     int err = 0;
 
     if (!test.path[0] && config->validation <= 0) {
-        if (is_given(init, "data.validation"))
-            return fail(init, "data.validation",
-                        "is 0, but early stopping needs held-out samples (allowed: above 0)");
         config->validation = 0.2;
+        if (is_given(init, "data.validation")) {
+            fprintf(stderr,
+                    "warning: data.validation is 0, but early stopping needs held-out samples; "
+                    "%g is used\n",
+                    config->validation);
+        }
     }
     struct nn_data_options options = datasets_options(&init->config);
     options.input = task->input;

@@ -179,9 +179,14 @@ static bool is_categorical(struct choice *choice)
         column->kind == NN_COLUMN_MIXED && column->distinct <= MIXED_CATEGORIES_MAX;
     const bool is_chosen = is_given(choice, "categorical");
 
-    /* A mixed column cannot be a number, so it also joins a given list, unless that is empty. */
-    return ((is_code && !is_chosen) ||
-            (is_mixed && (!is_chosen || choice->data->categorical[0]))) &&
+    if (is_mixed && is_chosen && !choice->data->categorical[0]) {
+        fprintf(stderr,
+                "warning: data.columns.categorical cannot stay empty, because column '%s' mixes "
+                "numbers and text; if the text means missing, list it in data.csv.missing\n",
+                column->name);
+    }
+    /* A mixed column cannot be a number, so it also joins a given list. */
+    return (is_mixed || (is_code && !is_chosen)) &&
            add_to_list(choice->data->categorical, column->name);
 }
 
@@ -203,7 +208,27 @@ static bool is_requested_number(const struct choice *choice)
     const struct config_encoding *encoding = &choice->data->encoding;
     const bool is_binned = is_listed(choice, encoding->binned) && !choice->column->hints.is_date;
 
+    /* The basic encoding ignores these lists, so they are no reason to refuse a mixed column. */
+    if (choice->column->kind == NN_COLUMN_MIXED && !config_is_robust(encoding))
+        return false;
     return is_binned || is_listed(choice, encoding->log) || is_listed(choice, encoding->sentinels);
+}
+
+/* A list of the encoding keeps a column that would be left out, such as an identifier, unless the
+ * loader would refuse the column in that list.  The column is not a date. */
+static bool is_kept_by_encoding(const struct choice *choice)
+{
+    const struct config_encoding *encoding = &choice->data->encoding;
+    const enum nn_column_kind kind = choice->column->kind;
+    const bool has_text = kind == NN_COLUMN_TEXT || kind == NN_COLUMN_MIXED;
+    const bool is_unreadable =
+        kind == NN_COLUMN_MIXED && choice->column->distinct > MIXED_CATEGORIES_MAX;
+
+    if (is_unreadable || is_listed(choice, encoding->elapsed))
+        return false;
+    if (is_requested_number(choice))
+        return !has_text;
+    return is_listed(choice, encoding->mark_missing);
 }
 
 static void choose_feature(struct choice *choice)
@@ -213,7 +238,6 @@ static void choose_feature(struct choice *choice)
     const bool as_requested = is_listed(choice, choice->data->categorical);
     const bool as_text = is_listed(choice, encoding->text);
     const bool as_number = is_requested_number(choice);
-    const bool is_wanted = as_requested || as_number || is_listed(choice, encoding->mark_missing);
     bool has_sentinel = false;
 
     if (!as_requested &&
@@ -222,7 +246,7 @@ static void choose_feature(struct choice *choice)
     } else if (!as_requested &&
                settle(choice, "text", encoding->text, column->hints.is_free_text)) {
         say(choice, "free text: its words are features");
-    } else if (!is_wanted && is_left_out(choice)) {
+    } else if (!as_requested && !is_kept_by_encoding(choice) && is_left_out(choice)) {
         return;
     } else if (as_requested || (!as_number && is_categorical(choice))) {
         say(choice, "categorical feature");
@@ -257,41 +281,28 @@ static void choose_use(struct choice *choice)
     }
 }
 
-/* The label or target is no feature anyway, so dropping it contradicts only a guess. */
-static const char *find_contradiction(const struct choice *choice, bool is_guessed)
+void init_columns_warn_of_format(const struct nn_source *source, const struct nn_csv *csv,
+                                 const struct nn_profile *profile)
 {
-    const struct config_data *data = choice->data;
-    const bool is_dropped = is_listed(choice, data->drop);
-    const bool is_date = is_listed(choice, data->encoding.dates);
-    const bool is_text = is_listed(choice, data->encoding.text);
-
-    if (choice->column->is_answer)
-        return is_guessed && is_dropped ? "data.columns.drop, but seems to be the one to predict; "
-                                          "use --label or --target"
-                                        : NULL;
-    if (is_dropped)
-        return is_listed(choice, data->keep) ? "both data.columns.keep and data.columns.drop"
-                                             : NULL;
-    if (is_listed(choice, data->categorical) && (is_date || is_text))
-        return is_date ? "both data.columns.categorical and data.columns.dates"
-                       : "both data.columns.categorical and data.columns.text";
-    return is_date && is_text ? "both data.columns.dates and data.columns.text" : NULL;
+    if (!profile->is_workbook && source->sheet && source->sheet[0])
+        fputs("warning: the table is not a workbook, so data.csv.sheet does not apply\n", stderr);
+    if (profile->is_json && csv->header == NN_HEADER_NO)
+        fputs("warning: the table is JSON, so data.csv.header does not apply\n", stderr);
+    if (profile->is_json && csv->skip_lines > 0)
+        fputs("warning: the table is JSON, so data.csv.skip_lines does not apply\n", stderr);
 }
 
-int init_columns_check(struct config_data *data, const struct nn_profile *profile, bool is_guessed,
-                       struct nn_error *error)
+void init_columns_warn_of_dropped_guess(struct config_data *data, const struct nn_profile *profile)
 {
     for (struct choice choice = {.data = data}; choice.idx < profile->count; choice.idx++) {
         choice.column = &profile->columns[choice.idx];
-        const char *problem = find_contradiction(&choice, is_guessed);
-
-        if (problem) {
-            text_format(error->text, sizeof error->text, "column '%.60s' is in %s",
-                        choice.column->name, problem);
-            return -1;
+        if (choice.column->is_answer && is_listed(&choice, data->drop)) {
+            fprintf(stderr,
+                    "warning: column '%s' is in data.columns.drop, but is taken as the one to "
+                    "predict; use --label or --target to choose\n",
+                    choice.column->name);
         }
     }
-    return 0;
 }
 
 void init_columns_choose(const struct args *args, struct config_data *data,

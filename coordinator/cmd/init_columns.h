@@ -9,9 +9,13 @@
 #include <cluster/config/config.h>
 #include <nn/data.h>
 
-/* Fails if the given keys contradict each other, or a column to predict that was guessed. */
-int init_columns_check(struct config_data *data, const struct nn_profile *profile, bool is_guessed,
-                       struct nn_error *error);
+/* Names the keys of data.csv that the file's format ignores.  The loader does not, because a
+ * configuration's keys serve several files; those given to init are meant for this one. */
+void init_columns_warn_of_format(const struct nn_source *source, const struct nn_csv *csv,
+                                 const struct nn_profile *profile);
+
+/* Warns if data.columns.drop has the column that was guessed to be the one to predict. */
+void init_columns_warn_of_dropped_guess(struct config_data *data, const struct nn_profile *profile);
 
 /* Fills the keys of data.columns, and prints a line for each column.  A key of the robust encoding
  * that was given with --set stays as it is. */

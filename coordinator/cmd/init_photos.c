@@ -2,6 +2,7 @@
 #include <coordinator/cmd/init_photos.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/cmd/init_columns.h>
 #include <coordinator/setup/datasets.h>
 
 #include <assert.h>
@@ -96,6 +97,7 @@ static int describe_columns(struct config *config, const struct nn_image_table *
     csv.header = table->has_header ? NN_HEADER_YES : NN_HEADER_NO;
     if (nn_profile_open(&profile, &source, &csv, error) < 0)
         return -1;
+    init_columns_warn_of_format(&source, &csv, &profile);
     if (profile.count < 2 || table->column >= profile.count) {
         err = fail(error, train->table, "names images, but has no column of labels or targets");
     } else {

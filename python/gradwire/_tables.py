@@ -2,8 +2,7 @@
 """Describes a data frame and its answers as the `data` section of a configuration."""
 import os
 import re
-import warnings
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -79,25 +78,6 @@ def section(frame: Frame, y: Any, classes: bool, prefix: str, names: Sequence[st
     if classes and key in frame.names:
         _labels.save_beside(path, frame.columns[frame.names.index(key)])
     return {"table": frame.write(path), answer: key}
-
-
-def without_overlaps(settings: Json, names: Sequence[str]) -> Json:
-    """Takes a column out of a list that another one overrides, with a warning, since `init` would refuse it."""
-    def items(key: str) -> list[str]:
-        value = settings.get(f"data.columns.{key}")
-        if isinstance(value, str):
-            return value.split(",") if value else []
-        return list(map(str, value)) if isinstance(value, Collection) else []
-
-    positions = {f"#{index}": name for index, name in enumerate(names, 1)}
-    for winner, loser in (("drop", "keep"), ("categorical", "dates"), ("categorical", "text"), ("dates", "text")):
-        taken = {positions.get(name, name).lower() for name in items(winner)}
-        for name in items(loser):
-            if positions.get(name, name).lower() in taken and (loser != "keep" or len(items(loser)) > 1):
-                warnings.warn(f"data.columns.{loser} does not apply to column '{name}', which is also in "
-                              f"data.columns.{winner}", stacklevel=4)
-                settings = settings | {f"data.columns.{loser}": [other for other in items(loser) if other != name]}
-    return settings
 
 
 def completed(data: Json, frame: Frame, earlier: Json) -> Json:

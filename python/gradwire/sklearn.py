@@ -78,7 +78,7 @@ class _Estimator(BaseEstimator):
             inputs = Path(tempfile.mkdtemp(prefix=SCRATCH, dir=directory))
             config = inputs / "config.json"
             train = _tables.section(frame, y, classes, f"{inputs}/train-")
-            settings = {"data.csv.decimal": LAYOUT["decimal"]} | _tables.without_overlaps(settings, frame.names)
+            settings = {"data.csv.decimal": LAYOUT["decimal"]} | settings
             of_init = {key: settings.pop(key) for key in list(settings) if key.startswith(_KEYS_OF_INIT)}
             answer = "label" if classes else "target"
             report, notes = capture("init", train["table"], f"--{answer}", train[answer], "-o", config,

@@ -154,15 +154,15 @@ def labels():
 
 
 def guesses():
-    """What init loses is named with its key, doubtful values stay, and settings are obeyed or refused."""
+    """What init loses is named with its key, doubtful values stay, and a setting that is not obeyed gets a warning."""
     b = noise(60)
     write("t.csv", {"row": range(60), "level": np.where(np.arange(60) % 7, noise(60), -200),
                     "price": [*range(10, 69), 999], "grade": ["1", "2", "x"] * 20,
                     "y": np.where(np.arange(60) % 9, b, -999)})
 
-    def init(*settings, code=0):
+    def init(*settings):
         words = [word for setting in settings for word in ("--set", f"data.{setting}")]
-        return run("init", "t.csv", "--target", "y", *words, code=code)
+        return run("init", "t.csv", "--target", "y", *words)
 
     said = init().stderr
     for part in ("'row' looks like an identifier and is left out; to use it, set data.columns.drop",
@@ -172,18 +172,27 @@ def guesses():
     assert '"sentinels": ["y=-999"]' in pathlib.Path("run.json").read_text()
     assert not init("columns.drop=[]", "columns.sentinels=[]").stderr
     assert "'row'" not in init("columns.log=row").stderr
-    assert "'x' in column 'grade' is not a number" in init("columns.categorical=[]", code=2).stderr
+    assert "column 'grade' mixes numbers and text" in init("columns.categorical=[]").stderr
     init("columns.categorical=level")
     assert '"categorical": ["level", "grade"]' in pathlib.Path("run.json").read_text()
-    for one, other in (("keep", "drop"), ("dates", "text"), ("categorical", "dates"), ("categorical", "text")):
-        said = init(f"columns.{one}=grade", f"columns.{other}=#4", code=2).stderr
-        assert f"'grade' is in both data.columns.{one} and data.columns.{other}" in said, said
     init("columns.keep=level", "columns.drop=row,y", "columns.categorical=y,row")
-    assert "use --label or --target" in run("init", "t.csv", "--set", "data.columns.drop=y", code=2).stderr
-    assert "data.validation: is 0" in init("validation=0", code=2).stderr
-    assert "data.csv.sheet does not apply" in init("csv.sheet=2023", code=2).stderr
-    pathlib.Path("t.csv").write_text('{"a": 1, "y": 2}')
-    assert "data.csv.skip_lines do not apply" in init("csv.skip_lines=1", code=2).stderr
+    assert "'y' is in data.columns.drop" in run("init", "t.csv", "--set", "data.columns.drop=y").stderr
+    assert "warning: data.validation is 0" in init("validation=0").stderr
+    assert '"validation": 0.2' in pathlib.Path("run.json").read_text()
+    assert "data.csv.sheet does not apply" in init("csv.sheet=2023").stderr
+
+    write("t.csv", {"day": [f"2020-01-{10 + row % 9}" for row in range(60)], "level": noise(60), "y": b})
+    for first, second in (("dates", "text"), ("categorical", "dates"), ("categorical", "text")):
+        said = init(f"columns.{first}=#1", f"columns.{second}=day").stderr
+        assert f"{second} does not apply to column 'day', which is also in data.columns.{first}" in said, said
+    assert "keep does not apply to column 'day'" in init("columns.keep=day,level", "columns.drop=day").stderr
+
+    write("t.csv", {"part_id": [7 * row if row % 3 else f"A{row}" for row in range(60)], "level": noise(60), "y": b})
+    assert "'part_id' looks like an identifier" in init("columns.mark_missing=part_id").stderr
+
+    pathlib.Path("t.csv").write_text("".join(f'{{"a": {row % 7}, "y": {row % 5}}}\n' for row in range(60)))
+    assert "data.csv.skip_lines does not apply" in init("csv.skip_lines=1").stderr
+    assert "data.csv.header does not apply" in init("csv.header=false").stderr
 
 
 def mixed_table(count, shift=0):

@@ -328,6 +328,7 @@ struct nn_profile {
     size_t count;
     struct nn_column *columns;
     bool has_error_cells; /* they were taken as missing; see errors_missing */
+    bool is_workbook, is_json;
 };
 
 /* Describes every column.  If the source names no answers, the likeliest column is marked. */

@@ -74,20 +74,6 @@ static int detect(struct origin *origin, struct file_bytes *text)
     return NN_OK;
 }
 
-/* A configuration's keys serve several files, but those given to init are meant for this one. */
-static int check_settings(const struct origin *origin)
-{
-    const struct load *load = &origin->load;
-    const struct nn_csv *csv = &load->options->csv;
-
-    if (origin->format != ORIGIN_WORKBOOK && load->source->sheet && load->source->sheet[0])
-        return nn_load_fail(load, "is not a workbook, so data.csv.sheet does not apply");
-    if (origin->format == ORIGIN_JSON && (csv->header == NN_HEADER_NO || csv->skip_lines > 0))
-        return nn_load_fail(load,
-                            "is JSON, so data.csv.header and data.csv.skip_lines do not apply");
-    return NN_OK;
-}
-
 int nn_origin_read(struct origin *origin, const struct load *load, struct file_bytes *text)
 {
     *origin = (struct origin){.load = *load, .options = *load->options, .start = {.line = 1}};
@@ -95,8 +81,6 @@ int nn_origin_read(struct origin *origin, const struct load *load, struct file_b
     int err = nn_load_bytes(load, load->path, text);
     if (!err)
         err = detect(origin, text);
-    if (!err && load->is_inspection)
-        err = check_settings(origin);
     if (!err && origin->format != ORIGIN_TEXT)
         err = convert(origin, text);
     if (err)

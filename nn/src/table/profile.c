@@ -177,6 +177,8 @@ static int describe_all(struct nn_profile *out, const struct frame *frame)
         }
     }
     profile.has_error_cells = frame->has_error_cells;
+    profile.is_workbook = frame->origin.format == ORIGIN_WORKBOOK;
+    profile.is_json = frame->origin.format == ORIGIN_JSON;
     const int err = nn_hints_add(&profile, frame);
     if (err)
         nn_profile_close(&profile);
