@@ -50,7 +50,7 @@ class Endings(Case):
         self.assertRaisesRegex(MismatchError, "step 200 of run", self.member(checkpoint="other", loop=loop).result)
         Path("go").touch()
         self.assertEqual(len(own.result()["seen"]), 40 * 43)
-        self.assertEqual(os.listdir("other"), ["step-200.safetensors"])
+        self.assertEqual(sorted(os.listdir("other")), ["step-200.pt", "step-200.safetensors"])
 
     def test_the_coordinator_can_be_told_which_run_to_resume(self):
         self.assertEqual(Child(self, train, signal_at(7, signal.SIGTERM), checkpoint="other").exit_code(), 4)
@@ -73,7 +73,7 @@ class Endings(Case):
             self.assertRaisesRegex(Error, "could not write its result", member.result)
         self.assertIn("no member could write the result", coordinator.communicate(timeout=LIMIT_S)[1])
         self.assertEqual(coordinator.returncode, 1)
-        self.assertEqual(sorted(os.listdir("saved")), ["final.pt", f"step-{STEPS}.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["final.pt", f"step-{STEPS}.pt", f"step-{STEPS}.safetensors"])
 
     def test_a_launcher_sets_the_grace_and_a_straggler_exits_with_0(self):
         def hang(run, loss):
@@ -116,13 +116,15 @@ class Endings(Case):
         def member():
             save = torch.save
 
-            def die_once(*arguments, **options):
+            def die_once(state, file):
+                if "final.pt" not in file.name:
+                    return save(state, file)
                 if not Path("died").exists():
                     Path("died").touch()
                     os.kill(os.getpid(), signal.SIGKILL)
                 self.assertTrue(list(Path("saved").glob("step-*.safetensors")))
                 torch.save = save
-                save(*arguments, **options)
+                return save(state, file)
 
             torch.save = die_once
             return train(join=self.address, checkpoint="saved", checkpoint_every=0)

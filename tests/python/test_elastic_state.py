@@ -291,7 +291,8 @@ class Alone(GroupCase):
         for step, place in ((11, "after"), (12, "between")):
             killed = Child(self, elastic, when(step, place, send(signal.SIGKILL)), **options)
             self.assertEqual(killed.exit_code(), -signal.SIGKILL)
-            self.assertEqual(os.listdir("saved"), [f"step-{10 if place == 'after' else 12}.safetensors"])
+            name = "step-10" if place == "after" else "step-12"
+            self.assertEqual(sorted(os.listdir("saved")), [f"{name}.pt", f"{name}.safetensors"])
             assert_close(Child(self, elastic, **options).result()[0], Child(self, elastic).result()[0], rtol=0, atol=0)
             os.remove("saved/final.pt")
 
@@ -320,7 +321,7 @@ class Alone(GroupCase):
         for message, state in {r"\['best'\] is a float": {"best": 1.0}, "state is a list": [{}],
                                r"\['log'\]\['a'\] is a ndarray": {"log": {"a": np.ones(2)}}}.items():
             self.assertRaisesRegex(InputError, message, start, state=state)
-        self.assertEqual(os.listdir("saved"), ["step-1.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["step-1.pt", "step-1.safetensors"])
 
     @forked
     def test_a_misled_break_does_not_end_the_run(self):

@@ -450,7 +450,8 @@ class Samples(Case):
                     run.step()
 
         child = Child(self, member)
-        self.assertEqual((child.exit_code(), os.listdir("saved")), (4, ["step-5.safetensors"]), child.log())
+        self.assertEqual(child.exit_code(), 4, child.log())
+        self.assertEqual(sorted(os.listdir("saved")), ["step-5.pt", "step-5.safetensors"])
 
     def test_an_error_in_a_worker_ends_the_member(self):
         class Broken(list):

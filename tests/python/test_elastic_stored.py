@@ -26,7 +26,7 @@ from gradwire import InputError
 from gradwire.torch import Elastic, _pieces, _stored
 from gradwire.torch._hashing import checksum
 from gradwire.torch._safetensors import OpenFile
-from gradwire.torch.elastic import _held, _session
+from gradwire.torch.elastic import _checkpoints, _held, _session
 from gradwire.torch.elastic._loading import Filler, load_module, loaded
 from gradwire.torch.elastic._serialization import plain
 from safetensors import safe_open
@@ -333,13 +333,42 @@ class Checkpoints(GroupCase):
     def test_the_newest_of_both_forms_resumes(self):
         expected = train(checkpoint=False)
         self.assertRaises(KeyError, train, fail_at(3))
-        torch.save(read("saved/step-3.safetensors"), "saved/step-3.pt")
         os.rename("saved/step-3.safetensors", "saved/step-2.safetensors")
         self.assertRaises(KeyError, train, fail_at(5))
-        self.assertEqual(os.listdir("saved"), ["step-5.safetensors"])
+        self.assertEqual(sorted(os.listdir("saved")), ["step-5.pt", "step-5.safetensors"])
         Path("saved/step-4.pt").touch()
         assert_close(train(), expected, rtol=0, atol=0)
         self.assertEqual(os.listdir("saved"), ["final.pt"])
+
+    @forked
+    def test_a_large_checkpoint_is_copied_for_torch_load_only_on_leaving(self):
+        def check_and_fail(*arguments):
+            self.assertEqual(list(Path("saved").glob("*.pt")), [])
+            fail_at(3)(*arguments)
+
+        self.enterContext(mock.patch.object(_checkpoints, "_ALWAYS_COPIED_BYTES", 20))
+        self.enterContext(mock.patch.object(_checkpoints, "_COST_RATIO", 0))
+        self.enterContext(mock.patch.object(_held, "_MEMORY_BYTES", 20))
+        self.assertRaises(KeyError, train, check_and_fail, checkpoint_every=0)
+        saved, tensors = torch.load("saved/step-3.pt"), load_file("saved/step-3.safetensors")
+        self.assertEqual(saved["step"], 3)
+        assert_close(saved["model"]["weight"], tensors["weight"], rtol=0, atol=0)
+        with contextlib.redirect_stderr(io.StringIO()) as log:
+            train()
+        self.assertIn("step-3.safetensors; delete it and step-3.pt to start again", log.getvalue())
+
+    @forked
+    def test_a_failed_copy_leaves_the_checkpoint(self):
+        with mock.patch.object(torch, "save", side_effect=OSError), contextlib.redirect_stderr(io.StringIO()) as log:
+            self.assertRaises(KeyError, train, fail_at(3))
+        self.assertRegex(log.getvalue(), "cannot write .*step-3.pt")
+        self.assertEqual(os.listdir("saved"), ["step-3.safetensors"])
+
+    @forked
+    def test_a_copy_does_not_outlive_a_run_that_finishes_meanwhile(self):
+        with mock.patch.object(torch, "save", lambda *_: os.remove("saved/step-3.safetensors")):
+            self.assertRaises(KeyError, train, fail_at(3))
+        self.assertEqual(os.listdir("saved"), [])
 
     @forked
     def test_large_weights_are_held_in_a_file_or_watched(self):
@@ -375,7 +404,7 @@ class Checkpoints(GroupCase):
                     if run.step() and run.steps >= 4:
                         model[0].data.fill_(7)
                         raise KeyError
-            return load_file(next(Path(name).iterdir()))
+            return load_file(next(Path(name).glob("*.safetensors")))
 
         address = self.coordinator(2)
         for child in [Child(self, member, address, name) for name in "ab"]:

@@ -33,6 +33,7 @@ class Run(Elastic):
     def __init__(self, model: nn.Module, optimizer: Optimizer, output_dir: str, **options: Any) -> None:
         super().__init__(model, optimizer, **options)
         self._checkpoint_parent, self._uncompared = Path(output_dir, _CHECKPOINTS), random_copies(model)
+        self._writes_copies = False  # scripts read the trainer's own checkpoints
         of_model = set(map(id, model.parameters()))
         self._update.is_clipped = lambda parameter: id(parameter) in of_model  # and not the weights of a loss
         if "progress" not in options:

@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: MIT
-"""A directory with the newest checkpoint of one run. Members may share it."""
+"""A directory with the newest checkpoint of one run. Members may share it.
+
+A checkpoint is step-N.safetensors. A step-N.pt beside it is a copy for scripts that use torch.load, and a run resumes
+from that only if the original is missing.
+"""
 import atexit
 import contextlib
 import math
@@ -26,13 +30,14 @@ from ._serialization import StateDict, mismatch
 
 _FORMAT = 1
 _COST_RATIO = 100  # of the time between checkpoints to the time that one takes
+_ALWAYS_COPIED_BYTES = 16 << 20  # a larger checkpoint gets its .pt copy only when the member leaves
 _FINAL = "final.pt"
 _STEP = re.compile(r"step-(\d+)\.(pt|safetensors)(\.\w+\.partial)?")
 _RETIRED = "finished-"  # before the name of a checkpoint whose run another member has saved
 
 
 def _read(path: Path) -> Any:
-    """A pickled one is from an earlier release, or was final.pt. Given a supported PyTorch, it executes no code."""
+    """Given a supported PyTorch, a pickled one executes no code."""
     try:
         return read_state(OpenFile.at(path)) if path.suffix == STORED else torch.load(path, "cpu", weights_only=True)
     except InputError:
@@ -45,15 +50,16 @@ def _read(path: Path) -> Any:
 
 
 class Checkpoints:
-    def __init__(self, directory: Path, description: str, every: float) -> None:
+    def __init__(self, directory: Path, description: str, every: float, *, writes_copies: bool) -> None:
         self.directory = directory.absolute()
         self._description, self._every = description, every
+        self._writes_copies = writes_copies
         self.timer = Timer(every, _COST_RATIO)
         self.resumed: Path | None = None
         self._final_step: int | None = None  # of the final.pt that this process has written
 
     def _files(self) -> list[tuple[int, Path]]:
-        """By step, including those that are still being written."""
+        """By step, including those that are still being written. A copy comes before its original."""
         try:
             names = os.listdir(self.directory)
         except OSError:
@@ -86,6 +92,14 @@ class Checkpoints:
             log(f"the run in {self.directory} has finished, and left {ignored[-1].name}; starting a new one")
         return None
 
+    def _copies(self) -> list[Path]:
+        paths = [path for _, path in self._complete()]
+        return [path for path in paths if path.suffix == PICKLED and path.with_suffix(STORED) in paths]
+
+    def describe_resumption(self) -> str:
+        copies = "".join(f" and {path.name}" for path in self._copies())
+        return f"resuming from {self.resumed}; delete it{copies} to start again"
+
     def exists(self) -> bool:
         return os.path.exists(self.directory)
 
@@ -111,11 +125,32 @@ class Checkpoints:
 
     def save(self, state: StateDict, namer: Namer) -> Path | None:
         """A failure is logged, and leaves the previous checkpoint in place."""
+        for copy in self._copies():  # the new checkpoint may need the space
+            with contextlib.suppress(OSError):
+                copy.unlink()
         path = self._write(f"step-{state['step']}{STORED}", state,
                            lambda whole, file: write_state(file.fileno(), whole, namer))
         if path:
             self._remove_before(state["step"])
         return path
+
+    def copy_newest(self, *, is_leaving: bool) -> None:
+        """Writes the .pt copy of the newest checkpoint, unless that would hold up training. A failure is logged."""
+        files = self._complete()
+        if not (self._writes_copies and files):
+            return
+        original = files[-1][1]
+        copy = original.with_suffix(PICKLED)
+        with contextlib.suppress(OSError, InputError):  # a different member may remove the original at any time
+            is_affordable = is_leaving or original.stat().st_size <= _ALWAYS_COPIED_BYTES
+            if copy.exists() or not is_affordable:
+                return
+            state = _read(original)
+            if state["description"] != self._description:  # a different run has written to this directory
+                return
+            self._write(copy.name, state, lambda whole, file: torch.save(on_cpu(whole), file))
+            if not original.exists():  # the run may have finished, and the next one must not resume from the copy
+                copy.unlink()
 
     def _remove_retired(self) -> None:
         for path in self._retired():

@@ -65,10 +65,20 @@ def set_aside(state: Any) -> Any:
     return _replaced(state, copies)
 
 
+def _is_remote(tensor: Tensor | Deferred) -> bool:
+    return isinstance(tensor, Deferred) or (is_dense(tensor) and not tensor.is_cpu)
+
+
+def _to_cpu(tensor: Tensor | Deferred) -> Tensor:
+    if isinstance(tensor, Deferred):
+        return tensor.load()
+    return tensor if tensor.is_meta else tensor.cpu()
+
+
 def on_cpu(state: StateDict) -> StateDict:
-    """For torch.save, which needs all tensors at once. Those of a device lie in a mapped file, if they are large."""
+    """For torch.save, which needs all tensors at once. Those of a device or a file are mapped, if they are large."""
     remote = {identity_of(tensor): Deferred.of(tensor) for tensor in tensors_of(state)
-              if is_dense(tensor) and not tensor.is_cpu and tensor.numel()}
+              if _is_remote(tensor) and tensor.shape.numel()}
     sizes = [-(-tensor.nbytes // mmap.PAGESIZE) * mmap.PAGESIZE for tensor in remote.values()]
     copies: dict[Hashable, Tensor] = {}
     if sum(sizes) > _MEMORY_BYTES:
@@ -78,7 +88,7 @@ def on_cpu(state: StateDict) -> StateDict:
             for (key, tensor), size in zip(remote.items(), sizes, strict=True):
                 flat = torch.frombuffer(memory, dtype=tensor.dtype, count=tensor.shape.numel(), offset=offset)
                 copies[key], offset = tensor.copy_to(flat.as_strided(tensor.shape, tensor.strides())), offset + size
-    return mapped(_replaced(state, copies), lambda tensor: tensor if tensor.is_meta else tensor.cpu())
+    return mapped(_replaced(state, copies), _to_cpu)
 
 
 class Held:

@@ -99,6 +99,7 @@ class Elastic:
         self._join, self._name = join, name
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._checkpoint_parent = RUNS  # of the default directory
+        self._writes_copies = True  # of checkpoints, for torch.load
         self._uncompared: Sequence[Tensor] = ()  # frozen parameters that may differ between members
         self._progress, self._signals = Progress(progress), Signals()
         self._session: Session | None = None
@@ -203,7 +204,7 @@ class Elastic:
                          else Path(self._checkpoint))
             if owner is not None:  # the position in a member's data is its own
                 directory /= owner
-            checkpoints = Checkpoints(directory, description, self._checkpoint_every)
+            checkpoints = Checkpoints(directory, description, self._checkpoint_every, writes_copies=self._writes_copies)
         session = Session(replica, placement, checkpoints, self._progress, self._signals)
         self._sampler = Sampler(session, self._seed, owner=owner, is_in_group=placement.address is not None)
         if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):

@@ -71,7 +71,7 @@ class Session:
             self._restore(saved, self.checkpoints.resumed, saved["step"])
             progress = bytes(loaded(saved["progress"]).tolist())
             options.progress, options.progress_len = progress, len(progress)
-            log(f"resuming from {self.checkpoints.resumed}; delete it to start again")
+            log(self.checkpoints.describe_resumption())
         if self._placement.address:
             options.state_hash = checksum({**self._capture(), "state_on_device": None})
 
@@ -144,6 +144,9 @@ class Session:
         if hands_over:
             with contextlib.suppress(Error, Stopped):  # the library's tasks end with one
                 self.advance()
+        if self.checkpoints:
+            self.close()
+            self.checkpoints.copy_newest(is_leaving=True)
 
     # ---------- the state ----------
 
@@ -232,6 +235,7 @@ class Session:
             with self._signals:
                 if state := self._capture_if_new():
                     self.checkpoints.save(state, self.replica.state.namer())
+                    self.checkpoints.copy_newest(is_leaving=False)
             self.checkpoints.timer.postpone(time.monotonic() - start)
 
     # ---------- the library's tasks ----------
