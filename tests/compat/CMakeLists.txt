@@ -8,21 +8,22 @@ endfunction()
 
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
     resume_workers replay federated preprocessing status fast_math robust_preprocessing
-    image_preprocessing)
+    image_preprocessing init_settings)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
 endforeach()
-foreach(case libraries wire headers headers_ed2dce32)
+foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0)
   compat_test(${case} checks)
 endforeach()
 # Programs built without a sanitizer cannot load libraries built with one.
 if(NOT GRADWIRE_SANITIZE)
-  foreach(case libgradwire blocking_rdt python elastic_c group_directory)
+  foreach(case libgradwire blocking_rdt python elastic_c group_directory elastic_c_0_3_0 tickets flags)
     compat_test(${case} e2e)
   endforeach()
-  foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4)
+  foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4
+      run_and_join trainer elastic_0_3_0 split_0_3_0)
     gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration
       COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
   endforeach()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of release ed2dce32 about elastic groups and split models."""
+"""Cases of releases ed2dce32 and 0.3.0 about elastic groups and split models."""
 import json
 import os
 import shutil
@@ -39,6 +39,11 @@ def elastic_c(work):
     return {**seen, "own_data of a group resumed": {key: result[key] for key in ("micro_batches", "position")}}
 
 
+def elastic_c_0_3_0(work):
+    member = old_binary(work, "member", "lib/libgradwire.so.0", "0.3.0")
+    return {mode: member(mode, "-") for mode in MODES}
+
+
 def group_directory(work):
     """`status` reads the release's directories, and a coordinator continues in that of one that was killed."""
     killed = work.result(f"status {GROUPS}/killed")  # it left only events.log to go by
@@ -60,12 +65,20 @@ def group_directory(work):
             "status": {key: status[key] for key in ("job", "state", "live", "step", "steps", "strategy")}}
 
 
-def elastic(work, *arguments):
+def elastic(work, *arguments, release="ed2dce32"):
     coordinator, address = start_group(work, "group")
-    seen = run_python(work, os.environ["GRADWIRE_PYTHON"], "elastic_runs.py", address, *arguments)
+    seen = run_python(work, os.environ["GRADWIRE_PYTHON"], "elastic_runs.py", release, address, *arguments)
     finish(coordinator)
     return seen
 
 
-def split(work, *arguments):
-    return run_python(work, os.environ["GRADWIRE_PYTHON"], "split_runs.py", *arguments)
+def split(work, *arguments, release="ed2dce32"):
+    return run_python(work, os.environ["GRADWIRE_PYTHON"], "split_runs.py", release, *arguments)
+
+
+def elastic_0_3_0(work, *arguments):
+    return elastic(work, *arguments, release="0.3.0")
+
+
+def split_0_3_0(work, *arguments):
+    return split(work, *arguments, release="0.3.0")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""Cases of release ed2dce32 about built-in models: fast math, saved preprocessing and the estimators."""
+"""Cases of release ed2dce32 about built-in models: fast math, `init`, saved preprocessing and the estimators."""
+import json
 import os
 
 from cases import shape
@@ -8,6 +9,24 @@ from strategies import saved_preprocessing, trained
 
 FAST = ("fast", "fast_local")
 TABLES = ("robust_classes", "robust_targets")
+# A file, and keys of `data` that contradict it or each other.
+DOUBTFUL_SETTINGS = (
+    "table.csv columns.keep=dose,day columns.drop=day",
+    "table.csv columns.categorical=day columns.dates=day",
+    "table.csv columns.categorical=day columns.text=day",
+    "table.csv columns.dates=day columns.text=day",
+    "table.csv columns.drop=label",
+    "table.csv columns.categorical=[]",
+    "table.csv columns.log=key",
+    "table.csv columns.binned=key columns.mark_missing=key",
+    "table.csv columns.sentinels=key=-9",
+    "table.csv columns.elapsed=key columns.mark_missing=key",
+    "table.csv columns.encoding=basic columns.log=grade",
+    "table.csv validation=0",
+    "table.csv csv.sheet=Sales",
+    "table.jsonl csv.header=false",
+    "table.jsonl csv.skip_lines=1",
+)
 
 
 def train(work, name, run, options=""):
@@ -41,6 +60,23 @@ def robust_preprocessing(work):
 def image_preprocessing(work):
     return {"trained": train(work, "pixels", "run"), "saved": saved_preprocessing(work, "run"),
             "predict": work.run("predict ed2dce32/finished/pixels ed2dce32/images/dim").splitlines()}
+
+
+def init_settings(work):
+    """`init` accepts the settings, and its configuration trains on as many inputs and samples."""
+    rows = [{"key": f"k{row * 7919:x}", "dose": row * 7 % 31 / 8, "day": f"2020-01-{10 + row % 9}",
+             "grade": "12x"[row % 3], "label": "pq"[row % 2]} for row in range(60)]
+    lines = [rows[0].keys(), *(row.values() for row in rows)]
+    (work.path / "table.csv").write_text("".join(",".join(map(str, line)) + "\n" for line in lines))
+    (work.path / "table.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    seen = {}
+    for index, variant in enumerate(DOUBTFUL_SETTINGS):
+        table, *settings = variant.split()
+        work.run(" ".join([f"init {table}", *(f"--set data.{setting}" for setting in settings)]))
+        work.run(f"train run.json --set train.epochs=1 --out run{index} --threads 1 --standalone 0")
+        config = json.loads(work.text(f"run{index}/config.json"))
+        seen[variant] = {"input": config["model"]["input"], "samples": trained(work, f"run{index}")["samples"]}
+    return seen
 
 
 def estimators(work, *arguments):

@@ -8,11 +8,12 @@ import api
 from workspace import FIXTURES, finish
 
 PROGRAMS = FIXTURES.parent / "programs"
-# The released copies are in 0.2.0/include and ed2dce32/include.
+# The released copies are in RELEASE/include.
 HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h", "rdt/socket.h", "rdt/thread.h",
            "nn/nn.h", "nn/blas.h", "nn/data.h", "nn/parallel.h", "nn/running.h",
            "gradwire/gradwire.h", "gradwire/cluster.h")
 HEADERS_ED2DCE32 = (*HEADERS, "nn/tuning.h", "gradwire/elastic.h")
+HEADERS_0_3_0 = (*HEADERS_ED2DCE32, "gradwire/stages.h")
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
@@ -28,6 +29,10 @@ def headers(work, release="0.2.0", names=HEADERS):
 
 def headers_ed2dce32(work):
     return headers(work, "ed2dce32", HEADERS_ED2DCE32)
+
+
+def headers_0_3_0(work):
+    return headers(work, "0.3.0", HEADERS_0_3_0)
 
 
 def old_binary(work, name, library, release="0.2.0"):

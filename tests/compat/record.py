@@ -426,6 +426,53 @@ def write_finetune(release, name):
             write(f"{commands.FINETUNE}/finished/{name}/{path.relative_to(out)}", path.read_bytes())
 
 
+def printed_ticket(host):
+    return host.stdout.readline().removeprefix("gradwire join ").strip()
+
+
+def write_run_and_join(release):
+    write(f"{commands.RUN}/folder/train.py", (programs.PROGRAMS / "run_script.py").read_text())
+    write(f"{commands.RUN}/folder/data.json", json.dumps([[row, row * row % 7] for row in range(10)]) + "\n")
+    with Workspace(release, release / "build") as work:
+        host = commands.start_run(work, commands.free_port_pair(), STOP="3")
+        joiner = commands.start_join(work, printed_ticket(host), STOP="3")
+        for process in (host, joiner):
+            finish(process, 4)
+        unfinished.store(work, commands.run_out(work), f"{commands.RUN}/out")
+        unfinished.store(work, work.path / "cache", f"{commands.RUN}/cache")
+        copy_run(work, commands.RUN)
+
+
+def write_ticket(release):
+    with Workspace(release, release / "build") as work:
+        (work.path / "folder").mkdir()
+        (work.path / "folder/empty.py").touch()
+        host = commands.gradwire(work, f"run --listen 127.0.0.1:{commands.free_port_pair()} --address 127.0.0.1 "
+                                       "--address [::1] --address localhost folder/empty.py")
+        ticket = printed_ticket(host)
+        finish(host)
+        unfinished.store(work, work.path / "cache", f"{commands.TICKETS}/cache")
+        copy_run(work, commands.TICKETS)
+    write(f"{commands.TICKETS}/ticket", ticket + "\n")
+
+
+def write_trainer(release):
+    write(f"{commands.TRAINER}/train.py", (programs.PROGRAMS / "trainer_script.py").read_text())
+    with Workspace(release, release / "build") as work:
+        finish(commands.start_trainer(work, STOP="5"), 4)
+        unfinished.store(work, work.path / "out", f"{commands.TRAINER}/stopped")
+        copy_run(work, commands.TRAINER)
+        write(f"{commands.TRAINER}/finished/model.safetensors", commands.resume_trainer(work).read_bytes())
+
+
+def write_checkpoints_0_3_0(release):
+    write("0.3.0/elastic/default/train.py", DEFAULT_DIRECTORY_SCRIPT)
+    with Workspace(release, release / "build") as work:
+        groups.elastic_0_3_0(work, "save")
+        groups.split_0_3_0(work, "save")
+        copy_run(work, "0.3.0")
+
+
 def write_0_3_0(release, names):
     if names:
         return
@@ -433,6 +480,11 @@ def write_0_3_0(release, names):
     write_finetune_inputs(release)
     for name in commands.FINETUNE_ARGUMENTS:
         write_finetune(release, name)
+    write_run_and_join(release)
+    write_ticket(release)
+    write_trainer(release)
+    write_checkpoints_0_3_0(release)
+    copy_headers(release, "0.3.0", programs.HEADERS_0_3_0)
 
 
 def name_of(release):

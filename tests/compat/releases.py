@@ -16,7 +16,10 @@ RELEASES = {
               strategies.federated, strategies.preprocessing, strategies.status, programs.headers,
               programs.libgradwire, programs.blocking_rdt, programs.python, programs.pytorch),
     "ed2dce32": (groups.elastic, groups.split, groups.elastic_c, groups.group_directory, programs.headers_ed2dce32,
-                 models.fast_math, models.robust_preprocessing, models.image_preprocessing, models.estimators),
-    "0.3.0": (commands.finetune_elastic, commands.finetune_split, commands.finetune_nf4),
+                 models.fast_math, models.robust_preprocessing, models.image_preprocessing, models.estimators,
+                 models.init_settings),
+    "0.3.0": (commands.finetune_elastic, commands.finetune_split, commands.finetune_nf4, commands.run_and_join,
+              commands.tickets, commands.flags, commands.trainer, groups.elastic_0_3_0, groups.split_0_3_0,
+              groups.elastic_c_0_3_0, programs.headers_0_3_0),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: MIT
-"""usage: elastic_runs.py COORDINATOR [save]
+"""usage: elastic_runs.py RELEASE COORDINATOR [save]
 
-Uses Elastic as release ed2dce32 documents it, and prints the results.  `save` writes that release's checkpoints:
+Uses Elastic as the release documents it, and prints the results.  `save` writes that release's checkpoints:
 stopped/NAME of a run that got SIGTERM, and finished/NAME once it has resumed that run.
 """
 import contextlib
 import json
 import os
-import pathlib
 import runpy
 import shutil
 import signal
@@ -17,11 +16,13 @@ from typing import NamedTuple
 import torch
 from gradwire.torch import Elastic, Stopped
 from interface import members
+from safetensors.torch import load_file
 from torch import nn
 from torch.utils.data import TensorDataset
 from torch_runs import ADAM, RELEASE, assert_close, forked, initialized, scratch, values
 
 SAVED = RELEASE / "elastic"
+CHECKPOINT = "step-*.pt" if RELEASE.name == "ed2dce32" else "step-*.safetensors"
 
 
 class Variant(NamedTuple):
@@ -76,10 +77,8 @@ def train(variant, directory, stop=None, join=None):
             "is_main": run.is_main}
 
 
-def final_state(variant, directory):
-    """Reads final.pt as the guide shows."""
-    (path,) = directory.rglob("*.pt")
-    assert path.name == "final.pt", f"{path} is left after the run"
+def pickled_state(variant, path):
+    """Reads a .pt file as the guide shows."""
     saved = torch.load(path, weights_only=True)
     model, optimizer, extras = parts(variant)
     model.load_state_dict(saved["model"], strict=False)
@@ -90,6 +89,28 @@ def final_state(variant, directory):
             "lr": [group["lr"] for group in optimizer.param_groups],
             **({"scheduler": extras["scheduler"].last_epoch, "scaler": extras["scaler"].state_dict()}
                if extras else {})}
+
+
+def final_state(variant, directory):
+    files = [path for path in directory.rglob("*") if path.is_file()]
+    assert [path.name for path in files] == ["final.pt"], f"{files} are left after the run"
+    return pickled_state(variant, files[0])
+
+
+def checkpoint_state(variant, directory):
+    """What the release's guide lets a user read from an interrupted run."""
+    paths = list(directory.rglob(CHECKPOINT))
+    assert len(paths) == 1, f"{directory} has {len(paths)} files named {CHECKPOINT}; expected one"
+    if paths[0].suffix == ".pt":
+        return pickled_state(variant, paths[0])
+    return {name: tensor for name, tensor in load_file(paths[0]).items() if not name.startswith("/")}
+
+
+def check_new_checkpoint(name):
+    variant, directory = VARIANTS[name], scratch()
+    forked((train, variant, directory, variant.stop))
+    assert_close(f"a new checkpoint of {name}", checkpoint_state(variant, directory),
+                 checkpoint_state(variant, SAVED / "stopped" / name))
 
 
 def finished(name, source, count=1, join=None):
@@ -129,13 +150,13 @@ def observe(coordinator):
     seen = {"interface": members(Elastic) | members(Stopped), "resumed_by_two": resumed_by_two(coordinator),
             "default_directory": forked((run_script, scratch(SAVED / "default"), None))[0]}
     for name in VARIANTS:
-        assert list(pathlib.Path(SAVED, "stopped", name).rglob("step-*.pt")), f"{name} has no checkpoint"
+        check_new_checkpoint(name)
         seen[f"{name} resumed"] = finished(name, SAVED / "stopped" / name)[0]
         # A directory with only final.pt starts a new run.
         seen[f"{name} started again"] = finished(name, SAVED / "finished" / name)[0]
     return seen
 
 
-if sys.argv[2:] == ["save"]:
+if sys.argv[3:] == ["save"]:
     save()
-print(json.dumps(observe(sys.argv[1])))
+print(json.dumps(observe(sys.argv[2])))

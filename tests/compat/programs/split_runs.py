@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""Uses Split as release ed2dce32 documents it, and prints the results.
+"""usage: split_runs.py RELEASE [save]
+
+Uses Split as the release documents it, and prints the results.
 
 `save` writes that release's files: stopped/NAME, the checkpoint of two ranks that got SIGTERM, and finished/NAME, the
 result and the losses of a run that was not interrupted.
@@ -13,7 +15,7 @@ import sys
 
 import torch
 from gradwire.torch import Split, Stopped
-from interface import members
+from interface import members, signature
 from peft import LoraConfig, get_peft_model
 from safetensors.torch import load_file
 from torch import distributed as dist
@@ -95,8 +97,19 @@ def save():
         (SAVED / f"finished/{name}.json").write_text(json.dumps(result) + "\n")
 
 
+def interface():
+    """make_elastic is here because this program has imported transformers already."""
+    if RELEASE.name == "ed2dce32":
+        return members(Split)
+    from gradwire.torch.split import Estimate, estimate, free_bytes
+    from gradwire.transformers import make_elastic
+
+    functions = {function.__name__: signature(function) for function in (estimate, free_bytes, make_elastic)}
+    return members(Split) | members(Estimate, constructed=False) | functions
+
+
 def observe():
-    seen = {"interface": members(Split)}
+    seen = {"interface": interface()}
     for name in MODELS:
         assert len(list(SAVED.glob(f"stopped/{name}/step-*/part-*"))) == 2, f"{name} has no checkpoint of two ranks"
         seen[f"{name} started"] = finished(name, 1, None)
@@ -106,6 +119,6 @@ def observe():
 
 # The first adapter imports bitsandbytes; doing that once, before the forks, saves seconds.
 get_peft_model(nn.Sequential(nn.Linear(1, 1)), LoraConfig(target_modules=["0"]))
-if sys.argv[1:] == ["save"]:
+if sys.argv[2:] == ["save"]:
     save()
 print(json.dumps(observe()))

@@ -3,12 +3,13 @@
 import multiprocessing
 import pathlib
 import shutil
+import sys
 import tempfile
 from concurrent.futures import ProcessPoolExecutor
 
 import torch
 
-RELEASE = pathlib.Path("ed2dce32")
+RELEASE = pathlib.Path(sys.argv[1])  # the folder of its fixtures
 # PyTorch's kernels round differently on other CPUs and in other builds.  A step changes a weight by about 1e-2.
 TOLERANCE = {"rtol": 1e-4, "atol": 2e-5}
 # With Adam's default epsilon, rounding would decide the sign of a whole step where a gradient is nearly 0.
