@@ -8,11 +8,12 @@ import api
 from workspace import FIXTURES, finish
 
 PROGRAMS = FIXTURES.parent / "programs"
-# The released copies are in 0.2.0/include and ed2dce32/include.
+# The released copies are in RELEASE/include.
 HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h", "rdt/socket.h", "rdt/thread.h",
            "nn/nn.h", "nn/blas.h", "nn/data.h", "nn/parallel.h", "nn/running.h",
            "gradwire/gradwire.h", "gradwire/cluster.h")
 HEADERS_ED2DCE32 = (*HEADERS, "nn/tuning.h", "gradwire/elastic.h")
+HEADERS_0_3_0 = (*HEADERS_ED2DCE32, "gradwire/stages.h")
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
@@ -28,6 +29,10 @@ def headers(work, release="0.2.0", names=HEADERS):
 
 def headers_ed2dce32(work):
     return headers(work, "ed2dce32", HEADERS_ED2DCE32)
+
+
+def headers_0_3_0(work):
+    return headers(work, "0.3.0", HEADERS_0_3_0)
 
 
 def old_binary(work, name, library, release="0.2.0"):
@@ -53,11 +58,18 @@ def blocking_rdt(work):
     return old_binary(work, "blocking", "rdt/librdt.so.1")(*map(work.private, KEYS))
 
 
+def python_environment(work):
+    """The releases were recorded on a CPU, so GPUs are hidden."""
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GRADWIRE_")}
+    return inherited | {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
+                        "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0",
+                        "GRADWIRE_CACHE": str(work.path / "cache"), "HF_HUB_OFFLINE": "1",
+                        "CUDA_VISIBLE_DEVICES": "", "OMP_NUM_THREADS": "1"}
+
+
 def run_python(work, interpreter, script, *arguments):
-    env = {name: value for name, value in os.environ.items() if not name.startswith("GRADWIRE_")}
-    env |= {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
-            "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0", "OMP_NUM_THREADS": "1"}
-    return json.loads(finish(work.start(interpreter, PROGRAMS / script, *arguments, env=env))[0])
+    process = work.start(interpreter, PROGRAMS / script, *arguments, env=python_environment(work))
+    return json.loads(finish(process)[0])
 
 
 def python(work, *arguments):

@@ -60,6 +60,22 @@ class Command:
         self.process.wait()
 
 
+class InThisProcess:
+    """Replaces `Worker`, to save the time of importing transformers for each command."""
+
+    def __init__(self, _purpose):
+        self._held = None
+
+    def create(self, factory, *arguments):
+        self._held = factory(*arguments)
+
+    def call(self, method, *arguments):
+        return getattr(self._held, method)(*arguments)
+
+    def close(self):
+        self._held = None
+
+
 class JoinCase(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()

@@ -190,6 +190,10 @@ _other_operators = torch.library.Library("_", "IMPL")
 with contextlib.suppress(RuntimeError):  # PyTorch may have registered this itself
     _other_operators.fallback(torch.library.fallthrough_kernel, "AutocastPrivateUse1")
 
+# Mixtures of experts count their tokens with it. Unlike the CPU's, CUDA's kernel takes integers.
+_aten = torch.library.Library("aten", "IMPL")
+_aten.impl("histc", lambda values, *rest: values.cpu().double().histc(*rest).to(values), "PrivateUse1")
+
 after_import("transformers.integrations.hub_kernels", _pass_for_cuda)
 _steps = itertools.count(1)
 if any(gpu.card.trouble_step for gpu in _gpus):

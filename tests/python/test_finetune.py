@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire finetune` and `gradwire check`. The oracle for tokens, masks and losses is plain transformers."""
+"""`gradwire finetune`. The oracle for tokens, masks and losses is plain transformers."""
 import bz2
 import contextlib
 import csv
@@ -30,15 +30,17 @@ import torch
 import transformers
 from children import forked
 from gradwire import InputError, cli
-from gradwire.cli import _check, _kinds
-from gradwire.cli._machine import Device
-from gradwire.finetune import _choice, _formats, _host, _member, _merge
+from gradwire.cli import _finetune, _kinds
+from gradwire._devices import Device
+from gradwire.finetune import _choice, _formats, _member, _result
 from gradwire.finetune._chat import Chat
 from gradwire.finetune._prepare import Reading, prepare, text_tokens
 from gradwire.finetune._records import BadRecord, Layouts
 from gradwire.finetune._settings import Settings, checked
 from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
-from gradwire.torch.split import _estimate, _profile
+from gradwire.torch._lm import _export, _files
+from gradwire.torch.split import _profile
+from join_case import InThisProcess
 from peft import PeftModel
 from torch.testing import assert_close
 
@@ -230,11 +232,11 @@ class Results(Case):
     def test_a_received_adapter_config_names_no_module_to_import(self):
         config = Path("adapter_config.json")
         config.write_text(json.dumps({"r": 8, "auto_mapping": {"parent_library": "os"}, "megatron_core": "os"}))
-        _host._complete_adapter(Path(), "base")
+        _result.complete_adapter(Path(), "base", None)
         self.assertEqual(json.loads(config.read_text()), {"r": 8, "base_model_name_or_path": "base"})
 
     def test_files_of_one_name_get_different_directories(self):
-        outs = {_host._default_out(mock.Mock(model="base", data=Path(name)))
+        outs = {_finetune.default_out(mock.Mock(model="base", data=Path(name)))
                 for name in ("a/train.jsonl", "b/train.jsonl", "a/train.v2.jsonl", "a/train.jsonl")}
         self.assertEqual(len(outs), 3)
 
@@ -282,46 +284,6 @@ class Answers(Case):
         self.assertRaisesRegex(BadRecord, "no users", encoder.encode, Layouts().read(chat("a", "b")))
 
 
-class Choice(Case):
-    CONFIG = transformers.LlamaConfig(num_hidden_layers=8, hidden_size=64, intermediate_size=4096, vocab_size=64,
-                                      num_attention_heads=1)  # 24 MiB in float32
-
-    def choose(self, mib, device=("cpu", True), config=CONFIG, **wanted):
-        task = _choice.Task(config, 100, 100, [Device(device[0], "", mib << 20, device[1])] * 2)
-        choice = _choice._choose(Settings(60, 6, 0, 0.01, 1)._replace(**wanted), task)
-        names = "split", "precision", "recompute", "micro_batch", "computes_in_bfloat16"
-        return [getattr(choice.settings, name) for name in names], _choice.explain(choice, task)
-
-    @mock.patch.object(_choice, "_elastic_bytes", return_value=0)
-    def test_less_memory_leads_to_smaller_micro_batches_then_recomputation_then_bfloat16_then_split(self, _):
-        def estimate(_config, *, memory, micro_batch, frozen_dtype, **_):
-            """Weights take 100 MiB in float32. A sample takes 20 MiB, or 1 MiB with recomputation."""
-            count, weights, free = micro_batch or 1, 50 if frozen_dtype else 100, sum(memory) >> 20
-            options = {"recompute": True} if weights + 20 * count > free else {}
-            return _choice.Estimate(max(0, weights + count - free), options, "", count, [1], 3.0, 0)
-
-        for mib, device, expected in ((999, ("cpu", True), [False, "auto", False, 2, False]),
-                                      (150, ("cpu", True), [False, "auto", False, 1, False]),
-                                      (130, ("cpu", True), [False, "auto", True, 2, False]),
-                                      (90, ("cpu", True), [False, "bfloat16", False, 1, False]),
-                                      (90, ("cpu", False), [True, "float32", False, 1, False]),
-                                      (40, ("cpu", True), [True, "bfloat16", False, 1, False]),
-                                      (90, ("cuda", True), [False, "auto", False, 1, False]),
-                                      (55, ("cuda", True), [True, "bfloat16", False, 1, True])):
-            with mock.patch.object(_choice, "estimate", estimate):
-                found, text = self.choose(mib, device)
-            self.assertEqual(found, expected, text)
-            self.assertRegex(text, f"10 steps of 6 .*, about {30 if found[0] else 15} s at this machine's speed")
-
-    @forked
-    def test_the_estimate_is_that_of_split(self):
-        with mock.patch.object(_estimate, "used_bytes", return_value=0):
-            self.assertEqual(self.choose(120, micro_batch=2)[0], [False, "auto", True, 2, False])
-            self.assertIn("of memory is missing", self.choose(9, precision="float32", split=True)[1])
-        encoder = transformers.BertConfig(num_hidden_layers=1, hidden_size=12)
-        self.assertRegex(self.choose(9, config=encoder)[1], "Elastic .* not estimated, because .* bert cannot be split")
-
-
 def command(*words, output=os.devnull):
     with open(output, "w") as file, contextlib.redirect_stdout(file):
         return cli.main(words)
@@ -340,6 +302,7 @@ class Command(Case):
         super().setUp()
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=os.path.abspath("cache"),
                                           XDG_STATE_HOME=os.path.abspath("state")))
+        self.enterContext(mock.patch.object(_finetune, "Worker", InThisProcess))
         torch.manual_seed(0)
         config = transformers.GPT2Config(vocab_size=280, n_positions=96, n_embd=16, n_layer=2, n_head=2, eos_token_id=1,
                                          bos_token_id=0, initializer_range=0.2)
@@ -372,8 +335,8 @@ class Command(Case):
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
         words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
                  *"--batch 2 --lr 0.02 --merge --listen 127.0.0.1".split()]
-        with mock.patch.object(_host.Host, "_train", autospec=True, side_effect=train_here) as train:
-            with mock.patch.object(_merge, "assemble", side_effect=KeyboardInterrupt):
+        with mock.patch.object(_finetune.Host, "_train", autospec=True, side_effect=train_here) as train:
+            with mock.patch.object(_export, "tensor_pieces", side_effect=KeyboardInterrupt):
                 self.assertEqual(command(*words), 4)
             self.assertFalse(Path("out/model/model.safetensors").exists())
             self.assertEqual(command(*words, output="host.txt"), 0)
@@ -387,28 +350,33 @@ class Command(Case):
         self.assertRegex(Path(sys.stderr.name).read_text(), r"needs about .*\n.*micro-batch \d, about \d+ ")
         self.assertIn(f"validation loss {report['after']['loss']:.4f} (before", Path("host.txt").read_text())
 
-    def train_alone(self, model, **options):
+    def train_alone(self, model, memory="", **options):
         """One member, as the host starts it. Returns its report and its model."""
         job = Path(tempfile.mkdtemp(dir="."))
         files = {f"{part}/{path.name}": path for part, folder in (("model", model), ("data", "data"))
                  for path in Path(folder).iterdir()}
-        _kinds.prepare("finetune", job, Settings(16, 4, 2, 0.01, 4, **options)._asdict(), files)
-        self.assertEqual(_member.main(job), 0)
-        return json.loads((job / "result/report.json").read_text()), adapted_model(model, job / "result/adapter")
+        task = _choice.Task(_files.read_config(model), 60, 96, [Device("cpu", "CPU", 1 << 40, False)])
+        settings = _choice.choose(Settings(16, 4, 2, 0.01, 4)._replace(**options), task).settings
+        _kinds.prepare("finetune", job, settings._asdict(), files)
+        with mock.patch.dict(os.environ, GRADWIRE_MEMORY=memory):
+            self.assertEqual(_member.main(job), 0)
+        result = adapted_model(model, job / "result/adapter") if settings.rank else load(job / "result/model")
+        return json.loads((job / "result/report.json").read_text()), result
 
     @forked
     def test_every_choice_trains_what_transformers_measures(self):
         self.prepare("chats.jsonl")
         narrow, reports = {"precision": "bfloat16"}, []
-        cases = [({}, 1e-4), ({"recompute": True}, 1e-4), ({**narrow, "recompute": True}, 0.03),
-                 ({**narrow, "split": True, "computes_in_bfloat16": True}, 0.03)]
+        cases = [({}, 1e-4), ({"memory": "1"}, 1e-4), (narrow, 0.03), ({**narrow, "split": True}, 0.03),
+                 ({"rank": 0, "precision": "float32"}, 1e-4)]
         if importlib.util.find_spec("bitsandbytes"):
-            cases.append(({"precision": "nf4", "split": True}, 0.3))
+            cases += [({"precision": "nf4", "split": split}, 0.3) for split in (False, True)]
         for options, tolerance in cases:
             with self.subTest(**options):
                 report, adapted = self.train_alone("base", **options)
                 self.check_report(report, load("base"), adapted, tolerance=tolerance)
                 reports.append(report["after"]["loss"])
+        self.assertIn("recomputing 2 blocks, streaming", Path(sys.stderr.name).read_text())
         assert_close(reports[0], reports[1], rtol=0, atol=1e-4)
 
     @forked
@@ -423,12 +391,12 @@ class Command(Case):
             with self.subTest(split=split):
                 report, adapted = self.train_alone("gemma", split=split)
                 adapted.save_pretrained("adapter")
-                _merge.merge(_host.find_files("gemma"), Path("adapter"), Path("merged"))
+                _export.merge(_files.find_files("gemma"), Path("adapter"), Path("merged"))
                 self.check_report(report, load("gemma"), adapted, load("merged"))
 
     def test_it_refuses_to_change_the_base_model_or_run_its_code(self):
         os.rename("base", "model")
-        with mock.patch.object(_host, "Host") as host:
+        with mock.patch.object(_finetune, "Host") as host:
             for flags in (["--out", "model"], ["--out", ".", "--merge"], ["--out", ".", "--full"]):
                 self.assertEqual(command("finetune", "model", "chats.jsonl", *flags), 2)
             self.assertEqual(sys.stderr.getvalue().count("would change the base model"), 3)
@@ -436,14 +404,8 @@ class Command(Case):
             self.assertEqual(command("finetune", "model", "chats.jsonl"), 2)
             self.assertIn("the model's type is own", sys.stderr.getvalue())
             os.rename("model/config.json", "model/adapter_config.json")
-            self.assertRaisesRegex(InputError, "is an adapter", _host.read_config, "model")
+            self.assertRaisesRegex(InputError, "is an adapter", _files.read_config, "model")
         host.assert_not_called()
-
-    @mock.patch.object(_check, "_LIMIT_S", 300)
-    def test_check(self):
-        self.assertEqual(command("check", output="report"), 0, Path("report").read_text())
-        for results in ([0.0, 1.0], [0.0, float("nan")], [0.0, None], ["PeerError: gone", 0.0]):
-            self.assertFalse(_check.verdict("DDP", [{"DDP": result} for result in results])[0])
 
 
 if __name__ == "__main__":

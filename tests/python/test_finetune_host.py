@@ -29,7 +29,7 @@ from gradwire.cli.host import Host
 from gradwire.finetune import _identity, _preparation
 from gradwire.finetune._settings import Settings
 from gradwire.torch._lm._files import ModelFiles
-from join_case import LOOPBACK, JoinCase, wait_until
+from join_case import LOOPBACK, InThisProcess, JoinCase, wait_until
 from test_join_network import tiny_llama
 
 FIRST, SECOND = "a" * 40, "b" * 40
@@ -58,22 +58,6 @@ from gradwire.cli import _consent
 installed = _consent.installed_version
 _consent.installed_version = lambda name: None if name == "bitsandbytes" else installed(name)
 """
-
-
-class InThisProcess:
-    """Replaces `Worker`, to save the time of importing transformers for each command."""
-
-    def __init__(self, _purpose):
-        self._held = None
-
-    def create(self, factory, *arguments):
-        self._held = factory(*arguments)
-
-    def call(self, method, *arguments):
-        return getattr(self._held, method)(*arguments)
-
-    def close(self):
-        self._held = None
 
 
 class Case(JoinCase):

@@ -34,18 +34,17 @@ import tokenizers
 import torch
 import transformers
 from children import Child, forked, free_port
-from gradwire import InputError, MismatchError, NumericError, PeerError
+from gradwire import InputError, MismatchError, NumericError, PeerError, _host_memory
 from gradwire.torch import Split
 from gradwire.torch._common import _pieces, _safetensors
+from gradwire.torch._lm import _frozen, _loss
 from gradwire.torch.split import (
     _checkpoints,
     _memory,
-    _narrow,
     _profile,
     _rows,
     _run,
     _saving,
-    _stack,
     _training,
 )
 from gradwire.torch.split._links import Link
@@ -78,8 +77,8 @@ ADAM = functools.partial(torch.optim.AdamW, lr=0.01)
 DECAY = functools.partial(torch.optim.lr_scheduler.ExponentialLR, gamma=0.7)
 LORA = LoraConfig(task_type="CAUSAL_LM", r=2, target_modules="all-linear")
 # So that tiny models need several of each.
-_pieces.PIECE_BYTES, _saving.SHARD_BYTES, _narrow._BLOCK_VALUES = 2048, 16384, 200
-_stack._LOGITS_MAX, _stack._TOKENS_MIN, _training._PASS_MIN, _training._PASS_PER_RANK = 1, 6, 4, 1
+_pieces.PIECE_BYTES, _saving.SHARD_BYTES, _frozen.CPU_PIECE_VALUES = 2048, 16384, 200
+_loss._LOGITS_MAX, _loss._TOKENS_MIN, _training._PASS_MIN, _training._PASS_PER_RANK = 1, 6, 4, 1
 
 
 @functools.cache
@@ -323,7 +322,7 @@ class Failures(Case):
 
     def test_launched_ranks_reserve_little_of_a_data_limit(self):
         def limited():
-            used = _memory._numbers(Path("/proc/self/status"))["VmData"]
+            used = _host_memory._numbers(Path("/proc/self/status"))["VmData"]
             resource.setrlimit(resource.RLIMIT_DATA, (used + 400 * MB,) * 2)
             return len(train(network(), ROWS)["losses"])
 
@@ -605,7 +604,8 @@ class Planning(Case):
         limits = find(None)
         self.assertEqual([limit.free for limit in limits], [9216, 7500, 5000, (1 << 40) - 1024, (1 << 39) - 2048])
         self.assertEqual([limit.free for limit in _memory.tightest([limits, limits, find(4096)])], [2500, 2500, 1024])
-        self.assertEqual(list(map(_memory.parse_limit, (7, "1.5GiB", "2 MB", "1k"))), [7, 3 << 29, 2_000_000, 1024])
+        self.assertEqual(list(map(_host_memory.parse_limit, (7, "1.5GiB", "2 MB", "1k"))),
+                         [7, 3 << 29, 2_000_000, 1024])
 
 
 class Formats(Case):

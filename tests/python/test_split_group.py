@@ -19,10 +19,10 @@ from unittest import mock
 import torch
 from children import LIMIT_S, Child, free_port
 from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pretrained, train  # isort: skip
-from gradwire import MismatchError, PeerError
+from gradwire import MismatchError, PeerError, _host_memory
 from gradwire._native import program
 from gradwire.torch import Elastic, Split
-from gradwire.torch.split import _memory, _run, _saving, _training
+from gradwire.torch.split import _run, _saving, _training
 from test_join_network import NAT, Machine
 from torch import distributed as dist
 
@@ -105,7 +105,7 @@ class Changes(Case):
 
     def test_ranks_train_under_a_data_limit_smaller_than_what_their_connections_reserve(self):
         def limited(*arguments, **options):
-            used = _memory._numbers(Path("/proc/self/status"))["VmData"]
+            used = _host_memory._numbers(Path("/proc/self/status"))["VmData"]
             resource.setrlimit(resource.RLIMIT_DATA, (used + (400 << 20),) * 2)
             return train(*arguments, **options)
 

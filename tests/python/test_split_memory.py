@@ -10,16 +10,17 @@ from test_split import LORA, MASKED, MB, MODELS, WINDOWS, Case, changed, logged,
 # isort: split
 import torch
 from children import Child, forked
-from gradwire import InputError
+from gradwire import InputError, _devices
 from gradwire.torch import Split
-from gradwire.torch.split import _estimate, _memory, _placement, _profile, _quantized, _source, estimate
+from gradwire.torch._lm import _hub, _quantized
+from gradwire.torch.split import _estimate, _memory, _placement, _profile, estimate
 from gradwire.torch.split._links import Link
 from gradwire.torch.split._survey import NoFitError, Workload
 from peft import LoraConfig, PeftModel, get_peft_model
 from torch.testing import assert_close
 from transformers import AutoModelForCausalLM, BitsAndBytesConfig, LlamaConfig
 
-_profile.fake_tensors, _profile._TRIALS, _quantized._PIECE_VALUES = contextlib.nullcontext, 1, 1
+_profile.fake_tensors, _profile._TRIALS, _quantized._QUANTIZED_AT_ONCE = contextlib.nullcontext, 1, 1
 WORKLOAD = Workload("f32", 2, 1, 0, 1)
 
 
@@ -113,7 +114,7 @@ class Fitting(Case):
         with self.assertRaises(RuntimeError) as caught:
             torch.empty(1 << 60, dtype=torch.uint8)
         errors = (caught.exception, MemoryError(), torch.OutOfMemoryError(), RuntimeError("shapes"), None)
-        self.assertEqual(list(map(_memory.is_out_of_memory, errors)), [True, True, True, False, False])
+        self.assertEqual(list(map(_devices.is_out_of_memory, errors)), [True, True, True, False, False])
 
     @forked
     def test_a_config_is_enough_for_an_estimate(self):
@@ -132,12 +133,13 @@ class Fitting(Case):
 
     @forked
     def test_a_model_that_cannot_fit_is_refused_before_its_weights_are_downloaded(self):
-        def hub(_name, *, downloads):
-            return lambda file: asked.append(file) or (MODELS / "7b" / file if downloads else None)
+        def find(repository, file, **_):
+            asked.append(file)
+            return MODELS / "7b" / file if repository._downloads else None
 
         asked = []
         LlamaConfig(dtype="bfloat16").save_pretrained(MODELS / "7b")
-        with (mock.patch.object(_source, "_on_hub", hub), free(6000 * MB, _estimate),
+        with (mock.patch.object(_hub.Repository, "find", find), free(6000 * MB, _estimate),
               self.assertRaisesRegex(InputError, r'weights alone need 12.55 GiB.*Use frozen_dtype="nf4"')):
             train("some/model", WINDOWS, lora=LORA)
         self.assertFalse([file for file in asked if "safetensors" in file])

@@ -16,7 +16,8 @@ from children import Child, forked
 from gradwire import InputError, MismatchError
 from gradwire.torch import Split
 from gradwire.torch._common import _pieces
-from gradwire.torch.split import _lengths, _profile, _stack
+from gradwire.torch._lm import _loss
+from gradwire.torch.split import _lengths, _profile
 from gradwire.torch.split._memory import RESERVE_BYTES
 from peft import PeftModel
 from safetensors.torch import load_file, save_file
@@ -281,7 +282,7 @@ class Arithmetic(Case):
         vocabulary, windows = 4096, WINDOWS.repeat(2, 1)
         config = AutoConfig.for_model("gemma2", **{**FAMILIES["gemma2"], "vocab_size": vocabulary})
         AutoModelForCausalLM.from_config(config).save_pretrained("wide")
-        with mock.patch.object(_stack, "_TOKENS_MIN", 12), Split("wide", lora=LORA, checkpoint=False) as run:
+        with mock.patch.object(_loss, "_TOKENS_MIN", 12), Split("wide", lora=LORA, checkpoint=False) as run:
             run.train(windows, batch=30, micro_batch=30, optimizer=SGD)
             self.assertLess(run.plan.memory[0] - RESERVE_BYTES, windows[:, 1:].numel() * vocabulary * 4)
 

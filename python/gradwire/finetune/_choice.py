@@ -1,33 +1,32 @@
 # SPDX-License-Identifier: MIT
-"""Chooses Elastic or Split, the precision and the micro-batch, with Split's `estimate`.
+"""Chooses what a run fixes for all its devices: the engine, whether the base has 4 bits, and the size of a share.
 
-A member of Elastic needs what Split would need on its device alone, and what `_elastic_bytes` adds.
+The strongest device decides. Each device then chooses its own method from the footprint in the settings.
 """
-import copy
+import importlib.util
 import math
-import multiprocessing
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import torch
-from torch import nn
-from transformers import AutoModelForCausalLM
-from transformers.pytorch_utils import Conv1D
 
+from .. import _devices
+from .._devices import Device
+from .._host_memory import free_host_bytes
 from .._terminal import counted, size_text
-from ..cli._machine import Device
 from ..errors import InputError
-from ..torch._lm._files import vocabulary
-from ..torch.split import Estimate, estimate
+from ..torch._lm._architecture import is_quantized
+from ..torch._lm._footprint import Footprint, measure_footprint
+from ..torch._lm._methods import Method
+from ..torch._lm._speed import TYPICAL_GPU_FLOPS, measure_flops, seconds_per_token
+from ..torch.split import estimate
 from ._progress import duration_text
-from ._settings import Settings
-from ._training import split_options
+from ._settings import Settings, device_class, why_unusable
+from ._training import lora_of, planner_of, split_dtype, split_options
 
-_USABLE = 0.85  # of a device's memory; the rest is for a GPU's context and the allocator's gaps
-_COPY_BYTES = 3 * 4  # of a trainable parameter, in Elastic
-_LOGIT_BYTES = 4 * 4  # logits, their log-softmax, and the gradients of both
-_TOKENS = {"cpu": 256, "gpu": 4096}  # of a micro-batch, beyond which a larger one is hardly faster
+_CPU_TOKENS, _GPU_TOKENS = 256, 4096  # of a micro-batch, beyond which a larger one is hardly faster
+_LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
+_CLASSES = (Device("cpu", "", 0, False), Device("gpu", "", 0, True), Device("gpu", "", 0, False))
 
 
 class Task(NamedTuple):
@@ -40,136 +39,220 @@ class Task(NamedTuple):
 class Choice(NamedTuple):
     settings: Settings
     reason: str
-    step_s: float = math.nan  # for the longest samples
+    step_s: float = math.nan  # for Split, with samples of the mean length
     fits: bool = True
+    why_4_bits: str = ""  # unless the user has asked for them
 
 
-def _trainable(config: Any, rank: int) -> int:
-    with torch.device("meta"):
-        model = AutoModelForCausalLM.from_config(config, trust_remote_code=False, attn_implementation=None,
-                                                 experts_implementation=None)
-    widths = sum(sum(layer.weight.shape) for layer in model.modules()
-                 if isinstance(layer, nn.Linear | Conv1D) and layer is not model.get_output_embeddings())
-    return rank * widths or sum(tensor.numel() for tensor in model.parameters())
+def _strongest(settings: Settings, devices: Sequence[Device]) -> Device:
+    """Returns the GPU with the most memory, or else such a CPU. One that can hold the model comes first."""
+    return max(devices, key=lambda device: (_method(settings, device) is not None, device.kind != "cpu", device.memory))
 
 
-def _elastic_bytes(settings: Settings, task: Task) -> int:
-    """Split has no copies of the trainable parameters, and holds only a piece of the logits."""
-    logits = settings.micro_batch * task.longest * vocabulary(task.config)
-    return _COPY_BYTES * _trainable(task.config, settings.rank) + _LOGIT_BYTES * logits
+def _method(settings: Settings, device: Device) -> Method | None:
+    return planner_of(settings, device).choose()
 
 
-def _is_fast_in_bfloat16(device: Device) -> bool:
-    return device.kind != "cpu" and device.has_bfloat16
+def _with_least_memory(settings: Settings) -> Settings:
+    least = {}
+    for device in _CLASSES:
+        planner = planner_of(settings, device)
+        if settings.split:  # a rank may hold a single block
+            sizes = planner.footprint
+            block = sizes._replace(trainable=sizes.trainable // (sizes.blocks + 2), head=0, blocks=1, vocabulary=1)
+            planner = planner._replace(footprint=block)
+        least[device_class(device)] = planner.needed_bytes(planner.smallest())
+    return settings._replace(least_memory=least)
 
 
-def _precision(settings: Settings, device: Device) -> str:
-    if settings.precision != "auto":
-        return settings.precision
-    return "bfloat16" if _is_fast_in_bfloat16(device) else "float32"
+def _usable(settings: Settings, task: Task) -> list[Device]:
+    return [device for device in task.devices if not why_unusable(settings, device)]
 
 
-def _estimate(settings: Settings, task: Task, memory: Sequence[float], kind: str) -> Estimate:
-    return estimate(task.config, tokens=task.longest, batch=settings.batch, steps=settings.steps, device=kind,
-                    memory=[max(0, int(size)) for size in memory], micro_batch=settings.micro_batch or None,
-                    **split_options(settings))
+def _may_take_4_bits(settings: Settings) -> bool:
+    """Experts stay in 16 bits, so their models would lose precision and save little."""
+    sizes = Footprint(**settings.footprint)
+    return (settings.precision == "auto" and sizes.quantizable > sizes.unquantizable
+            and importlib.util.find_spec("bitsandbytes") is not None)
 
 
-def _micro_batches(wanted: Settings, task: Task) -> list[int]:
-    """The largest comes first. It leaves one for every member, and for one that joins later."""
-    if wanted.micro_batch:
-        return [wanted.micro_batch]
-    tokens = _TOKENS["cpu" if all(device.kind == "cpu" for device in task.devices) else "gpu"]
-    most = max(1, min(wanted.batch // (len(task.devices) + 1), int(tokens / task.mean_len)))
-    return [count for count in range(most, 0, -1) if wanted.batch % count == 0]
+def _micro_batch(settings: Settings, task: Task) -> int:
+    """Returns the size of the shares of a step. It leaves one for every member, and for one that joins later."""
+    devices = _usable(settings, task)
+    tokens = _CPU_TOKENS if all(device.kind == "cpu" for device in devices) else _GPU_TOKENS
+    most = max(1, min(settings.batch // (len(devices) + 1), int(tokens / task.mean_len)))
+    return next(count for count in range(most, 0, -1) if settings.batch % count == 0)
 
 
-def _as_elastic(settings: Settings, task: Task) -> Choice | None:
-    """With recomputation if it needs that, and None if it does not fit even so."""
-    config, added = copy.deepcopy(task.config), _elastic_bytes(settings, task)
-    config.dtype = torch.float32  # unlike Split, Elastic gains nothing from files in bfloat16
-    needs, rate = [], 0.0
-    for kind, precision in {(device.kind, _precision(settings, device)) for device in task.devices}:
-        memory = [device.memory for device in task.devices
-                  if (device.kind, _precision(settings, device)) == (kind, precision)]
-        is_here = kind == task.devices[0].kind  # otherwise its time is unknown
-        own = settings._replace(precision=precision, computes_in_bfloat16=is_here and precision == "bfloat16")
-        found = _estimate(own, task._replace(config=config), [_USABLE * min(memory) - added],
-                          kind if is_here else "cpu")
-        if not found.fits:
-            return None
-        settings = settings._replace(recompute=settings.recompute or "recompute" in found.options)
-        needs.append((min(memory), (found.memory[0] + added) / _USABLE))
-        rate += len(memory) / found.seconds if is_here else 0
-    has, needed = map(size_text, min(needs))
-    return Choice(settings, f"the whole model needs about {needed}, and the smallest has {has}", 1 / rate)
+def _elastic_choice(settings: Settings, task: Task) -> Choice:
+    device = _strongest(settings, task.devices)
+    planner = planner_of(settings, device)
+    method = planner.choose()
+    needed = planner.needed_bytes(method or planner.smallest())
+    has = f"{device.name} has {size_text(device.memory)} free"
+    if method:
+        return Choice(settings, f"the whole model needs about {size_text(needed)}, and {has}")
+    smaller = "a lower --context or --rank" if settings.rank else "a lower --context, or leave out --full"
+    return Choice(settings, f"{size_text(needed - device.memory)} of memory is missing: the model needs at least "
+                            f"{size_text(needed)}, and {has}. Free some, or use {smaller}", fits=False)
 
 
-def _elastic_choices(wanted: Settings, task: Task) -> Iterator[Choice]:
-    """In the order of their cost in time.
-
-    A CPU that lacks bfloat16 is tens of times slower with it. Split can store that type and compute in float32.
-    """
-    has_slow = not all(map(_is_fast_in_bfloat16, task.devices))
-    for precision in ("auto", "bfloat16") if wanted.precision == "auto" and has_slow else (wanted.precision,):
-        if precision == "bfloat16" and any(each.kind == "cpu" and not each.has_bfloat16 for each in task.devices):
-            return
-        recomputing = []
-        for micro_batch in _micro_batches(wanted, task):
-            if choice := _as_elastic(wanted._replace(precision=precision, micro_batch=micro_batch), task):
-                if choice.settings.recompute:
-                    recomputing.append(choice)
-                else:
-                    yield choice
-        yield from recomputing
+def _needs_4_bits(settings: Settings, device: Device) -> bool:
+    """A CPU streams 16 bits faster than it restores 4, as long as the kernel can cache the mapped files."""
+    planner = planner_of(settings, device)
+    method = planner.choose() or planner.smallest()
+    if device.kind == "cpu":
+        return method.streamed_bytes > 0 and planner.needed_bytes(method) + method.streamed_bytes > free_host_bytes()
+    return method.streamed_bytes > 0
 
 
-def _as_split(wanted: Settings, task: Task) -> Choice:
-    """Split measures the memory again when it starts, and waits for a further machine if some is missing."""
-    is_fast = all(map(_is_fast_in_bfloat16, task.devices)) and wanted.precision != "float32"
-    automatic = ["bfloat16"] if is_fast else ["float32", "bfloat16"]
-    for precision in automatic if wanted.precision == "auto" else [wanted.precision]:
-        settings = wanted._replace(split=True, precision=precision, computes_in_bfloat16=is_fast)
-        found = _estimate(settings, task, [device.memory for device in task.devices], task.devices[0].kind)
-        if found.fits:
-            break
-    has = size_text(sum(device.memory for device in task.devices))
+def _as_elastic(settings: Settings, task: Task) -> Choice:
+    device, why_4_bits = _strongest(settings, task.devices), ""
+    if _may_take_4_bits(settings) and _needs_4_bits(settings, device):
+        settings = settings._replace(precision="nf4")
+        why_4_bits = f"{device.name} would otherwise have to stream it; --frozen-bf16 keeps 16 bits"
+    settings = _with_least_memory(settings)
+    settings = settings._replace(micro_batch=settings.micro_batch_max or _micro_batch(settings, task))
+    return _elastic_choice(settings, task)._replace(why_4_bits=why_4_bits)
+
+
+def _split_in(precision: str, settings: Settings, task: Task) -> Choice:
+    settings = _with_least_memory(settings._replace(split=True, precision=precision))
+    devices, local = _usable(settings, task) or task.devices, task.devices[0]
+    found = estimate(task.config, tokens=task.longest, batch=settings.batch, device=local.kind,
+                     memory=[device.memory for device in devices], micro_batch=settings.micro_batch_max or None,
+                     compute_dtype=split_dtype(settings, local), **split_options(settings, task.config))
+    has = size_text(sum(device.memory for device in devices))
     reason = (f"the model needs about {size_text(sum(found.memory))} of their {has}" if found.fits else
               f"{size_text(found.missing)} of memory is missing. {found.advice}")
-    return Choice(settings._replace(micro_batch=found.micro_batch), reason, found.seconds, found.fits)
+    step_s = found.seconds * task.mean_len / task.longest
+    return Choice(settings._replace(micro_batch=found.micro_batch), reason, step_s, found.fits)
 
 
-def _choose(wanted: Settings, task: Task) -> Choice:
-    if wanted.split:
-        return _as_split(wanted, task)
+def _as_split(settings: Settings, task: Task) -> Choice:
+    """Is for ranks that stream nothing. They measure their memory again when they start."""
+    precision = settings.precision
+    if precision == "auto" and _strongest(settings, task.devices).kind != "cpu":
+        precision = "bfloat16"
+    choice = _split_in(precision, settings, task)
+    if choice.fits or not _may_take_4_bits(settings):
+        return choice
+    return _split_in("nf4", settings, task)._replace(why_4_bits="the devices cannot hold it in 16")
+
+
+def _token_seconds(settings: Settings, task: Task, method: Method, flops: float) -> float:
+    pass_tokens = min(method.tokens, settings.micro_batch * task.mean_len)
+    return seconds_per_token(Footprint(**settings.footprint), method, flops, pass_tokens)
+
+
+def _is_pipeline_faster(settings: Settings, task: Task) -> bool:
+    """Compares GPUs that all stream with a pipeline of the same GPUs, at typical speeds."""
+    methods = [method for device in task.devices if device.kind != "cpu" and (method := _method(settings, device))]
+    if len(methods) < 2 or not all(method.streamed_bytes for method in methods):
+        return False
+    streaming_rate = sum(1 / _token_seconds(settings, task, method, TYPICAL_GPU_FLOPS) for method in methods)
+    resident_s = _token_seconds(settings, task, methods[0]._replace(streamed_bytes=0), TYPICAL_GPU_FLOPS)
+    link_s = 2 * 4 * settings.footprint["width"] / _LINK_BYTES_PER_S  # a hidden state, and its gradient
+    busy_share = settings.batch / (settings.batch + len(methods) - 1)
+    return busy_share / (resident_s / len(methods) + link_s) > streaming_rate
+
+
+def choose_anew(settings: Settings, task: Task) -> Choice:
+    """`settings` are from `measured`."""
+    elastic = _as_elastic(settings._replace(split=False), task)
+    if settings.split:
+        split = _as_split(settings, task)
+        if not split.fits and elastic.fits and settings.rank:
+            return split._replace(reason="they stream the frozen layers that do not fit", fits=True)
+        return split
+    if elastic.fits:
+        if not _is_pipeline_faster(elastic.settings, task):
+            return elastic
+        # A CPU's memory must not make it fit, since its stage would slow the pipeline.
+        task = task._replace(devices=[device._replace(memory=0) if device.kind == "cpu" else device
+                                      for device in task.devices])
+    elif settings.rank and len(task.devices) == 1:
+        return elastic
     try:
-        return next(_elastic_choices(wanted, task), None) or _as_split(wanted, task)
-    except InputError as error:  # only Split needs a stack of blocks
-        return Choice(wanted._replace(micro_batch=_micro_batches(wanted, task)[0]),
-                      f"its memory is not estimated, because {error}")
+        split = _as_split(settings, task)
+    except InputError:  # only Split needs a stack of blocks
+        return elastic
+    return split if split.fits else elastic
+
+
+def _resume(wanted: Settings, task: Task, earlier: Settings) -> Choice:
+    has_4_bits = earlier.precision == "nf4"
+    if wanted.precision != "auto" and has_4_bits != (wanted.precision == "nf4"):
+        raise InputError(f"the unfinished run's base has {'4' if has_4_bits else 'more than 4'} bits, and changing "
+                         "that changes what is learned; leave out the --frozen option to resume it, or change --out")
+    precision = earlier.precision if has_4_bits or earlier.split else wanted.precision
+    settings = _with_least_memory(earlier._replace(precision=precision, micro_batch_max=wanted.micro_batch_max,
+                                                   footprint=wanted.footprint, process_bytes=wanted.process_bytes))
+    kept = "a run keeps the engine that it began with"
+    if settings.split:
+        return Choice(settings, kept)
+    choice = _elastic_choice(settings, task)
+    return choice._replace(reason=f"{choice.reason}; {kept}") if wanted.split else choice
+
+
+def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> Settings:
+    """Checks the user's settings against the model, and adds its footprint."""
+    if is_quantized(task.config):
+        if wanted.precision not in ("auto", "nf4"):
+            raise InputError("the model's files are in 4 bits; leave out --full and the --frozen option, or use the "
+                             "16-bit model that it was made from")
+        wanted = wanted._replace(precision="nf4")
+    elif wanted.precision == "nf4" and not importlib.util.find_spec("bitsandbytes"):
+        raise InputError("--frozen-nf4 needs bitsandbytes; run: pip install bitsandbytes")
+    footprint = measure_footprint(task.config, lora_of(earlier or wanted, task.config), task.longest)
+    # This process has imported what a member will. A resumed run keeps the figure, so that its job stays the same.
+    process_bytes = (earlier and earlier.process_bytes) or _devices.used_bytes(torch.device("cpu"))
+    return wanted._replace(micro_batch=1, micro_batch_max=min(wanted.micro_batch, wanted.batch),
+                           footprint=footprint._asdict(), process_bytes=process_bytes)
 
 
 def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Choice:
-    """A `micro_batch` of 0 in `wanted` is chosen. Elastic comes first, since it sends less and waits for no member."""
-    if earlier:
-        return Choice(earlier, "as before")
-    wanted = wanted._replace(micro_batch=min(wanted.micro_batch, wanted.batch))
-    if task.devices[0].kind == "cpu":
-        return _choose(wanted, task)
-    # Timing a layer makes a context on the GPU, which this process would hold for the whole run.
-    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-        return process.submit(_choose, wanted, task).result()
+    """A `micro_batch` of 0 in `wanted` is chosen. `earlier` are the settings of the run that is being resumed."""
+    settings = measured(wanted, task, earlier)
+    return _resume(settings, task, earlier) if earlier else choose_anew(settings, task)
+
+
+def _elastic_step_s(settings: Settings, task: Task) -> float:
+    """Takes devices of this machine's kind to be as fast as its first. Others count for nothing."""
+    local = task.devices[0]
+    if not (local_method := _method(settings, local)):
+        return math.nan
+    flops = measure_flops(torch.device(local.kind), local_method.dtype)
+    methods = [method for device in task.devices if device.kind == local.kind and (method := _method(settings, device))]
+    rate = sum(1 / _token_seconds(settings, task, method, flops) for method in methods)
+    return settings.batch * task.mean_len / rate
+
+
+def _device_line(settings: Settings, device: Device) -> str:
+    if reason := why_unusable(settings, device):
+        return f"{device.name} cannot help: {reason}"
+    method = None if settings.split else _method(settings, device)
+    how = method.text() if method else str(split_dtype(settings, device)).removeprefix("torch.")
+    return f"{device.name}, {size_text(device.memory)} free: {how}"
 
 
 def explain(choice: Choice, task: Task) -> str:
     settings = choice.settings
-    precisions = " or ".join(sorted({_precision(settings, device) for device in task.devices}))
-    parts = [f"LoRA of rank {settings.rank}" if settings.rank else "all weights", precisions,
-             *["recomputed activations"] * settings.recompute,
-             f"{counted(settings.steps, 'step')} of {settings.batch} samples", f"micro-batch {settings.micro_batch}"]
-    if math.isfinite(seconds := choice.step_s * settings.steps * task.mean_len / task.longest):
-        is_bound = not settings.split and len({device.kind for device in task.devices}) > 1  # some count for nothing
-        parts.append(f"{'at most' if is_bound else 'about'} {duration_text(seconds)}"
-                     + " at this machine's speed" * (len(task.devices) > 1))
-    return (f"{'Split' if settings.split else 'Elastic'} on {counted(len(task.devices), 'device')}: {choice.reason}\n"
-            f"  {', '.join(parts)}")
+    if not choice.fits:
+        return choice.reason
+    usable = _usable(settings, task)
+    trained = f"LoRA of rank {settings.rank}" if settings.rank else "all weights"
+    parts = [f"{trained} ({settings.footprint['trainable']:,} values)",
+             f"{counted(settings.steps, 'step')} of {settings.batch} samples", f"micro-batch {settings.pass_samples}"]
+    step_s = choice.step_s if settings.split else _elastic_step_s(settings, task)
+    if math.isfinite(step_s):
+        is_bound = not settings.split and len({device.kind for device in usable}) > 1
+        duration = f"{'at most' if is_bound else 'about'} {duration_text(step_s * settings.steps)}"
+        parts.append(f"{duration} at this machine's speed" if len(usable) > 1 else duration)
+    lines = [f"{'Split' if settings.split else 'Elastic'} on {counted(len(usable), 'device')}: {choice.reason}",
+             ", ".join(parts)]
+    if settings.precision == "nf4":
+        name = "as in its files" if is_quantized(task.config) else "nf4"
+        because = f", because {choice.why_4_bits}" if choice.why_4_bits else ""
+        lines.append(f"the base model has 4 bits ({name}){because}")
+    return "\n  ".join([*lines, *(_device_line(settings, device) for device in task.devices)])

@@ -7,78 +7,119 @@ import functools
 import json
 import math
 import os
+import shutil
 import sys
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import torch
 from transformers.utils import logging
 
-from .._terminal import log
+from .. import _devices
+from .._host_memory import free_host_bytes
+from .._terminal import log, size_text
 from ..errors import Error, InputError
-from ..torch._lm._files import find_files, read_config, read_object, vocabulary
+from ..torch._lm._attention import repeat_heads_without_flash
+from ..torch._lm._files import GENERATION, find_files, read_config, read_object, vocabulary
+from ..torch._lm._opening import open_model
+from ..torch._lm._speed import measure_flops, seconds_per_token
+from ..torch._lm._whole import WholeModel
 from ._ending import end_tokens
 from ._progress import Bar
-from ._report import measure, measure_split, write_report
+from ._report import Measured, measure, write_report
 from ._settings import Settings, checked
 from ._tokens import TRAINING, VALIDATION, TokenSamples
-from ._training import load_model, open_split, save, train_split, train_whole
+from ._training import MemberSplit, evaluate, lora_of, planner_of, save, split_dtype, train_split, train_whole
+
+_CPU = torch.device("cpu")
 
 
 class _Member:
     def __init__(self, directory: Path) -> None:
         self.settings: Settings = checked(read_object(directory / "settings.json"))
-        self._model = str(directory / "files/model")
+        self._directory, self._model = directory, str(directory / "files/model")
         self._state, self._result = directory / "state", directory / "result"
         if not os.path.isdir(self._model):
             raise InputError("the run has no model")
         self._config = read_config(self._model)
         size, self._ends = vocabulary(self._config), end_tokens(Path(self._model), self._config)
-        find_files(self._model)  # refuses an index that names other files
+        self._files = find_files(self._model)  # refuses an index that names other files
         self._training, self._validation = (TokenSamples(directory / "files/data", part, size)
                                             for part in (TRAINING, VALIDATION))
-        self._device = torch.accelerator.current_accelerator(check_available=True) or torch.device("cpu")
-        self._progress = Bar(os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0")
+        self._device = _devices.current()
+        _devices.limit_memory(self._device)
+        repeat_heads_without_flash()
+        self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
+        self._progress = Bar(self._is_first_here)
 
-    def _dtype(self) -> torch.dtype:
-        if self.settings.precision != "auto":
-            return torch.bfloat16 if self.settings.precision == "bfloat16" else torch.float32
-        is_fast = self._device.type == "xpu" or (
-            self._device.type == "cuda" and torch.cuda.is_bf16_supported(including_emulation=False))
-        return torch.bfloat16 if is_fast else torch.float32
+    def _measure(self, loss_of: Callable[[TokenSamples], float], generate: Callable[..., list[int]]) -> Measured:
+        return measure(loss_of, functools.partial(generate, ends=self._ends), self._config, self._validation)
+
+    def _load_whole(self) -> WholeModel:
+        model = open_model(self._config, self._files, lora_of(self.settings, self._config), self._device)
+        model.scratch = self._directory
+        adapter_bytes = sum(tensor.nbytes for tensor in model.trainable().values() if not tensor.is_meta)
+        device, host_used = _devices.describe(self._device), _devices.used_bytes(_CPU)
+        planner = planner_of(self.settings, device)._replace(process_bytes=host_used - adapter_bytes,
+                                                             host_memory=free_host_bytes())
+        method = planner.choose() or planner.smallest()
+        log(f"training on {device.name} in {method.text()}; that needs about "
+            f"{size_text(planner.needed_bytes(method))} of the {size_text(device.memory)} that is free")
+        return WholeModel(model, method, planner)
+
+    def _figures(self, whole: WholeModel, tokens_per_second: float) -> dict[str, Any]:
+        """Returns what this member has needed, beside the estimates."""
+        planner, method = whole.planner, whole.method
+        assert planner
+        peak_bytes = _devices.peak_bytes(self._device)
+        flops = measure_flops(self._device, whole.arithmetic.dtype)
+        pass_tokens = min(method.tokens, planner.micro_batch * self._training.mean_len)
+        estimated_rate = 1 / seconds_per_token(planner.footprint, method, flops, pass_tokens)
+        return {"device": planner.device.name, "method": whole.method_text(),
+                "estimated_bytes": planner.tensor_bytes(method), "peak_bytes": peak_bytes,
+                "estimated_tokens_per_second": estimated_rate if math.isfinite(estimated_rate) else 0.0,
+                "tokens_per_second": tokens_per_second}
+
+    def _save_whole(self, whole: WholeModel) -> None:
+        out = self._result / self.settings.result
+        save(whole.model, out)
+        if not self.settings.rank and GENERATION in self._files:
+            shutil.copyfile(self._files[GENERATION], out / GENERATION)
 
     def train_whole(self) -> None:
-        settings = self.settings
-        # The config could name kernels that transformers would fetch from the hub.
-        model = load_model(self._model, settings.rank, self._device, dtype=self._dtype(), use_safetensors=True,
-                           attn_implementation=None, experts_implementation=None)
-        measured = functools.partial(measure, model, self._validation, settings.micro_batch, self._ends)
+        settings, whole = self.settings, self._load_whole()
+        loss_of = functools.partial(evaluate, whole, micro_batch=settings.pass_samples)
         # Without its adapter the model is the base again, so that can wait until it is known who saves.
-        before = None if settings.rank else measured()
+        before = None if settings.rank else self._measure(loss_of, whole.generate)
         with self._progress.open():
-            has_saved = train_whole(model, self._training, settings, self._state, self._progress,
-                                    lambda: save(model, settings, self._result / settings.result))
-        if not has_saved:
+            outcome = train_whole(whole, self._training, settings, self._state, self._progress,
+                                  lambda: self._save_whole(whole))
+        if not outcome.has_saved:
             return
         log("evaluating")
         if before is None:
-            with model.disable_adapter():
-                before = measured()
-        write_report(self._result, before, measured())
+            adapted: Any = whole.model.module
+            with adapted.disable_adapter():
+                before = self._measure(loss_of, whole.generate)
+        after = self._measure(loss_of, whole.generate)
+        write_report(self._result, before, after, member=self._figures(whole, outcome.tokens_per_second))
 
     def train_split(self) -> None:
-        before = self._state / "before.json"
-        with open_split(self._model, self.settings, self._device, self._state) as run:
+        before, device = self._state / "before.json", _devices.describe(self._device)
+        dtype = split_dtype(self.settings, device)
+        log(f"training on {device.name} in {str(dtype).removeprefix('torch.')}")
+        with MemberSplit(self._model, self._config, self.settings, self._device, dtype, self._state) as run:
 
             def measure_before() -> None:
-                measured = measure_split(run, self._config, self._validation, self._ends)
-                # A rank that joins later gets NaN.
-                if math.isfinite(measured["loss"]) and os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0":
+                measured = self._measure(run.evaluate, run.generate)
+                if math.isfinite(measured["loss"]) and self._is_first_here:  # a rank that joins later gets NaN
                     before.parent.mkdir(exist_ok=True)
                     before.write_text(json.dumps(measured))
 
             with self._progress.open():
                 train_split(run, self._training, self.settings, self._progress, measure_before)
-            after = measure_split(run, self._config, self._validation, self._ends)
+            after = self._measure(run.evaluate, run.generate)
             earlier = read_object(before) if before.exists() else None
             run.save(self._result / self.settings.result)
             if run.is_main:
@@ -92,13 +133,15 @@ def main(directory: Path) -> int:
     try:
         member = _Member(directory.absolute())
         (member.train_split if member.settings.split else member.train_whole)()
-    except torch.OutOfMemoryError:
-        log("error: this machine's device is out of memory; free some, or start again on the host with a different "
-            "--out and a lower --micro-batch or --context")
-        return 1
     except (Error, OSError) as error:
         log(f"error: {error}")
         return 2 if isinstance(error, InputError) else 1
+    except (RuntimeError, MemoryError) as error:
+        if not _devices.is_out_of_memory(error):
+            raise
+        log("error: this machine's device is out of memory, and has no cheaper way to compute; free some memory or "
+            "raise --memory, and run the same command again")
+        return 1
     except KeyboardInterrupt:
         return 4
     return 0

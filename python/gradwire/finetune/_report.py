@@ -1,16 +1,13 @@
 # SPDX-License-Identifier: MIT
 """The validation loss and one answer, before and after training. A member measures them, and the host prints them."""
 import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import torch
-
-from ..torch import Split
 from ..torch._lm._files import context_max
 from ._summary import REPORT, HeldOut
 from ._tokens import IGNORED, TokenSamples
-from ._training import evaluate, forward
 
 _ANSWER_MAX, _OPENING = 40, 16  # tokens that are generated, and those of a text that they continue
 
@@ -28,36 +25,16 @@ def _question(validation: TokenSamples) -> tuple[list[int], list[int]]:
     return inputs[:count], expected[:min(_ANSWER_MAX, expected.index(IGNORED))]
 
 
-def _answer_len(config: Any, question: list[int]) -> int:
-    return min(_ANSWER_MAX, limit + 1 - len(question)) if (limit := context_max(config)) else _ANSWER_MAX
+def measure(loss_of: Callable[[TokenSamples], float], generate: Callable[[list[int], int], list[int]], config: Any,
+            validation: TokenSamples) -> Measured:
+    """`generate` takes the tokens of a question, and the most that its answer may have."""
+    question, limit = _question(validation)[0], context_max(config)
+    answer_len = min(_ANSWER_MAX, limit + 1 - len(question)) if limit else _ANSWER_MAX
+    return {"loss": loss_of(validation), "answer": generate(question, answer_len)}
 
 
-@torch.no_grad()
-def _answer(model: Any, question: list[int], ends: list[int]) -> list[int]:
-    """Greedy. `generate` would follow the host's generation config, which can name other models and code."""
-    cache: dict[str, Any] = {}
-    answer: list[int] = []
-    for _ in range(_answer_len(model.config, question)):
-        inputs = torch.tensor([answer[-1:] if cache else question + answer])
-        output = forward(model, inputs, use_cache=True, **cache)
-        cache = {name: value for name, value in output.items() if name in ("cache", "past_key_values")}  # by version
-        answer += [int(output.logits[0, -1].argmax())]
-        if answer[-1] in ends:
-            break
-    return answer
-
-
-def measure(model: Any, validation: TokenSamples, micro_batch: int, ends: list[int]) -> Measured:
-    return {"loss": evaluate(model, validation, micro_batch), "answer": _answer(model, _question(validation)[0], ends)}
-
-
-def measure_split(run: Split, config: Any, validation: TokenSamples, ends: list[int]) -> Measured:
-    question = _question(validation)[0]
-    return {"loss": run.evaluate(validation), "answer": run.generate(question, _answer_len(config, question), ends)}
-
-
-def write_report(directory: Path, before: Measured | None, after: Measured) -> None:
-    (directory / REPORT).write_text(json.dumps({"before": before, "after": after}) + "\n")
+def write_report(directory: Path, before: Measured | None, after: Measured, **further: Any) -> None:
+    (directory / REPORT).write_text(json.dumps({"before": before, "after": after, **further}) + "\n")
 
 
 def held_out(validation: TokenSamples, tokenizer: Any) -> HeldOut:

@@ -71,7 +71,7 @@ def complete(args: argparse.Namespace, out: Path, prepared: Prepared) -> None:
         print(f"saved the adapter in {adapter}", flush=True)
     if args.merge:
         log("merging; if that is interrupted, the same command completes it")
-        from ._merge import merge
+        from ..torch._lm._export import merge
 
         merge(prepared.model_files, adapter, model)
     if args.merge or args.full:

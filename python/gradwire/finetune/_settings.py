@@ -7,33 +7,36 @@ from .._terminal import size_text
 from ..errors import InputError
 
 _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12),
-           "micro_batch_max": (0, 1 << 16)}
+           "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40)}
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
-            "codec": ("f32", "bf16", "int8"), "split": (False, True), "recompute": (False, True),
-            "computes_in_bfloat16": (False, True), "adapts_text_only": (False, True)}
+            "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 
 class Settings(NamedTuple):
     samples: int  # of the whole run
     batch: int
-    micro_batch: int
+    micro_batch: int  # the samples of a share of a step. Checkpoints depend on it, so it never changes
     lr: float
     rank: int  # of LoRA; 0 trains all weights
-    precision: str = "auto"  # of the frozen weights; "auto" is bfloat16 on a GPU that has it, and otherwise float32
-    recompute: bool = False
+    precision: str = "auto"  # of the frozen weights; "auto" leaves their type to each device
     split: bool = False
     mode: str = "auto"  # of Elastic
     codec: str = "f32"  # of Split
-    computes_in_bfloat16: bool = False  # of Split; in Elastic, that follows each member's frozen weights
     micro_batch_max: int = 0  # the user's limit on the samples of a forward pass; 0 leaves it to each device
     adapts_text_only: bool = True  # whether the adapter leaves out the model's parts for images and audio
     footprint: dict[str, int] = {}  # the fields of a `Footprint`, from which each device chooses its method
+    process_bytes: int = 0  # that Python and the libraries take
     least_memory: dict[str, int] = {}  # bytes without which a device cannot help, by `device_class`
 
     @property
     def steps(self) -> int:
         return math.ceil(self.samples / self.batch)
+
+    @property
+    def pass_samples(self) -> int:
+        """The most samples in a forward pass."""
+        return min(self.micro_batch, self.micro_batch_max or self.micro_batch)
 
     @property
     def result(self) -> str:
@@ -61,8 +64,10 @@ def checked(fields: Any) -> Settings:
 
 def from_record(fields: dict[str, Any]) -> Settings:
     """Reads the settings that an unfinished run has stored, also those of release 0.3.0."""
-    added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "least_memory": {}}
-    return checked({**added_since, **fields})
+    added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "process_bytes": 0,
+                   "least_memory": {}}
+    kept = {name: value for name, value in fields.items() if name not in ("recompute", "computes_in_bfloat16")}
+    return checked({**added_since, **kept})
 
 
 def device_class(device: Any) -> str:

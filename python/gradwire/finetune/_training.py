@@ -1,33 +1,39 @@
 # SPDX-License-Identifier: MIT
 """The training of one process, with the whole model under Elastic or some of its layers under Split."""
-import contextlib
 import functools
 import math
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
-from peft import LoraConfig, get_peft_model
 from safetensors import SafetensorError
-from torch import Tensor
-from torch.nn import functional
+from torch import nn
 from torch.optim.lr_scheduler import LambdaLR
-from transformers import AutoModelForCausalLM
-from transformers.pytorch_utils import Conv1D
 
+from .._devices import Device
 from ..errors import InputError
 from ..torch import Elastic, Split
 from ..torch._common._console import Position, Progress
+from ..torch._lm._adapter import default_lora, save_adapter
+from ..torch._lm._architecture import build
+from ..torch._lm._arithmetic import Arithmetic, fastest_dtype
+from ..torch._lm._footprint import Footprint
+from ..torch._lm._language import LanguageModel
+from ..torch._lm._methods import Planner
+from ..torch._lm._whole import WholeModel
 from ._settings import Settings
-from ._tokens import IGNORED, Pair, TokenSamples, collate
+from ._tokens import TokenSamples, collate
 
+_STEP_COPIES, _MOMENTS = 2, 2  # of the trainable parameters: for Elastic's sum and AdamW's update; AdamW's state
 _CLIP = 1.0
 _FROZEN_DTYPES: dict[str, Any] = {"bfloat16": torch.bfloat16, "nf4": "nf4"}
 
 
-def _lora_config(rank: int, **options: Any) -> LoraConfig:
-    return LoraConfig(task_type="CAUSAL_LM", r=rank, lora_alpha=2 * rank, target_modules="all-linear", **options)
+def lora_of(settings: Settings, config: Any) -> Any:
+    if not settings.rank:
+        return None
+    return default_lora(settings.rank, build(config) if settings.adapts_text_only else None)
 
 
 def _schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
@@ -37,75 +43,86 @@ def _schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
 
 # ---------- the whole model ----------
 
-def load_model(name: str, rank: int, device: torch.device, **options: Any) -> Any:
-    """`options` are those of `from_pretrained`."""
-    torch.manual_seed(0)  # every process must make up the same values for tensors that the files lack
-    base, report = AutoModelForCausalLM.from_pretrained(name, output_loading_info=True, trust_remote_code=False,
-                                                        **options)
-    if not rank:
-        return base.to(device, torch.float32)
-    if report["missing_keys"]:
-        raise InputError(f"{name} lacks the tensor {min(report['missing_keys'])}, which an adapter would leave random; "
-                         "use --full, or a complete language model")
-    torch.manual_seed(0)
-    config = _lora_config(rank, fan_in_fan_out=any(isinstance(module, Conv1D) for module in base.modules()))
-    return get_peft_model(base, config).to(device)
+class Outcome(NamedTuple):
+    has_saved: bool  # whether this member has saved the result
+    tokens_per_second: float  # while it computed
 
 
-def forward(model: Any, tokens: Tensor, **options: Any) -> Any:
-    tokens = tokens.to(model.device)
-    if model.training and model.config.model_type == "gemma3":  # transformers 5.3 must be told that none is an image
-        options["token_type_ids"] = torch.zeros_like(tokens)
-    is_narrow = model.get_input_embeddings().weight.dtype == torch.bfloat16  # an adapter would compute in float32
-    with torch.autocast(tokens.device.type, torch.bfloat16) if is_narrow else contextlib.nullcontext():
-        return model(input_ids=tokens, **options)
-
-
-def loss_of(model: Any, batch: Pair) -> tuple[Tensor, int]:
-    """The mean over the targets, and their number."""
-    inputs, targets = batch
-    logits = forward(model, inputs, use_cache=False).logits
-    loss = functional.cross_entropy(logits.flatten(0, 1).float(), targets.to(logits.device).flatten())
-    return loss, int((targets != IGNORED).sum())
+def planner_of(settings: Settings, device: Device) -> Planner:
+    sizes = settings.footprint
+    if set(sizes) != set(Footprint._fields) or not (sizes["tokens"] and sizes["vocabulary"] and sizes["active"]):
+        raise InputError("the run's footprint is incomplete; install the same version of Gradwire on all machines")
+    return Planner(Footprint(**sizes), settings.precision, settings.pass_samples, device, settings.process_bytes)
 
 
 @torch.no_grad()
-def evaluate(model: Any, samples: TokenSamples, micro_batch: int) -> float:
-    model.eval()
-    parts = [loss_of(model, collate([samples[index] for index in range(first, min(first + micro_batch, len(samples)))]))
-             for first in range(0, len(samples), micro_batch)]
-    return sum(loss.item() * count for loss, count in parts) / sum(count for _, count in parts)
+def evaluate(whole: WholeModel, samples: TokenSamples, micro_batch: int) -> float:
+    whole.model.module.eval()
+    indices = range(len(samples))
+    parts = [whole.loss(collate([samples[index] for index in indices[first:first + micro_batch]]))
+             for first in indices[::micro_batch]]
+    return sum(loss * count for loss, count in parts) / sum(count for _, count in parts)
 
 
-def save(model: Any, settings: Settings, out: Path) -> None:
+def save(model: LanguageModel, out: Path) -> None:
+    if model.lora is not None:
+        save_adapter(model.module, model.trainable(), out)
+        return
     try:
-        model.save_pretrained(out, **({"save_embedding_layers": False} if settings.rank else {}))
+        model.base.save_pretrained(out)
     except SafetensorError as error:  # also for a full disk
         raise OSError(f"cannot write to {out}: {error}") from None
 
 
+def _without_frozen(model: LanguageModel) -> nn.Module:
+    """Returns a module with only the adapter and the buffers, under their names in the model.
+
+    That is all that members share. Each stores the frozen weights in its own way, and may move them at any time.
+    """
+    root = nn.Module()
+    for name, tensor in model.tensors().items():
+        if isinstance(tensor, nn.Parameter) and not tensor.requires_grad:
+            continue
+        *path, attribute = name.split(".")
+        owner = root
+        for step in path:
+            if not hasattr(owner, step):
+                owner.add_module(step, nn.Module())
+            owner = owner.get_submodule(step)
+        if isinstance(tensor, nn.Parameter):
+            owner.register_parameter(attribute, tensor)
+        else:
+            owner.register_buffer(attribute, tensor)
+    return root
+
+
 class _Elastic(Elastic):
-    def show_with(self, progress: Progress) -> "_Elastic":
-        """Unlike the loop's body, it is also called while this member waits."""
-        self._progress = progress
-        return self
+    def __init__(self, whole: WholeModel, optimizer: torch.optim.Optimizer, settings: Settings,
+                 checkpoint: Path | bool, progress: Progress) -> None:
+        is_job = whole.planner is not None  # whose host vouches for the model's files
+        shared = _without_frozen(whole.model) if is_job and settings.rank else whole.model.module
+        super().__init__(shared, optimizer, scheduler=_schedule(optimizer, settings.steps), mode=settings.mode,
+                         clip=_CLIP, checkpoint=checkpoint)
+        self._progress = progress  # unlike the loop's body, it is also called while this member waits
+        if is_job:
+            self._writes_copies = False
+            # In the checkpoints of release 0.3.0, these describe how that member stored the base model.
+            self._uncompared_lines = ("model:", "buffers:", "frozen parameters:")
 
 
-def train_whole(model: Any, samples: TokenSamples, settings: Settings, checkpoint: Path | bool, progress: Progress,
-                save_result: Callable[[], None]) -> bool:
-    """Returns whether this member has saved the result."""
-    optimizer = torch.optim.AdamW([tensor for tensor in model.parameters() if tensor.requires_grad], settings.lr)
+def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, checkpoint: Path | bool,
+                progress: Progress, save_result: Callable[[], None]) -> Outcome:
+    optimizer = torch.optim.AdamW(whole.parameters, settings.lr)
     samples.shuffle(settings.samples)
-    if settings.recompute:
-        model.gradient_checkpointing_enable({"use_reentrant": False})
-    model.train()
-    with _Elastic(model, optimizer, scheduler=_schedule(optimizer, settings.steps), mode=settings.mode, clip=_CLIP,
-                  checkpoint=checkpoint).show_with(progress) as run:
+    whole.model.module.train()
+    tokens = 0
+    with _Elastic(whole, optimizer, settings, checkpoint, progress) as run:
         for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
                                  shuffle=False, collate_fn=collate):
-            loss, count = loss_of(model, batch)
-            loss.backward()
+            loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS))
+            tokens += batch[0].numel()
             run.step(loss, count=count)
+        seconds = run.times.compute
         saved_step = run.steps if run.is_main else None
         if saved_step is not None:
             save_result()  # inside the block, where a failure writes a checkpoint
@@ -115,28 +132,41 @@ def train_whole(model: Any, samples: TokenSamples, settings: Settings, checkpoin
         except OSError:
             run.keep_checkpoint()
             raise
-    return run.is_main or saved_step is not None
+    return Outcome(run.is_main or saved_step is not None, tokens / seconds if seconds else 0.0)
 
 
 # ---------- some of its layers ----------
 
-def split_options(settings: Settings) -> dict[str, Any]:
-    """Those that `estimate` takes too."""
-    return {"lora": _lora_config(settings.rank) if settings.rank else None, "codec": settings.codec,
-            "frozen_dtype": _FROZEN_DTYPES.get(settings.precision),
-            "compute_dtype": torch.bfloat16 if settings.computes_in_bfloat16 else None}
+def split_options(settings: Settings, config: Any) -> dict[str, Any]:
+    """Returns the arguments that both `Split` and `estimate` take."""
+    return {"lora": lora_of(settings, config), "codec": settings.codec,
+            "frozen_dtype": _FROZEN_DTYPES.get(settings.precision)}
 
 
-def open_split(name: str, settings: Settings, device: torch.device, checkpoint: Path | bool) -> Split:
-    return Split(name, recompute=settings.recompute, device=device, checkpoint=checkpoint, progress=False,
-                 **split_options(settings))
+def split_dtype(settings: Settings, device: Device) -> torch.dtype:
+    return torch.float32 if device.kind == "cpu" else fastest_dtype(device, settings.precision)
+
+
+class MemberSplit(Split):
+    """Each rank computes in its own type, and streams the frozen layers that it has no memory for."""
+
+    def __init__(self, name: str, config: Any, settings: Settings, device: torch.device, dtype: torch.dtype,
+                 state: Path) -> None:
+        super().__init__(name, device=device, checkpoint=state, progress=False, **split_options(settings, config))
+        self._arithmetic = Arithmetic(dtype)
+        self._options = self._options._replace(scratch=state.parent)
+        self._first_micro_batch = settings.micro_batch
+
+    def _describe(self, samples: Any, recipe: Any, loop: dict[str, Any]) -> str:
+        """A run resumes with a different micro-batch too."""
+        return super()._describe(samples, recipe, {**loop, "micro_batch": self._first_micro_batch})
 
 
 def train_split(run: Split, samples: TokenSamples, settings: Settings, progress: Progress,
                 before: Callable[[], None] = lambda: None) -> None:
     """Calls `before` once the model is loaded, unless the run resumes."""
     samples.shuffle(settings.samples)
-    steps = run.train(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch, shuffle=False,
+    steps = run.train(samples.dataset(), batch=settings.batch, micro_batch=settings.pass_samples, shuffle=False,
                       clip=_CLIP, optimizer=functools.partial(torch.optim.AdamW, lr=settings.lr), collate_fn=collate,
                       scheduler=functools.partial(_schedule, steps=settings.steps))
     if not (first := run.steps):

@@ -8,6 +8,7 @@ from typing import Any
 from ..._json_files import read_object as read_object
 from ...errors import InputError
 from .._common._safetensors import read_header
+from ._architecture import check_config
 from ._hub import Repository
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
@@ -92,8 +93,6 @@ class ModelFiles:
 
     def read_config(self) -> Any:
         from transformers import AutoConfig
-
-        from ..split._language import check_config
 
         return AutoConfig.from_pretrained(self.find_config(check_config).parent, trust_remote_code=False)
 

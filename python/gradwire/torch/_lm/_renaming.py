@@ -14,7 +14,7 @@ from typing import Any
 import torch
 
 from .._common._safetensors import assemble, read_header
-from ..split._source import WEIGHTS
+from ._files import WEIGHTS
 
 _SIDE = 6  # can be cut into two or three
 

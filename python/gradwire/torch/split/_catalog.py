@@ -1,28 +1,16 @@
 # SPDX-License-Identifier: MIT
 """The tensors in the files of all ranks. A rank reads those that it has, and receives the others."""
-import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
-import torch
 from torch import Tensor
 
 from ..._cache import cache_path, is_cache_off
 from ...errors import InputError
 from .._common._console import log, size_text
-from .._common._safetensors import DTYPES, Spec, Stored, assemble, copied_to
+from .._common._safetensors import Spec, Stored, copied_to
+from .._lm._catalog import Catalog as LocalCatalog
+from .._lm._catalog import Wanted, digest_of, widened_pieces
 from ._group import Group
-
-
-def digest_of(pieces: Iterable[Tensor]) -> str:
-    state = hashlib.sha256()
-    for piece in pieces:
-        state.update(piece.numpy().data)
-    return state.hexdigest()
-
-
-def _widened(stored: Stored) -> Iterator[Tensor]:
-    dtype = DTYPES[stored.spec.dtype]
-    return (piece.view(dtype).to(torch.promote_types(dtype, torch.float32)) for piece in stored.pieces())
 
 
 def is_cached(stored: Stored, digest: str) -> bool:
@@ -32,11 +20,12 @@ def is_cached(stored: Stored, digest: str) -> bool:
         return False
 
 
-class Catalog:
+class Catalog(LocalCatalog):
     def __init__(self, group: Group, own: dict[str, Stored], *, caches: bool) -> None:
         """If it `caches`, a received tensor is kept on disk under the hash of its bytes."""
-        self._group, self._own, self._caches = group, own, caches
-        self.specs: dict[str, Spec] = {}
+        super().__init__(own)
+        self._group, self._caches = group, caches
+        self.specs = {}
         self._senders: dict[str, int] = {}
         for rank, specs in enumerate(group.gather({name: stored.spec for name, stored in own.items()})):
             for name, spec in specs.items():
@@ -46,7 +35,7 @@ class Catalog:
     def _digests(self, lacking: list[str]) -> dict[str, str]:
         group = self._group
         asked = {name for names in group.gather(lacking) for name in names if self._senders[name] == group.rank}
-        own = {name: digest_of(self._own[name].pieces()) for name in asked}
+        own = {name: digest_of(self.local[name].pieces()) for name in asked}
         return {name: digest for digests in group.gather(own) for name, digest in digests.items()}
 
     def are_equal(self, names: list[str]) -> bool:
@@ -54,7 +43,8 @@ class Catalog:
         if len(names) < 2:
             return True
         with self._group.together():
-            own = [digest_of(_widened(self._own[name])) for name in names if self._senders[name] == self._group.rank]
+            own = [digest_of(widened_pieces(self.local[name])) for name in names
+                   if self._senders[name] == self._group.rank]
         return len({digest for digests in self._group.gather(own) for digest in digests}) == 1
 
     def _exchange(self, lacking: list[str]) -> Iterator[tuple[str, Iterator[Tensor]]]:
@@ -69,19 +59,11 @@ class Catalog:
                 if group.rank == target:
                     yield name, group.receive(self.specs[name].nbytes, self._senders[name])
                 elif group.rank == self._senders[name]:
-                    group.send(self._own[name].pieces(), target)
+                    group.send(self.local[name].pieces(), target)
 
-    def read(self, wanted: dict[str, tuple[torch.dtype | None, torch.device | None]],
-             places: dict[str, Tensor] | None = None) -> dict[str, Tensor]:
-        """All ranks call it, each with the names that it wants, and their types and devices.
-
-        A tensor that has one of the flat `places` is put there.
-        """
-        def assembled(name: str, pieces: Iterable[Tensor]) -> Tensor:
-            tensor = assemble(pieces, self.specs[name], *wanted[name])
-            return places[name].copy_(tensor.view(-1)) if places and name in places else tensor
-
-        local = {name: self._own[name] for name in wanted if name in self._own}
+    def read(self, wanted: Wanted, places: dict[str, Tensor] | None = None) -> dict[str, Tensor]:
+        """All ranks call it, each with the names that it wants."""
+        local = {name: self.local[name] for name in wanted if name in self.local}
         lacking = [name for name in wanted if name not in local]
         cached = [] if is_cache_off() or not self._caches else lacking
         digests = self._digests(cached) if self._caches else {}  # all ranks take part, whatever their setting
@@ -93,9 +75,10 @@ class Catalog:
         for name, pieces in self._exchange([name for name in lacking if name not in local]):
             if name in cached:
                 pieces = copied_to(cache_path(digests[name]), pieces, failures)
-            tensors[name] = assembled(name, pieces)
+            tensors[name] = self._assemble(name, pieces, wanted, places)
         if failures:
             log(f"{failures[0]}; GRADWIRE_CACHE chooses a different directory")
         with self._group.together():
-            tensors.update({name: assembled(name, stored.pieces()) for name, stored in local.items()})
+            for name, own in local.items():
+                tensors[name] = self._assemble(name, own.pieces(), wanted, places)
         return tensors

@@ -12,15 +12,17 @@ from ...errors import InputError
 from .._common._console import size_text
 from .._common._settings import integer
 from .._internals import require_torch, require_transformers
+from .._lm._architecture import check_config
+from .._lm._arithmetic import Arithmetic
+from .._lm._language import Checkpoint
+from .._lm._quantized import NF4
 from ._group import Group
-from ._language import Files, LanguageModel, check_config, least_bytes
+from ._language import Files, LanguageChain, least_bytes
 from ._links import Link
 from ._memory import capacity, find_limits, free_memory, used_bytes
-from ._model import Storage
-from ._placement import Options, check_frozen_dtype, seeded
+from ._placement import Options, check_frozen_dtype, seeded, store_frozen
 from ._plan import choose_plan
 from ._profile import Profiler
-from ._quantized import NF4
 from ._survey import Savings, Survey, Workload, no_fit
 
 _ADAM_RATIO = 2  # of its state to the parameters
@@ -48,7 +50,8 @@ def free_bytes(device: str | torch.device = "cpu") -> int:
     return min(limit.free for limit in find_limits(None, torch.device(device))) + used_bytes(torch.device(device))
 
 
-def _model(config: Any, lora: Any, frozen_dtype: torch.dtype | str | None, dtype: torch.dtype | None) -> LanguageModel:
+def _model(config: Any, lora: Any, frozen_dtype: torch.dtype | str | None, dtype: torch.dtype | None,
+           device: torch.device) -> LanguageChain:
     require_torch("estimate")
     require_transformers("estimate", peft=lora is not None)
     from transformers import AutoConfig
@@ -59,9 +62,9 @@ def _model(config: Any, lora: Any, frozen_dtype: torch.dtype | str | None, dtype
             raise InputError(f"{config} has no config.json; expected such a directory, or a config of transformers")
         config = AutoConfig.from_pretrained(config, trust_remote_code=False)
     check_config(config.to_dict())
-    model = LanguageModel(Files("", None, {}, config), lora, 0, dtype)
+    model = LanguageChain(Files("", None, Checkpoint(config)), lora, None, Arithmetic(dtype or torch.float32), device)
     if frozen_dtype:
-        model.narrow(Storage(frozen_dtype))
+        store_frozen(model, frozen_dtype)
     return model
 
 
@@ -75,7 +78,7 @@ def estimate(config: Any, *, tokens: int, batch: int, memory: Sequence[int], lor
     device, tokens, batch = torch.device(device), integer("tokens", tokens), integer("batch", batch)
     if not memory or not all(isinstance(size, numbers.Integral) and int(size) >= 0 for size in memory):
         raise InputError(f"memory is {memory!r}; expected the bytes of each machine")
-    model, used = _model(config, lora, frozen_dtype, compute_dtype), used_bytes(device)
+    model, used = _model(config, lora, frozen_dtype, compute_dtype, device), used_bytes(device)
     ranks = [capacity(max(0, int(size) - used), device) for size in memory]
     filling = batch if len(ranks) == 1 else batch // (4 * len(ranks))  # a pipeline needs several for each rank
     largest = max(1, min(filling, _TOKENS_ENOUGH // tokens))

@@ -18,6 +18,6 @@ def continuation(group: Group, training: Training, tokens: list[int], limit: int
         inputs = torch.tensor(tokens + answer)
         samples = Samples([(inputs, torch.full_like(inputs, IGNORED))], None, None)
         outcome, tally = training.run(samples, [range(1)], "f32", predicts=True)
-        group.raise_any(outcome.error)
+        training.raise_failure(outcome, "generating")
         answer.append(max(group.gather(tally.prediction)))
     return answer

@@ -19,10 +19,10 @@ from torch.overrides import TorchFunctionMode
 
 from ...errors import InputError
 from .._internals import tensors_in
+from .._lm._loss import IGNORED
 
 Loss = Callable[[Any, Tensor], Tensor]
 
-IGNORED = -100  # a target that does not count
 _BY_CLASS = (functional.cross_entropy, functional.nll_loss)
 _BY_ELEMENT = (functional.mse_loss, functional.l1_loss, functional.smooth_l1_loss, functional.huber_loss,
                functional.binary_cross_entropy, functional.binary_cross_entropy_with_logits)

@@ -7,25 +7,21 @@ from pathlib import Path
 import torch
 
 from ... import _devices
-from ..._devices import is_out_of_memory as is_out_of_memory
 from ..._host_memory import Limit, host_limits, machine_id, resident_bytes, trim_heap
-from ..._host_memory import _numbers as _numbers
-from ..._host_memory import parse_limit as parse_limit
-from ..._host_memory import tune_allocator as tune_allocator
 from ...errors import InputError
+from .._lm._methods import CPU_OVERHEAD, GPU_OVERHEAD, GPU_RESERVE_BYTES
 from ._group import Group
 from ._plan import Capacity
 
 RESERVE_BYTES = 48 << 20  # for pieces of files, the transport and the matrix library's buffers
-_DEVICE_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces and partly used segments
 
 
 def capacity(free: int, device: torch.device) -> Capacity:
     """On a CPU, activations need a little more for the autograd graph. A device's caching allocator also rounds and
     splits its blocks, and optimizers there update all parameters at once, through a copy."""
     if device.type == "cpu":
-        return Capacity(free, RESERVE_BYTES, 1.1, 0)
-    return Capacity(free, _DEVICE_RESERVE_BYTES, 1.25, 1)
+        return Capacity(free, RESERVE_BYTES, CPU_OVERHEAD, 0)
+    return Capacity(free, GPU_RESERVE_BYTES, GPU_OVERHEAD, 1)
 
 
 def used_bytes(device: torch.device) -> int:
@@ -55,9 +51,16 @@ def tightest(limits: list[list[Limit]]) -> list[Limit]:
 
 
 def free_memory(group: Group, override: int | None, device: torch.device, held: int,
-                ceiling: int | None = None) -> list[Limit]:
-    """`held` bytes of the model are already in memory. The plan counts those that stay, so all count as free."""
+                ceiling: int | None = None, *, also_measures: bool = False) -> list[Limit]:
+    """`held` bytes of the model are already in memory. The plan counts those that stay, so all count as free.
+
+    `override` replaces the measured limits, unless it `also_measures`.
+    """
     with group.together():
-        own = [limit._replace(free=limit.free + held) for limit in find_limits(override, device)]
+        own = []
+        for setting in {override, None if also_measures else override}:
+            is_total = setting is not None and device.type != "cpu"  # from which nothing has been subtracted
+            own += [limit._replace(free=limit.free + (0 if is_total else held))
+                    for limit in find_limits(setting, device)]
     own += [] if ceiling is None else [Limit(ceiling, "lowered after running out")]
     return tightest([[Limit(*limit) for limit in limits] for limits in group.gather(own)])

@@ -4,14 +4,15 @@ import contextlib
 import copy
 import functools
 import time
-import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
 
+from ... import _devices
 from ...errors import InputError
+from .._common._allocations import Allocations
 from .._common._console import muted
 from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, map_tensors, observe_operations, tensors_in
 from ._model import Batch, Model, moved, tensors_of
@@ -28,25 +29,6 @@ class Trace(NamedTuple):
     outputs: Any
     kept: int  # bytes from the forward pass until the backward pass
     peak: int  # bytes during either, without the parameters and their accumulated gradients
-
-
-class _Allocations:
-    """Counts the bytes of the storages that operations create, for as long as those exist."""
-
-    def __init__(self) -> None:
-        self.now = self.peak = 0
-
-    def _free(self, nbytes: int) -> None:
-        self.now -= nbytes
-
-    def observe(self, arguments: Any, result: Any) -> None:
-        known = [tensor.untyped_storage() for tensor in tensors_in(arguments)] if tensors_in(result) else []
-        for storage in map(Tensor.untyped_storage, tensors_in(result)):
-            if not any(storage is other for other in known):
-                known.append(storage)
-                self.now += storage.nbytes()
-                weakref.finalize(storage, self._free, storage.nbytes())
-        self.peak = max(self.peak, self.now)
 
 
 def _made_up(like: Tensor, device: torch.device) -> Tensor:
@@ -95,7 +77,7 @@ class Profiler:
             yield functools.partial(layer, map_tensors(Tensor.clone, x), *rest)
 
     def _count(self, index: int, like: Any) -> tuple[Any, int, int]:
-        forward, allocations = next(self._forwards(index, like, _CPU)), _Allocations()
+        forward, allocations = next(self._forwards(index, like, _CPU)), Allocations()
         with observe_operations(allocations.observe):
             outputs = forward()
             kept = allocations.now
@@ -119,8 +101,7 @@ class Profiler:
         while len(times) < _TRIALS and sum(times[1:]) < (_LONG_S if len(times) < _TRIALS_MIN else _SHORT_S):
             forward, start = next(forwards), time.perf_counter()
             _backward(forward())
-            if device.type != "cpu":
-                torch.accelerator.synchronize(device)
+            _devices.synchronize(device)
             times.append(time.perf_counter() - start)
         return min(times)
 
@@ -129,5 +110,6 @@ class Profiler:
         for index in set(self._equals) - set(self._times):
             own = sum(tensor.nbytes * (1 + tensor.requires_grad) for tensor in tensors_of(self._model.layers[index]))
             if own + self.traces[index].peak <= free:
-                self._times[index] = self._time(index, device)
+                with contextlib.suppress(torch.OutOfMemoryError):  # a different program has taken the memory
+                    self._times[index] = self._time(index, device)
         return [self._times.get(index, 0) for index in self._equals]

@@ -13,6 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.utils.data import TensorDataset
 
+from ..._host_memory import parse_limit
 from ..._keys import KeyFile, key_path
 from ...errors import Error, InputError, PeerError
 from .._common._checkpointing import Timer, check_interval, default_directory
@@ -21,15 +22,18 @@ from .._common._samples import Collate, Samples
 from .._common._settings import integer
 from .._common._signals import Signals, Stopped
 from .._internals import require_torch, require_transformers
+from .._lm._architecture import check_config
+from .._lm._arithmetic import Arithmetic
+from .._lm._files import read_config
+from .._lm._language import Checkpoint, find_renamed
 from ._batches import Cut, Loop
 from ._calls import STEP, Calls
 from ._checkpoints import Checkpoints
 from ._estimate import download_check
 from ._generation import continuation
-from ._language import Files, LanguageModel, check_compute_dtype, check_config, find_renamed
+from ._language import Files, LanguageChain, check_compute_dtype
 from ._losses import Loss
 from ._membership import Membership
-from ._memory import parse_limit
 from ._model import Model, sequential
 from ._optimizer import MakeOptimizer, MakeScheduler, Recipe
 from ._placement import Options, Placement, check_frozen_dtype, seeded
@@ -79,6 +83,7 @@ class Split:
         self._options = Options(self._device, parse_limit(memory), frozen_dtype, recompute)
         self._checkpoint, self._checkpoint_every = checkpoint, check_interval(checkpoint_every)
         self._compute_dtype, self._shows_progress, self._signals = compute_dtype, progress, Signals()
+        self._arithmetic = Arithmetic(compute_dtype or torch.float32)
         self._cleanup: contextlib.ExitStack | None = None
         self._join, self._name, self._key_file = join, name, key_path(key_file)
         self._model: Model  # set when the block starts
@@ -103,7 +108,7 @@ class Split:
     def files(self) -> Path:
         """A directory on this rank with the model's config and tokenizer."""
         self._check_open()
-        if not isinstance(self._model, LanguageModel) or not self._model.source:
+        if not isinstance(self._model, LanguageChain) or not self._model.source:
             raise InputError("only a Hugging Face model has files")
         return self._model.source.directory
 
@@ -144,7 +149,8 @@ class Split:
     def _find_files(self) -> None:
         """The ranks that have them may differ in each view."""
         if self._source_view != self._group.view:
-            self._model.source, self._source_view = self._find_source(), self._group.view
+            self._model.use_source(self._find_source())
+            self._source_view = self._group.view
 
     def _open_model(self, are_open: list[bool]) -> None:
         """Ranks that are open already only serve the files."""
@@ -159,11 +165,15 @@ class Split:
         source = self._find_source(must_fit=is_fixed and not any(are_open))
         build: Callable[[], Model]
         if isinstance(given, nn.Module):
-            build = functools.partial(sequential, given, self._loss or nn.functional.cross_entropy, source)
+            loss = self._loss or nn.functional.cross_entropy
+            build = functools.partial(sequential, given, loss, source, self._device)
         else:
             assert source
-            files = Files(os.fspath(given), source, group.decide(functools.partial(find_renamed, source)))
-            build = functools.partial(LanguageModel, files, self._lora, self._seed, self._compute_dtype)
+            with group.together():
+                config = read_config(str(source.directory))
+            renamed = group.decide(functools.partial(find_renamed, config, source.catalog.specs))
+            files = Files(os.fspath(given), source, Checkpoint(config, source.catalog, renamed))
+            build = functools.partial(LanguageChain, files, self._lora, self._seed, self._arithmetic, self._device)
         with group.together():
             model = build() if is_new else self._model
         if not any(are_open):
@@ -171,24 +181,25 @@ class Split:
         self._is_untied = any(group.gather(self._is_untied))
         with group.together():
             if is_new:
-                if self._is_untied and any(are_open) and isinstance(model, LanguageModel):
+                if self._is_untied and any(are_open) and isinstance(model, LanguageChain):
                     model = model.untied()
                 self._model = model
                 self._placement = Placement(model, self._options, is_elastic=True, stands_by=not is_fixed)
-        self._model.source, self._source_view = source, group.view
+        self._model.use_source(source)
+        self._source_view = group.view
 
     def _reconcile(self, model: Model) -> Model:
         """With what its files hold."""
-        if conflict := model.conflict():
-            if not isinstance(model, LanguageModel):
+        if conflict := model.weights.conflict():
+            if not isinstance(model, LanguageChain):
                 raise InputError(f"{' and '.join(conflict)} are one tensor in the model, but differ in its files")
             self._warn([f"the config ties {' and '.join(conflict)}, but they differ in the model's files; they are "
                         "not tied, as in transformers"])
             with self._group.together():
                 model, self._is_untied = model.untied(), True
-        if isinstance(model, LanguageModel) and model.omits_router_loss:
+        if isinstance(model, LanguageChain) and model.omits_router_loss:
             self._warn(["the config sets output_router_logits, but Split does not add the experts' balancing loss"])
-        if unused := model.unused():
+        if unused := model.weights.unused():
             self._warn([f"the model has no place for {len(unused)} of the tensors in its files, and ignores them: "
                         f"{', '.join(unused[:_NAMED_MAX])}{', ...' * (len(unused) > _NAMED_MAX)}"])
         return model
@@ -450,8 +461,10 @@ class Split:
         with self._evaluating():
             cut = Cut(min(loop.micro_batch.size, largest), self._model.has_batch_norm() and largest > 2)
             outcome, tally = training.run(samples, cut.parts(range(samples.count)), "f32")
-        group.raise_any(outcome.error)
+        training.raise_failure(outcome, "an evaluation")
         loss, share = map(sum, zip(*group.gather([outcome.loss, tally.share]), strict=True))
+        if not math.isfinite(loss) and training.back_off(loss):
+            return self._evaluate(training, dataset)
         self._warn(tally.warnings() + ["no target counts in the validation set, so its loss is NaN"] * (not share))
         return loss / share if share else math.nan
 
@@ -470,7 +483,7 @@ class Split:
     def generate(self, tokens: Sequence[int], limit: int, ends: Collection[int] = ()) -> list[int]:
         """Up to `limit` likeliest next tokens, or up to one of `ends`. Empty for a late rank, as in `evaluate`."""
         training, given, limit = self._loaded(), list(map(int, tokens)), integer("limit", limit)
-        if not (given and isinstance(self._model, LanguageModel)):
+        if not (given and isinstance(self._model, LanguageChain)):
             raise InputError("generate needs a Hugging Face model, and at least one token")
 
         def generate() -> list[int]:

@@ -9,18 +9,17 @@ in, it is the embedding or the output layer. `_trial.py` checks that this reprod
 import contextlib
 import copy
 import functools
-import math
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, Self
 
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
 
-from ._losses import IGNORED, Tally
-from ._model import replace_tensors
-
-_LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece of the logits; fewer tokens would slow the product
+from .._lm._architecture import text_options
+from .._lm._arithmetic import Arithmetic, scale_gradient
+from .._lm._loss import IGNORED, loss_in_pieces, with_targets
+from .._lm._weights import replace_tensors
+from ._losses import Tally
 
 Call = tuple[tuple[Any, ...], dict[str, Any]]  # a block's arguments after the hidden state
 
@@ -107,9 +106,7 @@ class Skeleton:
             inputs.append(hidden)
             raise _ReachedError
 
-        config: Any = self._model.config
-        if config.model_type == "gemma3":  # to train, transformers 5.3 must be told that no token is an image
-            options = {**options, "token_type_ids": torch.zeros_like(tokens)}
+        options = {**options, **text_options(self._model.config, tokens)}
         named = dict(zip(self.structure.before, parts, strict=True))
         with self._prepared(stop, named, training=parts.training) as forward:
             forward(input_ids=tokens, **options)
@@ -123,10 +120,6 @@ class Skeleton:
         return logits.squeeze(1).float()
 
 
-def _computing_in(dtype: torch.dtype | None, hidden: Tensor) -> contextlib.AbstractContextManager[Any]:
-    return torch.autocast(hidden.device.type, dtype, cache_enabled=False) if dtype else contextlib.nullcontext()
-
-
 class _Embedding(nn.Module):
     def __init__(self, skeleton: Skeleton, parts: nn.ModuleList) -> None:
         super().__init__()
@@ -137,9 +130,9 @@ class _Embedding(nn.Module):
 
 
 class _Block(nn.Module):
-    def __init__(self, block: nn.Module, index: int, kind: str, dtype: torch.dtype | None) -> None:
+    def __init__(self, block: nn.Module, index: int, kind: str, arithmetic: Arithmetic) -> None:
         super().__init__()
-        self.block, self.index, self.kind, self.dtype = block, index, kind, dtype
+        self.block, self.index, self.kind, self.arithmetic = block, index, kind, arithmetic
 
     def extra_repr(self) -> str:
         """Blocks that print alike are measured once, but a sliding window's mask takes memory."""
@@ -147,51 +140,41 @@ class _Block(nn.Module):
 
     def forward(self, hidden: Tensor, context: Context) -> Tensor:
         arguments, options = context.calls[self.index]
-        with _computing_in(self.dtype, hidden):
-            result = self.block(hidden, *arguments, **options)
-        return (result if isinstance(result, Tensor) else result[0]).float()
+        scale = self.arithmetic.scale  # of the gradients within this block
+        with self.arithmetic.autocast(hidden.device):
+            result = self.block(scale_gradient(hidden, 1 / scale), *arguments, **options)
+        return scale_gradient((result if isinstance(result, Tensor) else result[0]).float(), scale)
 
 
 class _Output(nn.Module):
-    """Takes each piece of the logits through its backward pass at once, so that they never all exist."""
-
-    def __init__(self, skeleton: Skeleton, parts: nn.ModuleList, vocabulary: int, dtype: torch.dtype | None) -> None:
+    def __init__(self, skeleton: Skeleton, parts: nn.ModuleList, vocabulary: int, arithmetic: Arithmetic) -> None:
         super().__init__()
-        self.skeleton, self.parts, self.dtype = skeleton, parts, dtype
-        self.tokens = max(_TOKENS_MIN, _LOGITS_MAX // vocabulary)
+        self.skeleton, self.parts, self.vocabulary, self.arithmetic = skeleton, parts, vocabulary, arithmetic
 
     def logits(self, hidden: Tensor) -> Tensor:
-        with _computing_in(self.dtype, hidden):
+        with self.arithmetic.autocast(hidden.device):
             return self.skeleton.logits(self.parts, hidden)
 
     def forward(self, hidden: Tensor, targets: Tensor, tally: Tally | None) -> Tensor:
-        hidden = hidden.flatten(0, 1)  # (tokens, width)
+        """Without a tally it is being measured, and takes every token for a target."""
+        hidden, targets, weight = hidden.flatten(0, 1), targets.flatten(), 1.0  # (tokens, width), (tokens)
         if tally and tally.predicts:
             tally.prediction = int(self.logits(hidden[-1:]).argmax())
             return hidden.new_zeros(())
-        counted = (targets != IGNORED).sum()
-        weight = int(counted) / tally.add(targets.numel(), int(counted)) if tally else 1.0
-        scale = weight / counted.clamp(min=1)
-        count = math.ceil(len(hidden) / self.tokens)
-        leaf = hidden.detach().requires_grad_(hidden.requires_grad)
-        total = hidden.new_zeros(())
-        for part, labels in zip(leaf.tensor_split(count), targets.flatten().tensor_split(count), strict=True):
-            loss = functional.cross_entropy(self.logits(part), labels, ignore_index=IGNORED, reduction="sum") * scale
-            if loss.requires_grad:
-                loss.backward()
-            total += loss.detach()
-        if leaf.grad is None:
-            return total
-        link = (hidden * leaf.grad).sum()  # its gradient is that of the loss
-        return total + (link - link.detach())
+        if tally:
+            targets = targets.cpu()
+            weight = 1 / tally.add(len(targets), int((targets != IGNORED).sum()))
+            hidden, targets = with_targets(hidden, targets)
+        scale = self.arithmetic.scale
+        return loss_in_pieces(self.logits, scale_gradient(hidden, 1 / scale), targets, self.vocabulary, weight, scale)
 
 
-def layers_of(base: Any, skeleton: Skeleton, dtype: torch.dtype | None = None) -> dict[str, Any]:
-    """By label. They share their modules with `base`, and multiply matrices in `dtype` if it is given."""
+def layers_of(base: Any, skeleton: Skeleton, arithmetic: Arithmetic) -> dict[str, Any]:
+    """By label. They share their modules with `base`."""
     structure, config = skeleton.structure, base.config.get_text_config()
     before, after = (nn.ModuleList(map(base.get_submodule, names)) for names in (structure.before, structure.after))
     kinds = dict(enumerate(getattr(config, "layer_types", None) or ()))
-    blocks = {f"block {index}": _Block(block, index, str(kinds.get(index, "")), dtype)
+    blocks = {f"block {index}": _Block(block, index, str(kinds.get(index, "")), arithmetic)
               for index, block in enumerate(base.get_submodule(structure.blocks))}
     return {"embedding": _Embedding(skeleton, before), **blocks,
-            "output": _Output(skeleton, after, config.vocab_size, dtype)}
+            "output": _Output(skeleton, after, config.vocab_size, arithmetic)}

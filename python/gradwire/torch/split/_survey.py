@@ -8,12 +8,13 @@ import torch
 from ...errors import InputError
 from .._common._console import log, size_text
 from .._internals import tensors_in
+from .._lm._quantized import NF4
+from .._lm._weights import Role, Storage
 from ._links import Link
 from ._memory import Limit
-from ._model import Model, Storage, tensors_of
+from ._model import Model, tensors_of
 from ._plan import Capacity, Layer, Plan, Problem, Stage, choose_plan
 from ._profile import Trace
-from ._quantized import NF4
 from ._wire import Wire, can_send
 
 _NOTICEABLE_S = 0.5  # of a step
@@ -35,9 +36,19 @@ class Savings(NamedTuple):
 
     storage: Storage | None = None
     recompute: bool = False
+    streams: bool = False  # the frozen layers that a rank has no memory for
 
 
 EXACT = Storage(torch.bfloat16, is_exact=True)
+
+
+def storage_of(frozen_dtype: torch.dtype | str) -> Storage:
+    return Storage(torch.bfloat16, has_4_bits=frozen_dtype == NF4)
+
+
+def streamable(model: Model, layers: list[int]) -> list[str]:
+    frozen = model.weights.frozen
+    return [name for name in model.tensors(layers) if name in frozen and frozen[name].role != Role.HEAD]
 
 
 class NoFitError(InputError):
@@ -76,17 +87,25 @@ class Survey(NamedTuple):
     workload: Workload
     ranks: list[Capacity]
     stands_by: bool
+    may_stream: bool = False
+    is_streaming: bool = False
 
     def _layers(self, savings: Savings, joined: set[int]) -> Iterator[Layer]:
         model, workload, seen = self.model, self.workload, set[int]()
-        sizes = model.sizes_in(savings.storage) if savings.storage else {}
+        weights = model.weights
+        narrowed = weights.narrowed(savings.storage) if savings.storage else {}
+        sizes = {id(weights.tensor(name)): like.nbytes for name, like in narrowed.items()}
         for index, (layer, trace) in enumerate(zip(model.layers, self.traces, strict=True)):
             new = [tensor for tensor in tensors_of(layer) if id(tensor) not in seen]
             seen.update(map(id, new))
             trainable = [tensor.nbytes for tensor in new if tensor.requires_grad]
+            streamed = streamable(model, [index]) if savings.streams or self.is_streaming else []
+            copies = [narrowed.get(name, weights.tensor(name)).nbytes for name in streamed
+                      if weights.frozen[name].role == Role.LAYER]
+            sizes.update({id(weights.tensor(name)): 0 for name in streamed})
             state = (sum(sizes.get(id(tensor), tensor.nbytes) for tensor in new)
                      + int((1 + workload.state_ratio) * sum(trainable)))
-            kept, peak = trace.kept, max(trace.peak, model.loading_bytes(index))
+            kept, peak = trace.kept, max([trace.peak + sum(copies), *map(weights.loading_bytes, model.names(index))])
             if savings.recompute and model.can_recompute(index):
                 kept = sum(tensor.nbytes for tensor in tensors_in(trace.outputs))
                 peak += 2 * kept  # the first pass's output, and a copy of the input
@@ -107,13 +126,15 @@ class Survey(NamedTuple):
 
     def lossless(self) -> Savings:
         """The cheapest of those that change no result with which the model fits, or else all of them."""
-        storage = EXACT if self.model.sizes_in(EXACT) else None
-        return next(filter(self._fits, (Savings(), Savings(storage))), Savings(storage, recompute=True))
+        storage = EXACT if self.model.weights.narrowed(EXACT) else None
+        cheaper_first = (Savings(), Savings(storage), Savings(storage, recompute=True))
+        return next(filter(self._fits, cheaper_first), Savings(storage, recompute=True, streams=self.may_stream))
 
     def advice(self) -> str:
         """For a model that does not fit."""
         for dtype, text in _LOSSY.items():
-            if self.model.sizes_in(Storage(dtype)) and self._fits(Savings(Storage(dtype), recompute=True)):
+            storage = storage_of(dtype)
+            if self.model.weights.narrowed(storage) and self._fits(Savings(storage, recompute=True)):
                 return f"It fits with {text}; or add a machine"
         is_full = all(tensor.requires_grad for tensor in self.model.module.parameters())
         return (f"It does not fit even with recomputation{'' if is_full else ' and smaller frozen weights'}; add a "

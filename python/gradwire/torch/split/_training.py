@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """This rank's part of the model in each view: plans, loads or goes back, and takes the steps."""
 import functools
+import gc
 import math
 import secrets
 import time
@@ -9,7 +10,9 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from ..._devices import is_out_of_memory
 from ...errors import Error, InputError, MismatchError, NumericError
+from .._common._allocations import claim_memory
 from .._common._console import log
 from .._common._hashing import checksum
 from .._common._randomness import micro_batch_seed, task_seed
@@ -23,7 +26,6 @@ from ._links import measure_links
 from ._losses import Tally
 from ._member import Changed
 from ._membership import Membership
-from ._memory import is_out_of_memory
 from ._model import Model
 from ._optimizer import Part, Recipe
 from ._pipeline import MicroBatch, Outcome, Pipeline
@@ -274,6 +276,38 @@ class Training:
             return Outcome(error=error), tally
         return self._pipeline.run(work, codec, self._pass_len), tally
 
+    def raise_failure(self, outcome: Outcome, where: str, *, is_step: bool = False) -> None:
+        """All ranks call it. Outside a step, running out of memory is the script's error, unless ranks may stream."""
+        has_run_out = is_out_of_memory(outcome.error) and (is_step or self._placement.may_stream)
+        if has_run_out:
+            log(f"out of memory in {where}; planning again with less")
+            self._placement.ran_out()
+        if any(self._group.gather(has_run_out)):
+            outcome.error = None  # its traceback holds the pass's tensors
+            gc.collect()
+            raise RanOut
+        self._group.raise_any(outcome.error)
+
+    def back_off(self, loss: float) -> bool:
+        """All ranks call it after a result that is not finite. Returns whether float16 may be the cause."""
+        self._model.module.zero_grad()
+        return any(self._group.gather(self._model.arithmetic.back_off(is_loss_finite=math.isfinite(loss))))
+
+    def _complete_gradient(self, outcome: Outcome) -> float:
+        """Returns its norm. The optimizer's step cannot be repeated, so this also makes sure of its memory."""
+        if not self._part or outcome.error:
+            return 0
+        trainable = [tensor for tensor in self.tensors().values() if tensor.requires_grad]
+        try:
+            self._model.arithmetic.unscale(trainable)
+            if self._placement.may_stream:
+                copies = 1 + (0 if self.steps else self.work.recipe.state_ratio)
+                claim_memory(int(copies * sum(tensor.nbytes for tensor in trainable)), self.work.device)
+            return self._part.gradient_norm()
+        except torch.OutOfMemoryError as error:
+            outcome.error = error
+            return 0
+
     def step(self, *, is_due: bool, is_stopping: bool) -> tuple[Sums, list[str]]:
         """Computes the next step's gradient. Also returns the warnings of all ranks."""
         work, start, number = self.work, time.monotonic(), self.steps + 1
@@ -282,21 +316,19 @@ class Training:
         with torch.enable_grad():
             outcome, tally = self.run(work.samples, work.loop.micro_batch.parts(work.loop.numbers(self.steps)),
                                       work.codec, f"a sample of step {number}")
-        own = [outcome.loss, tally.share, self._part.gradient_norm() ** 2 if self._part else 0, is_due, is_stopping,
-               self._membership.status().is_halting, outcome.error is not None]
+        norm = self._complete_gradient(outcome)
+        own = [outcome.loss, tally.share, norm**2, is_due, is_stopping, self._membership.status().is_halting,
+               outcome.error is not None]
         self._computed = number
         results = self._group.gather([list(map(float, own)), tally.warnings()])
         *values, failed = map(sum, zip(*(numbers for numbers, _ in results), strict=True))
         self.allowed_ms = max(self.allowed_ms, math.ceil(1000 * _SLOWEST * (time.monotonic() - start)))
         if failed:
-            if has_run_out := outcome.error is not None and is_out_of_memory(outcome.error):
-                log(f"out of memory in step {number}; planning again with less")
-                self._placement.ran_out()
-            if any(self._group.gather(has_run_out)):
-                raise RanOut
-            self._group.raise_any(outcome.error)
+            self.raise_failure(outcome, f"step {number}", is_step=True)
         sums = Sums(number, *values)
         if not math.isfinite(sums.loss + sums.squares):
+            if self.back_off(sums.loss):
+                return self.step(is_due=is_due, is_stopping=is_stopping)
             raise NumericError(f"the loss or gradient of step {number} is NaN or infinity; lower the learning "
                                "rate, or check the data and hardware")
         return sums, [warning for _, warnings in results for warning in warnings]

@@ -14,7 +14,10 @@ from torch.nn import functional
 from torch.overrides import TorchFunctionMode
 
 from ...errors import InputError
-from ._model import replace_tensors, tensors_of
+from .._lm._architecture import find_blocks
+from .._lm._arithmetic import Arithmetic
+from .._lm._weights import replace_tensors
+from ._model import tensors_of
 from ._stack import Context, Skeleton, Structure, layers_of
 
 _INPUTS, _SCALE = 8, 0.3  # of a matrix product; of the weights
@@ -49,15 +52,6 @@ def _with_made_up_weights(base: Any) -> Any:
     return model
 
 
-def _find_blocks(model: Any) -> str:
-    count = getattr(model.config.get_text_config(), "num_hidden_layers", None)
-    lists = {name: (len(part) == count, sum(tensor.numel() for tensor in part.parameters()))
-             for name, part in model.named_modules() if isinstance(part, nn.ModuleList) and len(part)}
-    if not lists:
-        raise InputError("it has no list of blocks")
-    return max(lists, key=lists.__getitem__)
-
-
 def _other_parts(model: nn.Module, blocks: str) -> dict[str, nn.Module]:
     """The largest modules with tensors that do not contain the blocks."""
     parts, prefix, persistent = {}, "", model.state_dict()
@@ -73,7 +67,8 @@ def _other_parts(model: nn.Module, blocks: str) -> dict[str, nn.Module]:
 
 def _observe(model: Any, tokens: Tensor, options: dict[str, Tensor]) -> tuple[Structure, Tensor]:
     """Also returns the model's own logits."""
-    name = _find_blocks(model)
+    if not (name := find_blocks(model)):
+        raise InputError("it has no list of blocks")
     blocks, parts = list(model.get_submodule(name)), _other_parts(model, name)
     called: list[tuple[nn.Module, int]] = []  # with the length of the tuple that each returned
     for part in {*blocks, *(inner for outer in parts.values() for inner in outer.modules())}:
@@ -90,7 +85,7 @@ def _observe(model: Any, tokens: Tensor, options: dict[str, Tensor]) -> tuple[St
 
 def _run_chain(model: Any, skeleton: Skeleton, tokens: Tensor, options: dict[str, Tensor]) -> tuple[Tensor, Tensor]:
     """Returns the embedded tokens, and the logits as a function of them."""
-    embedding, *blocks, output = (layer.eval() for layer in layers_of(model, skeleton).values())
+    embedding, *blocks, output = (layer.eval() for layer in layers_of(model, skeleton, Arithmetic()).values())
     context = skeleton.context(tokens, options)
     hidden = embedded = embedding(tokens, context).detach().requires_grad_()
     for index, block in enumerate(blocks):  # as on different ranks, none sees what an earlier one left in its arguments

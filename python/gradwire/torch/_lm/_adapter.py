@@ -1,0 +1,73 @@
+# SPDX-License-Identifier: MIT
+"""Adds a LoRA adapter to a model whose weights need not be loaded, and saves it."""
+import contextlib
+import copy
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+from ...errors import InputError
+from .._common._randomness import Generators
+from ._architecture import non_text_parts, uncalled_layers
+from ._frozen import is_transposed
+from ._weights import replace_tensors
+
+
+def default_lora(rank: int, base: Any = None) -> Any:
+    """Returns the config for all linear layers. Given the model, it leaves out those that text would not train."""
+    from peft import LoraConfig
+
+    patterns = []
+    if base is not None:
+        patterns += [rf"{re.escape(name)}(\..*)?" for name in non_text_parts(base)]
+        patterns += sorted({re.sub(r"\d+", r"\\d+", re.escape(name)) for name in uncalled_layers(base)})
+    return LoraConfig(task_type="CAUSAL_LM", r=rank, lora_alpha=2 * rank, target_modules="all-linear",
+                      exclude_modules="|".join(patterns) or None)
+
+
+@contextlib.contextmanager
+def as_if_loaded(base: nn.Module) -> Iterator[None]:
+    """PEFT would move an adapter to the meta device, so meanwhile the weights are views of a single zero."""
+    places = [(part, name) for part in base.modules() for name, tensor in part.named_parameters(recurse=False)
+              if tensor.is_meta]
+    unloaded = [getattr(*place) for place in places]
+    replace_tensors(base, {id(tensor): torch.zeros(()).expand(tensor.shape) for tensor in unloaded})
+    yield
+    views = [getattr(*place) for place in places]
+    replace_tensors(base, {id(tensor): torch.empty(tensor.shape, device="meta") for tensor in views})
+
+
+def add_adapter(base: Any, lora: Any, seed: int | None) -> Any:
+    """The adapter has the values that PEFT gives it after `torch.manual_seed(seed)`, or without a seed none."""
+    from peft import get_peft_model
+
+    lora = copy.deepcopy(lora)
+    lora.fan_in_fan_out = any(map(is_transposed, base.modules()))
+    generators = Generators(())
+    generators.seed(seed or 0)
+    try:
+        with torch.device("meta") if seed is None else as_if_loaded(base):
+            return get_peft_model(base, lora)
+    except ValueError as error:
+        raise InputError(f"PEFT cannot adapt the model of the type {base.config.model_type}: {error}") from None
+    finally:
+        generators.restore()
+
+
+def published_name(name: str) -> str:
+    """Returns the name that a tensor has in the model without an adapter."""
+    return name.removeprefix("base_model.model.").replace(".base_layer", "")
+
+
+def save_adapter(model: Any, tensors: dict[str, Tensor], directory: Path) -> None:
+    from safetensors import SafetensorError
+
+    on_host = {name: tensor.detach().cpu() for name, tensor in tensors.items()}
+    try:
+        model.save_pretrained(directory, state_dict=on_host, save_embedding_layers=False)
+    except SafetensorError as error:  # also for a full disk
+        raise OSError(f"cannot write the adapter to {directory}: {error}") from None

@@ -1,0 +1,179 @@
+# SPDX-License-Identifier: MIT
+"""The sizes that decide how much memory a model needs, measured from its config alone.
+
+Activations are counted on fake tensors, which have no values. One block of each kind runs, within the model's own
+forward pass, and the others pass their input on.
+"""
+import contextlib
+import math
+from collections import Counter
+from collections.abc import Callable, MutableMapping
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
+
+from ...errors import InputError
+from .._common._allocations import Allocations
+from .._common._console import muted
+from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, observe_operations
+from ._architecture import build, files_dtype
+from ._arithmetic import Arithmetic
+from ._forward import Forward, wrapped
+from ._language import Checkpoint, LanguageModel
+from ._weights import Role, Storage, own_tensors, replace_tensors
+
+_UNTRACED_COPIES = 3  # of the inputs and outputs of its matrices, which a block that cannot be traced is taken to keep
+
+
+class Footprint(NamedTuple):
+    # Numbers of values:
+    trainable: int
+    quantizable: int  # frozen weights of layers that can have 4 bits
+    unquantizable: int  # those of the other layers, such as experts
+    tables: int
+    head: int
+    fixed: int  # frozen tensors that are always float32, such as norms
+    largest: int  # matrix of a layer
+    restored_whole: int  # the most that one block restores while it runs
+    restored_whole_sum: int  # the same, over all blocks
+    active: int  # weights that each token is multiplied by
+    # The model's shape:
+    file_itemsize: int
+    vocabulary: int
+    width: int
+    blocks: int
+    # Bytes of activations for one sample of so many tokens, if matrices are multiplied in 16 and in 32 bits:
+    tokens: int
+    kept_16: int  # by all blocks, from the forward pass until the backward pass
+    peak_16: int  # of the costliest block, with what the model holds outside the blocks
+    kept_32: int
+    peak_32: int
+
+
+class _GroupedProduct(TorchFunctionMode):
+    """The fake kernel for a mixture's experts takes only some types and strides. This has the same tensors."""
+
+    def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        if "grouped_mm" in getattr(func, "__name__", ""):
+            return args[0] @ args[1][0]
+        return func(*args, **kwargs or {})
+
+
+def _kind(block: nn.Module) -> str:
+    """Is equal for blocks that do the same work."""
+    flags = [value for part in block.modules() for value in vars(part).values() if isinstance(value, bool | str | None)]
+    return repr((flags, [tensor.shape for tensor in block.parameters()]))
+
+
+class _Tracer:
+    def __init__(self, model: LanguageModel) -> None:
+        self._kinds = {block: _kind(block) for block in model.blocks}
+        self._traced: dict[str, tuple[int, int, int]] = {}  # kept bytes, peak bytes, and the length of the result
+        self._allocations = Allocations()
+        self._model = model
+        self._kept = self._peak = 0
+
+    def _trace(self, block: nn.Module, run: Callable[[Tensor], Any], hidden: Tensor) -> tuple[int, int, int]:
+        allocations = self._allocations
+        start = allocations.peak = allocations.now
+        result = run(hidden.detach().requires_grad_())
+        kept = allocations.now - start
+        output = result if isinstance(result, Tensor) else result[0]
+        output.backward(torch.ones_like(output))
+        block.zero_grad()
+        return kept, allocations.peak - start, 0 if isinstance(result, Tensor) else len(result)
+
+    def _in_place_of_block(self, forward: Any, *arguments: Any, **options: Any) -> Any:
+        hidden = arguments[0] if arguments else options.pop("hidden_states")
+        block = forward.__self__
+        kind, outside = self._kinds[block], self._allocations.now
+        if kind not in self._traced:
+            rest = _detached(arguments[1:])
+            self._traced[kind] = self._trace(block, lambda x: forward(x, *rest, **_detached(options)), hidden)
+        kept, peak, result_len = self._traced[kind]
+        self._kept += kept
+        self._peak = max(self._peak, outside + peak)
+        return (hidden, *[None] * (result_len - 1)) if result_len else hidden
+
+    def run(self, tokens: int, dtype: torch.dtype) -> tuple[int, int]:
+        model = self._model
+        with muted(FAKE_TENSOR_LOGGER), fake_tensors(), torch.enable_grad():
+            tensors = [tensor for part in model.module.modules() for _, tensor in own_tensors(part)]
+            replace_tensors(model.module, {id(tensor): torch.empty(tensor.shape, dtype=tensor.dtype)
+                                           for tensor in tensors})
+            with (wrapped(model.blocks, self._in_place_of_block), _GroupedProduct(),
+                  observe_operations(self._allocations.observe)):
+                Forward(model, Arithmetic(dtype)).body(torch.zeros(1, tokens, dtype=torch.long))
+        return self._kept, max(self._peak, self._allocations.peak)
+
+
+def _detached(value: Any) -> Any:
+    """Each block has its own backward pass. Dicts stay the same objects, since blocks may pass values on in them."""
+    if isinstance(value, Tensor):
+        return value.detach().requires_grad_(value.requires_grad)
+    if type(value) is tuple:
+        return tuple(map(_detached, value))
+    if isinstance(value, MutableMapping):
+        value.update({key: _detached(item) for key, item in value.items()})
+    return value
+
+
+def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype) -> tuple[int, int]:
+    """Returns the kept and the peak bytes. A model whose work depends on its values gets a generous guess."""
+    with contextlib.suppress(Exception):
+        return _Tracer(model).run(tokens, dtype)
+    widths = [sum(sum(tensor.shape[-2:]) for tensor in block.parameters() if tensor.dim() >= 2)
+              for block in model.blocks or [model.base]]
+    bytes_per_width = _UNTRACED_COPIES * tokens * dtype.itemsize
+    return bytes_per_width * sum(widths), 2 * bytes_per_width * max(widths)
+
+
+def _count_weights(model: LanguageModel) -> dict[str, int]:
+    counts = dict.fromkeys(("trainable", "quantizable", "unquantizable", "tables", "head", "fixed", "largest"), 0)
+    by_block: Counter[nn.Module] = Counter()
+    for name, tensor in model.tensors().items():
+        frozen, values = model.frozen.get(name), tensor.numel()
+        if tensor.requires_grad:
+            counts["trainable"] += values
+        elif not model.is_for_text(name):
+            continue
+        elif not frozen:
+            counts["fixed"] += values
+        elif frozen.role != Role.LAYER:
+            counts["tables" if frozen.role == Role.TABLE else "head"] += values
+        else:
+            counts["quantizable" if model.gets_4_bits(name) else "unquantizable"] += values
+            if frozen.within:
+                by_block[frozen.within[0]] += values
+            else:
+                counts["largest"] = max(counts["largest"], values)
+    return {**counts, "restored_whole": max(by_block.values(), default=0), "restored_whole_sum": by_block.total()}
+
+
+def _active_weights(model: LanguageModel, text_config: Any) -> int:
+    chosen_experts = getattr(text_config, "num_experts_per_tok", None)
+    total = 0
+    for tensor in nn.ModuleList([*model.blocks, model.head]).parameters():
+        is_experts = tensor.dim() == 3 and isinstance(chosen_experts, int)
+        total += math.prod([chosen_experts, *tensor.shape[1:]] if is_experts else tensor.shape)
+    return total
+
+
+def measure_footprint(config: Any, lora: Any, tokens: int) -> Footprint:
+    """Without `lora`, all weights are trained. `tokens` are those of the longest sample."""
+    base = build(config)
+    if base.config.is_encoder_decoder:
+        raise InputError(f"the model's type is {config.model_type}, which has an encoder; expected a causal language "
+                         "model")
+    model = LanguageModel(base, Checkpoint(config), lora, torch.device("cpu"), seed=None)
+    text_config, counts = config.get_text_config(), _count_weights(model)
+    vocabulary, width = base.get_input_embeddings().weight.shape
+    kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32)
+    if model.frozen:
+        model.narrow(Storage(torch.bfloat16))
+        kept_16, peak_16 = _activations(model, tokens, torch.bfloat16)
+    return Footprint(**counts, active=_active_weights(model, text_config), file_itemsize=files_dtype(config).itemsize,
+                     vocabulary=vocabulary, width=width, blocks=len(model.blocks), tokens=tokens,
+                     kept_16=kept_16, peak_16=peak_16, kept_32=kept_32, peak_32=peak_32)

@@ -1,0 +1,167 @@
+# SPDX-License-Identifier: MIT
+"""Modules whose frozen weights are stored in a smaller type or on the host, and are restored for each use.
+
+DESIGN: the backward pass keeps the stored weight and restores it again. So streaming needs no schedule: a weight is
+streamed if it lies on the host. Each copy to a device is a plain one into new memory, which nothing else overwrites.
+
+A module gets its new `forward` through a subclass. A bound method would make a reference cycle, which keeps the weights
+of a copy in memory.
+"""
+import functools
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor, nn
+
+from ._mapped import is_mapped, release_pages
+from ._quantized import dequantized_rows
+
+# The values of a matrix that are restored at a time. A CPU is fastest if they stay in its cache. A GPU takes every
+# matrix of a 70B model whole, and only a large vocabulary in parts.
+CPU_PIECE_VALUES = 1 << 20
+GPU_PIECE_VALUES = 1 << 28
+
+
+class Form(NamedTuple):
+    """How to restore a stored weight."""
+
+    shape: tuple[int, ...]  # for a matrix, (outputs, inputs)
+    code: str  # "nf4" or "fp4" if it has 4 bits, and otherwise ""
+    piece_values: int
+
+
+def piece_values_on(device: torch.device) -> int:
+    return CPU_PIECE_VALUES if device.type == "cpu" else GPU_PIECE_VALUES
+
+
+def is_transposed(module: nn.Module) -> bool:
+    """Recognizes GPT-2's linear layer, whose weight is (inputs, outputs)."""
+    return type(module).__name__ == "Conv1D" and type(module).__module__.startswith("transformers.")
+
+
+def is_linear(module: nn.Module) -> bool:
+    """Subclasses do not count, because they may compute something else."""
+    return type(module) is nn.Linear or is_transposed(module)
+
+
+def is_scaled_table(module: nn.Module) -> bool:
+    """Recognizes embeddings such as Gemma's, which multiply their rows by a constant."""
+    return type(module).__name__.endswith("ScaledWordEmbedding") and hasattr(module, "embed_scale")
+
+
+def _compute_dtype(x: Tensor) -> torch.dtype:
+    kind = x.device.type
+    return torch.get_autocast_dtype(kind) if torch.is_autocast_enabled(kind) else x.dtype
+
+
+def _converted_rows(weight: Tensor, dtype: torch.dtype, piece_values: int) -> Iterator[Tensor]:
+    pieces = weight.split(max(1, piece_values // weight.shape[1]))
+    if not weight.is_cpu or weight.dtype == dtype:
+        return (piece.to(dtype) for piece in pieces)
+    scratch = torch.empty_like(pieces[0], dtype=dtype)  # new memory for each piece would cost page faults
+    return (scratch[:len(piece)].copy_(piece) for piece in pieces)
+
+
+def _restored_rows(stored: Tensor, form: Form, like: Tensor) -> Iterator[Tensor]:
+    """Yields the matrix in pieces of rows, with the type and device of `like`. Each is valid until the next."""
+    weight = stored.to(like.device)
+    if form.code:
+        pieces = dequantized_rows(weight, form.shape, form.code, like.dtype, form.piece_values)
+    else:
+        pieces = _converted_rows(weight, like.dtype, form.piece_values)
+    for piece in pieces:
+        yield piece
+        release_pages(weight)
+
+
+class _Product(torch.autograd.Function):
+    """Computes x @ weight.T in the type of x, without keeping the restored weight for the backward pass."""
+
+    @staticmethod
+    def forward(context: Any, x: Tensor, stored: Tensor, form: Form) -> Tensor:
+        context.stored, context.form = stored, form
+        parts = [x @ rows.T for rows in _restored_rows(stored, form, x)]
+        return parts[0] if len(parts) == 1 else torch.cat(parts, -1)
+
+    @staticmethod
+    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None, None]:
+        outputs, inputs = context.form.shape
+        gradient = gradients[0].reshape(-1, outputs)
+        total, first = None, 0
+        for rows in _restored_rows(context.stored, context.form, gradient):
+            part = gradient[:, first:first + len(rows)]
+            first += len(rows)
+            if total is None:
+                total = part @ rows
+            elif rows.dtype == torch.float32:
+                total.addmm_(part, rows)
+            else:  # a sum in 16 bits would round after every piece
+                total = total.float().add_(part @ rows)
+        assert total is not None
+        return total.view(*gradients[0].shape[:-1], inputs), None, None
+
+
+def _linear(module: Any, x: Tensor) -> Tensor:
+    form = module.weight_form
+    weight = module.weight.T if is_transposed(module) and not form.code else module.weight
+    x = x.to(_compute_dtype(x))
+    if weight.dtype == x.dtype and weight.device == x.device and not is_mapped(weight):
+        return nn.functional.linear(x, weight, module.bias)
+    product = _Product.apply(x, weight, form)
+    return product if module.bias is None else product + module.bias.to(product.dtype)
+
+
+def _lookup(module: Any, indices: Tensor) -> Tensor:
+    """Only the rows travel to the device."""
+    rows = nn.Embedding.forward(module, indices.to(module.weight.device)).to(indices.device).float()
+    release_pages(module.weight)
+    return rows * module.embed_scale if is_scaled_table(module) else rows
+
+
+def _restored(stored: Tensor, form: Form, hidden: Tensor) -> Tensor:
+    weight, dtype = stored.to(hidden.device), _compute_dtype(hidden)
+    if form.code:
+        restored = torch.cat(list(dequantized_rows(weight, form.shape, form.code, dtype, form.piece_values)))
+    else:
+        restored = weight.to(dtype, copy=is_mapped(weight))
+    release_pages(weight)
+    return restored
+
+
+def _block(module: Any, *arguments: Any, **options: Any) -> Any:
+    hidden = arguments[0] if arguments else options["hidden_states"]
+    replaced = []
+    try:
+        for name, form in module.weight_forms.items():
+            path, _, attribute = name.rpartition(".")
+            owner = module.get_submodule(path)
+            stored = getattr(owner, attribute)
+            replaced.append((owner, attribute, stored))
+            setattr(owner, attribute, nn.Parameter(_restored(stored, form, hidden), requires_grad=False))
+        return type(module).__base__.forward(module, *arguments, **options)
+    finally:
+        for owner, attribute, stored in replaced:
+            setattr(owner, attribute, stored)
+
+
+@functools.cache
+def _subclass(kind: type, forward: Callable[..., Any]) -> type:
+    return type(kind.__name__, (kind,), {"forward": forward, "__module__": kind.__module__})
+
+
+def restore_on_use(module: Any, form: Form) -> None:
+    """Prepares a linear layer or an embedding for a weight in that form, on any device."""
+    if not hasattr(module, "weight_form"):
+        module.__class__ = _subclass(module.__class__, _lookup if isinstance(module, nn.Embedding) else _linear)
+    module.weight_form = form
+
+
+def restore_within(block: Any, name: str, form: Form) -> None:
+    """Restores a weight whole while its block runs. That is for those that the model's own code reads, as of experts.
+
+    Unless the block is recomputed, the backward pass keeps the restored weight.
+    """
+    if not hasattr(block, "weight_forms"):
+        block.__class__, block.weight_forms = _subclass(block.__class__, _block), {}
+    block.weight_forms[name] = form

@@ -1,0 +1,58 @@
+# SPDX-License-Identifier: MIT
+"""The cross-entropy of a language model. Logits exist only for targets, and for one piece of those at a time."""
+import math
+from collections.abc import Callable
+from typing import Any
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+IGNORED = -100  # a target that does not count
+_LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece; fewer tokens would slow the product
+
+Head = Callable[[Tensor], Tensor]  # from (tokens, width) to the logits, (tokens, vocabulary) in float32
+
+
+def piece_len(vocabulary: int) -> int:
+    return max(_TOKENS_MIN, _LOGITS_MAX // vocabulary)
+
+
+def with_targets(hidden: Tensor, targets: Tensor) -> tuple[Tensor, Tensor]:
+    """Selects the tokens that count from (tokens, width) and (tokens). `targets` may be on the host."""
+    is_counted = targets.cpu() != IGNORED
+    if not is_counted.any():
+        is_counted[0] = True  # so that the gradient is zero, and not absent
+    indices = is_counted.nonzero()[:, 0].to(hidden.device)
+    return hidden.index_select(0, indices), targets.to(hidden.device).index_select(0, indices)
+
+
+class _KnownGradient(torch.autograd.Function):
+    @staticmethod
+    def forward(context: Any, _hidden: Tensor, loss: Tensor, gradient: Tensor) -> Tensor:
+        context.save_for_backward(gradient)
+        return loss.clone()
+
+    @staticmethod
+    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None, None]:
+        return context.saved_tensors[0] * gradients[0], None, None
+
+
+def loss_in_pieces(head: Head, hidden: Tensor, targets: Tensor, vocabulary: int, weight: float,
+                   scale: float) -> Tensor:
+    """Returns `weight` times the sum of the tokens' losses. Its gradients are `scale` times too large.
+
+    Each piece goes through the backward pass of `head` at once, so call `backward` on the result as it is.
+    """
+    count = math.ceil(len(hidden) / piece_len(vocabulary))
+    total = hidden.new_zeros((), dtype=torch.float32)
+    gradients = []
+    for part, labels in zip(hidden.tensor_split(count), targets.tensor_split(count), strict=True):
+        leaf = part.detach().requires_grad_(hidden.requires_grad)
+        loss = functional.cross_entropy(head(leaf), labels, ignore_index=IGNORED, reduction="sum") * weight
+        if loss.requires_grad:
+            (loss * scale).backward()
+        total += loss.detach()
+        if leaf.grad is not None:
+            gradients.append(leaf.grad)
+    return _KnownGradient.apply(hidden, total, torch.cat(gradients)) if gradients else total

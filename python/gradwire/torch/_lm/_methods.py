@@ -1,0 +1,166 @@
+# SPDX-License-Identifier: MIT
+"""The methods by which one device can compute a whole model's gradient, and the memory that each needs.
+
+All give the same gradient, to the rounding of their type. So each device of a run chooses its own, at any time.
+"""
+import math
+from typing import NamedTuple
+
+import torch
+
+from ..._devices import Device
+from ..._terminal import counted, size_text
+from ._arithmetic import fastest_dtype
+from ._footprint import Footprint
+from ._frozen import CPU_PIECE_VALUES, GPU_PIECE_VALUES
+from ._loss import piece_len
+from ._quantized import quantized_bytes
+
+GPU_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces and partly used segments
+_CPU_RESERVE_BYTES = 128 << 20  # for code that is loaded later, the transport and the matrix library's buffers
+GPU_OVERHEAD, CPU_OVERHEAD = 1.25, 1.1  # on what is allocated and freed in every pass
+_TRAINABLE_COPIES = 7  # the weights, their gradient, AdamW's two moments, and Elastic's partial sums
+_LOGIT_COPIES = 4  # the logits, their log-softmax, and the gradients of both
+_RECOMPUTING_STEPS, _STREAMING_STEPS = 8, 16
+_BUSY_TOKENS = 1024  # of a pass; with fewer, a GPU mostly waits for weights to be restored or copied
+
+
+class Method(NamedTuple):
+    dtype: torch.dtype  # of matrix products
+    stores_16_bits: bool  # for the frozen weights that do not have 4 bits
+    tokens: int  # the most in a forward pass, with padding. A longer sample goes alone
+    offloads_tables: bool = False  # embeddings are looked up in a mapped file
+    recomputed_blocks: int = 0  # the first so many keep only their input for the backward pass
+    offloads_activations: bool = False
+    streamed_bytes: int = 0
+
+    def text(self) -> str:
+        parts = [str(self.dtype).removeprefix("torch."), f"up to {self.tokens:,} tokens a pass"]
+        if self.stores_16_bits and self.dtype == torch.float32:
+            parts[0] += " over 16-bit storage"
+        if self.offloads_tables:
+            parts.append("embeddings in a mapped file")
+        if self.recomputed_blocks:
+            parts.append(f"recomputing {counted(self.recomputed_blocks, 'block')}")
+        if self.offloads_activations:
+            parts.append("offloading activations")
+        if self.streamed_bytes:
+            parts.append(f"streaming {size_text(self.streamed_bytes)} of frozen layers")
+        return ", ".join(parts)
+
+
+class Planner(NamedTuple):
+    """Plans for one model on one device."""
+
+    footprint: Footprint
+    precision: str  # of the run's frozen weights: "auto", "float32", "bfloat16" or "nf4"
+    micro_batch: int  # the most samples that the device gets at once
+    device: Device
+    process_bytes: int = 0  # that Python and the libraries take of a CPU's memory
+    host_memory: float = math.inf  # that is free for a GPU's offloaded activations
+
+    @property
+    def is_cpu(self) -> bool:
+        return self.device.kind == "cpu"
+
+    def streamable_bytes(self, method: Method) -> int:
+        """A GPU keeps the output layer, which it would otherwise copy for each piece of the logits."""
+        sizes, itemsize = self.footprint, 2 if method.stores_16_bits else 4
+        linear = quantized_bytes(sizes.quantizable) if self.precision == "nf4" else itemsize * sizes.quantizable
+        return linear + itemsize * (sizes.unquantizable + (sizes.head if self.is_cpu else 0))
+
+    def _block_inputs_bytes(self, method: Method) -> int:
+        return 4 * method.tokens * self.footprint.width * method.recomputed_blocks
+
+    def _lasting_bytes(self, method: Method) -> int:
+        sizes, itemsize = self.footprint, 2 if method.stores_16_bits else 4
+        outer = (0 if self.is_cpu else sizes.head) + (0 if method.offloads_tables else sizes.tables)
+        layers = self.streamable_bytes(method) - method.streamed_bytes
+        return layers + itemsize * outer + 4 * (sizes.fixed + _TRAINABLE_COPIES * sizes.trainable)
+
+    def _passing_bytes(self, method: Method) -> float:
+        sizes, itemsize = self.footprint, method.dtype.itemsize
+        samples = method.tokens / sizes.tokens
+        kept, peak = (sizes.kept_16, sizes.peak_16) if itemsize == 2 else (sizes.kept_32, sizes.peak_32)
+        all_kept, in_block = samples * kept, samples * peak
+        in_head = 4 * _LOGIT_COPIES * sizes.vocabulary * min(method.tokens, piece_len(sizes.vocabulary))
+        in_head += 4 * 4 * method.tokens * sizes.width  # the last norm's tensors, the targets' and their gradient
+
+        piece_values = CPU_PIECE_VALUES if self.is_cpu else GPU_PIECE_VALUES
+        is_widened = method.stores_16_bits and itemsize == 4
+        if is_widened:
+            in_head += 2 * itemsize * min(sizes.head, piece_values)
+        if is_widened or method.streamed_bytes or self.precision == "nf4":
+            in_block += itemsize * (min(sizes.largest, piece_values) + sizes.restored_whole)
+            all_kept += itemsize * sizes.restored_whole_sum
+        if self.is_cpu and self.precision == "nf4":  # while a matrix is quantized
+            in_block = max(in_block, sizes.file_itemsize * sizes.largest)
+        if method.recomputed_blocks:
+            all_kept *= 1 - method.recomputed_blocks / sizes.blocks
+            all_kept += 0 if method.offloads_activations else self._block_inputs_bytes(method)
+        return all_kept + max(in_block, in_head)
+
+    def tensor_bytes(self, method: Method) -> int:
+        """Returns the estimated peak of what `_devices.peak_bytes` measures."""
+        overhead = CPU_OVERHEAD if self.is_cpu else GPU_OVERHEAD
+        process = self.process_bytes + _CPU_RESERVE_BYTES if self.is_cpu else 0
+        return process + self._lasting_bytes(method) + math.ceil(overhead * self._passing_bytes(method))
+
+    def needed_bytes(self, method: Method) -> int:
+        """Returns the free memory that the device must have."""
+        return self.tensor_bytes(method) + (0 if self.is_cpu else GPU_RESERVE_BYTES)
+
+    def _storages(self, dtype: torch.dtype) -> list[bool]:
+        """Returns the values of `stores_16_bits`. Weights are not rounded merely to save memory."""
+        if dtype.itemsize == 2 or self.precision in ("bfloat16", "nf4"):
+            return [True]
+        has_frozen = self.footprint.quantizable > 0
+        return [False, True] if self.footprint.file_itemsize == 2 and has_frozen else [False]
+
+    def _pass_lengths(self) -> list[int]:
+        counts = [self.micro_batch]
+        while counts[-1] > 1:
+            counts.append(math.ceil(counts[-1] / 2))
+        return [count * self.footprint.tokens for count in counts]
+
+    def _recomputing(self, method: Method) -> list[Method]:
+        blocks = self.footprint.blocks
+        counts = {math.ceil(blocks * step / _RECOMPUTING_STEPS) for step in range(1, _RECOMPUTING_STEPS + 1)}
+        return [method._replace(recomputed_blocks=count) for count in sorted(counts)]
+
+    def _streaming(self, method: Method) -> list[Method]:
+        streamable = self.streamable_bytes(method)
+        return [method._replace(streamed_bytes=streamable * step // _STREAMING_STEPS)
+                for step in range(1, _STREAMING_STEPS + 1)]
+
+    def methods(self) -> list[Method]:
+        """The fastest comes first. No weight that one keeps off the device returns there in a later one."""
+        dtype, lengths = fastest_dtype(self.device, self.precision), self._pass_lengths()
+        methods = [Method(dtype, is_narrow, tokens) for is_narrow in self._storages(dtype) for tokens in lengths]
+        methods.append(methods[-1]._replace(offloads_tables=self.footprint.tables > 0))
+        if self.is_cpu:  # it reads a mapped file in place, so streaming costs less than recomputing
+            methods += self._streaming(methods[-1])
+            methods += self._recomputing(methods[-1])
+            return list(dict.fromkeys(methods))
+        busy_tokens = next((tokens for tokens in lengths if tokens <= _BUSY_TOKENS), lengths[-1])
+        methods += self._recomputing(methods[-1]._replace(tokens=busy_tokens))
+        if 0 < self._block_inputs_bytes(methods[-1]) <= self.host_memory:
+            methods.append(methods[-1]._replace(offloads_activations=True))
+        shortest = methods[-1]._replace(tokens=lengths[-1])
+        methods += [shortest, *self._streaming(methods[-1]), self._streaming(shortest)[-1]]
+        return list(dict.fromkeys(methods))
+
+    def smallest(self) -> Method:
+        return min(self.methods(), key=self.needed_bytes)
+
+    def choose(self) -> Method | None:
+        """Returns the fastest method that fits."""
+        return next((method for method in self.methods() if self.needed_bytes(method) <= self.device.memory), None)
+
+    def cheaper(self, failed: Method, capacity: int) -> Method | None:
+        """Returns what to try after running out of memory. `capacity` is what `tensor_bytes` may be now."""
+        methods = self.methods()
+        later = methods[methods.index(failed) + 1:]
+        smaller = [method for method in later if self.tensor_bytes(method) < self.tensor_bytes(failed)]
+        fitting = [method for method in smaller if self.tensor_bytes(method) <= capacity]
+        return next(iter(fitting or later[-1:]), None)

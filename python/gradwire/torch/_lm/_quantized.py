@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: MIT
+"""Matrices in 4 bits, with the values and kernels of bitsandbytes.
+
+DESIGN: a matrix is one flat tensor of bytes: a float32 scale for each block of values, then their codes. It can
+therefore be on the meta device, be measured, mapped and copied like any other, which bitsandbytes' own modules cannot.
+"""
+import math
+from collections.abc import Container, Iterator
+
+import torch
+from torch import Tensor, nn
+
+from ...errors import InputError
+
+NF4 = "nf4"
+_BLOCK = 64  # values that share a scale
+_SCALE_BYTES = 4
+_QUANTIZED_AT_ONCE = 1 << 20  # values
+_STATE = ".quant_state.bitsandbytes__"  # between a weight's name and its code, in a checkpoint of bitsandbytes
+_SCALES = (".absmax", ".quant_map", ".nested_absmax", ".nested_quant_map")
+
+
+def quantized_bytes(values: int) -> int:
+    return math.ceil(values / _BLOCK) * (_SCALE_BYTES + _BLOCK // 2)
+
+
+def _pieces(packed: Tensor, shape: tuple[int, ...], piece_values: int) -> Iterator[tuple[slice, Tensor, Tensor]]:
+    """Yields ranges of rows that begin with a block, and views of their scales and codes."""
+    rows, columns = shape
+    codes_start = _SCALE_BYTES * math.ceil(rows * columns / _BLOCK)
+    scales = packed[:codes_start].view(torch.float32)
+    codes = packed[codes_start:].view(-1, _BLOCK // 2)
+    step = _BLOCK * max(1, piece_values // columns // _BLOCK)
+    for first in range(0, rows, step):
+        end = min(first + step, rows)
+        blocks = slice(first * columns // _BLOCK, math.ceil(end * columns / _BLOCK))
+        yield slice(first, end), scales[blocks], codes[blocks].view(-1, 1)
+
+
+def quantize(weight: Tensor, device: torch.device) -> Tensor:
+    """Converts a matrix of (outputs, inputs) to NF4 on that device."""
+    from bitsandbytes.functional import quantize_4bit
+
+    packed = torch.empty(quantized_bytes(weight.numel()), dtype=torch.uint8, device=device)
+    for rows, scales, codes in _pieces(packed, weight.shape, _QUANTIZED_AT_ONCE):
+        values = weight[rows].to(device).flatten()
+        padded = nn.functional.pad(values, (0, -len(values) % _BLOCK))
+        piece_codes, state = quantize_4bit(padded, blocksize=_BLOCK, quant_type=NF4)
+        codes.copy_(piece_codes)
+        scales.copy_(state.absmax)
+    return packed
+
+
+def dequantized_rows(packed: Tensor, shape: tuple[int, ...], code: str, dtype: torch.dtype,
+                     piece_values: int) -> Iterator[Tensor]:
+    """Yields the matrix in pieces of whole rows. `code` is "nf4" or "fp4"."""
+    from bitsandbytes.functional import QuantState, dequantize_4bit
+
+    columns = shape[1]
+    for rows, scales, codes in _pieces(packed, shape, piece_values):
+        state = QuantState(scales, torch.Size([len(scales), _BLOCK]), blocksize=_BLOCK, quant_type=code, dtype=dtype)
+        count = (rows.stop - rows.start) * columns  # without the padding of the last block
+        yield dequantize_4bit(codes, state).view(-1)[:count].view(-1, columns)
+
+
+# ---------- checkpoints that are in 4 bits already ----------
+
+def stored_code(name: str, stored_names: Container[str]) -> str:
+    """Returns "nf4" or "fp4" if the files hold this weight in 4 bits, and otherwise ""."""
+    return next((code for code in (NF4, "fp4") if name + _STATE + code in stored_names), "")
+
+
+def state_names(name: str, stored_names: Container[str]) -> list[str]:
+    """Returns the further tensors that the files hold for a weight in 4 bits."""
+    suffixes = (*_SCALES, _STATE + stored_code(name, stored_names))
+    return [name + suffix for suffix in suffixes if name + suffix in stored_names]
+
+
+def repack(name: str, tensors: dict[str, Tensor], shape: tuple[int, ...]) -> Tensor:
+    """Joins the tensors of a stored weight. Its values stay exactly as they are."""
+    from bitsandbytes.functional import QuantState, dequantize_blockwise
+
+    count = math.prod(shape)
+    codes = tensors[name].flatten().view(torch.uint8)
+    try:
+        state = QuantState.from_dict({key: tensors[key] for key in state_names(name, tensors)}, torch.device("cpu"))
+        # The kernels of bitsandbytes trust these sizes.
+        is_valid = (tuple(state.shape) == shape and len(codes) == math.ceil(count / 2) and state.blocksize % _BLOCK == 0
+                    and state.absmax.shape == (math.ceil(count / state.blocksize),))
+        if is_valid and state.nested:
+            inner = state.state2
+            is_valid = (inner.absmax.shape == (math.ceil(len(state.absmax) / inner.blocksize),)
+                        and inner.code.shape == (256,) and inner.code.dtype == inner.absmax.dtype == torch.float32)
+        if not is_valid:
+            raise ValueError("its sizes do not match")
+        scales = dequantize_blockwise(state.absmax, state.state2) + state.offset if state.nested else state.absmax
+        blocks = math.ceil(count / _BLOCK)
+        scales = scales.float()[torch.arange(blocks) // (state.blocksize // _BLOCK)]
+    except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, AssertionError, RuntimeError) as error:
+        raise InputError(f"cannot read the 4-bit weight {name} of the model ({error}); expected the shape "
+                         f"{list(shape)}, in blocks of a multiple of {_BLOCK}") from None
+    padded = nn.functional.pad(codes, (0, blocks * _BLOCK // 2 - len(codes)))
+    return torch.cat([scales.view(torch.uint8), padded])

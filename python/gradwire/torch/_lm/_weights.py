@@ -1,0 +1,306 @@
+# SPDX-License-Identifier: MIT
+"""A model's tensors: where its files have them, how they are stored, and loading them.
+
+Those that are not loaded are on the meta device, in the type and shape in which they will be stored.
+"""
+import enum
+import functools
+import math
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+import torch
+from torch import Tensor, nn
+
+from ...errors import InputError
+from .._common._pieces import tensor_pieces
+from .._common._safetensors import DTYPES, Spec
+from ._catalog import Catalog, Wanted
+from ._frozen import Form, is_linear, is_transposed, piece_values_on, restore_on_use, restore_within
+from ._mapped import is_mapped, mapped_tensor
+from ._quantized import NF4, quantize, quantized_bytes, repack, state_names, stored_code
+
+_CPU = torch.device("cpu")
+
+
+class Storage(NamedTuple):
+    """How frozen weights are stored."""
+
+    dtype: torch.dtype  # of those that do not have 4 bits
+    has_4_bits: bool = False  # for the linear layers, except the output layer
+    is_exact: bool = False  # whether `dtype` is only for the weights that the files hold in it
+
+
+class Role(enum.Enum):
+    LAYER = enum.auto()  # is multiplied once in a pass, so it can be streamed
+    TABLE = enum.auto()  # is only looked up, which costs little on the host
+    HEAD = enum.auto()  # is multiplied for each piece of the logits
+
+
+class Frozen(NamedTuple):
+    """A frozen weight that can be stored in a different type or place."""
+
+    role: Role
+    shape: tuple[int, ...]  # for a linear layer, (outputs, inputs)
+    is_plain: bool  # whether only PyTorch's own linear layers and embeddings have it
+    can_quantize: bool = False
+    within: tuple[nn.Module, str] | None = None  # its block and its name there, if the model's own code reads it
+
+
+def own_tensors(module: nn.Module) -> list[tuple[str, Tensor]]:
+    return [*module.named_parameters(recurse=False, remove_duplicate=False),
+            *module.named_buffers(recurse=False, remove_duplicate=False)]
+
+
+def _like(old: Tensor, value: Tensor) -> Tensor:
+    return nn.Parameter(value.detach(), old.requires_grad) if isinstance(old, nn.Parameter) else value
+
+
+def replace_tensors(module: nn.Module, by_id: dict[int, Tensor]) -> None:
+    """A tensor that several modules share stays shared."""
+    places = [(part, name, old) for part in module.modules() for name, old in own_tensors(part) if id(old) in by_id]
+    replacements = {id(old): _like(old, by_id[id(old)]) for _, _, old in places}
+    for part, name, old in places:
+        setattr(part, name, replacements[id(old)])
+
+
+class Weights:
+    """Knows each parameter and persistent buffer by its first name in the state dict."""
+
+    def __init__(self, module: nn.Module, catalog: Catalog | None, device: torch.device) -> None:
+        self.module, self.catalog, self.device = module, catalog, device
+        self.scratch: Path | None = None  # the directory of streamed weights
+        self.streamed: set[str] = set()
+        self._codes: dict[str, str] = {}  # of the weights in 4 bits
+        first_names: dict[int, str] = {}
+        state = {name: value for name, value in module.state_dict(keep_vars=True).items() if isinstance(value, Tensor)}
+        self.aliases = {name: first_names.setdefault(id(tensor), name) for name, tensor in state.items()}
+        self._all_names: dict[str, list[str]] = defaultdict(list)
+        for alias, first in self.aliases.items():
+            self._all_names[first].append(alias)
+        self._places: dict[str, list[tuple[nn.Module, str]]] = defaultdict(list)
+        for part in module.modules():
+            for attribute, tensor in own_tensors(part):
+                if id(tensor) in first_names:
+                    self._places[first_names[id(tensor)]].append((part, attribute))
+        self.stored_names = {name: self._find_stored(name, tensor) for name, tensor in self.tensors().items()
+                             if tensor.is_meta}
+
+    def tensor(self, name: str) -> Tensor:
+        return getattr(*self._places[name][0])
+
+    def tensors(self) -> dict[str, Tensor]:
+        return {name: self.tensor(name) for name in self._places}
+
+    def put(self, values: dict[str, Tensor]) -> None:
+        for name, value in values.items():
+            replacement = _like(self.tensor(name), value)
+            for part, attribute in self._places[name]:
+                setattr(part, attribute, replacement)
+
+    def _owners(self, name: str) -> list[nn.Module]:
+        return [part for part, _ in self._places[name]]
+
+    # ---------- the files ----------
+
+    def _specs(self) -> dict[str, Spec]:
+        return self.catalog.specs if self.catalog else {}
+
+    def _spellings(self, name: str) -> list[str]:
+        """Returns the names under which a file may hold a tensor."""
+        return [name]
+
+    def _spelled(self, name: str) -> str | None:
+        return next((spelling for spelling in self._spellings(name) if spelling in self._specs()), None)
+
+    def _stored_as(self, name: str) -> list[str]:
+        """Returns the files' names of a tensor: at most one for each module that shares it."""
+        return list(filter(None, map(self._spelled, self._all_names[name])))
+
+    def _stored_parts(self, _name: str) -> list[str]:
+        """For a tensor that the files lack under its own name, returns those that make it up, one after the other."""
+        return []
+
+    def _find_stored(self, name: str, tensor: Tensor) -> list[str]:
+        if not self.catalog:
+            raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
+        specs = self.catalog.specs
+        parts = self._stored_as(name)[:1] or self._stored_parts(name) or self._spellings(name)[:1]
+        if lacking := [part for part in parts if part not in specs]:
+            raise InputError(f"the model's files lack the tensor {lacking[0]}")
+        if stored_code(parts[0], specs):
+            if len(parts) > 1 or name not in self.frozen or not self.frozen[name].can_quantize:
+                raise InputError(f"the model's files hold {parts[0]} in 4 bits; that is supported only for frozen "
+                                 "linear layers other than experts and the output layer. Use the 16-bit model")
+            return parts
+        shapes = [specs[part].shape for part in parts]
+        if len(parts) == 1 and shapes[0] != list(tensor.shape):
+            raise InputError(f"{parts[0]} has the shape {shapes[0]} in the model's files; "
+                             f"expected {list(tensor.shape)}")
+        if sum(map(math.prod, shapes)) != tensor.numel() or len({tuple(shape[1:]) for shape in shapes}) > 1:
+            raise InputError(f"{parts[0]} to {parts[-1]} in the model's files do not make up a tensor of the shape "
+                             f"{list(tensor.shape)}")
+        return parts
+
+    def stored_dtype(self, name: str) -> torch.dtype | None:
+        """Returns None if the tensor is in no file, or in parts of different types."""
+        dtypes = {DTYPES[self._specs()[part].dtype] for part in self.stored_names.get(name, ())}
+        return dtypes.pop() if len(dtypes) == 1 else None
+
+    def stored_code(self, name: str) -> str:
+        parts = self.stored_names.get(name)
+        return stored_code(parts[0], self._specs()) if parts else ""
+
+    def conflict(self) -> list[str]:
+        """Returns the names of a tensor that the model shares, but the files hold with different values."""
+        for names in map(self._stored_as, self.stored_names):
+            if self.catalog and not self.catalog.are_equal(names):
+                return names
+        return []
+
+    def unused(self) -> list[str]:
+        """Returns the files' tensors that the model has no place for."""
+        used = {stored for name, parts in self.stored_names.items() for stored in parts + self._stored_as(name)}
+        used |= {state for stored in used for state in state_names(stored, self._specs())}
+        return sorted(set(self._specs()) - used)
+
+    # ---------- storage ----------
+
+    def _matrix_shape(self, name: str) -> tuple[int, ...]:
+        shape = tuple(self.tensor(name).shape)
+        return shape[::-1] if is_transposed(self._owners(name)[0]) else shape
+
+    def _classify(self, name: str) -> Frozen | None:
+        """In a module of the user's, only the direct children are known to be called and not read."""
+        children = set(self.module.children())
+        if all(part in children and (is_linear(part) or type(part) is nn.Embedding) for part in self._owners(name)):
+            return Frozen(Role.LAYER, self._matrix_shape(name), is_plain=True)
+        return None
+
+    @functools.cached_property
+    def frozen(self) -> dict[str, Frozen]:
+        candidates = [name for name, tensor in self.tensors().items() if isinstance(tensor, nn.Parameter)
+                      and not tensor.requires_grad and tensor.dtype == torch.float32 and tensor.dim() >= 2]
+        return {name: frozen for name in candidates if (frozen := self._classify(name))}
+
+    def gets_4_bits(self, name: str) -> bool:
+        """Returns whether it has 4 bits in a storage with `has_4_bits`."""
+        return self.frozen[name].can_quantize
+
+    def _may_round(self, _name: str) -> bool:
+        return True
+
+    def narrowed(self, storage: Storage) -> dict[str, Tensor]:
+        """Returns the weights that would become smaller, as they would be, on the meta device."""
+        smaller = {}
+        for name, frozen in self.frozen.items():
+            now = self.tensor(name)
+            may_round = self._may_round(name) and not storage.is_exact
+            if name in self._codes:
+                continue
+            if storage.has_4_bits and self.gets_4_bits(name):
+                smaller[name] = torch.empty(quantized_bytes(math.prod(frozen.shape)), dtype=torch.uint8, device="meta")
+            elif storage.dtype.itemsize < now.itemsize and (may_round or self.stored_dtype(name) == storage.dtype):
+                smaller[name] = torch.empty(now.shape, dtype=storage.dtype, device="meta")
+        return smaller
+
+    def _restore_on_use(self, name: str) -> None:
+        frozen = self.frozen[name]
+        form = Form(frozen.shape, self._codes.get(name, ""), piece_values_on(self.device))
+        if frozen.within:
+            restore_within(*frozen.within, form)
+            return
+        for part in self._owners(name):
+            restore_on_use(part, form)
+
+    def narrow(self, storage: Storage) -> None:
+        """A weight that is loaded already, and is in the files, must be read again afterwards."""
+        for name, like in self.narrowed(storage).items():
+            if like.dtype == torch.uint8:
+                self._codes[name] = self.stored_code(name) or NF4
+            self._restore_on_use(name)
+            self.put({name: like if name in self.stored_names else self.tensor(name).to(like.dtype)})
+
+    def stream(self, names: Iterable[str]) -> None:
+        """Keeps these frozen weights in mapped files from now on."""
+        for name in names:
+            self.streamed.add(name)
+            self._restore_on_use(name)
+            if not (tensor := self.tensor(name)).is_meta and not is_mapped(tensor):
+                self.put({name: mapped_tensor(tensor_pieces(tensor), tensor, self.scratch)})
+
+    def first_bytes(self, names: Iterable[str], nbytes: float) -> list[str]:
+        """Returns the first of these tensors that add up to at least `nbytes`."""
+        chosen = []
+        for name in names:
+            if nbytes <= 0:
+                break
+            chosen.append(name)
+            nbytes -= self.tensor(name).nbytes
+        return chosen
+
+    # ---------- loading ----------
+
+    def is_converted_on_host(self, name: str) -> bool:
+        """Such a tensor may exist whole in the host's memory for a moment, so read only one at a time."""
+        return name in self._codes or name in self.streamed
+
+    def loading_bytes(self, name: str) -> int:
+        """Returns the size of a weight before it is quantized, and 0 for other tensors."""
+        if name not in self._codes:
+            return 0
+        return math.prod(self.frozen[name].shape) * (self.stored_dtype(name) or torch.float32).itemsize
+
+    def _copy_to_mapping(self, name: str) -> Tensor | None:
+        """Goes from file to file if it can, because an embedding may have gigabytes."""
+        assert self.catalog
+        local, like, parts = self.catalog.local, self.tensor(name), self.stored_names[name]
+        if name not in self.streamed or name in self._codes or not all(part in local for part in parts):
+            return None
+        pieces = (piece.view(DTYPES[self._specs()[part].dtype]).to(like.dtype).view(torch.uint8)
+                  for part in parts for piece in local[part].pieces())
+        return mapped_tensor(pieces, like, self.scratch)
+
+    def _read_stored(self, names: list[str]) -> dict[str, Tensor]:
+        """Returns the tensors by their names in the files. One that is joined has the name of its first part."""
+        assert self.catalog
+        wanted: Wanted = {}
+        places: dict[str, Tensor] = {}
+        joined = {}
+        for name in names:
+            like, parts = self.tensor(name), self.stored_names[name]
+            device = _CPU if self.is_converted_on_host(name) else self.device
+            dtype = None if name in self._codes else like.dtype
+            wanted.update(dict.fromkeys(parts + state_names(parts[0], self._specs()), (dtype, device)))
+            if len(parts) > 1:
+                shape = self.frozen[name].shape if name in self._codes else like.shape
+                joined[parts[0]] = whole = torch.empty(shape, dtype=dtype or torch.float32, device=device)
+                sizes = [math.prod(self._specs()[part].shape) for part in parts]
+                places.update(zip(parts, whole.view(-1).split(sizes), strict=True))
+        return self.catalog.read(wanted, places) | joined
+
+    def _converted(self, name: str, stored: dict[str, Tensor]) -> Tensor:
+        first_part = self.stored_names[name][0]
+        value = stored[first_part]
+        if self.stored_code(name):
+            value = repack(first_part, stored, self.frozen[name].shape)
+        elif name in self._codes:
+            value = quantize(value.T if is_transposed(self._owners(name)[0]) else value, self.device)
+        if name in self.streamed:
+            return mapped_tensor(tensor_pieces(value), value, self.scratch)
+        return value.to(self.device)
+
+    def load(self, names: list[str]) -> None:
+        """Reads these tensors into their form and place, with exactly one call of the catalog."""
+        values = {name: value for name in names if (value := self._copy_to_mapping(name)) is not None}
+        rest = [name for name in names if name not in values]
+        stored = self._read_stored(rest)
+        self.put(values | {name: self._converted(name, stored) for name in rest})
+
+    def move_to_device(self, part: nn.Module) -> None:
+        """Moves what is not from the files, such as an adapter. Module.to would untie tensors on some devices."""
+        staying = {id(self.tensor(name)) for name in self.streamed}
+        tensors = [tensor for tensor in (*part.parameters(), *part.buffers()) if id(tensor) not in staying]
+        replace_tensors(part, {id(tensor): tensor.detach().to(self.device) for tensor in tensors})

@@ -1,0 +1,173 @@
+# SPDX-License-Identifier: MIT
+"""A whole language model on one device. If that runs out of memory, it takes a cheaper method and repeats the work."""
+import functools
+import gc
+import math
+from collections.abc import Callable, Collection, Iterator
+from typing import Any, TypeVar
+
+import torch
+from torch import Tensor, nn
+
+from ... import _devices
+from ..._host_memory import tune_allocator
+from .._common._allocations import claim_memory
+from .._common._console import log
+from ._architecture import files_dtype
+from ._arithmetic import Arithmetic
+from ._forward import Forward, recomputed, wrapped
+from ._language import LanguageModel
+from ._loss import IGNORED, loss_in_pieces, with_targets
+from ._methods import Method, Planner
+from ._weights import Role, Storage
+
+_Result = TypeVar("_Result")
+Pair = tuple[Tensor, Tensor]  # (samples, tokens) of inputs and of targets on the host, padded on the right
+
+
+def _passes(batch: Pair, tokens_max: int, samples_max: float) -> Iterator[Pair]:
+    """Divides a batch into groups of similar length. Nothing after a sample's last target is computed."""
+    inputs, targets = batch
+    positions = torch.arange(1, targets.shape[1] + 1)
+    lengths = ((targets != IGNORED) * positions).amax(1).clamp(min=1).tolist()
+    waiting = sorted(range(len(lengths)), key=lambda index: -lengths[index])
+    while waiting:
+        longest = lengths[waiting[0]]
+        count = int(max(1, min(samples_max, tokens_max // longest)))
+        chosen, waiting = sorted(waiting[:count]), waiting[count:]
+        yield inputs[chosen, :longest], targets[chosen, :longest]
+
+
+class WholeModel:
+    def __init__(self, model: LanguageModel, method: Method, planner: Planner | None) -> None:
+        """Loads the model. Without a planner, it must be on its device already, and keeps its method."""
+        self.model, self.method, self.planner = model, method, planner
+        self.arithmetic = Arithmetic(method.dtype)
+        self._forward = Forward(model, self.arithmetic)
+        self._vocabulary = model.config.get_text_config().vocab_size
+        self._is_placed = self._has_moved = planner is None
+        self._attempt(lambda: None)
+        self.parameters = [tensor for tensor in model.module.parameters() if tensor.requires_grad]
+
+    # ---------- placing the weights ----------
+
+    def _storage(self, precision: str) -> Storage:
+        if not self.method.stores_16_bits:
+            return Storage(torch.float32)
+        if self.method.dtype != torch.float32:
+            return Storage(self.method.dtype, has_4_bits=precision == "nf4")
+        is_float16 = files_dtype(self.model.config) == torch.float16 and precision != "bfloat16"
+        return Storage(torch.float16 if is_float16 else torch.bfloat16, has_4_bits=precision == "nf4",
+                       is_exact=precision in ("auto", "float32"))
+
+    def _place(self) -> None:
+        """Brings the weights to where the method wants them. After a failure, it continues where it stopped."""
+        model, method, planner = self.model, self.method, self.planner
+        assert planner
+        tune_allocator(1, 0)  # weights that were on the heap would leave gaps there, and keep it from shrinking
+        model.narrow(self._storage(planner.precision))
+        by_role = {role: [name for name, frozen in model.frozen.items() if frozen.role == role
+                          and model.is_for_text(name)] for role in Role}
+        streamable = by_role[Role.LAYER] + (by_role[Role.HEAD] if planner.is_cpu else [])
+        is_all = method.streamed_bytes >= planner.streamable_bytes(method) > 0
+        model.stream(streamable if is_all else model.first_bytes(streamable, method.streamed_bytes))
+        model.stream(by_role[Role.TABLE] if method.offloads_tables else [])
+        for name in model.stored_names:
+            like = model.tensor(name)
+            if not like.is_meta:
+                continue
+            if model.is_for_text(name) or like.requires_grad or not isinstance(like, nn.Parameter):
+                model.load([name])
+            else:  # no text passes through it
+                model.put({name: torch.zeros((), dtype=like.dtype, device=model.device).expand(like.shape)})
+        if not self._has_moved:  # only once, because the optimizer holds on to the parameters
+            model.move_to_device(model.module)
+        self._is_placed = self._has_moved = True
+        tune_allocator(planner.needed_bytes(method) if planner.is_cpu else 0, planner.device.memory)
+
+    def _take_cheaper_method(self) -> bool:
+        if not self.planner:
+            return False
+        device = self.model.device
+        self.model.module.zero_grad()
+        gc.collect()
+        capacity = _devices.describe(device).memory + (0 if self.planner.is_cpu else _devices.used_bytes(device))
+        if not (method := self.planner.cheaper(self.method, capacity)):
+            return False
+        self.method, self._is_placed = method, False
+        log(f"{self.planner.device.name} is out of memory; repeating the work with {self.method_text()}")
+        return True
+
+    def method_text(self) -> str:
+        return self.method._replace(dtype=self.arithmetic.dtype).text()
+
+    def _attempt(self, work: Callable[[], _Result]) -> _Result:
+        while True:
+            try:
+                if not self._is_placed:
+                    self._place()
+                return work()
+            except (RuntimeError, MemoryError) as error:
+                if not _devices.is_out_of_memory(error):
+                    raise
+                reason = str(error)
+            # Only here has the traceback let go of the failed pass's tensors.
+            if not self._take_cheaper_method():
+                raise torch.OutOfMemoryError(reason)
+
+    # ---------- computing ----------
+
+    def _loss_of_pass(self, batch: Pair, weight: float) -> Tensor:
+        inputs, targets = batch
+        recomputing = functools.partial(recomputed, offloads=self.method.offloads_activations)
+        count = self.method.recomputed_blocks if torch.is_grad_enabled() else 0
+        with wrapped(self.model.blocks[:count], recomputing):
+            hidden = self._forward.body(inputs.to(self.model.device))
+        hidden, targets = with_targets(hidden.flatten(0, 1), targets.flatten())
+        return loss_in_pieces(self._forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
+
+    def _mean_loss(self, batch: Pair, count: int, spare_copies: int) -> float:
+        samples_max = self.planner.micro_batch if self.planner else math.inf
+        while True:
+            for parameter in self.parameters:
+                parameter.grad = None
+            losses = []
+            for part in _passes(batch, self.method.tokens, samples_max):
+                loss = self._loss_of_pass(part, 1 / max(count, 1))
+                if loss.requires_grad:
+                    loss.backward()
+                losses.append(loss.detach())
+            mean = float(torch.stack(losses).sum())
+            if not self._has_overflowed(mean):
+                claim_memory(spare_copies * sum(tensor.nbytes for tensor in self.parameters), self.model.device)
+                return mean
+
+    def _has_overflowed(self, loss: float) -> bool:
+        """Unscales the gradients. After an overflow, it prepares the arithmetic for a further attempt."""
+        if not self.arithmetic.may_overflow:
+            return False
+        self.arithmetic.unscale(self.parameters)
+        norm = nn.utils.get_total_norm([tensor.grad for tensor in self.parameters if tensor.grad is not None])
+        return not math.isfinite(loss + float(norm)) and self.arithmetic.back_off(is_loss_finite=math.isfinite(loss))
+
+    def loss(self, batch: Pair, spare_copies: int = 0) -> tuple[float, int]:
+        """Returns the mean loss of the targets, and their number. Unless gradients are off, it sets the parameters'.
+
+        It also makes sure of memory for `spare_copies` of the parameters, since an optimizer's step cannot be repeated.
+        """
+        count = int((batch[1] != IGNORED).sum())
+        return self._attempt(lambda: self._mean_loss(batch, count, spare_copies)), count
+
+    def _continuation(self, tokens: list[int], limit: int, ends: Collection[int]) -> list[int]:
+        cache: dict[str, Any] = {}
+        answer: list[int] = []
+        while len(answer) < limit and not (answer and answer[-1] in ends):
+            inputs = torch.tensor([answer[-1:] if cache else tokens + answer]).to(self.model.device)
+            hidden = self._forward.body(inputs, cache)
+            answer.append(int(self._forward.head(hidden[0, -1:]).argmax()))
+        return answer
+
+    @torch.no_grad()
+    def generate(self, tokens: list[int], limit: int, ends: Collection[int]) -> list[int]:
+        """Is greedy. transformers would follow the generation config, which can name other models and code."""
+        return self._attempt(lambda: self._continuation(tokens, limit, ends))

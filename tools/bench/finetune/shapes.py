@@ -1,0 +1,26 @@
+# SPDX-License-Identifier: MIT
+"""The shapes of published language models."""
+from typing import Any
+
+from transformers import AutoConfig
+
+_KEYS = ("hidden_size", "intermediate_size", "num_hidden_layers", "num_attention_heads", "num_key_value_heads",
+         "head_dim", "vocab_size", "tie_word_embeddings")
+_EXPERTS = {"num_experts": 128, "num_experts_per_tok": 8, "moe_intermediate_size": 768}
+SHAPES: dict[str, tuple[str, tuple[int, ...], dict[str, int]]] = {
+    "Llama 3.2 1B": ("llama", (2048, 8192, 16, 32, 8, 64, 128256, True), {}),
+    "Llama 3.2 3B": ("llama", (3072, 8192, 28, 24, 8, 128, 128256, True), {}),
+    "Llama 3.1 8B": ("llama", (4096, 14336, 32, 32, 8, 128, 128256, False), {}),
+    "Qwen3 8B": ("qwen3", (4096, 12288, 36, 32, 8, 128, 151936, False), {}),
+    "Gemma 3 12B": ("gemma3_text", (3840, 15360, 48, 16, 8, 256, 262208, True), {"sliding_window": 1024}),
+    "Qwen3 14B": ("qwen3", (5120, 17408, 40, 40, 8, 128, 151936, False), {}),
+    "Qwen3 30B-A3B": ("qwen3_moe", (2048, 6144, 48, 32, 4, 128, 151936, False), _EXPERTS),
+    "Qwen3 32B": ("qwen3", (5120, 25600, 64, 64, 8, 128, 151936, False), {}),
+    "Llama 3.3 70B": ("llama", (8192, 28672, 80, 64, 8, 128, 128256, False), {}),
+}
+
+
+def config_of(name: str) -> Any:
+    model_type, sizes, further = SHAPES[name]
+    return AutoConfig.for_model(model_type, **dict(zip(_KEYS, sizes, strict=True)), **further,
+                                max_position_embeddings=32768, dtype="bfloat16")
