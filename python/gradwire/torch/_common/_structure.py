@@ -7,6 +7,7 @@ given to torch.serialization.add_safe_globals.
 """
 import base64
 import copyreg
+import enum
 import dataclasses
 import math
 from collections import Counter, OrderedDict
@@ -185,6 +186,8 @@ class Encoder:
             make, arguments, *rest = reduce(value) if reduce else value.__reduce_ex__(2)
         except (TypeError, ValueError, AttributeError, RuntimeError):
             raise self._refusal(value, keys) from None
+        if make is getattr and isinstance(value, enum.Enum):  # as in early releases of Python 3.11
+            make, arguments = type(value), (value.value,)
         is_new = make is _NEW
         make, *arguments = arguments if is_new else (make, *arguments)
         if id(make) not in names:
