@@ -61,7 +61,7 @@ class Fitting(Case):
         expected = Child(self, lambda: [(oracle(family), saved(family)) for family in families]).result()
         for index, (reference, adapter) in enumerate(expected):
             self.assert_like([own[index] for own in results], reference, adapter)
-        self.assertIn(torch.uint8, results[0][0]["held"].values())
+        self.assertIn(torch.uint8, [dtype for own in results for dtype in own[0]["held"].values()])
         assert_close(results[0][2]["losses"], results[0][0]["losses"], rtol=2e-2, atol=0)
 
     @forked

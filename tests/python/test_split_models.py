@@ -271,6 +271,7 @@ class Arithmetic(Case):
         result = train(saved("gemma3_text"), "out", packed, device=standin.DEVICE, memory="1TB")
         assert_close(result["losses"], plain_loop(saved("gemma3_text"))["losses"], rtol=1e-4, atol=0)
 
+    @standin.without_bfloat16()
     def test_a_compute_dtype_that_cannot_work_is_refused(self):
         for message, model, dtype, device in (("expected torch.bfloat16", "model", torch.float16, "cpu"),
                                               ("use torch.autocast", network(), torch.bfloat16, "cpu"),
