@@ -117,7 +117,7 @@ class WholeModel:
 
     # ---------- computing ----------
 
-    def _loss_of_pass(self, batch: Pair, weight: float) -> Tensor:
+    def loss_of_pass(self, batch: Pair, weight: float) -> Tensor:
         inputs, targets = batch
         recomputing = functools.partial(recomputed, offloads=self.method.offloads_activations)
         count = self.method.recomputed_blocks if torch.is_grad_enabled() else 0
@@ -133,7 +133,7 @@ class WholeModel:
                 parameter.grad = None
             losses = []
             for part in _passes(batch, self.method.tokens, samples_max):
-                loss = self._loss_of_pass(part, 1 / max(count, 1))
+                loss = self.loss_of_pass(part, 1 / max(count, 1))
                 if loss.requires_grad:
                     loss.backward()
                 losses.append(loss.detach())

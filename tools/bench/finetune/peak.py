@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: MIT
+"""Counts a GPU's peak memory for a whole model, and prints it beside the planner's estimate.
+
+The member's own forward and backward pass run on fake tensors of the tests' simulated GPU. The count includes AdamW's
+state and two partial sums of Elastic. Every token is a target. It has no CUDA context, workspaces or fragmentation.
+"""
+import argparse
+import importlib
+import sys
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import torch
+from gradwire._devices import Device
+from gradwire.finetune._choice import Task, choose
+from gradwire.finetune._settings import Settings
+from gradwire.finetune._training import lora_of, planner_of
+from gradwire.torch._common._allocations import Allocations
+from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
+from gradwire.torch._lm import _whole
+from gradwire.torch._lm._architecture import build
+from gradwire.torch._lm._language import Checkpoint, LanguageModel
+from shapes import SHAPES, config_of
+
+_HELD_COPIES = 4  # of the adapter
+
+
+class _WithoutFiles(LanguageModel):
+    def load(self, names: list[str]) -> None:
+        for name in names:
+            like, device = self.tensor(name), "cpu" if name in self.streamed else self.device
+            self.put({name: torch.empty(like.shape, dtype=like.dtype, device=device)})
+
+
+def count(name: str, free_gib: float, tokens: int, device: torch.device) -> str:
+    config, card = config_of(name), Device(device.type, "the card", int(free_gib * 2**30), True)
+    choice = choose(Settings(samples=8, batch=8, micro_batch=1, lr=5e-4, rank=8), Task(config, tokens, tokens, [card]))
+    planner = planner_of(choice.settings, card)
+    if not (method := planner.choose()):
+        return choice.reason
+    model = _WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
+    allocations = Allocations()
+
+    def observe(arguments: Any, result: Any) -> None:
+        allocations.observe(arguments, [tensor for tensor in tensors_in(result) if tensor.device.type == device.type])
+
+    # A fake tensor has no values to select the targets by.
+    all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
+    with fake_tensors(), observe_operations(observe), all_targets:
+        whole = _whole.WholeModel(model, method, planner)
+        held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
+        for tensor in whole.parameters:  # as after an earlier pass
+            tensor.grad = torch.empty_like(tensor)
+        sample = torch.zeros(1, tokens, dtype=torch.long)
+        whole.loss_of_pass((sample, sample), 1).backward()
+        held.clear()
+    return (f"counted {allocations.peak / 2**30:.2f} GiB, estimated {planner.tensor_bytes(method) / 2**30:.2f} GiB: "
+            f"{planner.precision}, {method.text()}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("model", choices=SHAPES)
+    parser.add_argument("free", type=float, nargs="+", help="the card's free GiB")
+    parser.add_argument("--tokens", type=int, default=2048)
+    args = parser.parse_args()
+    sys.path.append(str(Path(__file__).resolve().parents[3] / "tests/python"))
+    device = importlib.import_module("standin").DEVICE
+    for free_gib in args.free:
+        print(f"{args.model}, {free_gib:g} GiB free: {count(args.model, free_gib, args.tokens, device)}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
