@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: MIT
-"""One of the processes of `gradwire check`. Each comparison returns its difference from plain PyTorch on the device."""
+"""One of the two processes of `gradwire check` that compare the backend, Elastic and Split with plain PyTorch."""
 import functools
 import json
 import math
 import sys
-import traceback
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -15,11 +14,16 @@ from torch import distributed as dist
 from torch.nn.functional import mse_loss
 from torch.utils.data import TensorDataset
 
+from .. import _devices
 from .. import torch as gradwire_torch
-from ._check import RANKS
+from ..torch._common._hashing import checksum
+from ._check_results import FAILED, RANKS, Results, Verdict, compared
+from ._gpus import selection
 
 _STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
 _SGD = functools.partial(torch.optim.SGD, lr=0.02, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
+# The largest differences that pass, as a part of the change that training makes. Mode "local" takes different steps.
+_LIMIT, _LIMIT_OF_16_BITS, _LIMIT_OF_LOCAL = 1e-3, 5e-2, 0.5
 
 Weights = dict[str, Tensor]
 
@@ -37,12 +41,14 @@ def _norm(tensors: list[Tensor]) -> float:
 class _Comparisons:
     def __init__(self, rank: int, device: torch.device) -> None:
         self._rank, self._device = rank, device
+        is_older_gpu = device.type != "cpu" and not _devices.describe(device).has_bfloat16
+        self._narrow_dtype = torch.float16 if is_older_gpu else torch.bfloat16
         inputs = torch.randn(_STEPS * _BATCH, _INPUTS, generator=torch.Generator().manual_seed(1))
         self._data = TensorDataset(inputs, inputs[:, :4].sin() + 1)
 
     def _loss(self, model: nn.Module, batch: Any, autocasts: bool = False) -> Tensor:
         inputs, targets = (part.to(self._device) for part in batch)
-        with torch.autocast(self._device.type, torch.bfloat16, enabled=autocasts):
+        with torch.autocast(self._device.type, self._narrow_dtype, enabled=autocasts):
             outputs = model(inputs)
         return mse_loss(outputs.float(), targets)
 
@@ -61,7 +67,7 @@ class _Comparisons:
         return (_norm([tensor.detach().cpu() - expected[name] for name, tensor in weights.items()])
                 / _norm([expected[name] - initial[name] for name in weights]))
 
-    def collectives(self) -> float:
+    def collectives(self) -> Verdict:
         """Of small integers, which every type holds exactly."""
         errors = []
         for dtype in (torch.float32, torch.bfloat16, torch.float16, torch.int64):
@@ -72,28 +78,36 @@ class _Comparisons:
             dist.broadcast(copy, RANKS - 1)
             dist.all_gather(gathered, parts[self._rank])
             errors += [total - sum(parts), copy - parts[-1], torch.cat(gathered) - torch.cat(parts)]
-        return _norm([error.float() for error in errors])
+        return compared(_norm([error.float() for error in errors]), 0)
 
-    def ddp(self) -> float:
+    def ddp(self) -> Verdict:
         model = _network().to(self._device)
         self._train(nn.parallel.DistributedDataParallel(model), self._rank, RANKS)
-        return self._difference(model.state_dict())
+        return compared(self._difference(model.state_dict()), _LIMIT)
 
-    def split(self) -> float:
+    def split(self) -> Verdict:
         with gradwire_torch.Split(_network(), loss=mse_loss, device=self._device, checkpoint=False,
                                   progress=False) as run:
             list(run.train(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, optimizer=_SGD, shuffle=False))
             weights = run.state_dict()
-        return self._difference(weights) if weights else 0.0
+        return compared(self._difference(weights) if self._rank == 0 else 0.0, _LIMIT)  # only rank 0 gets them
 
-    def elastic(self, address: str, mode: str, autocasts: bool = False) -> float:
+    def elastic(self, address: str, mode: str, autocasts: bool = False) -> Verdict:
+        """A process that trains alone also comes close to the plain loop. So each has a mark that only it trains."""
         model = _network().to(self._device)
-        with gradwire_torch.Elastic(model, _SGD(model.parameters()), mode=mode, merge="mean", join=address,
+        marks = nn.Parameter(torch.zeros(RANKS, device=self._device))
+        with gradwire_torch.Elastic(model, _SGD([*model.parameters(), marks]), mode=mode, merge="mean", join=address,
                                     checkpoint=False, progress=False) as run:
             for batch in run.batches(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, shuffle=False):
-                self._loss(model, batch, autocasts).backward()
+                (self._loss(model, batch, autocasts) + marks[self._rank]).backward()
                 run.step()
-        return self._difference(model.state_dict(), autocasts)
+        if 0 in (moved := marks.tolist()):
+            return Verdict(FAILED, f"nothing that process {moved.index(0)} has learned is in process {self._rank}")
+        weights = model.state_dict()
+        difference = self._difference(weights, autocasts)
+        if mode == "local":
+            return compared(difference, _LIMIT_OF_LOCAL)._replace(checksum=checksum(list(weights.values())))
+        return compared(difference, _LIMIT_OF_16_BITS if autocasts else _LIMIT)
 
 
 def _choose_device(name: str, rank: int) -> torch.device:
@@ -109,38 +123,39 @@ def _choose_device(name: str, rank: int) -> torch.device:
 
 
 def _describe(device: torch.device) -> str:
-    module = torch.get_device_module(device)
-    if device.type == "cpu" or not hasattr(module, "get_device_properties"):
+    if device.type == "cpu":
         return f"{device}, {torch.backends.cpu.get_cpu_capability()}"
-    properties = module.get_device_properties(device)
+    properties = _devices.gpu_properties(device)
     build = "".join(f", {kind} {version}" for kind in ("cuda", "hip") if (version := getattr(torch.version, kind)))
     return f"{device}, {properties.name}, {properties.total_memory >> 20} MiB{build}"
 
 
-def main(rank: int, plan: dict[str, Any]) -> None:
-    def record(name: str, value: object) -> None:
-        with Path(plan["directory"], f"{rank}.jsonl").open("a") as file:
-            print(json.dumps([name, value]), file=file)
+def _selection(device: torch.device) -> dict[str, str]:
+    """Returns the variables with which `gradwire finetune` uses only that device."""
+    if device.type != "cpu":
+        return selection(device.type, [device.index])
+    accelerator = torch.accelerator.current_accelerator()
+    return selection(accelerator.type, []) if accelerator else {}
 
+
+def main(rank: int, plan: dict[str, Any]) -> None:
+    results = Results(Path(plan["directory"]), str(rank))
     try:
         device = _choose_device(plan["device"], rank)
     except RuntimeError as error:
-        record("refusal", f"cannot use the device {plan['device'] or 'that PyTorch names'}: {error}")
+        results.record("refusal", f"cannot use the device {plan['device'] or 'that PyTorch names'}: {error}")
         return
-    record("device", _describe(device))
+    results.record("device", _describe(device))
+    results.record("selection", _selection(device))
     dist.init_process_group("gradwire", f"file://{plan['directory']}/store", rank=rank, world_size=RANKS)
     own, addresses = _Comparisons(rank, device), plan["coordinators"]
-    checks: dict[str, Callable[[], float]] = {
+    checks: dict[str, Callable[[], Verdict]] = {
         "collectives": own.collectives, "DDP": own.ddp, "Split": own.split,
         "Elastic sync": lambda: own.elastic(addresses["Elastic sync"], "sync"),
         "Elastic bfloat16": lambda: own.elastic(addresses["Elastic bfloat16"], "sync", True),
         "Elastic local": lambda: own.elastic(addresses["Elastic local"], "local")}
     for name, check in checks.items():
-        try:
-            record(name, check())
-        except Exception as error:  # noqa: BLE001  # the report is to show every check
-            traceback.print_exc()
-            record(name, f"{type(error).__name__}: {' '.join(str(error).split())}")
+        results.run(name, check)
     dist.destroy_process_group()
 
 
