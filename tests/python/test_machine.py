@@ -64,6 +64,7 @@ class WithoutUsableGpu(Case):
     def test_the_memory_of_a_cpu_obeys_the_setting_and_the_limits_of_the_process(self):
         os.environ["CUDA_VISIBLE_DEVICES"] = ""
         ask = "from gradwire.cli._machine import this_machine; print(this_machine().devices[0].memory)"
+        ask += "; import sys; assert 'torch' not in sys.modules"
         self.assertEqual(int(output_of(ask, {"GRADWIRE_MEMORY": "3MiB"})), 3 << 20)
         limit = f"import gradwire, resource; resource.setrlimit({resource.RLIMIT_DATA}, ({GIB}, {GIB}))"
         self.assertLess(int(output_of(f"{limit}; {ask}", {"OMP_NUM_THREADS": "1"})), GIB)
@@ -80,7 +81,6 @@ class WithSimulatedGpus(Case):
                          [("Large", 6 * GIB, True), ("Busy", 5 * GIB, False), ("Silent", 4 * GIB, True)])
         self.assertEqual([own["CUDA_VISIBLE_DEVICES"] for own in device_environments(machine)], ["4", "1", "3"])
         self.assertRegex(self.log.getvalue(), "Old .* no kernels for its architecture sm_61.*\n.*Full .* its memory")
-        self.assertNotIn("torch", sys.modules)
 
     def test_a_member_does_not_use_the_card_that_was_left_out(self):
         os.environ.update(environment(Card(has_kernels=False)))
