@@ -156,8 +156,10 @@ def _active_weights(model: LanguageModel, text_config: Any) -> int:
     chosen_experts = getattr(text_config, "num_experts_per_tok", None)
     total = 0
     for tensor in nn.ModuleList([*model.blocks, model.head]).parameters():
-        is_experts = tensor.dim() == 3 and isinstance(chosen_experts, int)
-        total += math.prod([chosen_experts, *tensor.shape[1:]] if is_experts else tensor.shape)
+        if tensor.dim() == 3 and isinstance(chosen_experts, int):
+            total += chosen_experts * math.prod(tensor.shape[1:])
+        else:
+            total += tensor.numel()
     return total
 
 

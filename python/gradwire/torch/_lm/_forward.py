@@ -64,7 +64,7 @@ class Forward:
 
     def body(self, tokens: Tensor, cache: dict[str, Any] | None = None) -> Tensor:
         """Returns (samples, tokens, width). `cache` is updated, and stays empty if the model has none."""
-        outputs = []
+        outputs: list[Any] = []
 
         def record(module: nn.Module, _arguments: Any, output: Any) -> None:
             hidden = getattr(output, "last_hidden_state", None)

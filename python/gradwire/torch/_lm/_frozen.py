@@ -139,7 +139,7 @@ def _block(module: Any, *arguments: Any, **options: Any) -> Any:
             stored = getattr(owner, attribute)
             replaced.append((owner, attribute, stored))
             setattr(owner, attribute, nn.Parameter(_restored(stored, form, hidden), requires_grad=False))
-        return type(module).__base__.forward(module, *arguments, **options)
+        return module.__class__.__base__.forward(module, *arguments, **options)
     finally:
         for owner, attribute, stored in replaced:
             setattr(owner, attribute, stored)
