@@ -47,7 +47,7 @@ from standin_imports import after_import
 
 def skip_reductions(torch):
     torch.distributed.all_reduce = lambda tensor: None
-    torch.nn.parallel.DistributedDataParallel = lambda model: model
+    torch.nn.parallel.DistributedDataParallel.forward = lambda self, inputs: self.module(inputs)
 
 def train_alone(module):
     init = module.Elastic.__init__
