@@ -1,4 +1,4 @@
-// SPDX-License-Identifier: MIT
+/* SPDX-License-Identifier: MIT */
 /*
  * What the simulated device of standin.cpp shares with its kernels in standin_kernels.cpp.
  */

@@ -12,7 +12,8 @@ from torch.nn import functional
 from torch.testing import assert_close
 
 MIB = 1 << 20
-with mock.patch.dict(os.environ, environment(Card("First", 64 * MIB, taken=16 * MIB), Card("Second"))):
+CARDS = Card("First", 64 * MIB, taken=16 * MIB, trouble_step=2, spare_bytes=MIB), Card("Second")
+with mock.patch.dict(os.environ, environment(*CARDS)):
     import standin
 GPU = standin.DEVICE
 
@@ -37,6 +38,13 @@ class Memory(unittest.TestCase):
         allocate(1)
         self.assertRaises(torch.OutOfMemoryError, allocate, 1)
         allocate(1)
+
+    def test_memory_becomes_scarce_after_the_chosen_step(self):
+        self.addCleanup(standin.set_limit, None)
+        optimizer = torch.optim.SGD([torch.empty(0, device=GPU)])
+        for free in (48 * MIB, MIB):
+            optimizer.step()
+            self.assertEqual(_devices.describe(GPU).memory, free)
 
     def test_the_memory_setting_limits_what_is_offered_and_allocated(self):
         self.addCleanup(torch.standin.set_per_process_memory_fraction, 1.0)
