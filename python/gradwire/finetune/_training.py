@@ -4,7 +4,7 @@ import functools
 import math
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import torch
 from safetensors import SafetensorError
@@ -108,6 +108,11 @@ class _Elastic(Elastic):
             self._writes_copies = False
             # In the checkpoints of release 0.3.0, these describe how that member stored the base model.
             self._uncompared_lines = ("model:", "buffers:", "frozen parameters:")
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        self._joined().replica.leftovers.allow_rescaling()  # for float16
+        return self
 
 
 def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, checkpoint: Path | bool,

@@ -146,6 +146,10 @@ class Leftovers:
 
     # ---------- micro-batches ----------
 
+    def allow_rescaling(self) -> None:
+        """Is for a loop that removes its own loss scale from each micro-batch's gradient."""
+        self._watched = _WATCHED_MICRO_BATCHES
+
     def _on_gradient(self, parameter: Tensor) -> None:
         if parameter.grad is not None:
             self._after_backward[id(parameter)] = _Measure.of(parameter.grad)
