@@ -47,8 +47,8 @@ class WithoutUsableGpu(Case):
         return probe.called, log.getvalue()
 
     def test_pytorch_is_asked_only_where_it_may_find_a_gpu(self):
-        self.assertEqual(self.survey({}, "cuda"), (False, ""))
-        self.assertEqual(self.survey({"dev/dri/renderD128": ""}, "cuda"), (False, ""))
+        self.assertEqual(self.survey({}, "cuda"), (True, ""))
+        self.assertEqual(self.survey({"dev/dri/renderD128": ""}, "cpu"), (False, ""))
         self.assertEqual(self.survey({"dev/dxg": ""}, "cuda"), (True, ""))
         self.assertEqual(self.survey(WITH_DRIVER, None), (False, ""))
 

@@ -60,14 +60,12 @@ def _torch_build() -> str | None:
 
 
 def _may_find_gpu(build: str) -> bool:
-    """Saves the seconds of importing PyTorch. A variable that selects a GPU is believed without any other sign."""
+    """Saves the seconds of importing a PyTorch that cannot find one. Missing device files prove nothing."""
     values = [os.environ[name] for name in (_INTEL_SELECTORS if build == "xpu" else _SELECTORS) if name in os.environ]
     if any(value not in ("", _NO_GPU) for value in values):
         return True
-    if build == "cuda":
-        is_hidden = "CUDA_VISIBLE_DEVICES" in os.environ
-        return not is_hidden and (_has_nvidia_gpu() or _exists("dev/dxg"))  # the latter is WSL2's
-    return build != "cpu" and _exists(*_GRAPHICS_FILES)
+    is_hidden = build == "cuda" and "CUDA_VISIBLE_DEVICES" in os.environ
+    return build != "cpu" and not is_hidden
 
 
 def _probe() -> dict[str, Any]:

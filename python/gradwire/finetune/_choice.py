@@ -93,6 +93,8 @@ def _elastic_choice(settings: Settings, task: Task) -> Choice:
     if method:
         return Choice(settings, f"the whole model needs about {size_text(needed)}, and {has}")
     smaller = "a lower --context or --rank" if settings.rank else "a lower --context, or leave out --full"
+    if device.kind != "cpu":
+        smaller += "; with CUDA_VISIBLE_DEVICES= the CPU trains instead"
     return Choice(settings, f"{size_text(needed - device.memory)} of memory is missing: the model needs at least "
                             f"{size_text(needed)}, and {has}. Free some, or use {smaller}", fits=False)
 
@@ -243,7 +245,8 @@ def explain(choice: Choice, task: Task) -> str:
     usable = _usable(settings, task)
     trained = f"LoRA of rank {settings.rank}" if settings.rank else "all weights"
     parts = [f"{trained} ({settings.footprint['trainable']:,} values)",
-             f"{counted(settings.steps, 'step')} of {settings.batch} samples", f"micro-batch {settings.pass_samples}"]
+             f"{counted(settings.steps, 'step')} of {counted(settings.batch, 'sample')}",
+             f"micro-batch {settings.pass_samples}"]
     step_s = choice.step_s if settings.split else _elastic_step_s(settings, task)
     if math.isfinite(step_s):
         is_bound = not settings.split and len({device.kind for device in usable}) > 1
