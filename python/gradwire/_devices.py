@@ -6,7 +6,9 @@ inside the functions, because processes that merely supervise need `Device` too.
 """
 from __future__ import annotations
 
+import contextlib
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -96,13 +98,16 @@ def peak_bytes(device: torch.device) -> int:
 
 
 def limit_memory(device: torch.device) -> None:
-    """Makes a GPU's allocator run out of memory rather than exceed GRADWIRE_MEMORY. The driver's context is extra."""
+    """Makes a GPU's allocator run out of memory rather than exceed what is free now, or GRADWIRE_MEMORY.
+
+    Under Windows and WSL2, the driver would otherwise go on in the host's memory, silently and many times slower.
+    """
     import torch
 
-    setting, module = _host_memory.parse_limit(None), torch.get_device_module(device)
-    if setting is not None and hasattr(module, "set_per_process_memory_fraction"):
-        fraction = min(1.0, setting / gpu_properties(device).total_memory)
-        module.set_per_process_memory_fraction(fraction, device.index)
+    module = torch.get_device_module(device)
+    if hasattr(module, "set_per_process_memory_fraction"):
+        allowed = _host_memory.within_setting(free_gpu_bytes(device) + module.memory_reserved(device))
+        module.set_per_process_memory_fraction(min(1.0, allowed / gpu_properties(device).total_memory), device.index)
 
 
 def release_cache(device: torch.device) -> None:
@@ -129,3 +134,13 @@ def is_out_of_memory(error: BaseException | None) -> bool:
     if isinstance(error, MemoryError | torch.OutOfMemoryError):
         return True
     return isinstance(error, RuntimeError) and bool(_FAILED_ALLOCATION.search(str(error)))
+
+
+@contextlib.contextmanager
+def unless_out_of_memory() -> Iterator[None]:
+    """Running out of memory ends the block, and the code after it goes on."""
+    try:
+        yield
+    except (RuntimeError, MemoryError) as error:
+        if not is_out_of_memory(error):
+            raise

@@ -58,6 +58,8 @@ FAMILIES = {
                                "hidden_size_per_layer_input": 16, "final_logit_softcapping": 2.0}},
     "mistral3": {"vision_config": {**VISION, "model_type": "pixtral", "head_dim": 16},
                  "text_config": {**TEXT, "model_type": "ministral3"}},
+    "opt": {**TEXT, "ffn_dim": 64, "word_embed_proj_dim": 16, "dropout": 0.0, "init_std": 0.1,
+            "activation_function": "gelu"},
     "phi3": TEXT,  # also Phi-4
     "lfm2": {**TEXT, "layer_types": ["conv", "full_attention"]},
     "falcon_h1": {**TEXT, **MAMBA, "mamba_d_ssm": 64, "lm_head_multiplier": 0.5},
@@ -66,6 +68,7 @@ FAMILIES = {
     "granitemoehybrid": {**TEXT, **MAMBA, "layer_types": ["mamba", "attention"], "num_local_experts": 2,
                          "shared_intermediate_size": 32, "logits_scaling": 2.0},
 }
+GEMMA_3N = {**FAMILIES["gemma4"]["text_config"], "activation_sparsity_pattern": [0.0] * 4, "laurel_rank": 8}
 _MODELS = tempfile.TemporaryDirectory()
 
 # Three samples of 12, 7 and 10 tokens, each with a prompt of three.

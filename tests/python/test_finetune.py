@@ -11,6 +11,7 @@ import json
 import os
 import random
 import re
+import shutil
 import sys
 import tempfile
 import tracemalloc
@@ -378,6 +379,20 @@ class Command(Case):
                 reports.append(report["after"]["loss"])
         self.assertIn("recomputing 2 blocks, streaming", Path(sys.stderr.name).read_text())
         assert_close(reports[0], reports[1], rtol=0, atol=1e-4)
+
+    @forked
+    def test_a_member_that_is_stopped_in_its_last_evaluation_does_not_train_again(self):
+        def twice(job, main=_member.main):
+            with mock.patch.object(_member, "measure", side_effect=KeyboardInterrupt):
+                self.assertEqual(main(job), 4)
+            shutil.rmtree(job / "result/adapter")
+            with mock.patch.object(torch.optim.AdamW, "step", side_effect=AssertionError, autospec=True):
+                return main(job)
+
+        self.prepare("chats.jsonl")
+        with mock.patch.object(_member, "main", twice):
+            report, adapted = self.train_alone("base")
+        self.check_report(report, load("base"), adapted)
 
     @forked
     def test_a_model_that_also_takes_images_trains_on_text_and_merges(self):

@@ -146,6 +146,15 @@ class Recovery(LoggedCase):
         self.assertRaises(torch.OutOfMemoryError, whole.loss, BATCH, spare_copies=10_000)
         self.assertEqual(whole.method, planner.methods()[-1])
 
+    def test_generation_does_without_a_cache_that_does_not_fit(self):
+        planner, prompt = planner_for(path := saved("llama"), GPU, "float32"), INPUTS[0].tolist()
+        whole = loaded(path, planner, method := planner.methods()[-1])
+        answer = whole.generate(prompt, 3, ())
+        standin.fail_allocation(20)
+        self.assertEqual(whole.generate(prompt, 3, ()), answer)
+        tight = planner._replace(device=planner.device._replace(memory=planner.needed_bytes(method)))
+        self.assertEqual([tight.can_cache(method, tokens) for tokens in (1, 1000)], [True, False])
+
     @mock.patch.object(_arithmetic, "_SCALE_MAX", 2.0**30)
     def test_a_gradient_that_overflows_in_float16_is_repeated_with_a_lower_scale(self):
         planner = planner_for(path := saved("llama"), GPU, has_bfloat16=False)
@@ -195,6 +204,7 @@ class UnderSplit(LoggedCase):
     def test_float16_repeats_a_step_that_overflows(self):
         with standin.without_bfloat16():
             self.check(saved("gemma3"), torch.float16, "nf4")
+            self.check(saved("opt"), torch.float16)  # it has a linear layer before its blocks
             self.assertNotIn("float32", self.log.getvalue())
             self.check(overflowing(), torch.float16, "bfloat16")
         self.assertIn("now computes in float32", self.log.getvalue())
@@ -219,6 +229,14 @@ class UnderSplit(LoggedCase):
         standin.set_limit(standin.used() + GPU_RESERVE_BYTES + (3 << 20))
         tensors = self.check(path, torch.bfloat16, "bfloat16")
         self.assertEqual({is_mapped(own) for name, own in tensors.items() if "base_layer" in name}, {False, True})
+
+        def free_the_card(run):
+            standin.set_limit(None)
+            run._training.forget_plan()
+
+        del tensors
+        gc.collect()
+        self.assertFalse(any(map(is_mapped, self.check(path, torch.bfloat16, "bfloat16", free_the_card).values())))
 
     def test_a_checkpoint_in_4_bits_loads(self):
         pretrained(saved("llama"), bnb_4bit_use_double_quant=True).save_pretrained("quantized")

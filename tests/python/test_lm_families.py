@@ -8,8 +8,10 @@ from pathlib import Path
 from unittest import mock
 
 from lm_case import (
+    BATCH,
     CPU,
     FAMILIES,
+    GEMMA_3N,
     INPUTS,
     Case,
     expected,
@@ -84,6 +86,11 @@ class Families(Case):
             reloaded = peft.PeftModel.from_pretrained(base, "adapter", torch_device="cpu")
             torch.testing.assert_close(reloaded(input_ids=INPUTS).logits, logits)
         self.assertEqual(set(load_file("merged/model.safetensors")), set(load_file(path / "model.safetensors")))
+
+    @mock.patch.dict(FAMILIES, gemma3n_text=GEMMA_3N)
+    def test_weights_that_gemma_3n_changes_in_place_stay_float32(self):
+        self.assert_gradient(smallest(path := saved("gemma3n_text")), path)
+        self.assertAlmostEqual(smallest(path, precision="nf4").loss(BATCH)[0], expected(path)[0], delta=0.1)
 
     def test_tensors_that_only_transformers_can_convert_are_loaded_by_it(self):
         path = saved("qwen3_moe")

@@ -25,6 +25,7 @@ from ..torch._lm._files import GENERATION, find_files, read_config, read_object,
 from ..torch._lm._opening import open_model
 from ..torch._lm._speed import measure_flops, seconds_per_token
 from ..torch._lm._whole import WholeModel
+from ..torch.elastic._checkpoints import reopen_finished
 from ._ending import end_tokens
 from ._progress import Bar
 from ._report import Measured, measure, write_report
@@ -88,6 +89,7 @@ class _Member:
             shutil.copyfile(self._files[GENERATION], out / GENERATION)
 
     def train_whole(self) -> None:
+        reopen_finished(self._state)  # the directory goes once the host has the result
         settings, whole = self.settings, self._load_whole()
         loss_of = functools.partial(evaluate, whole, micro_batch=settings.pass_samples)
         # Without its adapter the model is the base again, so that can wait until it is known who saves.

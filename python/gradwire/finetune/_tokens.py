@@ -16,11 +16,11 @@ from torch import Tensor
 from torch.nn.utils.rnn import pad_sequence
 
 from ..errors import InputError
+from ..torch._lm._loss import IGNORED
 
 TOKENS, TRAINING, VALIDATION = FILES = "tokens.npy", "training.npy", "validation.npy"
 WORD, POSITION = np.dtype("<u4"), np.dtype("<i8")
 NO_TARGET = 1 << 31
-IGNORED = -100
 
 Pair = tuple[Tensor, Tensor]  # tokens, and the target of each: the next token or IGNORED
 

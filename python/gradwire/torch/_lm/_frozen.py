@@ -18,9 +18,10 @@ from ._mapped import is_mapped, release_pages
 from ._quantized import dequantized_rows
 
 # The values of a matrix that are restored at a time. A CPU is fastest if they stay in its cache. A GPU takes every
-# matrix of a 70B model whole, and only a large vocabulary in parts.
+# matrix of a 70B model whole. Only an output layer that must change its type goes in parts.
 CPU_PIECE_VALUES = 1 << 20
 GPU_PIECE_VALUES = 1 << 28
+HEAD_PIECE_VALUES = 1 << 25
 
 
 class Form(NamedTuple):

@@ -87,6 +87,8 @@ class LanguageModel(Weights):
         is_plain = all(is_linear(part) or type(part) is nn.Embedding for part in owners)
         is_known = all(is_linear(part) or type(part) is nn.Embedding or is_scaled_table(part) for part in owners)
         first = owners[0]
+        if ".altup." in name:  # Gemma 3n clamps these few weights in place
+            return None
         if is_known and first not in self._uncalled:
             if all(map(is_linear, owners)) and self.head not in owners:
                 return Frozen(Role.LAYER, shape, is_plain, can_quantize=True)

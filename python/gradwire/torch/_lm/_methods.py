@@ -12,7 +12,7 @@ from ..._devices import Device
 from ..._terminal import counted, size_text
 from ._arithmetic import fastest_dtype
 from ._footprint import Footprint
-from ._frozen import CPU_PIECE_VALUES, GPU_PIECE_VALUES
+from ._frozen import CPU_PIECE_VALUES, GPU_PIECE_VALUES, HEAD_PIECE_VALUES
 from ._loss import piece_len
 from ._quantized import quantized_bytes
 
@@ -89,7 +89,7 @@ class Planner(NamedTuple):
         piece_values = CPU_PIECE_VALUES if self.is_cpu else GPU_PIECE_VALUES
         is_widened = method.stores_16_bits and itemsize == 4
         if is_widened:
-            in_head += 2 * itemsize * min(sizes.head, piece_values)
+            in_head += 2 * itemsize * min(sizes.head, piece_values, HEAD_PIECE_VALUES)
         if is_widened or method.streamed_bytes or self.precision == "nf4":
             in_block += itemsize * (min(sizes.largest, piece_values) + sizes.restored_whole)
             all_kept += itemsize * sizes.restored_whole_sum
@@ -109,6 +109,11 @@ class Planner(NamedTuple):
     def needed_bytes(self, method: Method) -> int:
         """Returns the free memory that the device must have."""
         return self.tensor_bytes(method) + (0 if self.is_cpu else GPU_RESERVE_BYTES)
+
+    def can_cache(self, method: Method, tokens: int) -> bool:
+        """Returns whether generation can keep its keys and values. It needs half of a training pass's memory."""
+        cache_bytes = 2 * 4 * tokens * self.footprint.width * self.footprint.blocks  # without grouped heads
+        return cache_bytes <= self.device.memory - self.needed_bytes(method) + self._passing_bytes(method) / 2
 
     def _storages(self, dtype: torch.dtype) -> list[bool]:
         """Returns the values of `stores_16_bits`. Weights are not rounded merely to save memory."""
@@ -157,10 +162,13 @@ class Planner(NamedTuple):
         """Returns the fastest method that fits."""
         return next((method for method in self.methods() if self.needed_bytes(method) <= self.device.memory), None)
 
-    def cheaper(self, failed: Method, capacity: int) -> Method | None:
-        """Returns what to try after running out of memory. `capacity` is what `tensor_bytes` may be now."""
+    def cheaper(self, failed: Method, dtype: torch.dtype, capacity: int) -> Method | None:
+        """Returns what to try after running out of memory. `capacity` is what `tensor_bytes` may be now.
+
+        `dtype` is the type in use, which is no longer the method's after float16 has overflowed.
+        """
         methods = self.methods()
         later = methods[methods.index(failed) + 1:]
         smaller = [method for method in later if self.tensor_bytes(method) < self.tensor_bytes(failed)]
-        fitting = [method for method in smaller if self.tensor_bytes(method) <= capacity]
+        fitting = [method for method in smaller if self.tensor_bytes(method._replace(dtype=dtype)) <= capacity]
         return next(iter(fitting or later[-1:]), None)

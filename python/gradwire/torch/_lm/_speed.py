@@ -19,22 +19,17 @@ _LONG_ENOUGH_S = 0.003
 def measure_flops(device: torch.device, dtype: torch.dtype) -> float:
     """Times matrix products of growing size. Returns the operations per second to expect in training."""
     best = math.nan
-    for side in _SIDES:
-        times = []
-        try:
-            matrix = torch.full((side, side), 0.01, dtype=dtype, device=device)
+    with _devices.unless_out_of_memory():
+        for side in _SIDES:
+            matrix, times = torch.full((side, side), 0.01, dtype=dtype, device=device), []
             for _ in range(3):
                 start = time.perf_counter()
                 torch.mm(matrix, matrix)
                 _devices.synchronize(device)
                 times.append(time.perf_counter() - start)
-        except RuntimeError as error:
-            if not _devices.is_out_of_memory(error):
-                raise
-            break
-        best = _PRODUCT_SHARE * 2 * side**3 / min(times)
-        if min(times) > _LONG_ENOUGH_S:
-            break
+            best = _PRODUCT_SHARE * 2 * side**3 / min(times)
+            if min(times) > _LONG_ENOUGH_S:
+                break
     return best
 
 

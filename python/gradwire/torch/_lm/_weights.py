@@ -18,7 +18,7 @@ from ...errors import InputError
 from .._common._pieces import tensor_pieces
 from .._common._safetensors import DTYPES, Spec
 from ._catalog import Catalog, Wanted
-from ._frozen import Form, is_linear, is_transposed, piece_values_on, restore_on_use, restore_within
+from ._frozen import HEAD_PIECE_VALUES, Form, is_linear, is_transposed, piece_values_on, restore_on_use, restore_within
 from ._mapped import is_mapped, mapped_tensor
 from ._quantized import NF4, quantize, quantized_bytes, repack, state_names, stored_code
 
@@ -208,7 +208,10 @@ class Weights:
 
     def _restore_on_use(self, name: str) -> None:
         frozen = self.frozen[name]
-        form = Form(frozen.shape, self._codes.get(name, ""), piece_values_on(self.device))
+        piece_values = piece_values_on(self.device)
+        if frozen.role == Role.HEAD:
+            piece_values = min(piece_values, HEAD_PIECE_VALUES)
+        form = Form(frozen.shape, self._codes.get(name, ""), piece_values)
         if frozen.within:
             restore_within(*frozen.within, form)
             return
@@ -230,6 +233,11 @@ class Weights:
             self._restore_on_use(name)
             if not (tensor := self.tensor(name)).is_meta and not is_mapped(tensor):
                 self.put({name: mapped_tensor(tensor_pieces(tensor), tensor, self.scratch)})
+
+    def stop_streaming(self, names: set[str]) -> None:
+        """They must be read again afterwards."""
+        self.put({name: self.tensor(name).to("meta") for name in names})
+        self.streamed -= names
 
     def first_bytes(self, names: Iterable[str], nbytes: float) -> list[str]:
         """Returns the first of these tensors that add up to at least `nbytes`."""

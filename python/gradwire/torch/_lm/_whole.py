@@ -92,7 +92,7 @@ class WholeModel:
         self.model.module.zero_grad()
         gc.collect()
         capacity = _devices.describe(device).memory + (0 if self.planner.is_cpu else _devices.used_bytes(device))
-        if not (method := self.planner.cheaper(self.method, capacity)):
+        if not (method := self.planner.cheaper(self.method, self.arithmetic.dtype, capacity)):
             return False
         self.method, self._is_placed = method, False
         log(f"{self.planner.device.name} is out of memory; repeating the work with {self.method_text()}")
@@ -158,8 +158,8 @@ class WholeModel:
         count = int((batch[1] != IGNORED).sum())
         return self._attempt(lambda: self._mean_loss(batch, count, spare_copies)), count
 
-    def _continuation(self, tokens: list[int], limit: int, ends: Collection[int]) -> list[int]:
-        cache: dict[str, Any] = {}
+    def _continuation(self, tokens: list[int], limit: int, ends: Collection[int], keeps_cache: bool) -> list[int]:
+        cache: dict[str, Any] | None = {} if keeps_cache else None
         answer: list[int] = []
         while len(answer) < limit and not (answer and answer[-1] in ends):
             inputs = torch.tensor([answer[-1:] if cache else tokens + answer]).to(self.model.device)
@@ -170,4 +170,7 @@ class WholeModel:
     @torch.no_grad()
     def generate(self, tokens: list[int], limit: int, ends: Collection[int]) -> list[int]:
         """Is greedy. transformers would follow the generation config, which can name other models and code."""
-        return self._attempt(lambda: self._continuation(tokens, limit, ends))
+        if not self.planner or self.planner.can_cache(self.method, len(tokens) + limit):
+            with _devices.unless_out_of_memory():
+                return self._continuation(tokens, limit, ends, keeps_cache=True)
+        return self._attempt(lambda: self._continuation(tokens, limit, ends, keeps_cache=False))

@@ -49,6 +49,16 @@ def _read(path: Path) -> Any:
                          "classes given to torch.serialization.add_safe_globals") from error
 
 
+def reopen_finished(directory: Path) -> None:
+    """Makes what a finished run has left a checkpoint again, for a caller that knows that its result was lost."""
+    for retired in directory.glob(f"{_RETIRED}step-*"):
+        with contextlib.suppress(FileNotFoundError):  # a different member on this machine was first
+            retired.rename(directory / retired.name.removeprefix(_RETIRED))
+    with contextlib.suppress(FileNotFoundError):
+        step = torch.load(directory / _FINAL, "meta", weights_only=True)["step"]
+        (directory / _FINAL).rename(directory / f"step-{step}{PICKLED}")
+
+
 class Checkpoints:
     def __init__(self, directory: Path, description: str, every: float, *, writes_copies: bool,
                  uncompared_lines: tuple[str, ...] = ()) -> None:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import torch
 from torch import Tensor, nn
 
+from ..._devices import unless_out_of_memory
 from ..._host_memory import tune_allocator
 from ...errors import InputError
 from .._common._console import log
@@ -100,7 +101,7 @@ class Placement:
         """If it `is_elastic`, `load` can be called again, and a rank that would slow the run `stands_by`."""
         self._model, self._options, self._is_elastic = model, options, is_elastic
         self._stands_by = is_elastic and stands_by
-        self._savings = Savings()  # that plans have turned on. They stay on
+        self._savings = Savings()  # that plans have turned on. Except for streaming, they stay on
         self._planned = self._free = 0  # bytes of this rank
         self._ceiling: int | None = None
         self._profiler: Profiler | None = None
@@ -165,7 +166,10 @@ class Placement:
         own = capacity(limits[group.rank].free, device)
         if self._wanted.recompute:  # it has computed, so what the reserve is for has been allocated
             own = own._replace(reserve=0)
-        ranks = [Capacity(*each) for each in group.gather(own)]
+        # The survey has this rank's traces, and one that computes in a wider type has larger activations.
+        activations = max(1, sum(trace.peak for trace in self.traces))
+        gathered = [(Capacity(*each), theirs / activations) for each, theirs in group.gather([own, activations])]
+        ranks = [each._replace(overhead=each.overhead * max(1, ratio)) for each, ratio in gathered]
         # A rank that has run out may have no capacity for a single layer.
         has_run_out = self._is_elastic and any(group.gather(self._ceiling is not None))
         return Survey(self._model, self.traces, workload, ranks, self._stands_by or has_run_out,
@@ -178,6 +182,7 @@ class Placement:
 
     def plan(self, group: Group, workload: Workload, links: list[list[Link]]) -> Plan:
         """Loads nothing, and allocates nothing large unless the model fits. Otherwise all ranks raise NoFitError."""
+        self._savings = self._savings._replace(streams=False)  # further ranks may have made it needless
         self._save_memory(group, self._wanted)
         while True:  # each further round has turned on one more way to save memory
             survey, limits = self._survey(group, workload)
@@ -207,7 +212,9 @@ class Placement:
         names = streamable(self._model, self.layers) if self._savings.streams else []
         spare = 0 if self._wanted.streams else self._free - self._planned  # the plan has counted none of them
         excess = sum(weights.tensor(name).nbytes for name in names) - spare
-        weights.stream(weights.first_bytes(names, excess))
+        chosen = weights.first_bytes(names, excess)
+        weights.stop_streaming(weights.streamed - set(chosen))
+        weights.stream(chosen)
 
     def _load_from_files(self, group: Group) -> None:
         """Reading is collective, so all ranks do it equally often."""
@@ -229,7 +236,7 @@ class Placement:
                 weights.load([name])
             weights.move_to_device(held)
 
-        with contextlib.suppress(torch.OutOfMemoryError):
+        with unless_out_of_memory():
             return load_the_rest()
         log("out of memory while loading; streaming this rank's frozen layers")
         weights.stream(streamable(self._model, self.layers))

@@ -110,6 +110,6 @@ class Profiler:
         for index in set(self._equals) - set(self._times):
             own = sum(tensor.nbytes * (1 + tensor.requires_grad) for tensor in tensors_of(self._model.layers[index]))
             if own + self.traces[index].peak <= free:
-                with contextlib.suppress(torch.OutOfMemoryError):  # a different program has taken the memory
+                with _devices.unless_out_of_memory():  # a different program has taken the memory
                     self._times[index] = self._time(index, device)
         return [self._times.get(index, 0) for index in self._equals]

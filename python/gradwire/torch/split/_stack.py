@@ -121,12 +121,13 @@ class Skeleton:
 
 
 class _Embedding(nn.Module):
-    def __init__(self, skeleton: Skeleton, parts: nn.ModuleList) -> None:
+    def __init__(self, skeleton: Skeleton, parts: nn.ModuleList, arithmetic: Arithmetic) -> None:
         super().__init__()
-        self.skeleton, self.parts = skeleton, parts
+        self.skeleton, self.parts, self.arithmetic = skeleton, parts, arithmetic
 
     def forward(self, tokens: Tensor, context: Context) -> Tensor:
-        return self.skeleton.embed(self.parts, tokens, context.options)
+        """All of a rank's gradients have its loss scale, also those of an adapter before the blocks."""
+        return scale_gradient(self.skeleton.embed(self.parts, tokens, context.options), self.arithmetic.scale)
 
 
 class _Block(nn.Module):
@@ -176,5 +177,5 @@ def layers_of(base: Any, skeleton: Skeleton, arithmetic: Arithmetic) -> dict[str
     kinds = dict(enumerate(getattr(config, "layer_types", None) or ()))
     blocks = {f"block {index}": _Block(block, index, str(kinds.get(index, "")), arithmetic)
               for index, block in enumerate(base.get_submodule(structure.blocks))}
-    return {"embedding": _Embedding(skeleton, before), **blocks,
+    return {"embedding": _Embedding(skeleton, before, arithmetic), **blocks,
             "output": _Output(skeleton, after, config.vocab_size, arithmetic)}

@@ -304,7 +304,7 @@ class Training:
                 copies = 1 + (0 if self.steps else self.work.recipe.state_ratio)
                 claim_memory(int(copies * sum(tensor.nbytes for tensor in trainable)), self.work.device)
             return self._part.gradient_norm()
-        except torch.OutOfMemoryError as error:
+        except (RuntimeError, MemoryError) as error:
             outcome.error = error
             return 0
 
