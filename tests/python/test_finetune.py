@@ -334,6 +334,7 @@ class Command(Case):
             return _member.main(host.directory)
 
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
+        Path("base/processor_config.json").write_text("{}")
         words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
                  *"--batch 2 --lr 0.02 --merge --listen 127.0.0.1".split()]
         with mock.patch.object(_finetune.Host, "_train", autospec=True, side_effect=train_here) as train:
@@ -342,6 +343,7 @@ class Command(Case):
             self.assertFalse(Path("out/model/model.safetensors").exists())
             self.assertEqual(command(*words, output="host.txt"), 0)
         train.assert_called_once()
+        self.assertEqual(Path("out/model/processor_config.json").read_text(), "{}")
 
         self.prepare("chats.jsonl")
         report, adapted = json.loads(Path("out/report.json").read_text()), adapted_model("base", "out/adapter")

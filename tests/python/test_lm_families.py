@@ -139,6 +139,17 @@ class Quantized(Case):
                 self.assertFalse(hasattr(result.config, "quantization_config"))
                 self.assertAlmostEqual(plain_loss(result).item(), expected(path)[0], delta=1e-4)
 
+    def test_the_adapter_of_a_quantized_model_for_images_loads_on_that_model(self):
+        load = transformers.AutoModelForImageTextToText.from_pretrained
+        skipped = ["lm_head", "model.language_model.layers.1.mlp"]
+        config = transformers.BitsAndBytesConfig(load_in_4bit=True, llm_int8_skip_modules=skipped)
+        load(saved("qwen3_5", torch.float32), quantization_config=config, device_map="cpu").save_pretrained("base")
+        whole = fastest(Path("base").absolute(), precision="nf4")
+        save(whole.model, Path("adapter"))
+        base = load("base", dtype=torch.float32, device_map="cpu", use_kernels=False)
+        adapted = peft.PeftModel.from_pretrained(base, "adapter", torch_device="cpu").train()
+        self.assertAlmostEqual(plain_loss(adapted).item(), whole.loss(BATCH)[0], delta=2e-3)
+
     def test_fuzzed_states_are_read_or_refused(self):
         from bitsandbytes.functional import quantize_4bit
 

@@ -169,6 +169,8 @@ class _Command:
             files |= {f"data/{name}": path for name, path in prepared.data_files.items()}
             if code := host.run(Job(settings._asdict(), files, complete=lambda: complete(args, out, prepared))):
                 return code
+        if args.merge and settings.precision == "nf4":
+            log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
         return 0
 

@@ -9,7 +9,7 @@ from typing import Any
 from .._json_files import read_object, write_object
 from .._terminal import log
 from ..errors import InputError
-from ..torch._lm._files import ModelFiles, check_save, context_max, vocabulary
+from ..torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
 from ._chat import add_plain_template
 from ._choice import Task, choose, explain
 from ._ending import adopt_end_token, end_tokens
@@ -101,6 +101,9 @@ class Preparation:
         tokenizer = scratch / "tokenizer"
         shutil.rmtree(tokenizer, ignore_errors=True)
         self._tokenizer.save_pretrained(tokenizer)
+        for name in PROCESSORS:  # a model that also takes images is not served without them
+            if path := self._model.find(name, is_optional=True):
+                shutil.copyfile(path, tokenizer / name)
         validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
         return Prepared(
             model_files=self._model.find_all(),

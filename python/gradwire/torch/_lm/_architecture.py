@@ -18,18 +18,19 @@ _WEIGHT_FILES = ("model.safetensors", "model.safetensors.index.json")
 _NO_FETCHED_CODE = {"trust_remote_code": False, "attn_implementation": None, "experts_implementation": None}
 
 
-def _auto_class(model_type: str) -> Any:
+def _auto_class(model_type: str, has_4_bits: bool = False) -> Any:
     """Returns None for a model that generates no text."""
     import transformers
 
     if model_type not in transformers.CONFIG_MAPPING:
         return None
     config_class = transformers.CONFIG_MAPPING[model_type]
-    if config_class in transformers.MODEL_FOR_CAUSAL_LM_MAPPING:
+    takes_images = (config_class in transformers.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING
+                    and "text_config" in config_class.sub_configs)
+    # In 4 bits, transformers can load only the whole model reliably, so the adapter must have that model's names.
+    if config_class in transformers.MODEL_FOR_CAUSAL_LM_MAPPING and not (takes_images and has_4_bits):
         return transformers.AutoModelForCausalLM
-    if config_class in transformers.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING and "text_config" in config_class.sub_configs:
-        return transformers.AutoModelForImageTextToText
-    return None
+    return transformers.AutoModelForImageTextToText if takes_images else None
 
 
 def _check_quantization(quantization: Any) -> None:
@@ -81,9 +82,10 @@ def build(given: Any, *, unties: bool = False) -> Any:
             part.tie_word_embeddings = False
         if getattr(part, "output_router_logits", False):
             part.output_router_logits = False
+    auto_class = _auto_class(config.model_type, is_quantized(given))
     try:
         with torch.device("meta"):
-            base = _auto_class(config.model_type).from_config(config, dtype=torch.float32, **_NO_FETCHED_CODE)
+            base = auto_class.from_config(config, dtype=torch.float32, **_NO_FETCHED_CODE)
     except ImportError as error:  # a part for images may need a further package
         raise InputError(f"cannot build the model of the type {config.model_type}: "
                          f"{' '.join(str(error).split())}") from None

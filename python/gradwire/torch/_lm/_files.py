@@ -16,6 +16,7 @@ GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"
 VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
 COMPANIONS = (*VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
               "chat_template.jinja", GENERATION)
+PROCESSORS = ("preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json")
 
 Check = Callable[[dict[str, Any]], None]  # raises if a config is not acceptable
 
