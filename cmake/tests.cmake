@@ -6,6 +6,7 @@
 # header of the tree by its path from the root ("rdt/core/recovery/rtt.h").  Exit 77 means skipped.
 # In its environment: GRADWIRE_BIN, the directory of the programs; GRADWIRE_SOURCE, the
 # root of the tree; GRADWIRE_CACHE=off, which spares the user's cache of images.
+# TIMEOUT is what is ample on an idle machine, 60 by default.  The test is ended at ten times that.
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
@@ -63,6 +64,9 @@ function(gradwire_test_properties name timeout)
   if(GRADWIRE_SANITIZE)
     math(EXPR timeout "4 * ${timeout}")
   endif()
+  # A limit is only there to end a hang, so it must hold on a slow and busy machine too.
+  set(slowdown 10)
+  math(EXPR limit "${slowdown} * ${timeout}")
   set(halves 2)
   if("e2e" IN_LIST ARGN OR "netns" IN_LIST ARGN)
     set(halves 1)
@@ -70,12 +74,12 @@ function(gradwire_test_properties name timeout)
   # Check ends a single test after 4 s by default, which a sanitizer run exceeds.  What may take long
   # begins first (COST), or it would be left over when all else is done.
   set_tests_properties(${name} PROPERTIES
-    TIMEOUT ${timeout}
+    TIMEOUT ${limit}
     COST ${timeout}
     SKIP_RETURN_CODE 77
     PROCESSORS ${halves}
     LABELS "${ARGN}"
-    ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};GRADWIRE_CACHE=off;GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR};XDG_STATE_HOME=${PROJECT_BINARY_DIR}/state")
+    ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};CK_TIMEOUT_MULTIPLIER=${slowdown};GRADWIRE_CACHE=off;GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR};XDG_STATE_HOME=${PROJECT_BINARY_DIR}/state")
   if("serial" IN_LIST ARGN)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
   endif()

@@ -115,6 +115,7 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
 endif()
 # The second coordinator must start within the node's fixed 2.5 s timeout.
 set_property(TEST e2e_t44_restarted_coordinator PROPERTY RUN_SERIAL ON)
+set_property(TEST e2e_t44_restarted_coordinator APPEND PROPERTY LABELS serial)
 foreach(case recorded not_recorded)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/recording.py ${case})

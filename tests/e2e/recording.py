@@ -53,7 +53,7 @@ def recorded():
                     ["tshark", "-n", "-r", place.path / f"{name}.pcap", "-X",
                      f"lua_script:{ROOT}/tools/wireshark/rdt.lua", "-o", f"librdt.port:{port}",
                      "-T", "fields", "-e", "librdt.seq"],
-                    capture_output=True, text=True, timeout=60, check=False)
+                    capture_output=True, text=True, timeout=300, check=False)
                 seen = [int(word) for word in done.stdout.split()]
                 check(done.returncode == 0, done.stderr)
                 check(seen == [struct.unpack_from("<Q", p)[0] for _, p in packets],

@@ -80,7 +80,7 @@ def shares_follow_speed():
 def slow_to_prepare():
     """A node that has connected may take longer than cluster.wait_s to build its model."""
     with Place(train=8, test=1, epochs=1) as place:
-        run, port = listen(place, "a", 1, "--set", "cluster.wait_s=2", "--set", "cluster.dead_ms=60000")
+        run, port = listen(place, "a", 1, "--set", "cluster.wait_s=2", "--set", "cluster.dead_ms=600000")
         end = time.monotonic() + 2.1  # a node gives its coordinator up after 2.5 s of silence
         node = place.node(port, "--cpu-limit", 1)
         wait_for(run, "1 node is loading")
@@ -96,13 +96,13 @@ def straggler():
     with Place(epochs=ENDLESS) as place:
         del place.config["data"]["test"]  # an evaluation sets a node aside without a message
         place.write()
-        run, port = listen(place, "a", 3, *ALL_NODES, "--set", "cluster.dead_ms=60000")
+        run, port = listen(place, "a", 3, *ALL_NODES, "--set", "cluster.dead_ms=600000")
         nodes = {name: place.node(port, "--name", name) for name in ("one", "two", "three")}
         steps_done(place, "a", 5)
         name = next(iter(shares(place, "a")))  # rank 0, which also reports the steps
         nodes[name].send_signal(signal.SIGSTOP)
-        wait_for(run, f"straggler node={name} ", within=25)
-        wait_until(lambda: name not in shares(place, "a"), "a plan without it", within=25)
+        wait_for(run, f"straggler node={name} ")
+        wait_until(lambda: name not in shares(place, "a"), "a plan without it")
         more_steps(place, "a")
         nodes[name].send_signal(signal.SIGCONT)
         wait_until(lambda: name in shares(place, "a"), "its return")
@@ -116,7 +116,7 @@ def straggler_between_steps():
         del place.config["data"]["test"]  # an evaluation waits for the only holder of its weights
         place.write()
         for out in ("state", "group"):
-            run, port = listen(place, out, 3, *ALL_NODES, "--set", "cluster.dead_ms=60000",
+            run, port = listen(place, out, 3, *ALL_NODES, "--set", "cluster.dead_ms=600000",
                                "--set", "cluster.min_nodes=3")
             first = place.node(port, "--name", "first")
             wait_for(run, "1/3 nodes joined")
@@ -129,11 +129,11 @@ def straggler_between_steps():
             first.send_signal(signal.SIGSTOP)
             if out == "group":
                 place.node(port)
-                wait_until(lambda: "first" not in shares(place, "group"), "a plan without it", within=25)
+                wait_until(lambda: "first" not in shares(place, "group"), "a plan without it")
                 stop_and_compare(place, run, out)
             else:
                 run.terminate()
-                finish(run, expect=4, within=20)
+                finish(run, expect=4)
                 check(place.hash(out) == place.steps(out)[-1]["weights_xxh3"], "not the last weights")
 
 

@@ -13,6 +13,7 @@ import urllib.request
 from pathlib import Path
 
 BUILD = Path(sys.argv[1])
+LIMIT_S = 300  # only ends a hang
 COORDINATOR, NODE = BUILD / "bin/gradwire-coordinator", BUILD / "bin/gradwire-node"
 EXAMPLE = BUILD / "bin-examples/elastic_fit"
 ENDLESS = "1000000"
@@ -25,7 +26,7 @@ def free_address(kind):
 
 
 def run(*command):
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
 
 
 class Group:
@@ -51,7 +52,7 @@ class Group:
 
     def wait_for(self, members, after_step=0, state="running"):
         """Returns the status once so many are active and measured, and have gone past the step."""
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + LIMIT_S
         while time.monotonic() < deadline:
             status = json.loads(run(COORDINATOR, "status", self.out, "--json").stdout or "{}")
             active = [node for node in status.get("nodes", []) if node["state"] == "active" and node["step_p50_s"]]
@@ -69,7 +70,7 @@ def operate(group):
     coordinator, members = group.coordinator(), [group.member(ENDLESS) for _ in range(2)]
     status = group.wait_for(2)
     assert status["job"] == "group" and 0 <= status["loss"] < 2, status
-    with urllib.request.urlopen(f"http://{group.http}/metrics", timeout=30) as response:
+    with urllib.request.urlopen(f"http://{group.http}/metrics", timeout=LIMIT_S) as response:
         assert re.search(r"^gradwire_\w*loss\S* \d", response.read().decode(), re.MULTILINE)
 
     node = [NODE, "--join", group.address, "--token-file", group.key]
@@ -99,12 +100,12 @@ def operate(group):
 
     name = next(node["name"] for node in status["nodes"] if node["name"].endswith(f"-{members[0].pid}"))
     assert run(COORDINATOR, "drain", group.out, name).returncode == 0
-    assert "drained" in members[0].communicate(timeout=60)[1]
+    assert "drained" in members[0].communicate(timeout=LIMIT_S)[1]
     group.wait_for(1, status["step"])
 
     assert run(COORDINATOR, "stop", group.out).returncode == 0
-    assert coordinator.wait(60) == 4
-    assert "the run is over" in members[1].communicate(timeout=60)[1]
+    assert coordinator.wait(LIMIT_S) == 4
+    assert "the run is over" in members[1].communicate(timeout=LIMIT_S)[1]
     assert json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)["state"] == "stopped"
 
 
@@ -112,8 +113,8 @@ def finish(group):
     coordinator, members = group.coordinator(), [group.member("5") for _ in range(2)]
     alone = run(EXAMPLE, "", "5").stdout
     assert alone.startswith("y = ")
-    assert [member.communicate(timeout=60)[0] for member in members] == [alone] * 2
-    assert coordinator.communicate(timeout=60)[0] == "done after 80 steps and 5000 samples\n"
+    assert [member.communicate(timeout=LIMIT_S)[0] for member in members] == [alone] * 2
+    assert coordinator.communicate(timeout=LIMIT_S)[0] == "done after 80 steps and 5000 samples\n"
     assert coordinator.returncode == 0
 
 

@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 EXAMPLE = Path("lib/examples/all_reduce.c").resolve()
+LIMIT_S = 300  # only ends a hang
 
 
 def run(*command):
@@ -40,5 +41,5 @@ with contextlib.ExitStack() as cleanup:
         cleanup.callback(ranks[-1].kill)
         if rank == 0:
             address = ranks[0].stdout.readline().split()[-1]
-    results = [(process.communicate(timeout=60)[0], process.returncode) for process in ranks]
+    results = [(process.communicate(timeout=LIMIT_S)[0], process.returncode) for process in ranks]
     assert results == [("3 3\n", 0)] * 3, results

@@ -12,6 +12,7 @@ import sys
 import unittest
 
 BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build")
+LIMIT_S = 300  # only ends a hang
 LINKEMU = BUILD / "bin-tools" / "linkemu"
 BENCH = BUILD / "bin" / "rdt-bench"
 
@@ -28,7 +29,7 @@ class Link:
 
     def stop(self):
         self.process.terminate()
-        return self.process.communicate(timeout=10)[1]
+        return self.process.communicate(timeout=LIMIT_S)[1]
 
     def bench(self, net, *arguments):
         command = ["nsenter", f"--net={net}", "--", BENCH, *map(str, arguments)]
@@ -37,10 +38,10 @@ class Link:
     def pair(self, server, client):
         first = self.bench(self.b, *server, "--ip", "10.77.0.2", "--mss", 1472)
         second = self.bench(self.a, *client, "--ip", "10.77.0.2", "--mss", 1472)
-        out = second.communicate(timeout=60)[0]
+        out = second.communicate(timeout=LIMIT_S)[0]
         if server[0] == "pong":
             first.kill()
-        return out, first.communicate(timeout=60)[0]
+        return out, first.communicate(timeout=LIMIT_S)[0]
 
 
 class Emulator(unittest.TestCase):

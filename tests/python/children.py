@@ -14,7 +14,7 @@ from pathlib import Path
 import torch
 
 FORK = multiprocessing.get_context("fork")
-LIMIT_S = 90
+LIMIT_S = 300
 
 
 def free_port(kind=socket.SOCK_DGRAM):

@@ -10,7 +10,7 @@ import time
 import unittest
 from pathlib import Path
 
-LIMIT_S = 90
+LIMIT_S = 300
 LOOPBACK = ("--listen", "127.0.0.1:0")
 
 

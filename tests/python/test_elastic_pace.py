@@ -4,7 +4,7 @@ import time
 import unittest
 from pathlib import Path
 
-from children import LIMIT_S, Child, free_port
+from children import Child, free_port
 from elastic_case import wait_for
 from gradwire import InputError
 from test_elastic import DATA, SAMPLES, Case, train
@@ -35,7 +35,7 @@ class Pace(Case):
             loop = {"batch": 4, "micro_batch": 1, "epochs": 1, "steps": steps, "num_workers": WORKERS, "data_id": "1"}
             return Child(self, train, until_both_work, SlowToLoad(), loop=loop, join=address, checkpoint=False)
 
-        steps = int(LIMIT_S / 2 / (4 * COMPUTE_S))
+        steps = int(45 / (4 * COMPUTE_S))  # 45 s for one member
         address = self.coordinator(1, use_all=False)
         first = member()
         wait_for("started")

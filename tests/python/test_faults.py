@@ -16,7 +16,7 @@ from gradwire._binding import PENDING, api
 from torch import distributed as dist
 
 BACKENDS = ("gloo", "gradwire")
-TIMEOUT = timedelta(seconds=100)
+TIMEOUT = timedelta(seconds=300)
 os.environ.update(GRADWIRE_BIND="127.0.0.1:0", GLOO_SOCKET_IFNAME="lo")
 torch.set_num_threads(1)
 

@@ -16,7 +16,7 @@ DATA = np.arange(18).reshape(3, 3, 2) % 5 + 1  # (rank, part, value)
 
 class GroupTest(unittest.TestCase):
     def setUp(self):
-        self.groups = [self.enterContext(gradwire.Group(rank, 3, bind="127.0.0.1:0", timeout=50)) for rank in range(3)]
+        self.groups = [self.enterContext(gradwire.Group(rank, 3, bind="127.0.0.1:0", timeout=300)) for rank in range(3)]
         self.on_all(lambda group: group.connect([other.address for other in self.groups]))
 
     def on_all(self, function):

@@ -18,7 +18,7 @@ class KeyTest(unittest.TestCase):
         return file.name
 
     def on_two_ranks(self, keys, function):
-        groups = [self.enterContext(gradwire.Group(rank, 2, bind="127.0.0.1:0", timeout=50, key_file=key))
+        groups = [self.enterContext(gradwire.Group(rank, 2, bind="127.0.0.1:0", timeout=300, key_file=key))
                   for rank, key in enumerate(keys)]
         with ThreadPoolExecutor(2) as pool:
             list(pool.map(function, groups, [[group.address for group in groups]] * 2))

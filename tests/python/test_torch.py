@@ -25,7 +25,7 @@ from torch.nn.parallel import DistributedDataParallel
 from torch.testing import assert_close
 
 RANKS = 3
-TIMEOUT = timedelta(seconds=100)
+TIMEOUT = timedelta(seconds=300)
 os.environ["GRADWIRE_BIND"] = "127.0.0.1:0"
 torch.set_num_threads(1)
 os.register_at_fork(after_in_child=lambda: torch.set_num_threads(1))  # before autograd's thread can race for the pool

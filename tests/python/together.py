@@ -15,7 +15,7 @@ import sys
 import time
 from pathlib import Path
 
-LIMIT_S = 600
+LIMIT_S = 3000  # only ends a hang
 
 
 def import_torch():

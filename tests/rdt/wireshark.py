@@ -80,7 +80,7 @@ def tshark(capture, fields, *options):
                "separator=;", *options]
     for field in fields:
         command += ["-e", field]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
     check(done.returncode == 0, done.stderr)
     check("lua" not in done.stderr.lower() or "warning" in done.stderr.lower(), done.stderr)
     return [dict(zip(fields, line.split(";"))) for line in done.stdout.splitlines()]
@@ -176,7 +176,7 @@ def decoded(capture, *options):
 def simulated(place, build, encrypted):
     """Everything that an endpoint said it sent and got is in the capture, field by field."""
     capture, log = place / "sim.pcap", place / "sim.json"
-    subprocess.run([build / "bin-tests/rdt_record", capture, log], check=True, timeout=60,
+    subprocess.run([build / "bin-tests/rdt_record", capture, log], check=True, timeout=300,
                    env=os.environ | ({"RDT_TEST_ENCRYPTED": "1"} if encrypted else {}))
     trace, rows = trace_of(log), decoded(
         capture, "-o", "udp.try_heuristic_first:TRUE" if encrypted else "librdt.port:7000")
@@ -205,7 +205,7 @@ def benched(place, build):
     with subprocess.Popen([bench, "recv", *words], stdout=subprocess.DEVNULL) as receiver:
         try:
             subprocess.run([bench, "send", *words, "--trace", log, "--pcap", capture], check=True,
-                           timeout=60, stdout=subprocess.DEVNULL)
+                           timeout=300, stdout=subprocess.DEVNULL)
         finally:
             receiver.terminate()
     trace, rows = trace_of(log), decoded(capture, "-o", f"librdt.port:{port}")

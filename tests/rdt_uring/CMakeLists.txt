@@ -71,7 +71,8 @@ gradwire_script_test(NAME rdt_programs LABELS e2e TIMEOUT 120
   COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Bench Failing Hello Core)
 gradwire_script_test(NAME rdt_programs_timed LABELS e2e serial TIMEOUT 120
   COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Timed)
-gradwire_script_test(NAME rdt_benchmarks LABELS slow TIMEOUT 120
+# The benchmark gives each transfer a deadline, and reports one that misses it as failed.
+gradwire_script_test(NAME rdt_benchmarks LABELS slow serial TIMEOUT 120
   COMMAND ${here}/benchmarks.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME rdt_t49_clocks LABELS netns
   COMMAND ${here}/clocks.py ${PROJECT_BINARY_DIR})

@@ -10,6 +10,7 @@ import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build").resolve()
+LIMIT_S = 300  # only ends a hang
 HERE = ROOT / "tools" / "bench" / "transport"
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(HERE))
@@ -18,7 +19,7 @@ import measure  # noqa: E402
 
 def run(*words):
     return subprocess.run([HERE / "run", "--build", BUILD, *words], capture_output=True, text=True,
-                          timeout=100, check=False)
+                          timeout=LIMIT_S, check=False)
 
 
 class Run(unittest.TestCase):

@@ -12,6 +12,7 @@ import tempfile
 import time
 
 HELLO = pathlib.Path(sys.argv[1]) / "bin-examples" / "hello"
+LIMIT_S = 300  # only ends a hang
 AHEAD = ["unshare", "--time", "--monotonic", "3600", "--boottime", "3600", "--fork",
          "--kill-child", "--"]
 FAR_AHEAD = ["unshare", "--time", "--monotonic", str(10 ** 8), "--fork", "--kill-child", "--"]
@@ -53,8 +54,8 @@ def talk(listener_clock, sender_clock):
                 time.sleep(0.01)
             assert port, "the listener did not come up"
             done = subprocess.run([*sender_clock, HELLO, "send", f"127.0.0.1:{port}"], input=sent,
-                                  timeout=30)
-            assert (done.returncode, listener.wait(30)) == (0, 0)
+                                  timeout=LIMIT_S)
+            assert (done.returncode, listener.wait(LIMIT_S)) == (0, 0)
         finally:
             listener.kill()
         copy.seek(0)

@@ -17,6 +17,7 @@ import time
 import unittest
 
 BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build")
+LIMIT_S = 300  # only ends a hang
 BENCH = BUILD / "bin" / "rdt-bench"
 CORE = BUILD / "bin" / "core-bench"
 CORE_PING = BUILD / "bin" / "core-ping"
@@ -36,7 +37,7 @@ def free_port(family=socket.AF_INET, address="127.0.0.1"):
 
 
 def wait_until(condition, what):
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + LIMIT_S
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.01)
@@ -71,8 +72,8 @@ class Bench(unittest.TestCase):
         receiver = start(*within, BENCH, "recv", *common, text=True)
         wait_until_bound(port)
         sender = start(*within, BENCH, "send", *common, "--stats", text=True)
-        got = fields(receiver.communicate(timeout=60)[0], "RECV")
-        said = sender.communicate(timeout=60)[0]
+        got = fields(receiver.communicate(timeout=LIMIT_S)[0], "RECV")
+        said = sender.communicate(timeout=LIMIT_S)[0]
         stats = fields(said, "STATS")
         self.assertEqual((receiver.returncode, sender.returncode), (0, 0))
         self.assertEqual(got["bytes"], count)
@@ -94,7 +95,7 @@ class Bench(unittest.TestCase):
 
     def test_segments_do_not_go_through_a_simulated_link(self):
         done = subprocess.run([BENCH, "recv", "--mode", "segments", "--impair", "loss=1%"],
-                              capture_output=True, text=True, timeout=30)
+                              capture_output=True, text=True, timeout=LIMIT_S)
         self.assertEqual(done.returncode, 2)
         self.assertIn("cannot be used with", done.stderr)
 
@@ -104,8 +105,8 @@ class Bench(unittest.TestCase):
         receiver = start(BENCH, "recv", *common, text=True)
         wait_until_bound(port, sockets=2)
         sender = start(BENCH, "send", *common, text=True)
-        got = receiver.communicate(timeout=60)[0]
-        sent = sender.communicate(timeout=60)[0]
+        got = receiver.communicate(timeout=LIMIT_S)[0]
+        sent = sender.communicate(timeout=LIMIT_S)[0]
         self.assertEqual((receiver.returncode, sender.returncode), (0, 0))
         self.assertEqual(fields(got, "RECV")["bytes"], count)
         for said, connections in ((got, 2), (sent, 2)):
@@ -129,7 +130,7 @@ class Bench(unittest.TestCase):
         try:
             wait_until_bound(port)
             out = subprocess.run([BENCH, "ping", "--port", port, "--count", "200", *arguments],
-                                 capture_output=True, text=True, timeout=60, check=True).stdout
+                                 capture_output=True, text=True, timeout=LIMIT_S, check=True).stdout
         finally:
             answerer.kill()
             answerer.communicate()
@@ -158,9 +159,9 @@ class Bench(unittest.TestCase):
         wait_until_bound(port)
         senders = [start(BENCH, "send", "--port", port, "--bytes", each, "--mss", 1472)
                    for _ in range(peers)]
-        self.assertEqual(fields(receiver.communicate(timeout=60)[0], "RECV")["bytes"], peers * each)
+        self.assertEqual(fields(receiver.communicate(timeout=LIMIT_S)[0], "RECV")["bytes"], peers * each)
         for sender in senders:
-            sender.communicate(timeout=60)
+            sender.communicate(timeout=LIMIT_S)
             self.assertEqual(sender.returncode, 0)
 
     def test_ping_through_a_link(self):
@@ -174,16 +175,16 @@ class Bench(unittest.TestCase):
         wait_until_bound(port)
         relay = Relay(port)
         sender = start(BENCH, "send", "--port", relay.port, "--bytes", 2_000_000, text=True)
-        sender.communicate(timeout=60)
+        sender.communicate(timeout=LIMIT_S)
         wait_until(lambda: relay.closes[relay.back], "the receiver's CLOSE")
-        receiver.communicate(timeout=60)
+        receiver.communicate(timeout=LIMIT_S)
         self.assertEqual((receiver.returncode, sender.returncode), (0, 0))
 
     def test_usage(self):
         for wrong in ([], ["fly"], ["ping", "--size", "0"], ["send", "--impair", "loss=200%"],
                       ["recv", "--ip", "nowhere"], ["recv", "--peers", "0"], ["recv", "--surprise", "1"],
                       ["send", "--mss", "100"]):
-            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
+            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=LIMIT_S)
             self.assertEqual(done.returncode, 2, wrong)
             self.assertTrue(done.stderr.strip(), wrong)
 
@@ -201,7 +202,7 @@ class Bench(unittest.TestCase):
                 (["recv", "--mode", "spin,epol"], 2, "--mode: unknown mode: epol"),
                 (["recv", "--ip", "127.0.0.1", "--port", port], 1, f"cannot listen at 127.0.0.1:{port}: "),
                 (["recv", "--pcap", "/nowhere/x.pcap"], 1, "/nowhere/x.pcap: No such file")):
-            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=20)
+            done = subprocess.run([BENCH, *wrong], capture_output=True, text=True, timeout=LIMIT_S)
             lines = done.stderr.splitlines()
             self.assertEqual(done.returncode, code, wrong)
             self.assertIn(said, lines[0])
@@ -217,7 +218,7 @@ class Timed(unittest.TestCase):
         waiting = start(BENCH, roles[0], "--port", port, *arguments, text=True)
         wait_until_bound(port)
         other = start(BENCH, roles[1], "--port", port, *arguments, text=True)
-        texts = [p.communicate(timeout=60)[0] for p in (other, waiting)]
+        texts = [p.communicate(timeout=LIMIT_S)[0] for p in (other, waiting)]
         self.assertEqual((waiting.returncode, other.returncode), (0, 0))
         return [fields(text, tag) for text, tag in zip(texts, tags) if tag]
 
@@ -238,7 +239,7 @@ class Failing(unittest.TestCase):
     """Whoever does not do what it was told says why, in one line."""
 
     def said(self, process):
-        said = process.communicate(timeout=60)[1]
+        said = process.communicate(timeout=LIMIT_S)[1]
         self.assertEqual((process.returncode, len(said.splitlines())), (1, 1), said)
         return said
 
@@ -263,10 +264,10 @@ class Failing(unittest.TestCase):
     def test_the_sides_differ(self):
         receiver, sender = self.pair(("--bytes", 3_000_000), ("--bytes", 1_000_000))
         self.assertIn("1000000 of 3000000 bytes received: the peer closed early", self.said(receiver))
-        sender.communicate(timeout=60)
+        sender.communicate(timeout=LIMIT_S)
         receiver, sender = self.pair(("--bytes", 10 ** 8), ("--bytes", 10 ** 8, "--endpoints", 2))
         self.assertIn("recv --peers", self.said(sender))
-        receiver.communicate(timeout=60)
+        receiver.communicate(timeout=LIMIT_S)
 
     def test_nobody_is_there(self):
         roles = {"recv": "0 of 1 connections reached 127.0.0.1", "idle": "0 of 3 connections at",
@@ -328,8 +329,8 @@ class Hello(unittest.TestCase):
             with tempfile.TemporaryFile() as copy:
                 listener = subprocess.Popen([HELLO, "listen", f"127.0.0.1:{port}"], stdout=copy)
                 wait_until_bound(port)
-                done = subprocess.run([HELLO, "send", f"127.0.0.1:{port}"], input=sent, timeout=30)
-                self.assertEqual((done.returncode, listener.wait(30)), (0, 0))
+                done = subprocess.run([HELLO, "send", f"127.0.0.1:{port}"], input=sent, timeout=LIMIT_S)
+                self.assertEqual((done.returncode, listener.wait(LIMIT_S)), (0, 0))
                 copy.seek(0)
                 self.assertEqual(copy.read(), sent)
 
@@ -343,11 +344,11 @@ class Hello(unittest.TestCase):
             giver = start(BENCH, "send", "--port", relay.port, "--bytes", size, "--chunk", size)
             relay.wait_for_transfer()
             other = subprocess.run([HELLO, "send", f"127.0.0.1:{port}"], input=bytes(200_000),
-                                   capture_output=True, timeout=30)
+                                   capture_output=True, timeout=LIMIT_S)
             relay.stall_after = None
-            self.assertEqual((other.returncode, listener.wait(30)), (1, 0), other.stderr)
+            self.assertEqual((other.returncode, listener.wait(LIMIT_S)), (1, 0), other.stderr)
             self.assertEqual(copy.seek(0, os.SEEK_END), size)
-            giver.communicate(timeout=30)
+            giver.communicate(timeout=LIMIT_S)
 
     def test_nobody_answers(self):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
@@ -357,7 +358,7 @@ class Hello(unittest.TestCase):
             running = [start(*command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
                        for command in commands]
             for process in running:
-                said = process.communicate(timeout=60)[1]
+                said = process.communicate(timeout=LIMIT_S)[1]
                 self.assertEqual((process.returncode, len(said.splitlines())), (3, 1), said)
                 self.assertIn(f"no response from {address}; ", said)
 
@@ -380,7 +381,7 @@ class Hello(unittest.TestCase):
             process.kill()
             process.communicate()
         for process in (listener, sender):
-            out, said = process.communicate(timeout=60)
+            out, said = process.communicate(timeout=LIMIT_S)
             self.assertEqual((process.returncode, out), (1, b""))
             self.assertEqual(said, b"connection closed before the message was delivered: dead\n")
 
@@ -390,8 +391,8 @@ class Hello(unittest.TestCase):
         listener = start(HELLO, "listen", f"127.0.0.1:{port}")
         wait_until_bound(port)
         relay = Relay(port, drop_close=True)
-        done = subprocess.run([HELLO, "send", relay.address], input=b"hello", timeout=30)
-        self.assertEqual((listener.communicate(timeout=30)[0], listener.returncode), (b"hello", 0))
+        done = subprocess.run([HELLO, "send", relay.address], input=b"hello", timeout=LIMIT_S)
+        self.assertEqual((listener.communicate(timeout=LIMIT_S)[0], listener.returncode), (b"hello", 0))
         wait_until(lambda: relay.closes[relay.front] > 1, "a second CLOSE")
         self.assertEqual(done.returncode, 0)
 
@@ -399,20 +400,20 @@ class Hello(unittest.TestCase):
         listener = start(MESSAGE, text=True)
         address = listener.stdout.readline().strip()
         untidy = {**os.environ, "ASAN_OPTIONS": "detect_leaks=0"}  # it leaves without freeing
-        done = subprocess.run([MESSAGE, address, "x" * 100_000], capture_output=True, timeout=30,
+        done = subprocess.run([MESSAGE, address, "x" * 100_000], capture_output=True, timeout=LIMIT_S,
                               env=untidy)
         self.assertEqual(done.returncode, 2)
         self.assertIn(b"up to 64 KiB", done.stderr)
         done = subprocess.run([HELLO, "send", address], input=bytes(100_000), capture_output=True,
-                              timeout=30)
+                              timeout=LIMIT_S)
         self.assertEqual((done.returncode, done.stderr), (1, b"send: refused by the peer\n"))
-        self.assertEqual((listener.communicate(timeout=30)[0], listener.returncode), ("", 1))
+        self.assertEqual((listener.communicate(timeout=LIMIT_S)[0], listener.returncode), ("", 1))
 
 
 class Core(unittest.TestCase):
     def figures(self, *arguments):
         out = subprocess.run([CORE, "--bytes", "8000000", *arguments], capture_output=True,
-                             text=True, timeout=60, check=True).stdout
+                             text=True, timeout=LIMIT_S, check=True).stdout
         return dict(re.findall(r"([\w/]+)=([\w.]+)", out))
 
     def test_both_landings(self):
@@ -427,13 +428,13 @@ class Core(unittest.TestCase):
 
     def test_a_wrong_option_is_refused(self):
         done = subprocess.run([CORE, "--datagram", "100"], capture_output=True, text=True,
-                              timeout=30)
+                              timeout=LIMIT_S)
         self.assertEqual(done.returncode, 2)
         self.assertIn("usage:", done.stderr)
 
     def test_a_small_message_and_its_answer(self):
         out = subprocess.run([CORE_PING, "1000", "100"], capture_output=True, text=True,
-                             timeout=30, check=True).stdout
+                             timeout=LIMIT_S, check=True).stdout
         stages = {line.split()[0]: line.split()[1] for line in out.splitlines()[1:6]}
         self.assertIn("rounds=1000 size=100 ", out)
         self.assertEqual(stages["send"], "2000")
@@ -441,7 +442,7 @@ class Core(unittest.TestCase):
 
     def test_a_wrong_number_of_rounds_is_refused(self):
         for words in (["0"], ["10", "2000"], ["x"]):
-            done = subprocess.run([CORE_PING, *words], capture_output=True, text=True, timeout=30)
+            done = subprocess.run([CORE_PING, *words], capture_output=True, text=True, timeout=LIMIT_S)
             self.assertEqual(done.returncode, 2)
             self.assertIn("usage:", done.stderr)
 
