@@ -41,8 +41,8 @@ class _Handle:
     def __init__(self, value: Any, free: Callable[..., object], *arguments: object) -> None:
         self._as_parameter_ = value
         self.free = weakref.finalize(self, free, *arguments, value)
-        # Other threads may still use it at exit. The stub mistakes this property for a missing slot.
-        self.free.atexit = False  # type: ignore[misc]
+        # Other threads may still use it at exit.
+        self.free.atexit = False
 
 
 class Cached:

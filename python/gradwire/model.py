@@ -140,7 +140,8 @@ class Model:
             known = _safetensors.preprocessing(train["init"].read_bytes()) if _is_file(train.get("init")) else {}
             frame = self._training_frame(x, y, classes, known)
             sources = _sources(x if frame is None else frame, y, test, classes, inputs, known)
-            scaling = {key: self._data[key] for key in ("normalize", "standardize") if key in self._data}
+            scaling: dict[str, Any] = {key: self._data[key] for key in ("normalize", "standardize")
+                                       if key in self._data}
             # The layers were sized for this encoding, so a further table needs it too.
             is_robust = "table" in sources["train"] and self._data.get("columns", {}).get("encoding") == "robust"
             if is_robust and frame is None:

@@ -46,7 +46,7 @@ def build_model(specs: list[Any]) -> nn.Module:
             ends[spec["name"]] = len(layers)
     model = nn.Sequential(*layers)
     model(torch.zeros(2, 1, 28, 28))  # sizes the lazy layers
-    return model.to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
+    return model.to(memory_format=torch.channels_last)
 
 
 def build_optimizer(model: nn.Module, spec: dict[str, Any]) -> torch.optim.Optimizer:

@@ -38,7 +38,7 @@ def train_resnet(depth: int, path: Path, warmup: int, variant: str) -> None:
     train = json.loads(path.read_text())["train"]
     images, labels = (torch.frombuffer(bytearray(path.with_name(name).read_bytes()[header:]), dtype=torch.uint8)
                       for name, header in (("images", 20), ("labels", 8)))
-    net = resnet(depth).to(memory_format=torch.channels_last)  # type: ignore[call-overload]  # not in the stub
+    net = resnet(depth).to(memory_format=torch.channels_last)
     optimizer = torch.optim.SGD(net.parameters(), fused=True,
                                 **{key: train["optimizer"][key] for key in ("lr", "momentum", "weight_decay")})
     net, starts, batch = wrap(net, variant), [], train["batch"]

@@ -18,7 +18,9 @@ from torch_train import build_model
 
 torch.set_num_threads(1)
 LAYERS = json.loads(Path(sys.argv[1]).read_text())["model"]["layers"]
-MODEL = torch.jit.freeze(torch.jit.trace(build_model(LAYERS).eval(), torch.zeros(1, 1, 28, 28)))
+# This needs a PyTorch with TorchScript: 2.13 has it, and 2.16 does not.
+TRACED = torch.jit.trace(build_model(LAYERS).eval(), torch.zeros(1, 1, 28, 28))  # type: ignore[attr-defined]
+MODEL = torch.jit.freeze(TRACED)  # type: ignore[attr-defined]
 LOCK = threading.Lock()  # threads that take turns inside the model only slow each other
 WAITING: deque[tuple[bytes, list[bytes]]] = deque()
 

@@ -40,8 +40,10 @@ def measure(run: Run, keep: Path | None) -> list[dict[str, Any]]:
             subprocess.run([sys.executable, Path(__file__).with_name("split_llama.py"), run.model, model], check=True)
             run = dataclasses.replace(run, model=model)
         net = cleanup.enter_context(launch.torch_network(run.link, run.ranks, 1, directory)) if run.link else None
-        arguments = [sys.executable, Path(__file__).with_name("split_rank.py"), json.dumps(dataclasses.asdict(run))]
-        commands = [[*(net.node(rank) if net else []), *arguments, str(rank), directory] for rank in range(run.ranks)]
+        arguments = [sys.executable, str(Path(__file__).with_name("split_rank.py")),
+                     json.dumps(dataclasses.asdict(run))]
+        commands = [[*(net.node(rank) if net else []), *arguments, str(rank), str(directory)]
+                    for rank in range(run.ranks)]
         environment = launch.torch_environment() | {"HF_HUB_OFFLINE": "1"}  # the namespaces have no route
         launch.run_together(commands, directory, environment, TIMEOUT_S, waits_for_all=True)
         return [json.loads((directory / f"{rank}.json").read_text()) for rank in range(run.ranks)]
