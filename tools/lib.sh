@@ -19,6 +19,9 @@ jobs=$(env -u OMP_NUM_THREADS -u OMP_THREAD_LIMIT nproc 2>/dev/null || echo 2)
 # What ctest -j is given: halves of a processor, see cmake/tests.cmake.
 # shellcheck disable=SC2034 # for the scripts that source this
 halves=$((2 * jobs))
+# The Python environment that tools/test-env makes.
+# shellcheck disable=SC2034
+test_env=$PWD/build/env
 
 say() { printf '== %s\n' "$*" >&2; }
 
@@ -121,6 +124,19 @@ need() {
     "${as_root[@]}" apt-get update -q </dev/null >&2
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -q -y --no-install-recommends "${missing[@]}" </dev/null >&2
+}
+
+# make_venv DIR: creates a virtual environment, or keeps the one there.  Prefers the system's Python
+# to one of pyenv or conda, because tools/python.lock is made for it.
+make_venv() {
+    local python
+    for python in /usr/bin/python3 python3 python3.{13,12,11}; do
+        if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+            "$python" -m venv "$1"
+            return
+        fi
+    done
+    die "found no Python 3.11 or later with the venv module"
 }
 
 # build PRESET [CMAKE_OPTION...]: configures when needed and builds the targets in $goal, or all;

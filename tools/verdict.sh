@@ -44,6 +44,22 @@ run_tests() {
     [ "$status" -eq 0 ] || [ "$failed" -gt "$failed_before" ] || die "ctest exited with $status in $1"
 }
 
+# run_script NAME COMMAND...: runs a test that ctest does not know, and adds it to the totals.
+run_script() {
+    if "${@:2}"; then
+        passed=$((passed + 1))
+    else
+        say "$1 failed"
+        failed=$((failed + 1))
+    fi
+}
+
+# skip NAME REASON
+skip() {
+    say "skipped $1: $2"
+    skipped=$((skipped + 1))
+}
+
 # verdict: prints the totals; succeeds if a test passed and none failed.
 verdict() {
     printf '%d passed, %d failed, %d skipped\n' "$passed" "$failed" "$skipped"

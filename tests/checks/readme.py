@@ -22,9 +22,9 @@ PYTHON = "/usr/bin/python3"  # has Debian's NumPy
 IN_PATH = "export PATH=$PWD/build/bin"  # from there on the names alone will do
 # These take minutes, so CI runs each once, in a stage of its own.
 STAGES = {
-    "tools/test": "release",
+    "tools/test": "test",
     "pip install gradwire-*.whl": "wheel",
-    "pip install git+file:///path/to/gradwire": "venv-build",
+    "pip install git+file:///path/to/gradwire": "newest",
 }
 
 
@@ -65,7 +65,7 @@ def untested():
     sources = "".join(path.read_text() for path in ROOT.glob("tests/*/*.py"))
     calls = re.findall(r'manual\.commands?\("([\w-]+)"(?:, "([^"]*)")?', sources)
     taken = {(page, line) for page, start in calls for line in manual.lines(page, start)}
-    stages = re.findall(r"(?m)^(?:stage|start) (\S+)", (ROOT / ".ci/run").read_text())
+    stages = re.findall(r"(?m)^stage_(\S+)\(\)", (ROOT / ".ci/run").read_text() + (ROOT / ".ci/full").read_text())
     return [f"{page}.md: {line}: is run by no test"
             for page in ("README", *sorted(path.stem for path in ROOT.glob("docs/guide/*.md")))
             for line in manual.lines(page) if (page, line) not in taken and STAGES.get(line) not in stages]

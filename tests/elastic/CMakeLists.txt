@@ -27,7 +27,7 @@ endif()
 gradwire_script_test(NAME sim_elastic COMMAND sim_elastic 1 ${seeds} LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_endings COMMAND sim_endings 1 ${seeds} LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_faulty COMMAND sim_faulty 1 ${seeds} LABELS sim TIMEOUT 300)
-gradwire_script_test(NAME sim_pace COMMAND sim_pace 1 ${pace_seeds} LABELS sim TIMEOUT 600)
+gradwire_script_test(NAME sim_pace COMMAND sim_pace 1 ${pace_seeds} LABELS sim long TIMEOUT 600)
 gradwire_script_test(NAME sim_pace_own_data COMMAND sim_pace 1 ${own_data_seeds} own-data LABELS sim TIMEOUT 300)
 if(NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME e2e_elastic_operate LABELS lib e2e threads TIMEOUT 180

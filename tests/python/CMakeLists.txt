@@ -20,12 +20,14 @@ if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
   add_custom_target(standin ALL DEPENDS standin.stamp)
 endif()
 
+# A test with the label "pytorch" must be in ./pytorch-tests too, through which .ci/run runs them.
 set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
-  test_trainer*.py)
+  test_trainer*.py test_lm*.py test_check*.py test_machine*.py test_standin*.py)
+list(REMOVE_ITEM files test_finetune_gpu.py) # it needs the installed package: tools/test finetune
 foreach(file IN LISTS files)
   string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})
   gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400
@@ -35,7 +37,6 @@ gradwire_script_test(NAME python_join_network LABELS python integration e2e TIME
   COMMAND ${with_torch} tests/python/test_join_network.py)
 gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
-# Without the label pytorch, so that CI runs it with its fixed versions.
 gradwire_script_test(NAME python_recipes LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate)
 # One process, which imports pandas, scikit-learn and ONNX once.

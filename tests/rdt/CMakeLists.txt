@@ -56,7 +56,7 @@ gradwire_test(NAME test_rdt_bounded_time SOURCES test_bounded_time.c LIBS rdt_ha
   LABELS rdt slow TIMEOUT 120)
 
 # A foreign project builds against rdt in every way there is.  tests/embed is not part of this build.
-gradwire_script_test(NAME test_rdt_embed TIMEOUT 900 LABELS rdt slow
+gradwire_script_test(NAME test_rdt_embed TIMEOUT 900 LABELS rdt slow long
   COMMAND ${PROJECT_SOURCE_DIR}/tests/embed/run ${PROJECT_SOURCE_DIR}
     ${CMAKE_CURRENT_BINARY_DIR}/embed $<TARGET_FILE:rdt>)
 

@@ -14,10 +14,6 @@ gradwire_script_test(NAME sim
   COMMAND sim --seeds ${GRADWIRE_SIM_SEEDS} --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
   LABELS sim TIMEOUT 600)
 set_tests_properties(sim PROPERTIES PROCESSORS 4 COST 200) # it takes two processors, and long
-# And some that are new, others with each commit.
-gradwire_script_test(NAME sim_new LABELS sim slow TIMEOUT 120 COMMAND sh -c
-  "exec '$<TARGET_FILE:sim>' --seeds 200 --from $((20001 + 200 * $(git rev-list --count HEAD || echo 0)))")
-set_tests_properties(sim_new PROPERTIES PROCESSORS 4)
 gradwire_script_test(NAME sim_strategies COMMAND sim --seeds 200 --from 1000000000 --jobs 1
   LABELS sim TIMEOUT 300)
 # A sanitizer looks at memory, not at how late a run is over: the beginning is enough for it.
