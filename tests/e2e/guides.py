@@ -67,6 +67,13 @@ def quickstart():
         check(output.splitlines()[-1] in manual.opening("README").splitlines(), f"README.md does not show: {output}")
 
 
+def readme_cluster():
+    train, join = manual.commands("README", "build/bin/", LOCAL)
+    with checkout() as place:
+        for process in [place.start(*words) for words in (train, join, join)]:
+            finish(process)
+
+
 def training():
     with checkout() as place:
         for words in manual.commands("training"):
@@ -158,5 +165,5 @@ if __name__ == "__main__":
             sys.exit(77)
         environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
         os.execvpe(ISOLATED[0], [*ISOLATED, sys.executable, "-B", *sys.argv], environment | {"GUIDES_ISOLATED": "1"})
-    e2e.main({case.__name__: case for case in (quickstart, training, data, clusters_and_troubleshooting,
+    e2e.main({case.__name__: case for case in (quickstart, readme_cluster, training, data, clusters_and_troubleshooting,
                                                dashboard_and_monitoring, inference, matmul, matrix_service)})

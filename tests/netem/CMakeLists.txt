@@ -19,7 +19,7 @@ endforeach()
 gradwire_script_test(NAME netem_links_are_as_asked LABELS netns slow serial TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} links_are_as_asked)
 # Mostly about the scripts, so once is enough.
-foreach(case two_at_once speed crash holder_frozen damaged_note not_ours run_to_the_end
+foreach(case two_at_once readme speed crash holder_frozen damaged_note not_ours run_to_the_end
              run_interrupted run_killed bad_usage without_rights without_programs profiles_parse marks_need_our_engine
              kernel_topology study study_of_different_weights)
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120

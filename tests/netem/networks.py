@@ -20,10 +20,12 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
+LIMIT_S = 300  # only ends a hang
 os.environ["GRADWIRE_BIN"] = str(BUILD / "bin")
 os.environ["GRADWIRE_BUILD"] = str(BUILD)
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(ROOT / "tools/netem")]
+import manual  # noqa: E402
 from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, main, wait_until  # noqa: E402
 from matrices import write_npy  # noqa: E402
 import json  # noqa: E402
@@ -47,7 +49,7 @@ while True:
 ASK = """
 import socket, sys
 door = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-door.settimeout(30)
+door.settimeout(300)
 for i in range(int(sys.argv[2])):
     door.sendto(b"%d" % i, (sys.argv[1], 7000))
     print(door.recv(100).decode())
@@ -79,7 +81,7 @@ class Yard:
 
     def net(self, *words, expect=0, **keys):
         done = subprocess.run([NET, *map(str, words)], env=self.env, text=True, capture_output=True,
-                              timeout=60, check=False, **keys)
+                              timeout=LIMIT_S, check=False, **keys)
         check(done.returncode == expect,
               f"exit {done.returncode}, expected {expect}: {words}\n{done.stdout}{done.stderr}")
         return done.stdout, done.stderr
@@ -126,7 +128,7 @@ def up_exec_down():
         yard.one_line("up", "a", expect=3, says="'a' is already up")
         yard.one_line("exec", "a", 3, "--", "true", expect=2, says="nodes 0 to 2")
         yard.net("down", "a")
-        check(server.wait(60) == -signal.SIGTERM, "the program in it was not ended")
+        check(server.wait(LIMIT_S) == -signal.SIGTERM, "the program in it was not ended")
         check(not is_running(state["pid"]) and not os.path.exists(state["nodes"][0]), "still there")
         check(yard.left() == [], str(yard.left()))
         yard.one_line("down", "a", expect=2, says="no network 'a'")
@@ -160,10 +162,17 @@ def links_are_as_asked():
         done = subprocess.run(
             [str(ROOT / "tools/netem/compare"), "--count", "6000", "--link",
              "loss=5%,delay=8ms,jitter=1ms", "--link", "loss=20%,burst=4,delay=3ms,duplicate=2%"],
-            env=yard.env, capture_output=True, text=True, timeout=60, check=False)
+            env=yard.env, capture_output=True, text=True, timeout=LIMIT_S, check=False)
         check(done.returncode == 0 and done.stdout.count("as configured") >= 2,
               done.stdout + done.stderr)
         check(yard.left() == [], str(yard.left()))
+
+
+def readme():
+    with Yard() as yard:
+        words = manual.command("README", "tools/netem/net")[1:]
+        said = yard.net(*(word.replace("build/", f"{BUILD}/") for word in words))[0]
+        check("bytes=3000000" in said, said)
 
 
 def speed():
@@ -171,7 +180,7 @@ def speed():
     with Yard() as yard:
         done = subprocess.run([str(ROOT / "tools/netem/compare"), "--speed", "--link",
                                "loss=5%,delay=500us,rate=10gbit"], env=yard.env, capture_output=True,
-                              text=True, timeout=60, check=False)
+                              text=True, timeout=LIMIT_S, check=False)
         found = re.search(r"(\d+) packets/s per core", done.stdout)
         check(done.returncode == 0 and found, done.stdout + done.stderr)
         print(done.stdout, end="")
@@ -186,7 +195,7 @@ def crash():
     with Yard() as yard:
         yard.net("up", "a")
         pid = yard.show("a")["pid"]
-        program = yard.start("exec", "a", 1, "--", "sh", "-c", "echo ready; exec sleep 60")
+        program = yard.start("exec", "a", 1, "--", "sh", "-c", "echo ready; exec sleep 600")
         program.stdout.readline()
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not is_running(pid), "the holder has ended")
@@ -194,7 +203,7 @@ def crash():
         yard.one_line("show", "a", expect=2, says=died + "tools/netem/net down a")
         yard.one_line("show", expect=0, says=died + "tools/netem/net down a")
         yard.net("up", "a", "--nodes", 3)
-        check(program.wait(60) == -signal.SIGTERM, "the program of the first one still runs")
+        check(program.wait(LIMIT_S) == -signal.SIGTERM, "the program of the first one still runs")
         check(len(yard.show("a")["nodes"]) == 3, "the second one")
         pid = yard.show("a")["pid"]
         os.kill(pid, signal.SIGKILL)
@@ -236,7 +245,7 @@ def not_ours():
     with Yard() as yard:
         yard.net("up", "a")
         state = yard.show("a")
-        stranger = subprocess.Popen(["sleep", "60"])
+        stranger = subprocess.Popen(["sleep", "600"])
         try:
             (yard.path / "a.net" / f"exec-{stranger.pid}").write_text(str(nets.started(stranger.pid) - 1))
             state.update({"pid": stranger.pid, "start": 1})
@@ -265,7 +274,7 @@ def run_to_the_end():
 
 def begin_run(yard):
     """A run under way: (process, pid of the holder, pids of its two commands)."""
-    run = yard.start("run", "--", "sleep", "60", start_new_session=True)
+    run = yard.start("run", "--", "sleep", "600", start_new_session=True)
 
     def state():
         with contextlib.suppress(OSError, ValueError, IndexError):
@@ -284,7 +293,7 @@ def run_interrupted():
             run, holder, commands = begin_run(yard)
             # A terminal's Ctrl-C goes to the whole group.
             os.killpg(run.pid, number)
-            check(run.wait(20) == code, f"exit {run.returncode} after {number}")
+            check(run.wait(LIMIT_S) == code, f"exit {run.returncode} after {number}")
             check(not any(map(is_running, [holder, *commands])) and yard.left() == [], "left over")
 
 
@@ -334,7 +343,7 @@ def without_rights():
         def net(device, *words):
             os.chown(yard.path, NOBODY, NOBODY)
             done = subprocess.run(as_nobody(device, NET, *words), env=yard.env, text=True,
-                                  capture_output=True, timeout=60, check=False)
+                                  capture_output=True, timeout=LIMIT_S, check=False)
             os.chown(yard.path, 0, 0)
             return done
         done = net(False, "up", "a", "--engine", "ours")
@@ -476,7 +485,7 @@ def t05_narrow_path():
 def study_of(place, yard, **keys):
     return subprocess.run([str(ROOT / "tools/netem/study"), "run.json", "--nodes", "2", "--loss",
                            "0,20", "--out", "study"], cwd=place.path, env={**yard.env, **keys},
-                          capture_output=True, text=True, timeout=110, check=False)
+                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
 
 
 def study():
@@ -527,7 +536,7 @@ if __name__ == "__main__":
         print(f"skipped: needs root and /dev/net/tun\n{said}")
         sys.exit(77)
     main({case.__name__: case for case in (
-        up_exec_down, two_at_once, loss_counts, links_are_as_asked, speed, crash, holder_frozen,
+        up_exec_down, two_at_once, loss_counts, links_are_as_asked, readme, speed, crash, holder_frozen,
         damaged_note, not_ours, run_to_the_end, run_interrupted, run_killed, bad_usage, without_rights,
         without_programs, profiles_parse, marks_need_our_engine,
         kernel_topology, training, product, t05_narrow_path, study, study_of_different_weights)})
