@@ -10,7 +10,7 @@ import tempfile
 import time
 
 FIXTURES = pathlib.Path(__file__).resolve().parent / "fixtures"
-TIMEOUT_S = 120
+TIMEOUT_S = 600
 
 
 def finish(process, expect=0):

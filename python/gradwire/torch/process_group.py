@@ -71,7 +71,7 @@ class ProcessGroup(dist.ProcessGroup):
 
     def __init__(self, store: dist.Store, rank: int, size: int, timeout: timedelta, *, connect: bool = True) -> None:
         """Without `connect`, the group has no members until `reconfigure`."""
-        super().__init__(rank, size)  # type: ignore[call-arg, arg-type]  # the stub lacks this form
+        super().__init__(rank, size)  # the stub lacks this form
         self._store, self._name, self._description = store, "", ""
         self._rank, self._size, self._timeout = rank, size, timeout
         self._handle, self._connected = secrets.token_hex(16), False

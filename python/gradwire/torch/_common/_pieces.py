@@ -25,7 +25,7 @@ def is_dense(value: Any) -> bool:
 def order_of(tensor: Tensor) -> tuple[int, ...]:
     """Its dimensions from the outermost in memory to the innermost."""
     dimensions = range(tensor.dim())
-    return tuple(dimensions if tensor.is_contiguous() else sorted(dimensions, key=lambda each: -tensor.stride(each)))
+    return tuple(dimensions if tensor.is_contiguous() else sorted(dimensions, key=lambda each: -tensor.stride()[each]))
 
 
 def identity_of(value: Any) -> Hashable:

@@ -11,7 +11,7 @@ import os
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 import torch
 from torch import Tensor
@@ -112,6 +112,7 @@ def parse_header(file: OpenFile, dtypes: Mapping[str, torch.dtype]) -> Header:
     if start > min(file.size, _HEADER_MAX):
         raise InputError(f"{file.name} is not a safetensors file, or is incomplete")
     text = file.read(start - _LEN_BYTES, _LEN_BYTES)
+    entries: dict[str, tuple[Any, ...]]
     try:
         fields = json.loads(text)
         entries = {name: (Spec(entry["dtype"], list(entry["shape"])), *entry["data_offsets"][:2],
