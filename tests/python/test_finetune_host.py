@@ -183,6 +183,10 @@ class Preparing(Case):
             with self.subTest(name=name, trouble=trouble), mock.patch("time.sleep"):
                 self.assertRegex(self.command("some/model chats.jsonl", 2), f"error: .*{name}.*{message}")
 
+    def test_a_mirror_may_answer_a_plain_404_for_a_file_that_the_model_lacks(self):
+        HUB.troubles = {"tokenizer.model": 404, "generation_config.json": 404, "processor_config.json": 404}
+        self.assertIn("saved the adapter", self.command("some/model chats.jsonl", 0))
+
     def test_a_run_resumes_with_options_that_do_not_change_what_is_learned(self):
         self.stop_after_steps("base chats.jsonl --micro-batch 4 --merge")
         self.assertIn("resuming", self.command("base chats.jsonl --micro-batch 1 --split --frozen-bf16 --memory 1G", 0))

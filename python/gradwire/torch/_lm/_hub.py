@@ -90,6 +90,8 @@ class Repository:
         try:
             path = self._fetch(file, is_optional=is_optional)
         except Exception as error:  # the client's HTTP and Xet libraries have no common base class
+            if self.commit and getattr(_response(error), "status_code", None) == 404:
+                return None  # a mirror does not mark a missing file as the hub does
             subject = f"{file} of {self._name}" if self.commit else f"{self._name} is no directory, and its {file}"
             raise InputError(f"{subject} cannot be downloaded from the Hugging Face Hub: {_explain(error)}") from None
         if path:
