@@ -8,6 +8,7 @@ _KEYS = ("hidden_size", "intermediate_size", "num_hidden_layers", "num_attention
          "head_dim", "vocab_size", "tie_word_embeddings")
 _EXPERTS = {"num_experts": 128, "num_experts_per_tok": 8, "moe_intermediate_size": 768}
 SHAPES: dict[str, tuple[str, tuple[int, ...], dict[str, int]]] = {
+    "SmolLM2 135M": ("llama", (576, 1536, 30, 9, 3, 64, 49152, True), {}),
     "Llama 3.2 1B": ("llama", (2048, 8192, 16, 32, 8, 64, 128256, True), {}),
     "Llama 3.2 3B": ("llama", (3072, 8192, 28, 24, 8, 128, 128256, True), {}),
     "Llama 3.1 8B": ("llama", (4096, 14336, 32, 32, 8, 128, 128256, False), {}),
