@@ -30,7 +30,7 @@ gradwire_script_test(NAME e2e_installed TIMEOUT 180 LABELS e2e slow
 gradwire_script_test(NAME e2e_early_signals TIMEOUT 180 LABELS e2e slow
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py early_signals)
 # Half a minute is waited for once: nothing in it is new to a sanitizer.
-gradwire_script_test(NAME e2e_b04_half_a_minute TIMEOUT 180 LABELS e2e slow
+gradwire_script_test(NAME e2e_b04_half_a_minute TIMEOUT 180 LABELS e2e slow long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py b04_half_a_minute)
 foreach(case formats_are_one_curve augmented_images_are_one_curve floats_travel evaluation predicted_in_c
              a_file_that_gets_shorter b19_b20_bad_files)
@@ -141,7 +141,7 @@ foreach(case small_shapes element_wise any_nodes_same_bits against_numpy loss_an
   gradwire_script_test(NAME e2e_matmul_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/matrices.py ${case})
 endforeach()
-gradwire_script_test(NAME e2e_matmul_two_thousand TIMEOUT 180 LABELS e2e slow
+gradwire_script_test(NAME e2e_matmul_two_thousand TIMEOUT 180 LABELS e2e slow long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/matrices.py two_thousand)
 # A sanitizer's own memory does not fit the limit that the test sets.
 if(NOT GRADWIRE_SANITIZE)
@@ -154,7 +154,7 @@ if(NOT GRADWIRE_SANITIZE)
 endif()
 gradwire_script_test(NAME one_curve TIMEOUT 600 LABELS e2e slow
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/one-curve --quick --bin ${PROJECT_BINARY_DIR}/bin)
-gradwire_script_test(NAME one_curve_faults TIMEOUT 600 LABELS e2e slow
+gradwire_script_test(NAME one_curve_faults TIMEOUT 600 LABELS e2e slow long
   COMMAND python3 ${PROJECT_SOURCE_DIR}/tools/one-curve --faults --quick
     --bin ${PROJECT_BINARY_DIR}/bin)
 # What the thread sanitizer sees, where all is ten times slower: every kind of run and of ending once.

@@ -33,11 +33,11 @@ foreach(file IN LISTS files)
   gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400
     COMMAND ${with_torch} tests/python/${file})
 endforeach()
-gradwire_script_test(NAME python_join_network LABELS python integration e2e TIMEOUT 400
+gradwire_script_test(NAME python_join_network LABELS python integration long e2e TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_join_network.py)
 gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
-gradwire_script_test(NAME python_recipes LABELS python integration TIMEOUT 400
+gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 400
   COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate)
 # One process, which imports pandas, scikit-learn and ONNX once.
 gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400

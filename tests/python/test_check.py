@@ -69,6 +69,11 @@ after_import("gradwire.torch.elastic", train_alone)
 after_import("gradwire.torch.split", lose_gradients)
 """
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
+PLAIN, ON_ONE_DEVICE = manual.commands("check")
+
 
 class Case(unittest.TestCase):
     def setUp(self):
@@ -89,14 +94,14 @@ class Command(Case):
 
     def test_all_checks_pass_on_the_usable_gpus(self):
         cards = [Card("Too old", has_kernels=False), Card("First"), Card("Second", has_bfloat16=False)]
-        output, statuses = self.check(0, cards=cards)
+        output, statuses = self.check(0, *PLAIN[2:], cards=cards)
         self.assertEqual(statuses, {name: SKIPPED if name in UNAVAILABLE else PASSED
                                     for name in (*GROUP_CHECKS, *LANGUAGE_CHECKS)})
         self.assertRegex(output, "(?s)Too old .* is not used.*process 0: standin:0, First.*1: standin:1, Second")
         self.assertRegex(output, r"ran on First in bfloat16.*\nspeed: [1-9][\d,]* tokens/s; the estimate is [1-9]")
 
     def test_the_cpu_passes_without_transformers(self):
-        output, statuses = self.check(0, "--device", "cpu", cards=[Card()], preload=WITHOUT_TRANSFORMERS)
+        output, statuses = self.check(0, *ON_ONE_DEVICE[2:-1], "cpu", cards=[Card()], preload=WITHOUT_TRANSFORMERS)
         self.assertEqual(statuses, {**dict.fromkeys(GROUP_CHECKS, PASSED), "finetune": SKIPPED})
         self.assertIn("pip install transformers", output)
 
