@@ -73,6 +73,8 @@ def build(given: Any, *, unties: bool = False) -> Any:
 
     Buffers that are in no file get their values, as in `from_pretrained`.
     """
+    from transformers import MODEL_FOR_CAUSAL_LM_MAPPING, AutoModelForCausalLM
+
     config = copy.deepcopy(given)
     for part in (config, config.get_text_config()):
         part.dtype = torch.float32  # which a full fine-tune is saved and reloaded in
@@ -83,6 +85,11 @@ def build(given: Any, *, unties: bool = False) -> Any:
         if getattr(part, "output_router_logits", False):
             part.output_router_logits = False
     auto_class = _auto_class(config.model_type, is_quantized(given))
+    text_config = config.get_text_config()
+    model_class = MODEL_FOR_CAUSAL_LM_MAPPING[type(config)] if auto_class is AutoModelForCausalLM else None
+    is_text_only = model_class is not None and model_class.config_class is type(text_config)
+    if is_text_only and type(text_config) in MODEL_FOR_CAUSAL_LM_MAPPING:
+        config = text_config  # transformers 5.3 does that only in from_pretrained
     try:
         with torch.device("meta"):
             base = auto_class.from_config(config, dtype=torch.float32, **_NO_FETCHED_CODE)

@@ -95,6 +95,8 @@ class LanguageModel(Weights):
             # Gemma reads rows of its embedding on the device.
             stays = any(map(is_linear, owners)) or (first is self._embedding and is_scaled_table(first))
             return Frozen(Role.HEAD if stays else Role.TABLE, shape, is_plain)
+        if isinstance(first, nn.Linear) and is_quantized(self.config) and not self.is_for_text(name):
+            return Frozen(Role.LAYER, shape, is_plain, can_quantize=True)  # it never runs, but merging restores it
         holds_experts = len(shape) == 3 and min(shape) > 1 and not isinstance(first, nn.Conv1d)
         if len(owners) == 1 and first in self._places_in_blocks and (holds_experts or isinstance(first, nn.Linear)):
             block, path = self._places_in_blocks[first]
