@@ -323,7 +323,7 @@ class Command(Case):
             answer = model.generate(input_ids=question, attention_mask=torch.ones_like(question), max_new_tokens=5,
                                     pad_token_id=1)[0, question.shape[1]:]
             if tolerance <= 1e-4:  # rounding can change the likeliest token
-                self.assertEqual(report[name]["answer"][:5], answer.tolist())
+                self.assertEqual(report[name]["answer"][:len(answer)], answer.tolist())
         self.assertLess(report["after"]["loss"], report["before"]["loss"])
 
     @forked
