@@ -23,7 +23,7 @@ if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
     print("skipped: GRADWIRE_PYTHON lacks transformers or peft")
     sys.exit(77)
 os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", GRADWIRE_BIND="127.0.0.1:0",
-                  OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false")
+                  OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false", CUDA_VISIBLE_DEVICES="")
 
 import numpy as np
 import tokenizers

@@ -20,7 +20,7 @@ if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
 os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", HF_HUB_DISABLE_IMPLICIT_TOKEN="1",
                   HF_HUB_DISABLE_PROGRESS_BARS="1", HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_VERBOSITY="error",
                   no_proxy="127.0.0.1", GRADWIRE_BIND="127.0.0.1:0", OMP_NUM_THREADS="1",
-                  TOKENIZERS_PARALLELISM="false")
+                  TOKENIZERS_PARALLELISM="false", CUDA_VISIBLE_DEVICES="")
 
 from gradwire import Error, InputError, cli
 from gradwire.cli import _finetune, _kinds
