@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ._settings import SMALLEST_BATCH
+
 # The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
 # so the planner compares it.
 _OPTIONS = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank")
@@ -28,6 +30,7 @@ def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
     with args.data.open("rb") as file:
         data = hashlib.file_digest(file, "sha256").hexdigest()
     options = {name: getattr(args, name) for name in _OPTIONS}
+    options["batch"] = args.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
     return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
 
 

@@ -17,10 +17,8 @@ from ._identity import hub_model, identity_of, local_model
 from ._prepare import Reading, prepare
 from ._report import held_out
 from ._result import Prepared
-from ._settings import Settings, checked
+from ._settings import SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
-
-_LR_LORA, _LR_FULL = 5e-4, 5e-5
 
 
 class Preparation:
@@ -78,13 +76,17 @@ class Preparation:
         if self._training.has_conversations():
             self._end_tokens = adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
 
-    def _wanted(self) -> Settings:
+    def _wanted(self, earlier: Settings | None) -> Settings:
         args = self._args
+        if earlier and args.batch not in (None, earlier.batch):
+            raise InputError(f"the unfinished run's batch is {earlier.batch}, not {args.batch}; leave out --batch to "
+                             "resume it, or change --out")
+        batch = earlier.batch if earlier else args.batch or default_batch(len(self._training))
         wanted = Settings(
-            samples=args.steps * args.batch if args.steps else args.epochs * len(self._training),
-            batch=args.batch,
+            samples=args.steps * batch if args.steps else args.epochs * len(self._training),
+            batch=batch,
             micro_batch=args.micro_batch or 1,
-            lr=args.lr or (_LR_FULL if args.full else _LR_LORA),
+            lr=args.lr or default_rate(SMALLEST_BATCH if args.batch else batch, trains_all=args.full),
             rank=0 if args.full else args.rank,
             precision="float32" if args.full else args.precision or "auto",
             split=args.split)
@@ -93,7 +95,7 @@ class Preparation:
     def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
         """Returns the settings, whether the run fits on the devices, and an explanation."""
         task = Task(self._config, self._training.mean_len, self._training.longest, devices)
-        choice = choose(self._wanted(), task, earlier)
+        choice = choose(self._wanted(earlier), task, earlier)
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def gather_files(self, scratch: Path) -> Prepared:

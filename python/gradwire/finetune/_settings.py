@@ -12,6 +12,11 @@ _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto"
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
+SMALLEST_BATCH = 8  # of the defaults
+_LARGEST_BATCH = 32  # which eight machines can divide evenly
+_EPOCH_STEPS_MIN = 90  # that a larger batch must leave
+_LR_LORA, _LR_FULL = 5e-4, 5e-5
+
 
 class Settings(NamedTuple):
     samples: int  # of the whole run
@@ -41,6 +46,19 @@ class Settings(NamedTuple):
     @property
     def result(self) -> str:
         return "adapter" if self.rank else "model"
+
+
+def default_batch(samples: int) -> int:
+    """`samples` are those of one epoch."""
+    batch = SMALLEST_BATCH
+    while batch < _LARGEST_BATCH and samples >= 2 * batch * _EPOCH_STEPS_MIN:
+        batch *= 2
+    return batch
+
+
+def default_rate(batch: int, *, trains_all: bool) -> float:
+    """Adam's rate grows with the square root of the batch (Malladi et al. 2022, "On the SDEs and Scaling Rules")."""
+    return (_LR_FULL if trains_all else _LR_LORA) * math.sqrt(batch / SMALLEST_BATCH)
 
 
 def checked(fields: Any) -> Settings:

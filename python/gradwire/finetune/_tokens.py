@@ -5,6 +5,7 @@
 have a row for each sample: the positions of its first token and of the one after its last.
 """
 import math
+import os
 import tokenize
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,8 @@ from ..torch._lm._loss import IGNORED
 TOKENS, TRAINING, VALIDATION = FILES = "tokens.npy", "training.npy", "validation.npy"
 WORD, POSITION = np.dtype("<u4"), np.dtype("<i8")
 NO_TARGET = 1 << 31
+_SURVEYED, _COMPARED_WORDS = 64, 16  # samples in which openings are sought, and the words by which one is recognized
+_ROW_SAMPLES = 8  # that are taken to share the cost of an opening
 
 Pair = tuple[Tensor, Tensor]  # tokens, and the target of each: the next token or IGNORED
 
@@ -60,6 +63,26 @@ class TokenSamples:
         for epoch in range(len(self._order)):
             torch.randperm(epoch_len, generator=generator, out=self._order[epoch])
         self._order = self._order.flatten()[:count]
+
+    def _common_openings(self) -> set[tuple[int, ...]]:
+        """Returns the words with which so many samples begin that these often meet in a row."""
+        chosen = self._spans[::math.ceil(len(self._spans) / _SURVEYED)]
+        samples = sorted(self._words[start:end - 1].tolist() for start, end in chosen)
+        distance = math.ceil(len(samples) / _ROW_SAMPLES)
+        pairs = zip(samples, samples[distance:], strict=False)
+        return {tuple(os.path.commonprefix(pair)) for pair in pairs} - {()}
+
+    def costs(self, *, shares_openings: bool = True) -> NDArray[np.int64]:
+        """Returns about how many tokens each sample adds to a row, in the order of this data set."""
+        starts, lengths = self._spans[:, 0], self._spans[:, 1] - self._spans[:, 0] - 1
+        shared = np.zeros(len(lengths), np.int64)
+        for opening in sorted(self._common_openings() if shares_openings else (), key=len):
+            matching = np.flatnonzero(lengths >= len(opening))
+            for offset in range(len(opening) - 1, -1, -math.ceil(len(opening) / _COMPARED_WORDS)):
+                matching = matching[self._words[starts[matching] + offset] == opening[offset]]
+            shared[matching] = len(opening)
+        costs = np.asarray(lengths - shared * (_ROW_SAMPLES - 1) // _ROW_SAMPLES)
+        return costs if self._order is None else costs[self._order.numpy()]
 
     def dataset(self) -> Any:
         """For `collate`."""
