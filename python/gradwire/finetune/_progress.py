@@ -21,8 +21,10 @@ def duration_text(seconds: float) -> str:
 
 
 class Bar(Progress):
-    def __init__(self, is_shown: bool) -> None:
+    def __init__(self, is_shown: bool, closing_steps: float = 0) -> None:
+        """`closing_steps` is the work that follows the last step, in units of one step's time."""
         super().__init__(is_shown)
+        self._closing_steps = closing_steps
         self._terminal = sys.stderr if is_shown and sys.stderr.isatty() else None
         self._bar: tqdm | None = None
         self._first: tuple[float, int] | None = None  # the time and number of the first step, which is slower
@@ -54,7 +56,8 @@ class Bar(Progress):
         elif status.steps > self._first[1] and now - self._first[0] >= _MEASURED_S:
             self._is_estimated, step_s = True, (now - self._first[0]) / (status.steps - self._first[1])
             if (left := status.steps_total - status.steps) > 0:
-                log(f"a step takes {step_s:.2g} s, so the other {left} will take about {duration_text(left * step_s)}")
+                duration = duration_text((left + self._closing_steps) * step_s)
+                log(f"a step takes {step_s:.2g} s, so the other {left} will take about {duration}")
 
     def show(self, status: Position) -> None:
         if not self._is_estimated:
