@@ -20,6 +20,7 @@ MESSAGES = [
     {"type": "hello", "protocol": 1, "run": "0" * 16},
     {"type": "welcome", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
+    {"type": "model", "files": FILES},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
     {"type": "exited", "code": 0, "has_finished": True, "files": FILES},
 ]

@@ -63,7 +63,7 @@ class Command:
 class InThisProcess:
     """Replaces `Worker`, to save the time of importing transformers for each command."""
 
-    def __init__(self, _purpose):
+    def __init__(self, _purpose, _environment):
         self._held = None
 
     def create(self, factory, *arguments):
@@ -71,6 +71,15 @@ class InThisProcess:
 
     def call(self, method, *arguments):
         return getattr(self._held, method)(*arguments)
+
+    def preload(self, _load):
+        pass
+
+    def drop(self):
+        return 0
+
+    def become(self, *_):
+        return None
 
     def close(self):
         self._held = None

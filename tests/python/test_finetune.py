@@ -417,12 +417,12 @@ class Command(Case):
             for flags in (["--out", "model"], ["--out", ".", "--merge"], ["--out", ".", "--full"]):
                 self.assertEqual(command("finetune", "model", "chats.jsonl", *flags), 2)
             self.assertEqual(sys.stderr.getvalue().count("would change the base model"), 3)
-            Path("model/config.json").write_text('{"model_type": "own", "auto_map": {"AutoConfig": "code.Config"}}')
-            self.assertEqual(command("finetune", "model", "chats.jsonl"), 2)
-            self.assertIn("the model's type is own", sys.stderr.getvalue())
-            os.rename("model/config.json", "model/adapter_config.json")
-            self.assertRaisesRegex(InputError, "is an adapter", _files.read_config, "model")
         host.assert_not_called()
+        Path("model/config.json").write_text('{"model_type": "own", "auto_map": {"AutoConfig": "code.Config"}}')
+        self.assertEqual(command("finetune", "model", "chats.jsonl", "--listen", "127.0.0.1:0"), 2)
+        self.assertIn("the model's type is own", sys.stderr.getvalue())
+        os.rename("model/config.json", "model/adapter_config.json")
+        self.assertRaisesRegex(InputError, "is an adapter", _files.read_config, "model")
 
 
 if __name__ == "__main__":

@@ -51,6 +51,8 @@ def watch_steps(_):
     from torch.optim.optimizer import register_optimizer_step_post_hook
 
     def after_step(optimizer, *_):
+        if "GRADWIRE_JOIN" not in os.environ:  # the process is still preparing the job
+            return
         parameter = optimizer.param_groups[0]["params"][0]
         step = int(optimizer.state[parameter]["step"])
         print(f"took step {step} on {parameter.device}", flush=True)
@@ -61,8 +63,7 @@ def watch_steps(_):
 
 gc.set_threshold(200_000)  # speeds up the imports
 after_import("gradwire.cli.host", ignore_timing)
-if "GRADWIRE_JOIN" in os.environ:
-    after_import("torch", watch_steps)
+after_import("torch", watch_steps)
 '''
 
 

@@ -141,6 +141,22 @@ class Preparing(Case):
         joiners[0].expect(0, "only asked for a plan")
         self.assertFalse(Path("out").exists())
 
+    def test_a_cached_model_travels_before_the_data_is_read_and_the_joiner_learns_of_a_failure(self):
+        def tokenize(*_):
+            joiners[0].wait_for("(?s)the model has 2 files.*received ")
+            raise InputError("the data is bad")
+
+        def join(host):
+            joiners.append(self.start("a", "join", host.ticket.word()))
+
+        joiners = []
+        ModelFiles("some/model").find_all()
+        with (mock.patch.object(Host, "_print_ticket", join),
+              mock.patch.object(_preparation.Preparation, "tokenize", tokenize)):
+            self.command("some/model chats.jsonl", 2)
+        joiners[0].expect(1, "failed on the host before its job was ready")
+        self.check_no_strays("a")
+
     def test_a_run_keeps_its_revision(self):
         self.stop_after_steps("some/model chats.jsonl --revision main")
         HUB.push(SECOND, tiny_llama())
@@ -227,6 +243,7 @@ class Processes(Case):
         host.wait_for("waiting for a further machine")
         small = self.start("small", "join", "--memory", "150MiB", host.ticket())
         host.wait_for("(?s)has connected.*waiting for a further machine")
+        small.wait_for("(?s)the model has 2 files.*received ")  # although there is no plan yet
         large = self.start("large", "join", host.ticket(), environment=self.customized("bare", WITHOUT_QUANTIZER))
         large.wait_for("starting 1 member")
         peak_kib = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{host.process.pid}/status").read_text())[1])

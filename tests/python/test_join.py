@@ -265,6 +265,20 @@ class CommandTest(JoinCase):
         for log in (joiner.log(), host_log.getvalue()):
             self.assertRegex(log, r"Mock \(device 0\) of \S+ cannot help")
 
+    def test_a_machine_that_cannot_help_stops_receiving_the_model(self):
+        def serve_nothing(*_):
+            host._roster.job = Settings(8, 8, 1, 0.01, 8, least_memory={"cpu": 4 << 30})._asdict(), {}
+            wait_until(lambda: not host._roster.joiners())
+
+        self.write({"weights": bytes(1000)})
+        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        with (contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO()),
+              mock.patch.object(_link.Link, "serve", serve_nothing), Host(args, "finetune", self.root / "out") as host):
+            host.offer_model({"model/model.safetensors": self.root / "host/weights"})
+            joiner = self.start("a", "join", "--memory", "1M", host.ticket.word(),
+                                environment={"CUDA_VISIBLE_DEVICES": ""})
+            joiner.expect(2, "receiving 1000 B", "cannot help")
+
     def test_a_folder_over_the_limit_is_refused(self):
         self.write({"t.py": "", "data/x": bytes(3000)})
         self.start("host", "run", *LOOPBACK, "--max-size", "2K", "t.py").expect(2, "limit is 2.0 KiB", "data (2.9 KiB)")

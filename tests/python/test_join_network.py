@@ -39,10 +39,12 @@ torch.save(model.state_dict(), "model.pt")
 PACE = """
 import os, sys, time
 
-if "gradwire.finetune._member" in sys.orig_argv:
+if "gradwire.cli._" in " ".join(sys.orig_argv):
     from torch.optim.optimizer import register_optimizer_step_post_hook
 
     def pace(optimizer, *_):
+        if "GRADWIRE_JOIN" not in os.environ:
+            return
         print(f"took step {int(next(iter(optimizer.state.values()))['step'])}", flush=True)
         time.sleep(0 if os.path.exists(os.environ["END"]) else 0.5)
 

@@ -34,20 +34,22 @@ class Case(unittest.TestCase):
 
 
 class WithoutUsableGpu(Case):
-    def survey(self, files, build, warning=""):
+    def survey(self, files, build, warning="", has_driver=False):
         """Returns whether PyTorch was asked, which lists no GPU, and the log."""
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for name, text in files.items():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).write_text(text)
         probe = mock.Mock(return_value={"kind": "", "gpus": [], "warning": warning})
-        with (mock.patch.multiple(_gpus, _ROOT=root, _probe=probe, _torch_build=lambda: build),
+        with (mock.patch.multiple(_gpus, _ROOT=root, _probe=probe, _torch_build=lambda: build,
+                                  _has_cuda_driver=lambda: has_driver),
               contextlib.redirect_stderr(io.StringIO()) as log):
             self.assertEqual([device.kind for device in this_machine().devices], ["cpu"])
         return probe.called, log.getvalue()
 
     def test_pytorch_is_asked_only_where_it_may_find_a_gpu(self):
-        self.assertEqual(self.survey({}, "cuda"), (True, ""))
+        self.assertEqual(self.survey({}, "cuda"), (False, ""))
+        self.assertEqual(self.survey({}, "cuda", has_driver=True), (True, ""))
         self.assertEqual(self.survey({"dev/dri/renderD128": ""}, "cpu"), (False, ""))
         self.assertEqual(self.survey({"dev/dxg": ""}, "cuda"), (True, ""))
         self.assertEqual(self.survey(WITH_DRIVER, None), (False, ""))

@@ -24,8 +24,10 @@ from ..finetune._settings import Settings, from_record
 from ..finetune._summary import summary_lines
 from ._consent import QUANTIZER, require_quantizer
 from ._finetune_arguments import add_arguments as add_arguments
+from ._head_start import HeadStart
 from ._kinds import FINETUNE
 from ._machine import Machine, this_machine
+from ._member_program import import_libraries, lasting_objects
 from ._stored_run import Record, StoredRun
 from ._usable import Usable, apply_memory_limit
 from ._worker import Worker
@@ -65,13 +67,18 @@ def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
 
 def _open_preparation(args: argparse.Namespace, revision: str | None) -> object:
     """Runs in the child process."""
-    from ..torch._internals import require_torch, require_transformers
+    with lasting_objects():
+        from ..torch._internals import require_torch, require_transformers
 
-    require_torch("gradwire finetune")
-    require_transformers("gradwire finetune", peft=True)
-    from ..finetune._preparation import Preparation
+        require_torch("gradwire finetune")
+        require_transformers("gradwire finetune", peft=True)
+        from ..finetune._preparation import Preparation
 
     return Preparation(args, revision)
+
+
+def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
+    return {f"{folder}/{name}": path for name, path in files.items()}
 
 
 class _Command:
@@ -86,10 +93,12 @@ class _Command:
         self._begun = record if record and stored.has_taken_steps(record) else None
         # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
         self._machine = this_machine()
-        self._preparation = Worker("prepares the job")
+        self._head_start = HeadStart(self._machine)
+        self._preparation = Worker("prepares the job", self._head_start.first_environment())
 
     def close(self) -> None:
         self._preparation.close()
+        self._head_start.close()
 
     def _open_model(self) -> list[Any]:
         """Returns the run's identity."""
@@ -99,6 +108,10 @@ class _Command:
         if commit := commit_in(identity, self._args.model):
             log(f"using revision {commit} of {self._args.model}")
         return identity
+
+    def _tokenize(self, scratch: Path) -> None:
+        self._preparation.preload(import_libraries)
+        self._preparation.call("tokenize", scratch)
 
     def _plan(self, machines: list[Machine], stored: dict[str, Any] | None) -> tuple[Settings, bool, str]:
         devices = [device for machine in machines for device in machine.devices]
@@ -121,7 +134,7 @@ class _Command:
         elif self._begun:
             log(f"warning: {self._out} holds a different unfinished run, so this one needs a different --out")
         with tempfile.TemporaryDirectory(prefix="gradwire-") as scratch:
-            self._preparation.call("tokenize", Path(scratch))
+            self._tokenize(Path(scratch))
             machines = self._machines_for_plan(Path(scratch))
             settings, fits, explanation = self._plan(machines, stored)
         _print(explanation)
@@ -160,14 +173,20 @@ class _Command:
         with Host(args, FINETUNE, out, self._open_model(), _ANNOUNCED, self._upgrade) as host:
             if not host.earlier_settings:
                 host.remember(revision=args.revision)
-            self._preparation.call("tokenize", host.scratch)
+            if not host.has_trained():
+                host.offer_model(_below("model", self._preparation.call("files_at_hand")))
+                self._head_start.begin(range(1, len(self._machine.devices)))
+            self._tokenize(host.scratch)
             settings = self._settle(host)
             prepared: Prepared = self._preparation.call("gather_files", host.scratch)
-            self._preparation.close()
+            self._head_start.adopt(self._preparation)
+            usable = Usable(self._machine, FINETUNE, settings._asdict())
+            self._head_start.keep_only([] if host.has_trained() else usable.indices)
 
-            files = {f"model/{name}": path for name, path in prepared.model_files.items()}
-            files |= {f"data/{name}": path for name, path in prepared.data_files.items()}
-            if code := host.run(Job(settings._asdict(), files, complete=lambda: complete(args, out, prepared))):
+            files = _below("model", prepared.model_files) | _below("data", prepared.data_files)
+            job = Job(settings._asdict(), files, complete=lambda: complete(args, out, prepared),
+                      takeover=self._head_start.take)
+            if code := host.run(job):
                 return code
         if args.merge and settings.precision == "nf4":
             log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")

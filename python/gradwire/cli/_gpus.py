@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """Finds the GPUs that members can use, and explains the others, without importing PyTorch into this process."""
 import contextlib
+import ctypes
+import importlib.metadata
 import importlib.util
 import json
 import os
@@ -59,13 +61,30 @@ def _torch_build() -> str | None:
     return next((kind for kind in ("cuda", "hip", "xpu") if versions.get(kind)), "cpu")
 
 
+def _has_cuda_driver() -> bool:
+    """CUDA reaches every GPU through this library, also where there are no device files."""
+    try:
+        ctypes.CDLL("libcuda.so.1")
+    except OSError:
+        return False
+    return True
+
+
+def _has_device_plugin() -> bool:
+    plugins = importlib.metadata.entry_points(group="torch.backends")
+    return any(not plugin.module.startswith("gradwire.") for plugin in plugins)
+
+
 def _may_find_gpu(build: str) -> bool:
     """Saves the seconds of importing a PyTorch that cannot find one. Missing device files prove nothing."""
     values = [os.environ[name] for name in (_INTEL_SELECTORS if build == "xpu" else _SELECTORS) if name in os.environ]
     if any(value not in ("", _NO_GPU) for value in values):
         return True
-    is_hidden = build == "cuda" and "CUDA_VISIBLE_DEVICES" in os.environ
-    return build != "cpu" and not is_hidden
+    if build != "cuda":
+        return build != "cpu"
+    if "CUDA_VISIBLE_DEVICES" in os.environ:
+        return False
+    return _exists(*_NVIDIA_FILES, "dev/dxg") or _has_cuda_driver() or _has_device_plugin()
 
 
 def _probe() -> dict[str, Any]:

@@ -20,6 +20,7 @@ from . import STOPPED, _records
 from ._consent import QUANTIZER, check_packages, confirm, require_quantizer
 from ._dialling import reach
 from ._fetch import Fetch, Source
+from ._head_start import HeadStart
 from ._job_directory import JobDirectory
 from ._kinds import FINETUNE, KINDS, RUN, prepare, script_command
 from ._link import Link, Server, dial, dial_all
@@ -34,6 +35,7 @@ from ._usable import Usable, add_memory_argument, apply_memory_limit
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone
 _TICKET_MAX = 8192
+_HEAD_START_MIN = 1 << 20  # bytes of a job; a smaller one arrives before a process has started
 _FINISHED = "the run of this ticket has finished"
 
 
@@ -62,7 +64,10 @@ class _Joiner:
         if not (directory / "instance").exists():  # the host knows a repeated command by it
             write_private(directory / "instance", secrets.token_hex(8))
         self._machine, self._instance = this_machine(), (directory / "instance").read_text()
-        self.members = Members(processes, directory)
+        self.head_start = HeadStart(self._machine)
+        self.members = Members(processes, directory, self.head_start.take)
+        self._announced: Message | None = None  # the job, once it has arrived on this connection
+        self._verified: set[Entry] = set()  # the model's files that were fetched before that job
         self._started: tuple[object, Manifest] | None = None  # the settings and files that the members were given
         self._accepted: tuple[object, Manifest] | None = None
         self._fetched: set[Entry] = set()  # for all jobs of this command
@@ -91,6 +96,7 @@ class _Joiner:
                 except Disconnected:
                     if self._outcome and not (self._outcome == "finished" and self._has_result()):
                         return self._conclude(self._wait_for_members())
+                    self.head_start.close()
                     log("lost the host; waiting for it to come back. Press Ctrl-C to leave")
                     self._outcome, wait_s = None, _RETURN_S
                     time.sleep(POLL_S)
@@ -114,7 +120,12 @@ class _Joiner:
         return message
 
     def _check_running(self) -> None:
-        self._next(0)
+        """Is called during transfers. A job that arrives meanwhile may show that this machine cannot help."""
+        if self._announced:
+            self._next(0)
+        elif job := self._next(0, "job"):
+            self._announced = job
+            self._check_can_help(job["settings"])
         if self._outcome:
             raise _Ended
 
@@ -130,16 +141,35 @@ class _Joiner:
         self._link.send("ready", instance=self._instance, machine=self._machine, port=port)
         log(f"connected to {self._address.host}")
 
+    def _fetch_model(self, message: Message) -> None:
+        manifest = parse_manifest(message["files"], allows_code=False)
+        if self._kind != FINETUNE or self._started or self._has_result():
+            return
+        self.head_start.begin(range(len(self._machine.devices)))
+        self._fetch(manifest, [], "the model")
+        self._verified = set(manifest.values())
+
+    def _await_job(self) -> Message | None:
+        """Returns None if the host ends the run first."""
+        self._announced, self._verified = None, set()
+        with contextlib.suppress(_Ended):
+            while not self._announced and not self._outcome:
+                message = self._next(POLL_S, "job", "model")
+                if message and message["type"] == "model":
+                    self._fetch_model(message)
+                else:
+                    self._announced = message
+        return None if self._outcome else self._announced
+
     def _take_part(self) -> int:
-        job = None
-        while not job and not self._outcome:
-            job = self._next(POLL_S, "job")
+        job = self._await_job()
         if job and self.members.exit_code() is not None and self._has_result():
             self._report(0)  # starting again would replace it
             job = job if self._kind == RUN else None  # finetune has only one result
         with contextlib.suppress(_Ended):
             if job:
                 self._start(job)
+        self.head_start.close()
         self._link.send("working")
         code = self._wait_for_members(lambda: self._next(POLL_S))
         self._report(code)
@@ -179,7 +209,7 @@ class _Joiner:
 
         return connect
 
-    def _fetch(self, manifest: Manifest, peers: list[str]) -> None:
+    def _fetch(self, manifest: Manifest, peers: list[str], subject: str = "the job") -> None:
         total = total_size(manifest)
         if total > self._args.max_size:
             raise InputError(f"the job's files have {size_text(total)}; --max-size is {size_text(self._args.max_size)}")
@@ -187,9 +217,10 @@ class _Joiner:
         if (overall := sum(entry.size for entry in self._fetched)) > self._args.max_size:
             raise InputError(f"the host has changed the job, and the files of all its versions have "
                              f"{size_text(overall)}; --max-size is {size_text(self._args.max_size)}")
-        with Fetch(manifest, cache_directory(), self._check_running) as fetch:
+        unverified = {name: entry for name, entry in manifest.items() if entry not in self._verified}
+        with Fetch(unverified, cache_directory(), self._check_running) as fetch:
             left, start = fetch.left(), time.monotonic()
-            log(f"the job has {counted(len(manifest), 'file')} of {size_text(total)}; "
+            log(f"{subject} has {counted(len(manifest), 'file')} of {size_text(total)}; "
                 + (f"receiving {size_text(left)}" if left else "all are cached"))
             reached = dial_all(peers[:PEERS_MAX] if left else [], self._key_file, _PEER_DIAL_S)
             fetch.run([self._source(address, link) for address, link in reached if isinstance(link, Link)],
@@ -205,8 +236,7 @@ class _Joiner:
         if not usable.indices:
             remedy = "Raise --memory or free some memory" if self._args.memory else "Free some memory"
             raise InputError(f"{'; '.join(usable.refusals)}. {remedy}, and join again")
-        for refusal in usable.refusals:
-            log(refusal)
+        self.head_start.keep_only(usable.indices)
         if self._kind == FINETUNE and settings["precision"] == "nf4":
             if self._quantizer_version:
                 check_packages({"version": own_version(), "packages": {QUANTIZER: self._quantizer_version}})
@@ -222,6 +252,10 @@ class _Joiner:
         self.members.stop()
         command = script_command(job["settings"], manifest) if self._kind == RUN else None
         usable = self._check_can_help(job["settings"])
+        for refusal in usable.refusals:
+            log(refusal)
+        if self._kind == FINETUNE and total_size(manifest) >= _HEAD_START_MIN:
+            self.head_start.begin(usable.indices)
         self._fetch(manifest, job["peers"])
         files = {name: cache_path(entry.digest) for name, entry in manifest.items()}
         if command and identity != self._accepted:
@@ -274,6 +308,10 @@ class _Joiner:
             self._job.clean(self._kind, self._delivered)
             log("the run has finished; its result is on the host" if self._started else _FINISHED)
             return 0
+        if self._outcome == "failed" and not self._announced and not self._started:
+            log("the run has failed on the host before its job was ready; the host shows why. Once that is fixed, "
+                "join with the ticket that it prints")
+            return 1
         reason = {None: "this machine has left the run", "stopped": "the host has stopped the run"}
         log(f"{reason.get(self._outcome, 'the run has failed on the host')}; the same command joins it again")
         return 1 if self._outcome not in reason else STOPPED
@@ -313,6 +351,7 @@ def main(args: argparse.Namespace) -> int:
     with lock, contextlib.closing(Processes(lock)) as processes, contextlib.ExitStack() as stack:
         stack.callback(functools.partial((directory / "key").unlink, missing_ok=True))
         joiner = _Joiner(args, ticket, directory, processes)
+        stack.callback(joiner.head_start.close)
         stack.callback(joiner.members.stop)
         try:
             return joiner.run()

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from ..errors import InputError
 
 FINETUNE, RUN = KINDS = "finetune", "run"
+OFFLINE = {"HF_HUB_OFFLINE": "1"}  # so that a config cannot make transformers fetch code from the hub
 _ADAPTER_RESULT = r"report\.json|adapter/(adapter_config\.json|adapter_model\.safetensors)"
 _MODEL_RESULT = (r"report\.json|model/((generation_)?config\.json|model\.safetensors(\.index\.json)?"
                  r"|model-[0-9]+-of-[0-9]+\.safetensors)")
@@ -84,6 +85,4 @@ def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping
     if kind == RUN:
         return Launch([sys.executable, *script_command(settings, files)], root, {})
     (directory / "settings.json").write_text(json.dumps(settings))
-    # Offline, a config cannot make transformers fetch code from the hub.
-    return Launch([sys.executable, "-P", "-m", "gradwire.finetune._member", str(directory)], directory,
-                  {"HF_HUB_OFFLINE": "1"})
+    return Launch([sys.executable, "-P", "-m", "gradwire.cli._member_program", str(directory)], directory, OFFLINE)

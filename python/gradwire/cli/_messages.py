@@ -20,6 +20,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "refused": {"reason": str},
     "ready": {"instance": str, "machine": list, "port": int},
     "waiting": {"text": str},
+    "model": {"files": dict},
     "job": {"settings": dict, "files": dict, "peers": [str]},
     "working": {},
     "exited": {"code": int, "has_finished": bool, "files": dict},

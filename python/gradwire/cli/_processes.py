@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
@@ -23,6 +23,8 @@ _LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADD
 TICKET_VARIABLE = "GRADWIRE_TICKET"
 
 Process = subprocess.Popen[bytes]
+# Takes a device's index, a folder and an environment. Returns a process that has now become that member, if it has one.
+Takeover = Callable[[int, Path, Mapping[str, str]], Process | None]
 
 
 def try_lock(directory: Path) -> IO[str] | None:
@@ -46,6 +48,14 @@ def write_private(path: Path, text: str) -> None:
     partial.replace(path)
 
 
+def inherited_environment() -> dict[str, str]:
+    """Returns those of the command's variables that a member gets."""
+    inherited = {name: value for name, value in os.environ.items() if name not in (*_LAUNCHER, TICKET_VARIABLE)}
+    if search := inherited.get("PYTHONPATH"):  # a relative entry would be searched among the received files
+        inherited["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search.split(os.pathsep)))
+    return inherited
+
+
 class Processes:
     """Each child has a session of its own, so Ctrl-C reaches only this process, which passes it on once."""
 
@@ -65,6 +75,10 @@ class Processes:
 
     def start(self, command: Sequence[str | Path], if_orphaned: int, **options: Any) -> Process:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, **options)
+        return self.adopt(process, if_orphaned)
+
+    def adopt(self, process: Process, if_orphaned: int) -> Process:
+        """The process must be a child with a session of its own."""
         self._running.append(process)
         self._tell_keeper(process, if_orphaned)
         return process
@@ -111,9 +125,9 @@ class Processes:
 class Members:
     """One process for each of the machine's usable devices."""
 
-    def __init__(self, processes: Processes, directory: Path) -> None:
+    def __init__(self, processes: Processes, directory: Path, takeover: Takeover | None = None) -> None:
         """`directory` is private to this command."""
-        self._processes, self._directory = processes, directory
+        self._processes, self._directory, self._takeover = processes, directory, takeover
         self.all: list[Process] = []
         self._late: list[Process] = []
         self._stopped: list[Process] = []
@@ -125,16 +139,17 @@ class Members:
     def start(self, command: Sequence[str | Path], folder: Path, machine: Machine, added: Mapping[str, str],
               devices: Sequence[int]) -> None:
         """`devices` has the indices of the machine's devices that get a member."""
-        inherited = {name: value for name, value in os.environ.items() if name not in (*_LAUNCHER, TICKET_VARIABLE)}
-        if search := inherited.get("PYTHONPATH"):  # a relative entry would be searched among the received files
-            inherited["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, search.split(os.pathsep)))
+        inherited = inherited_environment()
         self.all, self._late, self._late_time = [], [], None
         environments = device_environments(machine)
         for index, device in enumerate(devices):
             self._marker(index).unlink(missing_ok=True)
             own = {"GRADWIRE_LOCAL_MEMBER": str(index), _finished.VARIABLE: str(self._marker(index))}
-            self.all.append(self._processes.start(command, signal.SIGTERM, cwd=folder,
-                                                  env={**inherited, **added, **environments[device], **own}))
+            environment = {**inherited, **added, **environments[device], **own}
+            if self._takeover and (process := self._takeover(device, folder, environment)):
+                self.all.append(self._processes.adopt(process, signal.SIGTERM))
+            else:
+                self.all.append(self._processes.start(command, signal.SIGTERM, cwd=folder, env=environment))
 
     def note_run_finished(self) -> None:
         """Members that have not taken part in the end are killed soon."""

@@ -50,6 +50,7 @@ class Roster:
         self._joiners: dict[str, Joiner] = {}  # by instance, in order of arrival
         self._lock = threading.Lock()
         self.waiting_text = "the host is preparing the job"
+        self.model: Manifest = {}  # the files that machines may fetch before the job is ready
         self.job: tuple[dict[str, Any], Manifest] | None = None
         self.outcome: str | None = None  # "finished", "stopped", "failed" or "planned"
         self.has_failure = False  # of a joiner's member
@@ -117,6 +118,7 @@ class Roster:
 
     def _converse(self, joiner: Joiner) -> None:
         link, text, has_job, outcome = joiner.link, "", False, None
+        has_model = False
         while True:
             if outcome != self.outcome:
                 link.send("ended", outcome=(outcome := self.outcome))
@@ -125,6 +127,9 @@ class Roster:
                     log(refusal)
                 link.send("job", settings=self.job[0], files=self.job[1], peers=self._peers(joiner))
                 has_job = True
+            elif not outcome and not has_job and not has_model and self.model:
+                link.send("model", files=self.model)
+                has_model = True
             elif not outcome and not has_job and text != self.waiting_text:
                 link.send("waiting", text=(text := self.waiting_text))
             message = link.poll(POLL_S, "working", "exited")

@@ -1,20 +1,22 @@
 # SPDX-License-Identifier: MIT
-"""Keeps an object in a child process, so that the memory of its libraries is returned when its work is done.
+"""Keeps an object in a child process, so that the command itself never imports its libraries.
 
 Calls and their results are pickled over a socket pair that only these two processes have.
 """
 import contextlib
+import gc
 import os
 import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection, Pipe
-from typing import Any
+from typing import Any, NoReturn
 
+from .._host_memory import resident_bytes, trim_heap
 from ..errors import Error
-from ._processes import ending_text
+from ._processes import Process, ending_text
 
 _CHILD = f"import sys, {__name__} as worker; worker.serve(*map(int, sys.argv[1:]))"
 
@@ -22,19 +24,20 @@ _CHILD = f"import sys, {__name__} as worker; worker.serve(*map(int, sys.argv[1:]
 class Worker:
     """The child has a session of its own, so Ctrl-C reaches only the parent, which must then call `close`."""
 
-    def __init__(self, purpose: str) -> None:
+    def __init__(self, purpose: str, environment: Mapping[str, str] | None = None) -> None:
         """`purpose` completes "the process that" in an error message."""
         self._purpose = purpose
+        self._is_owned = True
         self._calls, child_calls = Pipe()
-        child_watch, self._watch = Pipe(duplex=False)  # carries nothing; the child only sees it close
+        child_watch, self._watch = Pipe(duplex=False)  # the child ends if this closes without a message
         with child_calls, child_watch:
             descriptors = [child_calls.fileno(), child_watch.fileno()]
             self._process = subprocess.Popen([sys.executable, "-P", "-u", "-c", _CHILD, *map(str, descriptors)],
-                                             pass_fds=descriptors, start_new_session=True)
+                                             pass_fds=descriptors, start_new_session=True, env=environment)
 
-    def _request(self, target: str | Callable[..., object], arguments: tuple[object, ...]) -> Any:
+    def _request(self, verb: str, *arguments: object) -> Any:
         try:
-            self._calls.send((target, arguments))
+            self._calls.send((verb, arguments))
             result = self._calls.recv()
         except (EOFError, ConnectionError):
             self.close()
@@ -45,15 +48,32 @@ class Worker:
 
     def create(self, factory: Callable[..., object], *arguments: object) -> None:
         """Makes the object in the child."""
-        self._request(factory, arguments)
+        self._request("create", factory, *arguments)
 
     def call(self, method: str, *arguments: object) -> Any:
         """Calls a method of the object. An Error or OSError in the child is raised here."""
-        return self._request(method, arguments)
+        return self._request("call", method, *arguments)
+
+    def preload(self, load: Callable[[], None]) -> None:
+        """Has the child call `load`, and does not wait for that."""
+        with contextlib.suppress(ConnectionError):  # the next request reports it
+            self._calls.send(("preload", (load,)))
+
+    def drop(self) -> int:
+        """Frees the object. Returns the bytes by which the child is still larger than after `preload`."""
+        return int(self._request("drop"))
+
+    def become(self, main: Callable[..., NoReturn], *arguments: object) -> Process | None:
+        """Has the child run `main`. Returns the process, which the caller must end, or None if it has died."""
+        with contextlib.closing(self), contextlib.suppress(ConnectionError):
+            self._calls.send(("become", (main, *arguments)))
+            self._watch.send(None)
+            self._is_owned = False
+        return None if self._is_owned else self._process
 
     def close(self) -> None:
         """Ends the child, and whatever it has started. It may be called again."""
-        if self._process.returncode is None:
+        if self._is_owned and self._process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
@@ -61,27 +81,53 @@ class Worker:
         self._watch.close()
 
 
+class _Child:
+    """Carries out the methods of `Worker` that have the same names."""
+
+    def __init__(self) -> None:
+        self._held: object = None
+        self._loaded_bytes = 0
+
+    def create(self, factory: Callable[..., object], *arguments: object) -> None:
+        self._held = factory(*arguments)
+
+    def call(self, method: str, *arguments: object) -> object:
+        return getattr(self._held, method)(*arguments)
+
+    def preload(self, load: Callable[[], None]) -> None:
+        load()
+        self._loaded_bytes = resident_bytes()
+
+    def drop(self) -> int:
+        self._held = None
+        gc.collect()
+        trim_heap()
+        return resident_bytes() - self._loaded_bytes
+
+    def become(self, main: Callable[..., NoReturn], *arguments: object) -> None:
+        main(*arguments)
+
+
 def _end_with_parent(descriptor: int) -> None:
-    os.read(descriptor, 1)
-    os.killpg(os.getpid(), signal.SIGKILL)
+    if not os.read(descriptor, 1):
+        os.killpg(os.getpid(), signal.SIGKILL)
 
 
 def serve(calls_descriptor: int, watch_descriptor: int) -> None:
     """The child's main function."""
     threading.Thread(target=_end_with_parent, args=[watch_descriptor], daemon=True).start()
     calls = Connection(calls_descriptor)
-    held = None
+    child = _Child()
     while True:
         try:
-            target, arguments = calls.recv()
+            verb, arguments = calls.recv()
         except (EOFError, ConnectionError):
             return
-        result = None
+        if verb in ("preload", "become"):  # these have no answer
+            getattr(child, verb)(*arguments)
+            continue
         try:
-            if isinstance(target, str):
-                result = getattr(held, target)(*arguments)
-            else:
-                held = target(*arguments)
+            result = getattr(child, verb)(*arguments)
         except Error as error:
             result = error
         except OSError as error:

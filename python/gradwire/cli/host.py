@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -24,9 +25,9 @@ from ._folder import regular_files
 from ._kinds import FINETUNE, RUN, Launch, finetune_result, prepare, script_command
 from ._link import Server, own_hosts
 from ._machine import Machine, installed_version, this_machine
-from ._manifest import check_names, offer_all
+from ._manifest import Manifest, check_names, offer_all
 from ._messages import encode
-from ._processes import POLL_S, Members, Process, Processes, ending_text, write_private
+from ._processes import POLL_S, Members, Process, Processes, Takeover, ending_text, write_private
 from ._roster import MACHINES_MAX, Roster, Welcome
 from ._stored_run import StoredRun, Upgrade
 from ._ticket import ADDRESSES_MAX, Address, Ticket
@@ -48,6 +49,7 @@ class Job:
     has_result: bool = True  # a member writes one into result/
     folder: Path | None = None  # of a script, in which the host's own members run
     complete: Callable[[], None] = lambda: None  # works on the result; until it has returned, the run can be resumed
+    takeover: Takeover | None = None  # supplies members that have started early
 
 
 def _machine_count(text: str) -> int:
@@ -92,6 +94,7 @@ class Host:
         self._key_file = self._private / "key"
         self._machines: list[Machine] = []
         self._next_step_poll = 0.0
+        self._hashing: threading.Thread | None = None  # of the files that are offered before the job
         self._stack = contextlib.ExitStack()
 
     @staticmethod
@@ -192,6 +195,24 @@ class Host:
         log(f"to add a machine, run this on it. It must reach UDP ports {first.port} and {first.port + 1} of "
             f"{' or '.join(address.host for address in self.ticket.addresses)}. Keep the ticket secret.")
         print(f"gradwire join {self.ticket.word()}", flush=True)
+
+    def offer_model(self, files: Mapping[str, Path]) -> None:
+        """Lets machines receive these files of the job while the rest is being prepared. It returns at once."""
+        def offer() -> None:
+            with contextlib.suppress(OSError):  # `_offer_job` then reads the files again, and reports it
+                self._roster.model = offer_all(self._private / "offered", files)
+
+        check_names(files, allows_code=False)
+        self._hashing = threading.Thread(target=offer, daemon=True)
+        self._hashing.start()
+
+    def _offer_job(self, job: Job) -> Manifest:
+        if self._hashing:
+            self._hashing.join()
+        early = self._roster.model
+        rest = {name: path for name, path in job.files.items() if name not in early}
+        entries = early | offer_all(self._private / "offered", rest)
+        return {name: entries[name] for name in job.files}
 
     def wait_for_machines(self, count: int, own: Machine | None = None) -> list[Machine]:
         """This machine, `own`, comes first. The run starts once the members of all these have joined."""
@@ -319,11 +340,11 @@ class Host:
             self.remember(is_finished=False, is_done_here=False)
         for name in self._roster.ledger.owing():  # the others may not take part this time
             self._roster.ledger.set_owing(name, False)
-        members = Members(self._processes, self._private)
+        members = Members(self._processes, self._private, job.takeover)
         coordinator, code = self._start_coordinator(job), 1
         try:
             self._start_members(job, members)
-            manifest = offer_all(self._private / "offered", job.files)
+            manifest = self._offer_job(job)
             encode("job", settings=job.settings, files=manifest, peers=[])  # raises here if it is too long
             self._roster.job = job.settings, manifest
             code = self._supervise(coordinator, members)

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: MIT
-"""One member of `gradwire finetune`: python -m gradwire.finetune._member JOB_DIRECTORY.
+"""One member of `gradwire finetune`, which works in a job's directory.
 
 Everything in that directory may come from a different machine.
 """
 import functools
+import importlib
 import json
 import math
 import os
 import shutil
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -51,6 +51,8 @@ class _Member:
         self._device = _devices.current()
         _devices.limit_memory(self._device)
         repeat_heads_without_flash()
+        if self.settings.precision == "nf4":  # now, so that the plan counts its memory
+            importlib.import_module("bitsandbytes")
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
         self._progress = Bar(self._is_first_here)
 
@@ -147,7 +149,3 @@ def main(directory: Path) -> int:
     except KeyboardInterrupt:
         return 4
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1])))

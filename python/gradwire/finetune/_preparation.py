@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The host's work before a run that needs PyTorch and transformers. The command does it in a process that ends."""
+"""The host's work before a run that needs PyTorch and transformers. The command does it in a child process."""
 import argparse
 import shutil
 from collections.abc import Sequence
@@ -24,14 +24,13 @@ from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
 class Preparation:
     """Call the public methods in their order. Only the last one downloads weights.
 
-    Their results go to a process without PyTorch, so they must hold no type from a module that imports it.
+    The ticket waits for those before `tokenize`, so they must not import transformers. All results go to a process
+    without PyTorch, so they must hold no type from a module that imports it.
     """
 
     def __init__(self, args: argparse.Namespace, revision: str | None) -> None:
         self._args = args
         self._model = ModelFiles(args.model, revision)
-        self._config = self._model.read_config()
-        self._tokenizer = self._model.load_tokenizer()
         self._directory = self._model.find_config().parent
 
     def check_out(self, out: Path) -> None:
@@ -53,6 +52,13 @@ class Preparation:
             files = {}  # a plan needs no weights
         return identity_of(self._args, local_model(files.values()))
 
+    def files_at_hand(self) -> dict[str, Path]:
+        """Returns the model's files for the job if none has to be downloaded, and otherwise nothing."""
+        try:
+            return ModelFiles(self._args.model, self._model.commit, downloads=False).find_all()
+        except InputError:
+            return {}
+
     def _write_tokens(self) -> dict[str, Any]:
         args = self._args
         had_template = bool(self._tokenizer.chat_template)
@@ -62,6 +68,8 @@ class Preparation:
 
     def tokenize(self, scratch: Path) -> None:
         """A run that resumes keeps its tokens, since some chat templates write the date."""
+        self._config = self._model.read_config()
+        self._tokenizer = self._model.load_tokenizer()
         self._data = scratch / "data"
         report_path = self._data / "report.json"
         if not report_path.exists():

@@ -6,12 +6,15 @@ result as one that resumes.
 """
 import os
 import signal
+import sys
 import time
 
 STOP = 4
 
 
 def interrupt(optimizer, *_):
+    if "GRADWIRE_LOCAL_MEMBER" not in os.environ:
+        return
     if not any(state["step"] == STOP for state in optimizer.state.values()):
         return
     for parameter in optimizer.state:
@@ -20,7 +23,8 @@ def interrupt(optimizer, *_):
     time.sleep(2)  # for the command to pass the signal on
 
 
-if "GRADWIRE_LOCAL_MEMBER" in os.environ:
+# The process that prepares the job may become a member.
+if "GRADWIRE_LOCAL_MEMBER" in os.environ or "gradwire.cli._worker" in " ".join(sys.orig_argv):
     from torch.optim.optimizer import register_optimizer_step_post_hook
 
     register_optimizer_step_post_hook(interrupt)
