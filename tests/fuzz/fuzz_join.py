@@ -11,7 +11,7 @@ import zlib
 
 from gradwire import InputError
 from gradwire import _terminal
-from gradwire.cli import _kinds, _manifest, _messages
+from gradwire.cli import _kinds, _manifest, _messages, _shared_validation
 from gradwire.cli._ticket import Address, Ticket
 
 TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])
@@ -22,6 +22,7 @@ MESSAGES = [
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
     {"type": "model", "files": FILES},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
+    {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2]},
     {"type": "exited", "code": 0, "has_finished": True, "files": FILES},
 ]
 PARTS = ["", "/", "..", ".", "a", "d", "t.py", "\0", "\x1b", "\n", "\ud800", "\u202e", "\\", "x" * 300, "-c"]
@@ -80,6 +81,9 @@ def message(rng):
                               *(seed["type"] for seed in MESSAGES))
     if parsed["type"] == "ready":
         assert _manifest.name_problem(_messages.parse_machine(parsed["machine"]).name, allows_code=False) is None
+    if parsed["type"] == "figure":
+        index, figure = _shared_validation.parse_figure(parsed, 2)
+        assert index in (0, 1) and type(figure.loss) is float and all(type(token) is int for token in figure.answer)
     if parsed["type"] == "job":
         command = _kinds.script_command(parsed["settings"], check_manifest(parsed["files"]))
         assert not command[0].startswith("-") and _terminal.plain(" ".join(command)).isprintable()

@@ -383,9 +383,28 @@ class Command(Case):
         assert_close(reports[0], reports[1], rtol=0, atol=1e-4)
 
     @forked
+    def test_pieces_that_were_abandoned_and_repeated_add_up_to_the_loss_of_transformers(self):
+        def share(name, count, compute):
+            self.assertGreater(count, 4)
+            for index in range(count):
+                self.assertRaises(EOFError, compute, index, mock.Mock(side_effect=[None, EOFError]))
+            return _member.compute_alone(name, count, compute)
+
+        chats = [chat(prompt, answer[:3 + 2 * index]) for index, (prompt, answer) in enumerate(PAIRS)] * 9
+        words = torch.tensor(self.prepare("chats.jsonl", lines(chats))[1])
+        with (mock.patch.object(_member, "main", lambda job, main=_member.main: main(job, share)),
+              mock.patch.multiple("gradwire.finetune._validation", _PIECE_TOKENS=1, _PIECE_SAMPLES=0.5)):
+            report, adapted = self.train_alone("base")
+        held_out = [words[start:end] for start, end in np.load(f"data/{VALIDATION}")]
+        padded = torch.nn.utils.rnn.pad_sequence(held_out, batch_first=True, padding_value=NO_TARGET)
+        for name, model in (("before", load("base")), ("after", adapted)):
+            loss = model(input_ids=padded % NO_TARGET, labels=padded.where(padded < NO_TARGET, -100)).loss
+            assert_close(report[name]["loss"], loss.item(), rtol=0, atol=1e-4)
+
+    @forked
     def test_a_member_that_is_stopped_in_its_last_evaluation_does_not_train_again(self):
         def twice(job, main=_member.main):
-            with mock.patch.object(_member, "measure", side_effect=KeyboardInterrupt):
+            with mock.patch.object(_member.Validation, "measure", side_effect=KeyboardInterrupt):
                 self.assertEqual(main(job), 4)
             shutil.rmtree(job / "result/adapter")
             with mock.patch.object(torch.optim.AdamW, "step", side_effect=AssertionError, autospec=True):

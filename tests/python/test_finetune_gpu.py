@@ -124,6 +124,9 @@ class TwoGpus(JoinCase):
         host, joiner = self.fine_tune(engine, *flags, tolerance=0.1)
         self.assertIn("New card in bfloat16", host)
         self.assertIn("Old card in float16", joiner)
+        for log in (host, joiner) if engine == "Elastic" else ():
+            self.assertIn("evaluating", log)
+            self.assertNotIn("validation alone", log)
 
     def test_elastic_with_each_card_in_its_own_type(self):
         self.check_own_types("Elastic")

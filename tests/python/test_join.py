@@ -8,17 +8,21 @@ import random
 import shutil
 import signal
 import subprocess
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gradwire import InputError, PeerError
 from gradwire.cli import _consent, _fetch, _folder, _join, _kinds, _link, _machine, _manifest
 from gradwire.cli._job_directory import JobDirectory
 from gradwire.cli._ledger import Ledger
+from gradwire.cli._shared_validation import share_through_host
 from gradwire.cli._ticket import Address, Ticket
 from gradwire.cli.host import Host, Job
+from gradwire.finetune._pieces import Figure
 from gradwire.finetune._settings import Settings
-from join_case import LOOPBACK, JoinCase, wait_until
+from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
 
 # Keeps the host's command running until the test makes the file `end`.
 WAITING = """
@@ -282,6 +286,52 @@ class CommandTest(JoinCase):
     def test_a_folder_over_the_limit_is_refused(self):
         self.write({"t.py": "", "data/x": bytes(3000)})
         self.start("host", "run", *LOOPBACK, "--max-size", "2K", "t.py").expect(2, "limit is 2.0 KiB", "data (2.9 KiB)")
+
+
+class ValidationTest(JoinCase):
+    FIGURES = [Figure(index / 3, [index]) for index in range(4)]
+
+    def setUp(self):
+        super().setUp()
+        self.log = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+        self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+        self.pool, self.hosting = self.enterContext(ThreadPoolExecutor()), self.enterContext(contextlib.ExitStack())
+        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        host = self.hosting.enter_context(Host(args, "finetune", self.root / "out"))
+        self.enterContext(mock.patch.dict(os.environ, GRADWIRE_JOIN=str(host.ticket.addresses[0]),
+                                          GRADWIRE_KEY_FILE=str(self.root / "out/.gradwire/key")))
+
+    def member(self, work=lambda *_: None, name="5 after"):
+        """Returns the pieces that it has completed."""
+        def compute(index, check_needed):
+            work(index, check_needed)
+            completed.append(index)
+            return self.FIGURES[index]
+
+        completed = []
+        self.assertEqual(share_through_host(name, 4, compute), self.FIGURES)
+        return completed
+
+    def test_a_slow_member_is_overtaken_and_abandons_its_piece(self):
+        def slow_after_one(index, check_needed):
+            if index:
+                is_busy.set()
+                wait_until(check_needed)
+
+        is_busy = threading.Event()
+        slow = self.pool.submit(self.member, slow_after_one)
+        self.assertTrue(is_busy.wait(LIMIT_S))
+        self.assertEqual((self.member(), slow.result()), ([2, 3, 1], [0]))
+        self.assertEqual((self.member(), self.member(name="6 after")), ([], [0, 1, 2, 3]))
+
+    def test_only_the_unfinished_piece_of_a_failed_member_is_repeated(self):
+        self.assertRaises(EOFError, self.member, mock.Mock(side_effect=[None, EOFError]))
+        self.assertCountEqual(self.member(), [1, 2, 3])
+
+    def test_a_member_that_loses_the_host_computes_the_rest(self):
+        completed = self.member(lambda index, _: index == 2 and self.hosting.close())
+        self.assertEqual(completed, [0, 1, 2, 2, 3])
+        self.assertIn("validation alone", self.log.getvalue())
 
 
 class ResultTest(JoinCase):

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from ._consent import QUANTIZER
+from ._shared_validation import share_through_host
 
 
 @contextlib.contextmanager
@@ -52,7 +53,7 @@ def main(directory: Path) -> NoReturn:
         import_libraries()
         from ..finetune import _member
 
-        code = _member.main(directory)
+        code = _member.main(directory, share_through_host)
     except SystemExit as stop:  # the member was told to leave
         code = stop.code if isinstance(stop.code, int) else 1
     except Exception:

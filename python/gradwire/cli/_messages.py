@@ -28,6 +28,9 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "ended": {"outcome": str},
     "fetch": {},
     "deliver": {"instance": str},
+    "validate": {"name": str, "pieces": int},
+    "piece": {"index": int},
+    "figure": {"index": int, "loss": float, "answer": [int]},
 }
 
 

@@ -18,6 +18,7 @@ from ._machine import Machine, devices_text, own_version
 from ._manifest import Manifest, parse_manifest, total_size
 from ._messages import PROTOCOL, Disconnected, Message, parse_machine
 from ._processes import POLL_S, ending_text
+from ._shared_validation import Validations
 from ._ticket import Address
 from ._usable import Usable
 
@@ -49,6 +50,7 @@ class Roster:
         self._welcome, self._directory, self._on_result = welcome, directory, on_result
         self._joiners: dict[str, Joiner] = {}  # by instance, in order of arrival
         self._lock = threading.Lock()
+        self._validations = Validations()
         self.waiting_text = "the host is preparing the job"
         self.model: Manifest = {}  # the files that machines may fetch before the job is ready
         self.job: tuple[dict[str, Any], Manifest] | None = None
@@ -70,11 +72,13 @@ class Roster:
         self.outcome = "finished"
 
     def handle(self, link: Link) -> None:
-        first = link.receive("hello", "fetch", "deliver")
+        first = link.receive("hello", "fetch", "deliver", "validate")
         if first["type"] == "fetch":
             link.serve(self._directory / "offered")
         elif first["type"] == "deliver":
             self._take_result(link, first["instance"])
+        elif first["type"] == "validate":
+            self._validations.serve(link, first["name"], first["pieces"])
         elif first["protocol"] != PROTOCOL:
             link.send("refused", reason=f"it has Gradwire {own_version()}; install the same version here")
         elif first["run"] != self._welcome.run:

@@ -27,17 +27,20 @@ from ..torch._lm._speed import measure_flops, seconds_per_token
 from ..torch._lm._whole import WholeModel
 from ..torch.elastic._checkpoints import reopen_finished
 from ._ending import end_tokens
+from ._pieces import Share, compute_alone
 from ._progress import Bar
 from ._report import Measured, measure, write_report
 from ._settings import Settings, checked
 from ._tokens import TRAINING, VALIDATION, TokenSamples
-from ._training import MemberSplit, evaluate, lora_of, planner_of, save, split_dtype, train_split, train_whole
+from ._training import MemberSplit, lora_of, planner_of, save, split_dtype, train_split, train_whole
+from ._validation import AFTER, BEFORE, Validation, measuring_tokens
 
 _CPU = torch.device("cpu")
 
 
 class _Member:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, share: Share) -> None:
+        self._share = share
         self.settings: Settings = checked(read_object(directory / "settings.json"))
         self._directory, self._model = directory, str(directory / "files/model")
         self._state, self._result = directory / "state", directory / "result"
@@ -54,7 +57,13 @@ class _Member:
         if self.settings.precision == "nf4":  # now, so that the plan counts its memory
             importlib.import_module("bitsandbytes")
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
-        self._progress = Bar(self._is_first_here)
+        self._progress = Bar(self._is_first_here, self._closing_steps())
+
+    def _closing_steps(self) -> float:
+        """Returns about how many steps take as long as the measurements after the last one."""
+        moments = 2 if self.settings.rank and not self.settings.split else 1
+        step_tokens = self.settings.batch * float(self._training.costs().mean())
+        return moments * measuring_tokens(self._validation, self._device.type) / step_tokens
 
     def _measure(self, loss_of: Callable[[TokenSamples], float], generate: Callable[..., list[int]]) -> Measured:
         return measure(loss_of, functools.partial(generate, ends=self._ends), self._config, self._validation)
@@ -93,21 +102,23 @@ class _Member:
     def train_whole(self) -> None:
         reopen_finished(self._state)  # the directory goes once the host has the result
         settings, whole = self.settings, self._load_whole()
-        loss_of = functools.partial(evaluate, whole, micro_batch=settings.pass_samples)
-        # Without its adapter the model is the base again, so that can wait until it is known who saves.
-        before = None if settings.rank else self._measure(loss_of, whole.generate)
+        validation = Validation(whole, self._validation, self._ends, self._share)
+        # Without its adapter the model is the base again, so that can wait until all members are there to help.
+        at_start = {} if settings.rank else validation.measure(0, [BEFORE])
+
+        @functools.cache
+        def measure_result(step: int) -> dict[str, Measured]:
+            if self._is_first_here:
+                log("evaluating")
+            return at_start | validation.measure(step, [AFTER] if at_start else [BEFORE, AFTER])
+
         with self._progress.open():
             outcome = train_whole(whole, self._training, settings, self._state, self._progress,
-                                  lambda: self._save_whole(whole))
-        if not outcome.has_saved:
-            return
-        log("evaluating")
-        if before is None:
-            adapted: Any = whole.model.module
-            with adapted.disable_adapter():
-                before = self._measure(loss_of, whole.generate)
-        after = self._measure(loss_of, whole.generate)
-        write_report(self._result, before, after, member=self._figures(whole, outcome.tokens_per_second))
+                                  lambda: self._save_whole(whole), measure_result)
+        if outcome.has_saved:
+            measured = measure_result(outcome.steps)
+            write_report(self._result, measured[BEFORE], measured[AFTER],
+                         member=self._figures(whole, outcome.tokens_per_second))
 
     def train_split(self) -> None:
         before, device = self._state / "before.json", _devices.describe(self._device)
@@ -132,10 +143,10 @@ class _Member:
             write_report(self._result, earlier, after)
 
 
-def main(directory: Path) -> int:
+def main(directory: Path, share: Share = compute_alone) -> int:
     logging.disable_progress_bar()
     try:
-        member = _Member(directory.absolute())
+        member = _Member(directory.absolute(), share)
         (member.train_split if member.settings.split else member.train_whole)()
     except (Error, OSError) as error:
         log(f"error: {error}")

@@ -6,10 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from ..torch._lm._files import context_max
+from ._pieces import ANSWER_MAX
 from ._summary import REPORT, HeldOut
 from ._tokens import IGNORED, TokenSamples
 
-_ANSWER_MAX, _OPENING = 40, 16  # tokens that are generated, and those of a text that they continue
+_OPENING = 16  # tokens of a text that the model continues
 
 Measured = dict[str, Any]  # "loss", and the tokens of an "answer"
 
@@ -22,15 +23,19 @@ def _question(validation: TokenSamples) -> tuple[list[int], list[int]]:
     else:
         count = min(_OPENING, (len(inputs) + 1) // 2)
     expected = [*targets[count - 1:], IGNORED]
-    return inputs[:count], expected[:min(_ANSWER_MAX, expected.index(IGNORED))]
+    return inputs[:count], expected[:min(ANSWER_MAX, expected.index(IGNORED))]
+
+
+def question_for(config: Any, validation: TokenSamples) -> tuple[list[int], int]:
+    """Returns the tokens of the question, and the most that its answer may have."""
+    question, limit = _question(validation)[0], context_max(config)
+    return question, min(ANSWER_MAX, limit + 1 - len(question)) if limit else ANSWER_MAX
 
 
 def measure(loss_of: Callable[[TokenSamples], float], generate: Callable[[list[int], int], list[int]], config: Any,
             validation: TokenSamples) -> Measured:
     """`generate` takes the tokens of a question, and the most that its answer may have."""
-    question, limit = _question(validation)[0], context_max(config)
-    answer_len = min(_ANSWER_MAX, limit + 1 - len(question)) if limit else _ANSWER_MAX
-    return {"loss": loss_of(validation), "answer": generate(question, answer_len)}
+    return {"loss": loss_of(validation), "answer": generate(*question_for(config, validation))}
 
 
 def write_report(directory: Path, before: Measured | None, after: Measured, **further: Any) -> None:

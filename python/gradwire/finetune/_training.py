@@ -2,7 +2,7 @@
 """The training of one process, with the whole model under Elastic or some of its layers under Split."""
 import functools
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -46,6 +46,7 @@ def _schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
 class Outcome(NamedTuple):
     has_saved: bool  # whether this member has saved the result
     tokens_per_second: float  # while it computed
+    steps: int
 
 
 def planner_of(settings: Settings, device: Device) -> Planner:
@@ -56,11 +57,12 @@ def planner_of(settings: Settings, device: Device) -> Planner:
 
 
 @torch.no_grad()
-def evaluate(whole: WholeModel, samples: TokenSamples, micro_batch: int) -> float:
+def evaluate(whole: WholeModel, samples: TokenSamples, micro_batch: int, indices: Sequence[int] = ()) -> float:
+    """Returns the mean loss of the samples with these indices, by default of all."""
     whole.model.module.eval()
-    indices = range(len(samples))
+    indices = indices or range(len(samples))
     parts = [whole.loss(collate([samples[index] for index in indices[first:first + micro_batch]]))
-             for first in indices[::micro_batch]]
+             for first in range(0, len(indices), micro_batch)]
     return sum(loss * count for loss, count in parts) / sum(count for _, count in parts)
 
 
@@ -116,7 +118,9 @@ class _Elastic(Elastic):
 
 
 def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, checkpoint: Path | bool,
-                progress: Progress, save_result: Callable[[], None]) -> Outcome:
+                progress: Progress, save_result: Callable[[], None],
+                validate: Callable[[int], object] = lambda _: None) -> Outcome:
+    """If several members are active after the last step, each calls `validate` with that step."""
     optimizer = torch.optim.AdamW(whole.parameters, settings.lr)
     samples.shuffle(settings.samples)
     whole.model.module.train()
@@ -128,6 +132,8 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
             tokens += batch[0].numel()
             run.step(loss, count=count)
         seconds = run.times.compute
+        if run.role == "active" and run.members > 1:  # inside the block, where any of them can replace the main one
+            validate(run.steps)
         saved_step = run.steps if run.is_main else None
         if saved_step is not None:
             save_result()  # inside the block, where a failure writes a checkpoint
@@ -137,7 +143,7 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
         except OSError:
             run.keep_checkpoint()
             raise
-    return Outcome(run.is_main or saved_step is not None, tokens / seconds if seconds else 0.0)
+    return Outcome(run.is_main or saved_step is not None, tokens / seconds if seconds else 0.0, run.steps)
 
 
 # ---------- some of its layers ----------

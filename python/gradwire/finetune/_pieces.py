@@ -1,0 +1,24 @@
+# SPDX-License-Identifier: MIT
+"""The interface through which members share the pieces of a validation. It needs no PyTorch."""
+from collections.abc import Callable
+from typing import NamedTuple
+
+PIECES_MAX = 64
+ANSWER_MAX = 40  # tokens that are generated
+
+
+class Figure(NamedTuple):
+    """The result of a piece: either the mean loss of some samples, or the tokens of an answer."""
+
+    loss: float
+    answer: list[int]
+
+
+# Computes the piece with an index. It must often call the given function, which raises if the piece is not needed.
+Compute = Callable[[int, Callable[[], None]], Figure]
+# Takes a name, which all members with the same weights use, and the number of pieces. Returns all their figures.
+Share = Callable[[str, int, Compute], list[Figure]]
+
+
+def compute_alone(_name: str, count: int, compute: Compute) -> list[Figure]:
+    return [compute(index, lambda: None) for index in range(count)]
