@@ -110,7 +110,8 @@ static void wire_batch(struct wire_cursor *c, uint32_t *batch, uint32_t *micro_b
 
 static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
 {
-    bool *const flags[] = {&totals->is_local, &totals->has_own_data, &totals->is_in_pass};
+    bool *const flags[] = {&totals->is_local, &totals->has_own_data, &totals->is_in_pass,
+                           &totals->has_costs};
 
     wire_u64(c, &totals->applied);
     wire_batch(c, &totals->batch, &totals->micro_batch);
@@ -123,6 +124,7 @@ static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
     wire_u64(c, &totals->data);
     wire_loss(c, &totals->loss);
     wire_flags(c, flags, sizeof flags / sizeof *flags);
+    wire_check(c, !totals->has_costs || elastic_allows_costs(totals->batch, totals->micro_batch));
 }
 
 static void wire_time(struct wire_cursor *c, uint64_t *value)
@@ -178,6 +180,8 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_time(c, &report->times.wait_ns);
     wire_time(c, &report->times.rate_bps);
     wire_time(c, &report->times.rtt_ns);
+    if (report->totals.has_costs)
+        wire_u64(c, &report->times.task_cost);
     wire_lines(c, report->repeated, sizeof report->repeated);
     for (const char *at = report->repeated; !c->failed && *at; at++)
         wire_check(c, elastic_is_quotable(*at));
@@ -187,6 +191,13 @@ void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result)
 {
     wire_history(c, &result->history);
     wire_bool(c, &result->is_saved);
+}
+
+static void wire_speed(struct wire_cursor *c, struct elastic_speed *speed)
+{
+    wire_u32(c, &speed->unit_time);
+    wire_u32(c, &speed->fixed_cost);
+    wire_check(c, speed->unit_time > 0 && speed->unit_time <= ELASTIC_UNIT_TIME_MAX);
 }
 
 static void wire_members(struct wire_cursor *c, struct elastic_view *view)
@@ -201,20 +212,22 @@ static void wire_members(struct wire_cursor *c, struct elastic_view *view)
         wire_u32(c, &listed->share);
         wire_narrow(c, &listed->donor, 1);
         wire_u64(c, &listed->transfer);
+        if (has_share && view->has_costs && !view->is_local)
+            wire_speed(c, &listed->speed);
         wire_check(c, listed->peer.rank == rank && (listed->share > 0) == has_share);
         wire_check(c, listed->share <= view->batch);
         wire_check(c,
                    listed->transfer == 0 || (listed->donor < view->count && listed->donor != rank));
         shares += listed->share;
     }
-    if (!c->failed && view->batch > 0 && !view->is_local)
+    if (!c->failed && view->batch > 0 && !view->is_local && !view->has_costs)
         wire_check(c, shares == elastic_leaves(view->batch, view->micro_batch));
 }
 
 void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
 {
     bool *const flags[] = {&view->is_local, &view->is_trial, &view->ends_rounds,
-                           &view->has_deadlines};
+                           &view->has_deadlines, &view->has_costs};
 
     wire_u64(c, &view->group);
     wire_u64(c, &view->run);
@@ -246,4 +259,14 @@ double elastic_compute_ns(const struct elastic_times *times, uint32_t samples, u
 {
     return (double)elastic_leaves(samples, micro_batch) * (double)times->leaf_ns +
            (double)samples * (double)times->sample_ns;
+}
+
+double elastic_cost_ns(const struct elastic_times *times, uint64_t cost)
+{
+    return (double)times->leaf_ns + (double)cost / ELASTIC_MEAN_COST * (double)times->sample_ns;
+}
+
+bool elastic_allows_costs(uint32_t batch, uint32_t micro_batch)
+{
+    return batch > 0 && batch <= ELASTIC_COSTS_BATCH_MAX && micro_batch == batch;
 }

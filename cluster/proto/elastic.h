@@ -16,6 +16,20 @@ enum {
     ELASTIC_BODY_MAX = 32768
 };
 
+/* For a pass whose samples have costs.  Its micro-batch equals its batch. */
+enum {
+    ELASTIC_MEAN_COST = 1 << 10, /* of a sample */
+    ELASTIC_COST_MAX = 1 << 24,
+    ELASTIC_UNIT_TIME_MAX = 1 << 20,
+    ELASTIC_COSTS_BATCH_MAX = 1 << 16
+};
+
+/* A share of such a pass takes its member a time of (fixed_cost + its cost) * unit_time. */
+struct elastic_speed {
+    uint32_t unit_time; /* relative to the other members'; at least 1 */
+    uint32_t fixed_cost;
+};
+
 enum elastic_mode {
     ELASTIC_AUTO,
     ELASTIC_SYNC,
@@ -89,10 +103,10 @@ struct elastic_totals {
     struct loss loss;
     bool is_in_pass; /* that one is still open */
     bool is_local;   /* in a report: at the end of its history, however much has been applied */
-    bool has_own_data;
+    bool has_own_data, has_costs;
 };
 
-/* 0: not measured. */
+/* 0: not measured.  With costs, a sample is one of the mean cost. */
 struct elastic_times {
     uint64_t sample_ns;   /* that each sample adds to a micro-batch */
     uint64_t leaf_ns;     /* of a micro-batch, whatever its size; if 0, it is part of sample_ns */
@@ -103,6 +117,7 @@ struct elastic_times {
     uint64_t wait_ns;     /* of an exchange, once all members have started it */
     uint64_t rate_bps;    /* bytes a second */
     uint64_t rtt_ns;
+    uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
 };
 
 /* What a member is doing at this moment. */
@@ -197,14 +212,16 @@ struct elastic_view {
     bool is_trial;      /* no gradient is sent until the coordinator has chosen the mode */
     bool ends_rounds;   /* no local step is begun, so that synchronous ones can follow */
     bool has_deadlines; /* the coordinator decides when a synchronous step has taken too long */
+    bool has_costs;     /* a synchronous step is divided by the speeds, and shares are only shown */
     uint32_t codec;     /* enum codec_kind */
     enum route_schedule schedule;
     uint64_t period_ns; /* of a round */
     struct view_member {
         struct view_peer peer;
-        uint32_t share;    /* leaves of a step; in local mode, samples */
+        uint32_t share;    /* leaves of a step; in local mode or with costs, samples */
         uint32_t donor;    /* rank */
         uint64_t transfer; /* its number; 0: none */
+        struct elastic_speed speed;
     } members[ELASTIC_MEMBERS_MAX];
     char reason[BODY_TEXT_MAX]; /* for standby; otherwise a warning for the user, or "" */
 };
@@ -216,5 +233,10 @@ uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch);
 /* Of the forward and backward passes over so many samples.  Both counts are at least 1. */
 double elastic_compute_ns(const struct elastic_times *times, uint32_t samples,
                           uint32_t micro_batch);
+
+/* Of one micro-batch with this cost. */
+double elastic_cost_ns(const struct elastic_times *times, uint64_t cost);
+
+bool elastic_allows_costs(uint32_t batch, uint32_t micro_batch);
 
 #endif

@@ -20,6 +20,7 @@ static const double slow_disk_factor = 5, repeat_factor = 10;
 static const double last_rounds = 2; /* for which members are idle at the end of a pass */
 
 static const double excess_margin = 2, sync_stall_factor = 1.2, local_stall_factor = 2.5;
+static const double cost_margin = 2;      /* times what its cost predicts, a task is never late */
 static const double harmless_part = 0.05; /* of the time */
 
 /* Times the usual exchange, and in steps if nothing is known about it. */
@@ -53,8 +54,24 @@ static double step_ns_of(const struct shares *running, uint32_t rank, uint32_t s
     return samples_ns(&running->ranks[rank].who->report.times, samples, running->micro_batch);
 }
 
+/* What the cost of its present micro-batch should take; 0 without costs.  A member that has not
+ * been measured is taken to be like the slowest that has. */
+static double expected_task_ns(const struct shares *running, uint32_t rank)
+{
+    const struct elastic_times *own = &running->ranks[rank].who->report.times, *like = own;
+
+    if (!running->has_costs)
+        return 0;
+    for (uint32_t other = 0; own->sample_ns == 0 && other < running->size; other++)
+        if (running->ranks[other].who->report.times.sample_ns > like->sample_ns)
+            like = &running->ranks[other].who->report.times;
+    return elastic_cost_ns(like, own->task_cost);
+}
+
 static double own_step_ns(const struct shares *running, uint32_t rank)
 {
+    if (running->has_costs && !running->is_local)
+        return expected_task_ns(running, rank) + step_ns_of(running, rank, 0);
     return step_ns_of(running, rank,
                       running->ranks[rank].count * (running->is_local ? 1 : running->micro_batch));
 }
@@ -205,6 +222,9 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
         return 0;
     if (pace->is_moving_state)
         busy_ns -= starting_ns + slow_disk_factor * roles_snapshot_ns(config);
+    if (config->running->has_costs &&
+        busy_ns <= cost_margin * expected_task_ns(config->running, rank))
+        return 0;
     if (config->running->is_local &&
         busy_ns <= fmax(local_stall_factor * usual_local_step_ns(config->running, who), noticed_ns))
         return 0;

@@ -13,7 +13,8 @@
  * A member is late because of its script, if it is busy while others are idle, or because of its
  * link, if it is the one end that all slow connections have in common.  Stalls that stay within the
  * deadline are added up, and make it late once they cost more than it contributes.  A step that is
- * being repeated after a miss gets ten times as long, since its samples may be the cause.
+ * being repeated after a miss gets ten times as long, since its samples may be the cause.  If
+ * the samples have costs, a member also gets twice the time that those of its share predict.
  */
 
 #include <coordinator/elastic/roles.h>

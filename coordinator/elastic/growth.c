@@ -91,15 +91,18 @@ static double best_step_ns(const struct shares_problem *problem)
 static double computing_ns(const struct shares_problem *problem)
 {
     const struct elastic_totals *totals = &problem->totals;
+    const uint32_t leaf_len = totals->has_costs ? 1 : totals->micro_batch;
     double leaf_ns[ELASTIC_MEMBERS_MAX] = {0}, next_ns[ELASTIC_MEMBERS_MAX] = {0}, end_ns = 0;
 
     for (uint32_t i = 0; i < problem->count; i++) {
         const struct elastic_times times = estimate_times(problem, problem->candidates[i]);
 
-        leaf_ns[i] = elastic_compute_ns(&times, totals->micro_batch, totals->micro_batch);
+        leaf_ns[i] = elastic_compute_ns(&times, leaf_len, leaf_len);
         next_ns[i] = leaf_ns[i] + (double)(times.apply_ns + times.overhead_ns);
+        if (totals->has_costs) /* a whole share is one micro-batch */
+            leaf_ns[i] = (double)times.sample_ns;
     }
-    for (uint32_t left = elastic_leaves(totals->batch, totals->micro_batch); left > 0; left--) {
+    for (uint32_t left = elastic_leaves(totals->batch, leaf_len); left > 0; left--) {
         uint32_t first = 0;
 
         for (uint32_t i = 1; i < problem->count; i++)
@@ -119,6 +122,8 @@ static enum growth_limit limit_of_steps(const struct shares_problem *now,
         return GROWTH_OPEN;
     if (pays(before_ns, after_ns, now->count))
         return GROWTH_LINK;
+    if (now->totals.has_costs)
+        return GROWTH_BATCH;
     /* Smaller leaves do not help if the optimizer takes most of the step. */
     const double apply_ns = (double)typical_member(now)->report.times.apply_ns;
 

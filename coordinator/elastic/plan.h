@@ -11,7 +11,7 @@
 struct shares {
     uint32_t batch,
         micro_batch; /* 0: no pass has begun, so all candidates are listed without one */
-    bool is_local;
+    bool is_local, has_costs;
     bool ends_rounds;      /* the link has recovered, so synchronous steps are to follow */
     bool is_exchange_long; /* that of a gradient, by a probe: too long to find out by trying */
     uint32_t codec;        /* of local rounds */
@@ -25,7 +25,10 @@ struct shares {
         struct group_member *who;
         uint32_t count; /* as in struct view_member */
     } ranks[ELASTIC_MEMBERS_MAX];
-    char reason[STRATEGY_REASON_MAX]; /* for the mode */
+    /* By rank, for synchronous steps with costs. */
+    struct elastic_speed speeds[ELASTIC_MEMBERS_MAX];
+    uint32_t costs[ELASTIC_MEMBERS_MAX]; /* of each share, in a step of mean samples */
+    char reason[STRATEGY_REASON_MAX];    /* for the mode */
 };
 
 struct shares_problem {

@@ -2,12 +2,14 @@
 #include <coordinator/elastic/roles.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/elastic/estimate.h>
 #include <coordinator/elastic/growth.h>
 #include <coordinator/elastic/round_plan.h>
 
 #include <math.h>
 
-static const double worthwhile = 1.1; /* gain for which shares change */
+static const double worthwhile = 1.1;         /* gain for which shares change */
+static const double worthwhile_speeds = 1.02; /* for which only the speeds of a view change */
 static const double period_change = 1.3;
 static const double snapshot_ns_per_float = 120; /* with Adam's state, at 100 MB/s */
 
@@ -117,13 +119,36 @@ static bool differ_in_shares(const struct shares *a, const struct shares *b)
     return a->size != b->size || a->schedule != b->schedule;
 }
 
+static bool have_same_members(const struct shares *a, const struct shares *b)
+{
+    for (uint32_t rank = 0; rank < a->size; rank++)
+        if (!shares_find(b, a->ranks[rank].who))
+            return false;
+    return a->size == b->size;
+}
+
+/* A change of view takes a few round trips, which a small gain must repay within a step.  It also
+ * discards the measured waits, so it comes only after those have been judged. */
+static bool has_better_speeds(const struct shares_problem *problem, const struct shares *shares)
+{
+    const double change_round_trips = 3, change_cpu_ns = 2e6;
+    const double running_ns = shares_running_ns(problem);
+    const double rtt_ns = (double)shares->ranks[0].who->report.times.rtt_ns;
+
+    if (worthwhile * shares->step_ns < running_ns)
+        return true;
+    return have_same_members(shares, &problem->running) && estimate_waits(problem).are_known &&
+           worthwhile_speeds * shares->step_ns < running_ns &&
+           shares->step_ns + change_round_trips * rtt_ns + change_cpu_ns < running_ns;
+}
+
 static bool is_faster(const struct shares_problem *problem, const struct shares *shares)
 {
     const struct shares *running = &problem->running;
 
     if (running->size == 0 || shares->batch != running->batch ||
         shares->micro_batch != running->micro_batch || shares->is_local != running->is_local ||
-        shares->ends_rounds != running->ends_rounds)
+        shares->ends_rounds != running->ends_rounds || shares->has_costs != running->has_costs)
         return true;
     if (shares->batch == 0 || problem->use_all || shares->is_local) {
         if (shares->size != running->size)
@@ -135,6 +160,8 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
         return differ_in_shares(shares, running) || shares->codec != running->codec ||
                shares->period_ns > period_change * running->period_ns ||
                period_change * shares->period_ns < running->period_ns;
+    if (shares->has_costs)
+        return has_better_speeds(problem, shares);
     return differ_in_shares(shares, running) &&
            worthwhile * shares->step_ns < shares_running_ns(problem);
 }

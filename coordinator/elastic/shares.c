@@ -18,18 +18,25 @@ enum { RETURN_STEPS_MIN = 32 };
 
 /* ---------- synchronous steps ---------- */
 
+/* With costs, the planner's leaf is one unit of cost. */
 static struct planner_node planner_node(const struct shares_problem *problem,
                                         const struct group_member *who, uint32_t id)
 {
     const struct elastic_times times = estimate_times(problem, who);
     const uint32_t micro_batch = problem->totals.micro_batch;
 
-    return (struct planner_node){.id = id,
-                                 .threads = 1,
-                                 .leaf_ns = elastic_compute_ns(&times, micro_batch, micro_batch),
-                                 .apply_ns = (double)(times.apply_ns + times.overhead_ns),
-                                 .rtt_ns = (double)times.rtt_ns,
-                                 .rate_bps = (double)times.rate_bps};
+    struct planner_node node = {.id = id,
+                                .threads = 1,
+                                .leaf_ns = elastic_compute_ns(&times, micro_batch, micro_batch),
+                                .apply_ns = (double)(times.apply_ns + times.overhead_ns),
+                                .rtt_ns = (double)times.rtt_ns,
+                                .rate_bps = (double)times.rate_bps};
+
+    if (problem->totals.has_costs) {
+        node.leaf_ns = (double)times.sample_ns / ELASTIC_MEAN_COST;
+        node.apply_ns += (double)times.leaf_ns;
+    }
+    return node;
 }
 
 static bool runs_steps(const struct shares_problem *problem)
@@ -37,7 +44,8 @@ static bool runs_steps(const struct shares_problem *problem)
     const struct shares *running = &problem->running;
 
     return running->size > 0 && !running->is_local && running->batch == problem->totals.batch &&
-           running->micro_batch == problem->totals.micro_batch;
+           running->micro_batch == problem->totals.micro_batch &&
+           running->has_costs == problem->totals.has_costs;
 }
 
 /* Also estimates the running plan, if there is one. */
@@ -52,6 +60,10 @@ static struct planner_problem planner_problem(const struct shares_problem *probl
         .schedule = ROUTE_SCHEDULES,
         .correction = 1};
 
+    if (problem->totals.has_costs) {
+        out.sample_leaves = ELASTIC_MEAN_COST;
+        out.leaves = problem->totals.batch * ELASTIC_MEAN_COST;
+    }
     for (uint32_t i = 0; i < problem->count; i++)
         out.use_all_nodes &= !estimate_is_measured(problem->candidates[i]);
     out.use_all_nodes |= problem->use_all;
@@ -61,7 +73,9 @@ static struct planner_problem planner_problem(const struct shares_problem *probl
     running->schedule = problem->running.schedule;
     for (uint32_t rank = 0; rank < running->size; rank++) {
         running->ranks[rank] = planner_node(problem, problem->running.ranks[rank].who, rank);
-        running->ranks[rank].leaves = problem->running.ranks[rank].count;
+        running->ranks[rank].leaves = problem->totals.has_costs
+                                          ? problem->running.costs[rank]
+                                          : problem->running.ranks[rank].count;
     }
     planner_estimate(&out, running);
     if (wait_ns > 0)
@@ -85,7 +99,7 @@ static void keep_main_in_steps(const struct shares_problem *problem,
 
         swapped.ranks[0] = plan->ranks[rank];
         swapped.ranks[rank] = plan->ranks[0];
-        if (takes_share) {
+        if (takes_share && !problem->totals.has_costs) {
             swapped.ranks[0].leaves = plan->ranks[0].leaves;
             swapped.ranks[rank].leaves = plan->ranks[rank].leaves;
         }
@@ -94,6 +108,26 @@ static void keep_main_in_steps(const struct shares_problem *problem,
             *plan = swapped;
             return;
         }
+    }
+}
+
+/* The members divide each step by these speeds (lib/src/elastic/division.h). */
+static void list_speeds(const struct step_plan *plan, struct shares *out)
+{
+    double slowest_ns = 0;
+
+    for (uint32_t rank = 0; rank < plan->size; rank++)
+        if (plan->ranks[rank].leaf_ns > slowest_ns)
+            slowest_ns = plan->ranks[rank].leaf_ns;
+    for (uint32_t rank = 0; rank < plan->size; rank++) {
+        const struct planner_node *node = &plan->ranks[rank];
+        const double mean_samples = (double)node->leaves / ELASTIC_MEAN_COST;
+
+        out->speeds[rank] = (struct elastic_speed){
+            .unit_time = (uint32_t)ceil(node->leaf_ns / slowest_ns * ELASTIC_UNIT_TIME_MAX),
+            .fixed_cost = (uint32_t)fmin(node->apply_ns / node->leaf_ns, UINT32_MAX)};
+        out->costs[rank] = node->leaves;
+        out->ranks[rank].count = (uint32_t)fmax(round(mean_samples), 1);
     }
 }
 
@@ -113,6 +147,8 @@ static void share_leaves(const struct shares_problem *problem, struct shares *ou
     for (uint32_t rank = 0; rank < plan.size; rank++)
         out->ranks[rank] =
             (struct share){problem->candidates[plan.ranks[rank].id], plan.ranks[rank].leaves};
+    if (out->has_costs)
+        list_speeds(&plan, out);
 }
 
 /* ---------- the mode ---------- */
@@ -219,6 +255,7 @@ void shares_choose(const struct shares_problem *problem, struct shares *out)
     *out = (struct shares){.batch = problem->totals.batch,
                            .micro_batch = problem->totals.micro_batch,
                            .is_local = is_local,
+                           .has_costs = problem->totals.has_costs,
                            .is_exchange_long = is_exchange_long(problem),
                            .period_ns = ROUND_PERIOD_MIN_NS};
     if (out->batch == 0) {
@@ -254,34 +291,34 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
                     char why[BODY_TEXT_MAX])
 {
     const struct elastic_times times = estimate_times(problem, who);
+    const uint32_t leaf_len = shares->has_costs ? 1 : shares->micro_batch;
+    const char *leaf = shares->has_costs ? "sample" : "micro-batch";
+    const char *cure = shares->has_costs ? "raise batch" : "lower micro_batch or raise batch";
     const double leaf_ms =
-        shares->batch > 0
-            ? elastic_compute_ns(&times, shares->micro_batch, shares->micro_batch) / 1e6
-            : 0;
+        shares->batch > 0 ? elastic_compute_ns(&times, leaf_len, leaf_len) / 1e6 : 0;
     const double step_ms = shares->step_ns / 1e6;
     const double bytes = (double)problem->model->count * sizeof(float);
 
     if (!shares->is_local && shares->batch > 0 &&
-        shares->size == elastic_leaves(shares->batch, shares->micro_batch)) {
+        shares->size == elastic_leaves(shares->batch, leaf_len)) {
         plan->standby = STANDBY_SURPLUS;
-        text_format(
-            why, BODY_TEXT_MAX,
-            "every micro-batch of a step already has a member; to use it, lower micro_batch "
-            "or raise batch");
+        text_format(why, BODY_TEXT_MAX, "every %s of a step already has a member; to use it, %s",
+                    leaf, cure);
     } else if (shares->is_local ? !local_shares_is_too_far(problem, who) : leaf_ms >= step_ms) {
         plan->standby = STANDBY_SLOW;
-        text_format(
-            why, BODY_TEXT_MAX,
-            "it needs %.1f ms for one micro-batch and the others finish a step in %.1f ms%s",
-            leaf_ms, step_ms,
-            problem->model->mode == ELASTIC_SYNC ? "; to use it, lower micro_batch or use mode auto"
-                                                 : "");
+        text_format(why, BODY_TEXT_MAX,
+                    "it needs %.1f ms for one %s and the others finish a step in %.1f ms", leaf_ms,
+                    leaf, step_ms);
+        if (problem->model->mode == ELASTIC_SYNC)
+            text_append(why, BODY_TEXT_MAX, "; to use it, %s or use mode auto",
+                        shares->has_costs ? "raise batch" : "lower micro_batch");
     } else if (!shares->is_local &&
                estimate_transfer_ns(problem, who, bytes) < 0.02 * shares->step_ns) {
         plan->standby = STANDBY_SURPLUS;
         text_format(why, BODY_TEXT_MAX,
-                    "a step has too few micro-batches for it to be shorter with a further member; "
-                    "to use it, lower micro_batch or raise batch");
+                    "a step has too few %s for it to be shorter with a further member; "
+                    "to use it, %s",
+                    shares->has_costs ? "samples" : "micro-batches", cure);
     } else {
         plan->standby = STANDBY_NETWORK;
         text_format(

@@ -89,7 +89,8 @@ static void note_stall(struct elastic *job, struct group_member *who, bool was_s
 
 static bool fits_view(const struct elastic *job, const struct elastic_totals *totals)
 {
-    return totals->batch == job->running.batch && totals->micro_batch == job->running.micro_batch;
+    return totals->batch == job->running.batch && totals->micro_batch == job->running.micro_batch &&
+           totals->has_costs == job->running.has_costs;
 }
 
 void views_take_report(struct elastic *job, struct group_member *who,
@@ -331,6 +332,7 @@ static struct elastic_view new_view(const struct roles_config *config, const str
                                  .batch = shares->batch,
                                  .micro_batch = shares->micro_batch,
                                  .is_local = shares->is_local,
+                                 .has_costs = shares->has_costs,
                                  .is_trial = needs_trial(&config->leader->model, shares),
                                  .ends_rounds = shares->ends_rounds,
                                  .codec = shares->codec,
@@ -399,6 +401,7 @@ void views_install(struct elastic *job)
     for (uint32_t rank = 0; rank < view.count; rank++) {
         view.members[rank].peer = member_as_peer(ranked[rank]->member, rank);
         view.members[rank].share = rank < view.size ? roles.shares.ranks[rank].count : 0;
+        view.members[rank].speed = roles.shares.speeds[rank];
         assign_transfer(job, &view, ranked, rank);
     }
     for (; view.rank < view.count; view.rank++)
@@ -462,6 +465,19 @@ static bool is_measured(struct elastic *job)
     return true;
 }
 
+/* With costs, one step shows a member's speed, unless that was its first task. */
+static bool has_speeds(struct elastic *job)
+{
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));) {
+        const bool is_warm = at->has_followed || !at->report.pace.is_starting;
+
+        if (at->role == ROLE_ACTIVE &&
+            (at->report.exchanges < (is_warm ? 1 : 2) || at->report.is_finished))
+            return false;
+    }
+    return job->running.has_costs && !job->running.is_local;
+}
+
 /* A member that has finished stays until it holds up another, or until all active ones have. */
 static bool is_finishing(struct elastic *job)
 {
@@ -485,9 +501,11 @@ static bool is_outdated(const struct elastic *job, const struct group_member *le
 static void review(struct elastic *job)
 {
     const uint64_t now = members_of(job)->now;
+    const bool is_early = !job->has_news && !is_measured(job);
     struct roles roles;
 
-    if (is_finishing(job) || (!job->has_news && (now < job->review_ns || !is_measured(job))))
+    if (is_finishing(job) || (!job->has_news && now < job->review_ns) ||
+        (is_early && !has_speeds(job)))
         return;
     const struct roles_config config = roles_config(job);
 
@@ -495,6 +513,10 @@ static void review(struct elastic *job)
     job->has_news = false;
     roles_advise(&config);
     roles_choose(&config, &roles);
+    /* The mode and the number of members also depend on the exchanges, which take longer to show.
+     */
+    if (is_early && (roles.shares.is_local || roles.shares.size != job->running.size))
+        return;
     if (roles.is_better)
         views_want(job, is_outdated(job, config.leader) ? CHANGE_NOW : CHANGE_PLANNED);
 }

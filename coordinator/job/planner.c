@@ -78,12 +78,17 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
     plan->compute_ns = 0;
     for (uint32_t i = 0; i < plan->size; first += plan->ranks[i++].leaves) {
         struct span spans[TREE_PARTS_MAX];
+        struct planner_node node = plan->ranks[i];
 
-        parts[i] = (uint8_t)tree_parts(problem->leaves, (struct span){first, plan->ranks[i].leaves},
-                                       spans);
+        parts[i] = 1;
+        if (problem->sample_leaves == 0)
+            parts[i] =
+                (uint8_t)tree_parts(problem->leaves, (struct span){first, node.leaves}, spans);
+        else if (node.leaves < problem->sample_leaves)
+            node.leaves = problem->sample_leaves;
         all += parts[i];
         rtt_ns = larger(rtt_ns, plan->ranks[i].rtt_ns);
-        plan->compute_ns = larger(plan->compute_ns, compute_ns(&plan->ranks[i], plan->size == 1));
+        plan->compute_ns = larger(plan->compute_ns, compute_ns(&node, plan->size == 1));
     }
     for (uint32_t i = 0; i < plan->size; i++)
         transfer_ns = larger(transfer_ns, 1e9 * vectors_of(plan, i, parts[i], all) *
@@ -236,6 +241,8 @@ static void try_nodes(const struct planner_problem *problem, const struct planne
     planner_sort_by_speed(plan.ranks, count);
     if (problem->schedule == ROUTE_RING) { /* its bits follow the shares, so timing must not */
         share_equally(problem->leaves, &plan);
+    } else if (problem->sample_leaves > 0) {
+        share_by_speed(problem->leaves, &plan);
     } else {
         share_subtrees(problem->leaves, &plan);
         try_schedules(problem, &plan, best);
@@ -248,7 +255,9 @@ void planner_choose(const struct planner_problem *problem, struct planner_node *
                     uint32_t count, struct step_plan *out)
 {
     int (*const orders[])(const void *, const void *) = {by_speed, by_rate, by_rtt};
-    const uint32_t most = count < problem->leaves ? count : problem->leaves;
+    const uint32_t shares =
+        problem->sample_leaves > 0 ? problem->leaves / problem->sample_leaves : problem->leaves;
+    const uint32_t most = count < shares ? count : shares;
 
     out->size = 0;
     for (size_t order = 0; order < sizeof orders / sizeof *orders; order++) {

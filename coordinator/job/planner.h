@@ -25,6 +25,9 @@ struct planner_node {
 
 struct planner_problem {
     uint32_t leaves;
+    /* If not 0, leaves only measure work, and this many make a sample.  A node then sends one sum,
+     * and needs the time for at least one sample. */
+    uint32_t sample_leaves;
     double vector_bytes;
     bool use_all_nodes;
     enum route_schedule schedule; /* ROUTE_SCHEDULES: choose one */

@@ -9,7 +9,7 @@
 
 enum {
     MOVED_PER_SAMPLE = 16,
-    MICRO_BATCH_MAX = 32,
+    MICRO_BATCH_MAX = 33,
     ALONE_RUN = 0xa10e,
     FINISHING = SCRIPT_PASSES + 1
 };
@@ -169,6 +169,21 @@ static void step(struct script *script, const struct gradwire_task *task)
         state->weights[SCRIPT_MARKS_MAX] += 1e-3f;
 }
 
+static void begin_pass(struct script *script)
+{
+    const struct pass_settings *settings = &script->plan->passes[script->phase - 1];
+    const float *costs = script->plan->costs[script->phase - 1];
+    struct division division;
+
+    trainer_begin(&script->trainer, settings);
+    if (!costs)
+        return;
+    const bool is_open = division_open(&division, costs, settings->samples, settings->batch);
+
+    assert(is_open);
+    trainer_use_costs(&script->trainer, &division);
+}
+
 static void next_phase(struct script *script)
 {
     const struct progress *progress = &script->trainer.progress;
@@ -180,7 +195,7 @@ static void next_phase(struct script *script)
     if (script->is_at_barrier)
         trainer_barrier(&script->trainer);
     else if (++script->phase <= SCRIPT_PASSES)
-        trainer_begin(&script->trainer, &script->plan->passes[script->phase - 1]);
+        begin_pass(script);
     else if (script->phase == FINISHING)
         trainer_finish(&script->trainer, script->can_save);
 }
@@ -280,6 +295,17 @@ static bool ends_loop(struct script *script, const struct gradwire_task *task)
     return true;
 }
 
+static uint64_t compute_ns(const struct script *script, const struct gradwire_task *task)
+{
+    const uint32_t pass = script->phase - 1;
+    const float *costs = script->plan->costs[pass];
+    double cost = 0;
+
+    for (size_t i = 0; i < task->samples_count; i++)
+        cost += costs ? (double)costs[task->samples[i] % script->plan->passes[pass].samples] : 1;
+    return script->fixed_ns + (uint64_t)(cost * (double)script->sample_ns);
+}
+
 void script_run(struct script *script, uint64_t now_ns)
 {
     struct gradwire_task *task = &script->task;
@@ -301,7 +327,7 @@ void script_run(struct script *script, uint64_t now_ns)
             task->kind = GRADWIRE_TASK_NONE;
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;
-            script->ready_ns = now_ns + script->sample_ns * task->samples_count;
+            script->ready_ns = now_ns + compute_ns(script, task);
             return;
         } else if (begins_epilogue(script, task)) {
             script->is_waiting = false;

@@ -19,7 +19,8 @@ enum { SCRIPT_EDITED = SCRIPT_MARKS_MAX - 1 /* the weight that it sets, and the 
 struct script_plan {
     struct elastic_model model;
     struct pass_settings passes[SCRIPT_PASSES];
-    size_t bucket_floats; /* 0: the usual */
+    const float *costs[SCRIPT_PASSES]; /* of an epoch, as factors of `sample_ns`; NULL: none */
+    size_t bucket_floats;              /* 0: the usual */
     bool lists_tensors, uses_files;
     uint64_t stop_step; /* at which scripts that may stop the run do so; 0: never */
 };
@@ -31,6 +32,7 @@ struct script {
     struct gradwire_task task;
     uint32_t phase; /* 0: joining; then the passes; then finishing; then finished */
     uint64_t sample_ns, ready_ns;
+    uint64_t fixed_ns;    /* of each COMPUTE task */
     uint64_t pause_ns;    /* of some tasks that move weights, gradients or states */
     uint64_t epilogue_ns; /* after its last loop, if it is the main member then */
     uint64_t tasks, saves;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* sim_elastic FIRST COUNT: elastic groups in virtual time, one for each seed, with the production
- * coordinator and members.  A single seed prints its events. */
+/* sim_elastic FIRST COUNT [costs]: elastic groups in virtual time, one for each seed, with the
+ * production coordinator and members.  A single seed prints its events. */
 #include "world.h"
 
 #include <cluster/util/text.h>
@@ -11,6 +11,8 @@
 
 enum { FAULTS_MAX = 6, COMPARED_WITHIN = 70 /* exchanges */ };
 enum drawn_mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT };
+
+static bool has_costs;
 
 static struct setup {
     bool has_faults, has_drifted, has_unequal_hardware, has_skipped;
@@ -366,9 +368,22 @@ static void set_slow_rounds(void)
     }
 }
 
+/* In some runs, only one of the passes has them. */
+static void give_costs(void)
+{
+    static float costs[SCRIPT_MARKS_MAX];
+    const uint32_t plain_pass = draw(4 * SCRIPT_PASSES);
+
+    world_draw_costs(costs, SCRIPT_MARKS_MAX);
+    for (uint32_t i = 0; i < SCRIPT_PASSES; i++)
+        if (i != plain_pass && !world.plan.passes[i].has_own_data)
+            world.plan.costs[i] = costs;
+}
+
 static void check_against_one_process(const struct script *result)
 {
-    require(world_equals_one_process(result), "the weights differ from those of one process");
+    require(has_costs ? world_counts_like_one_process(result) : world_equals_one_process(result),
+            "the weights differ from those of one process");
     seen.exact++;
 }
 
@@ -457,6 +472,8 @@ static void simulate(uint64_t seed, bool verbose)
         set_slow_rounds();
     else
         set_scenario();
+    if (has_costs)
+        give_costs();
     world_run();
     require(setup.has_faults || world.results_saved == (seed % 6 > 0),
             "the result was not saved once");
@@ -467,7 +484,8 @@ static void simulate(uint64_t seed, bool verbose)
 
 int main(int argc, char **argv)
 {
-    require(argc == 3, "usage: sim_elastic FIRST COUNT");
+    has_costs = argc == 4 && strcmp(argv[3], "costs") == 0;
+    require(argc == 3 || has_costs, "usage: sim_elastic FIRST COUNT [costs]");
     const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
 
     for (uint64_t seed = first; seed < first + count; seed++)
@@ -483,8 +501,9 @@ int main(int argc, char **argv)
                 (seen.standby && seen.admitted && seen.realigned && seen.switched && seen.refused &&
                  seen.poisoned && seen.restarted && seen.exact && seen.stopped && seen.paced),
             "some kind of event never occurred");
-    require(count < 200 || (seen.tried && seen.returned && seen.overtaken && seen.spilled &&
-                            seen.previewed && seen.equalized),
+    require(count < 200 || has_costs ||
+                (seen.tried && seen.returned && seen.overtaken && seen.spilled && seen.previewed &&
+                 seen.equalized),
             "some kind of event never occurred");
     require(count < 100 || seen.foreseen > 20 * seen.unforeseen, "many forecasts were wrong");
     return 0;

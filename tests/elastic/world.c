@@ -5,6 +5,7 @@
 #include "tests/sim/plan.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -368,25 +369,53 @@ void world_set_uplink(struct machine *machine, const struct rdt_link_config *con
     require(rdt_link_open(&machine->uplink, config, 0) == 0, "out of memory");
 }
 
-bool world_equals_one_process(const struct script *result)
+static const struct script_state *train_alone(const struct script *result, uint32_t variant)
 {
     static struct script alone;
     struct script_plan plan = world.plan;
 
     plan.stop_step = progress_steps(&result->trainer.progress, 0);
+    script_open(&alone, &plan, 0, variant);
+    alone.may_stop = result->trainer.progress.is_stopped;
+    while (!script_has_finished(&alone))
+        script_run(&alone, 0);
+    require(alone.unforeseen == 0, "a forecast of one process was wrong");
+    trainer_fini(&alone.trainer);
+    return &alone.state;
+}
+
+bool world_equals_one_process(const struct script *result)
+{
     /* The group starts from the weights of one of its members. */
-    for (uint32_t variant = 0; variant < 2; variant++) {
-        script_open(&alone, &plan, 0, variant);
-        alone.may_stop = result->trainer.progress.is_stopped;
-        while (!script_has_finished(&alone))
-            script_run(&alone, 0);
-        require(alone.unforeseen == 0, "a forecast of one process was wrong");
-        trainer_fini(&alone.trainer);
-        if (memcmp((const void *)&alone.state, (const void *)&result->state, sizeof alone.state) ==
-            0)
+    for (uint32_t variant = 0; variant < 2; variant++)
+        if (memcmp((const void *)train_alone(result, variant), (const void *)&result->state,
+                   sizeof result->state) == 0)
             return true;
-    }
     return false;
+}
+
+bool world_counts_like_one_process(const struct script *result)
+{
+    const float *marks = train_alone(result, 0)->weights, tolerance = 1e-6f;
+
+    for (size_t i = 0; i < SCRIPT_MARKS_MAX; i++)
+        if (fabsf(result->state.weights[i] - marks[i]) > tolerance * fabsf(marks[i]))
+            return false;
+    return true;
+}
+
+void world_draw_costs(float *costs, size_t count)
+{
+    enum { TERMS = 12, RESOLUTION = 1 << 16 }; /* the sum of so many has a variance of 1 */
+    const double sigma = 0.6;
+
+    for (size_t i = 0; i < count; i++) {
+        double normal = 0;
+
+        for (uint32_t term = 0; term < TERMS; term++)
+            normal += (double)draw(RESOLUTION) / RESOLUTION - 0.5;
+        costs[i] = (float)exp(sigma * normal - sigma * sigma / 2);
+    }
 }
 
 static void note_end(void)

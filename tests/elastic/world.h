@@ -95,6 +95,12 @@ void world_set_uplink(struct machine *machine, const struct rdt_link_config *con
 /* Whether one process that follows the plan gets the same state, bit for bit. */
 bool world_equals_one_process(const struct script *result);
 
+/* Whether every sample had the weight and the step that it has in one process. */
+bool world_counts_like_one_process(const struct script *result);
+
+/* Log-normal ones, with a mean of about 1 and about as uneven as the lengths of chats. */
+void world_draw_costs(float *costs, size_t count);
+
 /* The scripts stay for inspection, unless they were killed. */
 void world_run(void);
 

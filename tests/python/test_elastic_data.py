@@ -447,6 +447,49 @@ class Streams(Case):
             self.assertRaisesRegex(InputError, "give steps=", elastic, Endless(), batch=4)
 
 
+class Costs(Case):
+    COSTS = [30 if number % 7 == 0 else 1 + number % 3 for number in range(COUNT)]
+
+    def test_a_group_divides_by_cost_and_matches_a_plain_loop(self):
+        loop = {"batch": 7, "epochs": 2}  # an epoch's last step has fewer samples than there are members
+        batches = Child(self, elastic, **loop).result().steps
+        costs = [1000 if number == batches[0][3] else 1 for number in range(COUNT)]
+        members = self.group([{}, {"num_workers": 1}, {}], {"mode": "sync"}, costs=costs, **loop)
+        results = [member.result() for member in members]
+        expected = Child(self, plain, batches).result()
+        for result in results:
+            assert_close(result.weights, expected)
+            self.assertEqual(result.counted, len(batches))
+        first_shares = sorted((result.steps[0] for result in results), key=len)
+        self.assertEqual(first_shares[0], [batches[0][3]])
+        self.assertEqual([len(share) for share in first_shares], [1, 3, 3])
+
+    def test_a_member_with_different_costs_is_refused(self):
+        costs = [self.COSTS, self.COSTS, self.COSTS[::-1], None]
+        *alike, different, without = self.group([{"costs": each} for each in costs], batch=7, shuffle=False)
+        self.assertRaisesRegex(MismatchError, "costs or data set differ", different.result)
+        self.assertRaisesRegex(MismatchError, "this member gives none", without.result)
+        self.assertEqual([member.result().counted for member in alike], [4, 4])
+
+    @forked
+    def test_a_loop_resumes_as_it_began(self):
+        self.assert_resumes(lambda: {"batch": 7, "steps": 9, "drop_last": True, "costs": torch.tensor(self.COSTS)}, 4)
+        loop, options = {"batch": 7, "micro_batch": 2}, {"checkpoint": "without"}
+        self.assertRaises(Interrupted, logged, each=interrupt_at(2), options=options, **loop)
+        rest, log = logged(options=options, costs=self.COSTS, **loop)
+        self.assertIn("began without costs", log)
+        assert_close(rest.weights, elastic(**loop).weights, rtol=0, atol=0)
+
+    @forked
+    def test_bad_costs(self):
+        cases = {"each of the 23 samples": {"costs": [1, 2]}, r"costs\[0\] is 0": {"costs": NUMBERS},
+                 "is nan": {"costs": [float("nan")] * COUNT}, "not a sequence of numbers": {"costs": len},
+                 "batch_sampler": {"batch_sampler": UNEVEN}, "with indices": {"dataset": Sized()},
+                 "own_data": {"options": {"own_data": True}}, "one call for each epoch": {"epochs": 1 << 30}}
+        for message, arguments in cases.items():
+            self.assertRaisesRegex(InputError, message, elastic, **{"batch": 7, "costs": self.COSTS, **arguments})
+
+
 class Times(Case):
     @forked
     def test_times_are_zero_before_joining_and_last_after_the_block(self):

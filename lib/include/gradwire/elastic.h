@@ -121,6 +121,15 @@ struct gradwire_pass {
      * If `micro_batch` is 2, the two are joined into one of 3. */
     uint32_t avoids_single_samples;
     uint32_t reserved; /* 0 */
+
+    /* Optional; copied.  Sample s of a task takes a time in proportion to costs[s % costs_count],
+     * which is positive.  List one epoch, or all if their orders differ.  A step is then divided by
+     * cost, a member gets its whole share as one COMPUTE task, and the rounding of the sum depends
+     * on the shares.  All members must agree.  Needs a `batch` of at most 65536, and no `own_data`.
+     * A pass that the run has begun without costs continues without them; only then does
+     * `micro_batch` apply. */
+    const float *costs;
+    size_t costs_count; /* a multiple of `samples` */
 };
 
 /* Starts the next pass.  If the group is already past it, or has been stopped, the next task is
@@ -249,8 +258,9 @@ GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct g
 
 /*
  * During a COMPUTE task: the samples and the seed of the one that will probably come `ahead` later,
- * so that the caller can load them early.  `samples` has space for `micro_batch` + 1.  `count` is 0
- * if none is known yet.  The forecast is wrong when the members or their shares change.
+ * so that the caller can load them early.  `samples` has space for `micro_batch` + 1, or with
+ * costs for `batch` + 1.  `count` is 0 if none is known yet.  The forecast is wrong when the
+ * members or their shares change.
  */
 GRADWIRE_API int gradwire_elastic_forecast(struct gradwire_elastic *member, uint32_t ahead,
                                            uint64_t *samples, size_t *count, uint64_t *seed);

@@ -139,16 +139,21 @@ static int check_unfinished(const struct gradwire_elastic *member, const char *c
 int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwire_pass *pass)
 {
     struct pass_settings settings;
+    struct division division = {.items = NULL};
     uint32_t number = 0;
     int err = check_unfinished(member, "begin");
 
     if (err == 0)
         err = options_read_pass(&settings, &number, pass, member->participant.model.mode);
+    if (err == 0)
+        err = options_read_costs(&division, pass);
     if (err < 0)
         return err;
     if (number > 0)
         member->trainer.pass = number - 1;
     trainer_begin(&member->trainer, &settings);
+    if (division.items)
+        trainer_use_costs(&member->trainer, &division);
     return 0;
 }
 
@@ -369,7 +374,7 @@ static void describe_view(const struct participant *p, struct gradwire_elastic_s
     const bool has_view = p->view_number != 0 || p->is_released;
     const struct elastic_view *view = &p->view;
     const uint64_t share = view->rank < view->size ? view->members[view->rank].share : 0;
-    const uint64_t samples = view->is_local ? share : share * view->micro_batch;
+    const uint64_t samples = view->is_local || view->has_costs ? share : share * view->micro_batch;
 
     status->view = p->view_number;
     status->realignments = p->realignments;

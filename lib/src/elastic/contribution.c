@@ -7,6 +7,8 @@ static const uint64_t samples_max = UINT64_C(1) << 52; /* of a pass */
 
 bool pass_settings_are_valid(const struct pass_settings *settings)
 {
+    if (settings->has_costs && !elastic_allows_costs(settings->batch, settings->micro_batch))
+        return false;
     return (settings->samples > 0 || settings->has_own_data) && settings->epochs > 0 &&
            settings->samples <= samples_max / settings->epochs && settings->micro_batch > 0 &&
            settings->micro_batch <= settings->batch &&
@@ -31,12 +33,13 @@ bool pass_settings_equal(const struct pass_settings *a, const struct pass_settin
 {
     return a->samples == b->samples && a->data_hash == b->data_hash && a->epochs == b->epochs &&
            a->batch == b->batch && a->micro_batch == b->micro_batch && a->steps == b->steps &&
-           a->has_own_data == b->has_own_data;
+           a->has_own_data == b->has_own_data && a->has_costs == b->has_costs;
 }
 
 void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
 {
-    bool *const flags[] = {&settings->has_own_data, &settings->avoids_single_samples};
+    bool *const flags[] = {&settings->has_own_data, &settings->avoids_single_samples,
+                           &settings->has_costs};
 
     wire_u64(c, &settings->samples);
     wire_u64(c, &settings->data_hash);

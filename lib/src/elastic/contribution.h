@@ -12,6 +12,7 @@ struct pass_settings {
     uint32_t epochs, batch, micro_batch;
     uint32_t steps; /* after which the pass ends, within its last epoch; 0: no limit */
     bool has_own_data;
+    bool has_costs;             /* which `data_hash` then includes */
     bool avoids_single_samples; /* not compared: the value that opened the pass holds */
 };
 

@@ -25,6 +25,29 @@ static void list_samples(const struct trainer *t, uint64_t skipped, uint32_t cou
         progress_list_free(&t->progress, skipped, count, out);
 }
 
+/* With costs, a member has at most one micro-batch in each synchronous step. */
+static uint32_t forecast_share(const struct trainer *t, uint32_t ahead, uint64_t *out)
+{
+    uint64_t skipped = 0;
+
+    for (uint32_t empty_steps = 0; empty_steps <= EMPTY_STEPS_MAX;) {
+        const struct division_step step = {out, progress_step_len(&t->progress, skipped),
+                                           t->step.shape.avoids_single_samples};
+
+        if (step.len == 0)
+            break;
+        progress_list_free(&t->progress, skipped, step.len, out);
+        const uint32_t len = division_choose_own(&t->division, step).len;
+
+        if (len > 0 && ahead == 0)
+            return len;
+        ahead -= len > 0;
+        empty_steps = len > 0 ? 0 : empty_steps + 1;
+        skipped += step.len;
+    }
+    return 0;
+}
+
 uint32_t forecast_leaf(const struct trainer *t, uint32_t ahead, uint64_t *out)
 {
     struct step_shape shape = t->step.shape;
@@ -38,6 +61,8 @@ uint32_t forecast_leaf(const struct trainer *t, uint32_t ahead, uint64_t *out)
         memcpy(out, t->step.samples, count * sizeof *out);
         return count;
     }
+    if (shape.is_divided)
+        return forecast_share(t, ahead, out);
     while (shape.len > 0 && empty_steps <= EMPTY_STEPS_MAX) {
         const struct span samples = step_leaf_samples(&shape, leaf);
 

@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <sys/random.h>
 
 static_assert((int)GRADWIRE_MODE_SYNC == ELASTIC_SYNC && (int)GRADWIRE_MODE_LOCAL == ELASTIC_LOCAL,
@@ -165,5 +166,32 @@ int options_read_pass(struct pass_settings *out, uint32_t *number,
     if (out->has_own_data && mode != ELASTIC_LOCAL)
         return error_set(GRADWIRE_EINVAL, "members with data of their own need mode local, not %s",
                          elastic_mode_name(mode));
+    return 0;
+}
+
+int options_read_costs(struct division *out, const struct gradwire_pass *given)
+{
+    struct gradwire_pass pass;
+    const int err = error_check_struct(&pass, sizeof pass, given, "gradwire_pass");
+
+    if (err < 0 || (!pass.costs && pass.costs_count == 0))
+        return err;
+    const size_t count = pass.costs ? pass.costs_count : 0;
+
+    if (count == 0 || count % pass.samples != 0)
+        return error_set(GRADWIRE_EINVAL,
+                         "there are %zu costs; expected a multiple of the %" PRIu64 " samples",
+                         count, pass.samples);
+    if (pass.own_data)
+        return error_set(GRADWIRE_EINVAL, "costs divide shared data, so they exclude own_data");
+    if (pass.batch > ELASTIC_COSTS_BATCH_MAX)
+        return error_set(GRADWIRE_EINVAL, "batch is %" PRIu32 "; with costs the maximum is %d",
+                         pass.batch, ELASTIC_COSTS_BATCH_MAX);
+    for (size_t i = 0; i < count; i++)
+        if (!isfinite(pass.costs[i]) || pass.costs[i] <= 0)
+            return error_set(GRADWIRE_EINVAL, "costs[%zu] is %g; expected a positive number", i,
+                             (double)pass.costs[i]);
+    if (!division_open(out, pass.costs, count, pass.batch))
+        return error_set(GRADWIRE_ENOMEM, "not enough memory for %zu costs", count);
     return 0;
 }

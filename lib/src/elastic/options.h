@@ -5,7 +5,7 @@
 /* Checks the arguments of the functions in gradwire/elastic.h.  Each returns 0 or an error, with
  * its text set. */
 
-#include "contribution.h"
+#include "division.h"
 
 #include <cluster/member/config.h>
 #include <cluster/runtime/host.h>
@@ -23,5 +23,8 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
 
 int options_read_pass(struct pass_settings *out, uint32_t *number,
                       const struct gradwire_pass *given, enum elastic_mode mode);
+
+/* For a pass that options_read_pass has accepted.  Opens `out` if the pass has costs. */
+int options_read_costs(struct division *out, const struct gradwire_pass *given);
 
 #endif

@@ -275,6 +275,7 @@ static const char *on_view(struct participant *p, const struct input *input)
     p->run = next.run;
     p->must_save = false;
     p->views++;
+    p->view_ns = p->uplink->now;
     p->uplink->view = p->view_number = input->head.view;
     p->exchanges = 0;
     p->wait_ns = 0;
@@ -680,6 +681,7 @@ bool participant_take_change(struct participant *participant)
                               p->is_released,
                               p->halt > p->halted,
                               donor_needs_snapshot(&p->donor),
+                              p->view.has_costs && donor_awaits_request(&p->donor),
                               exchange_waiting(&p->exchange, &since_ns) && p->caller.is_waiting &&
                                   !p->caller.is_idle};
     const uint64_t before = p->seen;

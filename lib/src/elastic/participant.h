@@ -76,6 +76,7 @@ struct participant {
     bool is_connected, is_described;
     uint64_t view_number; /* 0: none on this connection */
     uint64_t views;       /* so far; a restarted coordinator uses the same numbers again */
+    uint64_t view_ns;     /* when the latest arrived */
     struct elastic_view view;
     enum view_phase {
         VIEW_PASSIVE,   /* it is not active, or has been halted */

@@ -411,7 +411,8 @@ struct elastic_totals progress_totals(const struct progress *progress)
                                    .is_in_pass = progress->is_open,
                                    .loss = progress->loss,
                                    .is_local = progress->is_local,
-                                   .has_own_data = settings->has_own_data};
+                                   .has_own_data = settings->has_own_data,
+                                   .has_costs = settings->has_costs};
 }
 
 /* ---------- layout ---------- */

@@ -39,6 +39,19 @@ bool rehearsal_is_owed(const struct trainer *t)
            (t->participant->rehearsals > 0 && is_between_passes);
 }
 
+/* Together they take a fraction of a step.  The last is larger, which shows the fixed cost. */
+static void choose_cheap_samples(struct trainer *t)
+{
+    enum { LAST_PART = 4, LAST_ITEMS_MIN = 2 };
+    const struct step_shape *shape = &t->step.shape;
+    const struct division_step step = {t->step.samples, shape->len, shape->avoids_single_samples};
+    const uint32_t part = shape->len / LAST_PART;
+    const uint32_t last_items = part > LAST_ITEMS_MIN ? part : LAST_ITEMS_MIN;
+    const uint32_t items = t->participant->rehearsals == 1 ? last_items : 1;
+
+    step_set_share(&t->step, 0, division_choose_cheapest(&t->division, step, items));
+}
+
 enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *task)
 {
     const struct pass_settings *settings = &t->progress.settings;
@@ -55,23 +68,27 @@ enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *tas
         return task_fail_memory(t);
     for (uint32_t i = 0; i < shape.len; i++)
         t->step.samples[i] = range.first + i;
+    if (settings->has_costs)
+        choose_cheap_samples(t);
     t->step_number = progress_steps(&t->progress, 0);
     t->is_rehearsing = true;
     /* What was measured before it went on standby may no longer hold. */
-    if (t->participant->rehearsals-- == PARTICIPANT_REHEARSALS)
+    if (t->participant->rehearsals-- == PARTICIPANT_REHEARSALS) {
         t->times.sample_ns = 0;
+        t->timing.fit = (struct cost_fit){.is_warm = false};
+    }
     task->is_rehearsal = 1;
     return task_compute(t, task);
 }
 
-/* The shortest time counts.  If that flatters the member, its real steps will show it. */
+/* Without costs, the shortest time counts.  If that flatters the member, its steps will show it. */
 void rehearsal_take(struct trainer *t, uint64_t taken_ns)
 {
     const uint64_t before_ns = t->times.sample_ns;
 
     t->times.sample_ns = 0;
     timing_on_leaf(&t->timing, &t->times, step_leaf_samples(&t->step.shape, 0).count, taken_ns);
-    if (before_ns > 0 && before_ns < t->times.sample_ns)
+    if (!t->settings.has_costs && before_ns > 0 && before_ns < t->times.sample_ns)
         t->times.sample_ns = before_ns;
     t->step.is_open = t->is_rehearsing = false;
     t->rounds.is_stale |= t->has_agreed; /* its forward pass may have changed buffers */

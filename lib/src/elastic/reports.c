@@ -21,9 +21,10 @@ static double usual_task_ns(const struct caller *caller)
 {
     const double step_ns =
         timing_step_ns(&caller->times, caller->totals.micro_batch, caller->totals.micro_batch);
+    const double task_ns = fmax(step_ns, elastic_cost_ns(&caller->times, caller->times.task_cost));
 
     return caller->times.sample_ns == 0 || caller->is_moving_state ? unmeasured_patience_ns
-                                                                   : patience_steps * step_ns;
+                                                                   : patience_steps * task_ns;
 }
 
 static bool is_stalled(struct participant *p)
@@ -161,6 +162,7 @@ static bool is_urgent(const struct elastic_report *now, const struct elastic_rep
            now->totals.is_local != last->totals.is_local ||
            (now->times.rate_bps > 0) != (last->times.rate_bps > 0) ||
            now->totals.batch != last->totals.batch ||
+           now->totals.has_costs != last->totals.has_costs ||
            now->totals.micro_batch != last->totals.micro_batch ||
            (now->exchanges != last->exchanges && now->exchanges <= TRIAL_EXCHANGES) ||
            (now->totals.samples > 0) != (last->totals.samples > 0) ||

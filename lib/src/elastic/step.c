@@ -79,6 +79,8 @@ static uint32_t leaf_start(const struct step_shape *shape, uint32_t leaf)
     const uint64_t first = (uint64_t)leaf * shape->leaf_len;
     const bool is_single = leaf > 0 && shape->leaf_len > 1 && first + 1 == shape->len;
 
+    if (shape->is_divided)
+        return leaf > shape->share.first && shape->len > 0 ? shape->leaf_len : 0;
     if (is_single && shape->avoids_single_samples)
         return shape->leaf_len > 2 ? shape->len - 2 : shape->len;
     return first < shape->len ? (uint32_t)first : shape->len;
@@ -90,6 +92,16 @@ struct span step_leaf_samples(const struct step_shape *shape, uint32_t leaf)
     const bool is_own = leaf < shape->share.first + shape->share.count;
 
     return (struct span){first, is_own ? leaf_start(shape, leaf + 1) - first : 0};
+}
+
+void step_set_share(struct step *step, uint32_t leaf, uint32_t len)
+{
+    assert(!step->shape.follows_tree);
+    assert(len <= step->shape.len);
+    step->shape.is_divided = true;
+    step->shape.leaf_len = len;
+    step->shape.share = step->parts[0] = (struct span){leaf, 1};
+    step->leaf = leaf;
 }
 
 static uint32_t leaf_len(const struct step *step)

@@ -19,6 +19,7 @@ struct step_shape {
     bool is_synchronous;
     bool follows_tree; /* otherwise the share is one part, whose leaves are added in order */
     bool avoids_single_samples;
+    bool is_divided; /* by cost: the share is one leaf, with the first `leaf_len` samples */
 };
 
 /* Starts zeroed, apart from the first two.  finished <= depth, and finished <= parts_count. */
@@ -59,6 +60,9 @@ void step_fini(struct step *step);
 /* Where a leaf lies among the step's samples.  The count is 0 if it is empty, or beyond the share.
  */
 struct span step_leaf_samples(const struct step_shape *shape, uint32_t leaf);
+
+/* Before the first leaf: makes the first `len` samples the whole share, as leaf number `leaf`. */
+void step_set_share(struct step *step, uint32_t leaf, uint32_t len);
 
 bool step_has_leaf(const struct step *step);
 

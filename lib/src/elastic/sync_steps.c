@@ -3,6 +3,11 @@
 
 #include "task.h"
 
+#include <math.h>
+
+/* For how long a donor waits for a follower's request, at most and as a part of its latest task. */
+static const double request_wait_ns = 1e9, request_wait_part = 0.25;
+
 enum {
     HASH_EVERY = 32, /* exchanges */
     /* The tree costs a copy of the gradient for each level and each part.  Mode auto promises no
@@ -28,6 +33,21 @@ static bool follows_tree(const struct trainer *t)
             buckets_len(&p->buckets, CODEC_F32) <= TREE_BUCKETS_MAX * p->buckets.usual_len);
 }
 
+/* A member that stops the run computes nothing, and may not have begun the pass. */
+static void divide_step(struct trainer *t)
+{
+    const struct step_shape *shape = &t->step.shape;
+    const struct division_step step = {t->step.samples, shape->len, shape->avoids_single_samples};
+
+    if (t->goal == GOAL_STOP)
+        return;
+    if (!t->is_alone)
+        division_follow_view(&t->division, &t->participant->view);
+    const struct division_share share = division_choose_own(&t->division, step);
+
+    step_set_share(&t->step, share.leaf, share.len);
+}
+
 enum trainer_result sync_open_step(struct trainer *t)
 {
     struct participant *p = t->participant;
@@ -44,7 +64,7 @@ enum trainer_result sync_open_step(struct trainer *t)
         .leaves = leaves,
         .share = t->is_alone ? (struct span){0, leaves} : own_share(&p->view),
         .is_synchronous = is_sent || follows_tree(t), /* otherwise as in a plain loop */
-        .follows_tree = follows_tree(t),
+        .follows_tree = follows_tree(t) && !settings->has_costs,
         .avoids_single_samples = settings->avoids_single_samples};
     const size_t head_len = entry_head_len(p->view.size);
     struct block *entry = NULL;
@@ -55,6 +75,8 @@ enum trainer_result sync_open_step(struct trainer *t)
     if ((is_sent && !entry) || !step_open(&t->step, shape, entry, head_len))
         return task_fail_memory(t);
     progress_list_free(&t->progress, 0, shape.len, t->step.samples);
+    if (settings->has_costs)
+        divide_step(t);
     t->step_view = p->views;
     t->step_number = progress_steps(&t->progress, 0);
     t->is_step_offered = false;
@@ -92,18 +114,37 @@ static void offer_step(struct trainer *t, uint64_t now_ns)
     task_offer(t, &offer, now_ns);
 }
 
+/* With costs a share is one task, during which no snapshot can be saved.  A follower asks for one
+ * just after the view arrives, so a short wait lets it join a whole step earlier. */
+static bool awaits_request(struct trainer *t, uint64_t now_ns)
+{
+    const struct participant *p = t->participant;
+    const double task_ns = elastic_cost_ns(&t->times, t->times.task_cost);
+    const uint64_t until_ns =
+        p->view_ns + (uint64_t)fmin(request_wait_ns, request_wait_part * task_ns);
+
+    if (!p->view.has_costs || !donor_awaits_request(&p->donor) || now_ns >= until_ns)
+        return false;
+    t->deadline_ns = until_ns;
+    return true;
+}
+
 enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
     struct participant *p = t->participant;
     const struct pass_settings *settings = &t->progress.settings;
 
     if (!participant_is_due(p) || t->progress.is_local || p->view.batch != settings->batch ||
-        p->view.micro_batch != settings->micro_batch)
+        p->view.micro_batch != settings->micro_batch || p->view.has_costs != settings->has_costs)
         return TRAINER_WAIT;
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
         return task_give(task, GRADWIRE_TASK_HASH, NULL);
-    if (!t->step.is_open || t->step_view != p->views)
-        return exchange_awaits_confirmation(&p->exchange) ? TRAINER_WAIT : sync_open_step(t);
+    if (!t->step.is_open || t->step_view != p->views) {
+        const bool must_wait =
+            exchange_awaits_confirmation(&p->exchange) || awaits_request(t, now_ns);
+
+        return must_wait ? TRAINER_WAIT : sync_open_step(t);
+    }
     if (t->goal == GOAL_STOP)
         step_abandon_leaves(&t->step);
     if (step_has_leaf(&t->step))

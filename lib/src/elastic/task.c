@@ -40,6 +40,9 @@ enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
 {
     if (!step_describe_leaf(&t->step, task))
         return task_fail_memory(t);
+    t->times.task_cost = t->settings.has_costs
+                             ? costs_sum(&t->division.costs, task->samples, task->samples_count)
+                             : 0;
     task->step = t->step_number;
     task->loss = (double)NAN;
     task->seed = task_seed(t, task->samples[0]);

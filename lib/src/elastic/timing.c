@@ -57,10 +57,9 @@ static bool compare(struct timing *timing, struct elastic_times *times, uint32_t
 }
 
 /* A single pause may be a hang, so it can only double the figure, beyond the first seconds. */
-static void note_excess(struct timing *timing, struct elastic_times *times, uint32_t samples,
+static void note_excess(struct timing *timing, struct elastic_times *times, uint64_t usual_ns,
                         uint64_t taken_ns)
 {
-    const uint64_t usual_ns = times->leaf_ns + samples * times->sample_ns;
     const uint64_t most_ns = first_excess_max_ns + usual_ns + 2 * timing->earlier_excess_ns;
     const bool is_first = timing->is_pass_new;
 
@@ -78,7 +77,13 @@ void timing_on_leaf(struct timing *timing, struct elastic_times *times, uint32_t
 {
     if (timing->leaves++ <= WARM_UP_LEAVES)
         times->sample_ns = times->apply_ns = 0;
-    note_excess(timing, times, samples, taken_ns);
+    if (times->task_cost > 0) {
+        note_excess(timing, times, (uint64_t)elastic_cost_ns(times, times->task_cost), taken_ns);
+        cost_fit_add(&timing->fit, times, taken_ns);
+        timing->is_compared = true;
+        return;
+    }
+    note_excess(timing, times, times->leaf_ns + samples * times->sample_ns, taken_ns);
     if (compare(timing, times, samples, taken_ns))
         return;
     times->leaf_ns = (uint64_t)fmin((double)times->leaf_ns, fixed_part_max * (double)taken_ns);

@@ -10,7 +10,7 @@
  * compares the shortest times of the two sizes.
  */
 
-#include <cluster/proto/elastic.h>
+#include "cost_fit.h"
 
 /* Starts zeroed. */
 struct timing {
@@ -24,6 +24,7 @@ struct timing {
     uint64_t least_ns[2];       /* of a micro-batch of the share, and of the larger size; 0: none */
     uint32_t larger;            /* that size */
     bool is_compared;
+    struct cost_fit fit; /* replaces the comparison if the samples have costs */
 };
 
 /* A moving average, which is 0 only before its first sample. */

@@ -77,6 +77,7 @@ void trainer_fini(struct trainer *t)
     block_release(t->saved);
     block_release(t->spilled);
     step_fini(&t->step);
+    division_close(&t->division);
     local_close(t);
     buckets_close(&t->participant->buckets);
     buckets_close(&t->participant->round_buckets);
@@ -118,6 +119,7 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
     cancel_compute(t);
     t->goal = GOAL_PASS;
     t->settings = *settings;
+    division_close(&t->division);
     t->settings.has_own_data &= !t->is_alone;
     t->own.epoch_len = settings->samples;
     t->own.has_seen_pass = false;
@@ -131,6 +133,14 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
         progress_adopt_data(&t->progress, &t->settings, t->own.used);
         t->own.used = 0;
     }
+}
+
+void trainer_use_costs(struct trainer *t, const struct division *division)
+{
+    assert(!t->settings.has_costs);
+    t->division = *division;
+    t->plain_settings = t->settings;
+    t->settings = costs_settings(&division->costs, t->settings);
 }
 
 void trainer_barrier(struct trainer *t)
@@ -419,7 +429,9 @@ static enum trainer_result next_alone(struct trainer *t, struct gradwire_task *t
 
 static enum trainer_result fail_settings(struct trainer *t)
 {
-    const struct pass_settings *own = &t->settings, *run = &t->progress.settings;
+    const struct pass_settings *run = &t->progress.settings;
+    const bool has_unused_costs = t->settings.has_costs && !run->has_costs;
+    const struct pass_settings *own = has_unused_costs ? &t->plain_settings : &t->settings;
     const struct {
         const char *name;
         uint64_t own, run;
@@ -430,12 +442,19 @@ static enum trainer_result fail_settings(struct trainer *t)
                   {"number of steps", own->steps, run->steps},
                   {"number of epochs", own->epochs, run->epochs}};
 
+    if (run->has_costs && !own->has_costs)
+        failure_set(&t->failure, GRADWIRE_EMISMATCH,
+                    "the run's samples have costs, but this member gives none");
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
         if (fields[i].own != fields[i].run)
             failure_set(&t->failure, GRADWIRE_EMISMATCH,
                         "this member's %s is %" PRIu64 ", but the run's is %" PRIu64,
                         fields[i].name, fields[i].own, fields[i].run);
     }
+    if (run->has_costs)
+        failure_set(&t->failure, GRADWIRE_EMISMATCH,
+                    "this member's costs or data set differ from the run's; give all members "
+                    "the same of both");
     failure_set(&t->failure, GRADWIRE_EMISMATCH,
                 "this member's data set has other contents than the run's; if the samples differ "
                 "only in form, give all members the same data_id (in C, data_hash)");
@@ -535,6 +554,18 @@ static bool has_reached_goal(const struct trainer *t)
     return false;
 }
 
+/* A pass that began without costs continues so, as from the checkpoint of an earlier script. */
+static void drop_unused_costs(struct trainer *t)
+{
+    if (!t->settings.has_costs || !t->progress.is_open || t->pass != t->progress.passes ||
+        !pass_settings_equal(&t->plain_settings, &t->progress.settings))
+        return;
+    t->settings = t->plain_settings;
+    division_close(&t->division);
+    text_format(t->note, sizeof t->note,
+                "this loop began without costs, so it continues with its micro-batches");
+}
+
 static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task *task,
                                          uint64_t now_ns)
 {
@@ -552,6 +583,7 @@ static enum trainer_result next_for_goal(struct trainer *t, struct gradwire_task
                     t->pass + 1, t->progress.passes + 1);
         return TRAINER_FAILED;
     }
+    drop_unused_costs(t);
     if (t->goal == GOAL_PASS && t->progress.is_open &&
         !pass_settings_equal(&t->settings, &t->progress.settings))
         return fail_settings(t);

@@ -27,6 +27,7 @@
  */
 
 #include "../error.h"
+#include "division.h"
 #include "own_data.h"
 #include "pacing.h"
 #include "participant.h"
@@ -71,6 +72,8 @@ struct trainer {
     bool can_save;
     enum elastic_saving saving; /* of the result with this history: */
     struct history saved_history;
+    struct division division;            /* open if settings.has_costs */
+    struct pass_settings plain_settings; /* what they would be without the costs */
     struct own_data own;
     struct repeats repeats;
     char note[BODY_TEXT_MAX]; /* for the user, until whoever shows it clears it */
@@ -137,6 +140,10 @@ int trainer_init(struct trainer *trainer, struct participant *participant,
 void trainer_fini(struct trainer *trainer);
 
 void trainer_begin(struct trainer *trainer, const struct pass_settings *settings);
+
+/* Directly after trainer_begin.  The trainer takes over the open division. */
+void trainer_use_costs(struct trainer *trainer, const struct division *division);
+
 void trainer_barrier(struct trainer *trainer);
 void trainer_stop(struct trainer *trainer);
 void trainer_finish(struct trainer *trainer, bool can_save);

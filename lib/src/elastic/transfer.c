@@ -86,6 +86,14 @@ bool donor_on_want(struct donor *donor, const struct update_log *log, struct wir
     return true;
 }
 
+bool donor_awaits_request(const struct donor *donor)
+{
+    for (uint32_t i = 0; i < donor->count; i++)
+        if (donor->list[i].state == OUTGOING_UNASKED)
+            return true;
+    return false;
+}
+
 bool donor_needs_snapshot(const struct donor *donor)
 {
     for (uint32_t i = 0; i < donor->count; i++)

@@ -52,6 +52,7 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view);
 /* false: the message is malformed. */
 bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r);
 
+bool donor_awaits_request(const struct donor *donor);
 bool donor_needs_snapshot(const struct donor *donor);
 void donor_on_snapshot(struct donor *donor, struct block *snapshot, uint64_t position);
 

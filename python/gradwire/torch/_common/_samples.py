@@ -78,6 +78,13 @@ class Samples:
         """For a worker process, which only calls `load`."""
         return {**vars(self), "_order": None}
 
+    @property
+    def is_shuffled(self) -> bool:
+        return self._shuffle_seed is not None
+
+    def epoch_indices(self, epoch: int) -> NDArray[Any]:
+        return self._order(epoch)[:self.epoch_len] if self.is_shuffled else np.arange(self.epoch_len)
+
     def indices(self, numbers: list[int]) -> list[int]:
         if self._shuffle_seed is None:
             return [number % self.epoch_len for number in numbers]

@@ -40,7 +40,8 @@ class Kind(enum.IntEnum):
 class Pass(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("samples", c_uint64), ("epochs", c_uint32), ("batch", c_uint32),
                 ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64), ("steps", c_uint32),
-                ("number", c_uint32), ("avoids_single_samples", c_uint32), ("reserved", c_uint32)]
+                ("number", c_uint32), ("avoids_single_samples", c_uint32), ("reserved", c_uint32),
+                ("costs", POINTER(ctypes.c_float)), ("costs_count", c_size_t)]
 
 
 class Task(ctypes.Structure):

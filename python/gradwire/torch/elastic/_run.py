@@ -330,7 +330,7 @@ class Elastic:
     def batches(self, dataset: Any, *, batch: int | None = None, micro_batch: int | None = None, epochs: int = 1,
                 shuffle: bool = True, collate_fn: Collate | None = None, data_id: str | None = None,
                 steps: int | None = None, drop_last: bool = False, num_workers: int = 0,
-                batch_sampler: Iterable[Any] | None = None) -> Iterator[Any]:
+                batch_sampler: Iterable[Any] | None = None, costs: Any = None) -> Iterator[Any]:
         """Yields this member's micro-batches. Call `step` after the backward pass of each.
 
         `batch` counts the samples of a step over all members. The loop makes one epoch, or `epochs`, or `steps` steps
@@ -339,10 +339,13 @@ class Elastic:
 
         Each list of indices from `batch_sampler` is the batch of one step, in place of `batch` and `shuffle`. An
         iterable data set is read in its own order, and in a group it needs `own_data`.
+
+        `costs` has a positive number for each sample of the data set, such as its tokens. A step is then divided by
+        cost and speed, and this member gets its whole share at once, whatever `micro_batch` is.
         """
         session = self._joined()
         arguments = Arguments(dataset, batch, micro_batch, epochs, steps, shuffle, drop_last, collate_fn, data_id,
-                              num_workers, batch_sampler).checked()
+                              num_workers, batch_sampler, costs).checked()
         self._settle()
         with self._sampler.explaining():
             settings = self._sampler.open(arguments, has_batch_norm(self._model))

@@ -14,6 +14,7 @@ from .._common._samples import Collate, Samples
 from .._common._settings import integer
 from . import _stream
 from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, signature_of, state_holder
+from ._costs import add_costs
 from ._loops import Settings
 from ._member import SAMPLES_TEXT_MAX, Pass
 from ._prefetch import Prefetcher
@@ -39,12 +40,15 @@ class Arguments(NamedTuple):
     data_id: str | None
     num_workers: int
     batch_sampler: Any
+    costs: Any
 
     def checked(self) -> "Arguments":
         if self.epochs != 1 and self.steps is not None:
             raise InputError("batches() was given both epochs and steps; expected one of them")
         if self.batch_sampler is None and self.batch is None:
             raise InputError("batches() needs batch, the samples of a step, or a batch_sampler")
+        if self.costs is not None and (self.batch_sampler is not None or _stream.is_stream(self.dataset)):
+            raise InputError("costs needs a data set with indices, and batch in place of a batch_sampler")
         if self.batch_sampler is not None:
             check_batch_sampler(self.batch_sampler)
             if self.drop_last:
@@ -163,16 +167,23 @@ class Sampler:
         loops = self._session.loops
         if self._drawn and self._drawn[0] != loops.next_pass:
             self._drawn = None
+        samples = None
         if arguments.batch_sampler is not None:
             settings, old_hash = self._open_drawn(arguments, 2 if avoids_single_samples else 1)
         elif _stream.is_stream(arguments.dataset):
             settings, old_hash = self._open_stream(arguments)
         else:
-            settings, old_hash = self._open_indexed(arguments)
+            shuffle_seed = [self._seed, loops.next_pass] if arguments.shuffle else None
+            samples = Samples(arguments.dataset, arguments.collate_fn, shuffle_seed, self._multiple(arguments))
+            settings, old_hash = self._open_indexed(arguments, samples)
         loops.check_pass(settings, old_hash)
         self._first_positions = list(range(min(settings["micro_batch"], settings["batch"], settings["samples"])))
-        return Pass(own_data=self._own_data, number=loops.next_pass + 1, avoids_single_samples=avoids_single_samples,
-                    **{key: settings[key] for key in _OF_PASS})
+        opened = Pass(own_data=self._own_data, number=loops.next_pass + 1, avoids_single_samples=avoids_single_samples,
+                      **{key: settings[key] for key in _OF_PASS})
+        if samples and arguments.costs is not None:
+            add_costs(opened, arguments.costs, samples)
+            del self._first_positions[2 if avoids_single_samples else 1:]  # a dry run must not take a whole step
+        return opened
 
     @contextlib.contextmanager
     def explaining(self) -> Iterator[None]:
@@ -211,18 +222,17 @@ class Sampler:
         """Of which an epoch's samples are one."""
         return (arguments.batch or 1) if arguments.drop_last and not self._own_data else 1
 
-    def _load_with(self, samples: Samples, indices: Callable[[list[int]], list[Any]], settings: Settings,
+    def _load_with(self, samples: Samples, indices: Callable[[list[int]], list[Any]], size: int,
                    workers: int, step_len: Callable[[list[int]], int] | None = None) -> None:
-        size = min(settings["micro_batch"], settings["batch"])
+        """A micro-batch has up to `size` positions."""
         prefetcher = Prefetcher(self._session.member, samples, indices, size, self._seed, workers) if workers else None
         self._source = _Indexed(samples, indices, prefetcher, step_len)
 
-    def _open_indexed(self, arguments: Arguments) -> tuple[Settings, int]:
-        shuffle_seed = [self._seed, self._session.loops.next_pass] if arguments.shuffle else None
-        samples = Samples(arguments.dataset, arguments.collate_fn, shuffle_seed, self._multiple(arguments))
+    def _open_indexed(self, arguments: Arguments, samples: Samples) -> tuple[Settings, int]:
         data_hash, old_hash = self._data_hashes(samples, bool(arguments.shuffle), arguments.data_id)
         settings = {**arguments.settings(), "samples": samples.epoch_len, "data_hash": data_hash}
-        self._load_with(samples, samples.indices, settings, arguments.num_workers)
+        size = min(settings["micro_batch"], settings["batch"]) if arguments.costs is None else settings["batch"]
+        self._load_with(samples, samples.indices, size, arguments.num_workers)
         return settings, old_hash
 
     def _guess_first_loop(self, signature: int) -> int:
@@ -275,7 +285,7 @@ class Sampler:
         settings = {_BATCHES: len(drawn), _ITERATIONS: drawn.epochs, "batch": per_step, "epochs": 1, "micro_batch": 1,
                     **self._identify(arguments.batch_sampler),
                     "steps": arguments.steps or 0, "samples": len(drawn) * per_step, "data_hash": data_hash}
-        self._load_with(samples, functools.partial(drawn.indices, per_step=per_step, least=least), settings,
+        self._load_with(samples, functools.partial(drawn.indices, per_step=per_step, least=least), 1,
                         arguments.num_workers, functools.partial(drawn.step_len, per_step=per_step))
         return settings, data_hash
 
