@@ -36,9 +36,10 @@ from gradwire._devices import Device
 from gradwire.finetune import _choice, _formats, _member, _result
 from gradwire.finetune._chat import Chat
 from gradwire.finetune._prepare import Reading, prepare, text_tokens
-from gradwire.finetune._records import BadRecord, Layouts
+from gradwire.finetune._records import Layouts
 from gradwire.finetune._settings import Settings, checked
 from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
+from gradwire.finetune._values import BadRecord
 from gradwire.torch._lm import _export, _files
 from gradwire.torch.split import _profile
 from join_case import InThisProcess
@@ -255,7 +256,7 @@ class Answers(Case):
     def test_what_a_template_would_refuse_or_drop_is_rewritten_and_counted(self):
         turns = ("{% for m in messages %}{{ m.role }}:EXTRA{{ m.content }}</s>{% endfor %}"
                  "{{ 'assistant:' if add_generation_prompt }}")
-        calls = "{{ 1 if tools }}{% for call in m.tool_calls %}<call>{{ call.function.name }}{% endfor %}"
+        calls = "{{ 1 if tools }}{% for call in m.tool_calls %}<call>{{ call.function.arguments }}{% endfor %}"
         called = {"messages": [*chat("q"), {"from": "function_call", "value": '{"name": "f", "arguments": {"n": 7}}'}],
                   "tools": [{"name": "f"}]}
         thought = chat("q", "a", "q", "b")
@@ -263,7 +264,7 @@ class Answers(Case):
         for extra, record, samples, warnings in (
                 ("{{ raise_exception('no') if m.role == 'system' }}", {"system": "s", "messages": chat("q", "a")},
                  ["user:s\n\nq</s>assistant:[a</s>]"], ["no system message"]),
-                (calls, called, ["user:1q</s>assistant:[1<call>f</s>]"], []),
+                (calls, called, ["user:1q</s>assistant:[1<call>{'n': 7}</s>]"], []),
                 ("", called, ['user:q</s>assistant:[{"name": "f", "arguments": {"n": 7}}</s>]'], ["`tools`", "calls"]),
                 ("{{ m.reasoning_content if loop.last }}", thought,
                  ["user:q</s>assistant:a</s>user:q</s>assistant:[yb</s>]", "user:q</s>assistant:[xa</s>]"], ["separ"]),

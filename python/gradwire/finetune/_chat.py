@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: MIT
 """Renders a conversation with the model's chat template, and finds the tokens of its answers.
 
-DESIGN: few templates mark their answers, and some render a turn differently once a further one follows. So the whole
-conversation is rendered and tokenized once, as for inference. An answer is the text that changes when its message is
-replaced, from the end of the generation prompt to the end token that follows it.
+The whole conversation is rendered and tokenized once, as for inference. An answer is trained from the end of the
+generation prompt to the end token that follows it.
 """
-import os
+import collections
+import functools
 import re
 from typing import Any, NamedTuple
 
@@ -14,23 +14,30 @@ from jinja2 import TemplateError
 from numpy.typing import NDArray
 
 from ..errors import InputError
-from ._records import BadRecord, Conversation, Message
-from ._template_gaps import HIDDEN_END, REASONING_END, TemplateGaps
+from ._answers import ANSWER, PLACEHOLDER, QUESTION, AnswerFinder, Span, shared_len
+from ._template_gaps import HIDDEN_END, REASONING, REASONING_END, TemplateGaps
+from ._values import BadRecord, Conversation, Message
 
 _PLAIN_TEMPLATE = (
     "{% for message in messages %}{{ '### ' + message.role | capitalize + ':\\n' + message.content }}"
     "{% if message.role == 'assistant' %}{{ eos_token }}{% endif %}{{ '\\n\\n' }}{% endfor %}"
     "{% if add_generation_prompt %}{{ '### Assistant:\\n' }}{% endif %}")
-_PLACEHOLDER = "\U0010fffd"  # a private character, with which no answer begins or ends
+_REASONING_START = "<think>"
+_END_TOKEN_REACH = 256  # characters, for white space and the token itself
+_ADAPTED = ("the model's chat template opens an answer differently for generation, so the last answer is trained after "
+            "that prompt")
+_EARLIER_DIFFER = ("the model's chat template opens earlier answers differently from its generation prompt, and they are "
+                   "trained as it writes them")
+_PROMPT_DIFFERS = ("the last answer cannot follow the model's default generation prompt; if it has reasoning, generate "
+                   "with enable_thinking=True")
+_TOKEN_DIFFERS = ("the end of the generation prompt and the start of the answer form one token; if that is an empty "
+                  "reasoning, generate with enable_thinking=False")
+_FORMATTED = "a message contains the token that ends a turn; if the data is formatted already, train it as text"
 
 
 class Encoded(NamedTuple):
     tokens: NDArray[np.uint32]
     is_target: NDArray[np.bool_]
-
-
-def _shared_len(first: str, second: str) -> int:
-    return len(os.path.commonprefix([first, second]))
 
 
 def add_plain_template(tokenizer: Any) -> None:
@@ -52,51 +59,103 @@ class Chat:
         special = {token.content for token in tokenizer.added_tokens_decoder.values() if token.special}
         names = sorted(special | {tokenizer.eos_token} - {None}, key=len, reverse=True)
         self._special = re.compile("|".join(map(re.escape, names)) or "(?!)")
-        self.gaps = TemplateGaps(self._render)
+        self._start_token, self._end_token = tokenizer.bos_token or "", tokenizer.eos_token or ""
+        self._gaps, self._finder = TemplateGaps(self._render), AnswerFinder(self._render)
+        self.warnings: collections.Counter[str] = collections.Counter()  # with the number of records
+        self._notes: set[str] = set()  # the warnings about the current record
 
     def _render(self, messages: list[Message], tools: list[Any] | None, *, prompts: bool = False) -> str:
         try:
             text = self._tokenizer.apply_chat_template(messages, tools=tools, tokenize=False,
                                                        add_generation_prompt=prompts)
-        except (TemplateError, TypeError, ValueError, LookupError) as error:
+        except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError, RecursionError) as error:
             raise BadRecord(f"the model's chat template refuses it: {error}") from None
         return str(text).replace(HIDDEN_END, REASONING_END)
 
-    def _span(self, conversation: Conversation, index: int, text: str) -> tuple[int, int]:
-        """The characters of an answer, without its end token."""
-        messages, _, tools = conversation
-        placeholder = {"role": "assistant", "content": _PLACEHOLDER}
-        other = self._render([*messages[:index], placeholder, *messages[index + 1:]], tools)
-        start = _shared_len(text, other)
-        end = len(text) - _shared_len(text[start:][::-1], other[start:][::-1])
-        if start == end:
-            raise BadRecord(f"the model's chat template leaves out message {index + 1}, which is an answer")
-        prompt = self._render(messages[:index], tools, prompts=True)
-        return (min(start, len(prompt)) if text.startswith(prompt) else start), end
+    @functools.cached_property
+    def _turn_end(self) -> str:
+        token = self._special.search(self._finder.closing)
+        return token[0] if token else self._end_token
+
+    @functools.cached_property
+    def _empty_reasoning(self) -> str:
+        """The text that closes the reasoning, if the generation prompt opens one."""
+        prompt = self._render([QUESTION], None, prompts=True)
+        reasoned = self._render([QUESTION, {**ANSWER, **dict.fromkeys(REASONING, PLACEHOLDER)}], None)
+        parts = reasoned.split(PLACEHOLDER)
+        if len(parts) == 3 and parts[0].rstrip() == prompt.rstrip():
+            return parts[1].lstrip()  # white space could form one token with that of the prompt
+        return f"{REASONING_END}\n\n" if prompt.rstrip().endswith(_REASONING_START) else ""
+
+    def _without_own_tokens(self, message: Message) -> Message:
+        """Data that was prepared for a different trainer may have the start and end tokens that the template adds."""
+        content = message["content"].removeprefix(self._start_token)
+        for token in (self._end_token, self._turn_end):
+            if token and content.rstrip().endswith(token):
+                content = content.rstrip().removesuffix(token)
+        if self._turn_end and self._turn_end in content:
+            self._notes.add(_FORMATTED)
+        return {**message, "content": content or message["content"]}
+
+    def _after_prompt(self, text: str, spans: list[Span], prompt: str, message: Message) -> tuple[str, Span]:
+        """Moves the last answer behind its generation prompt. Returns the new text, and the answer's span in it."""
+        last = spans[-1]
+        answer = text[last.start:last.end]
+        has_reasoning = REASONING_END in answer or any(message[name].strip() in answer
+                                                       for name in REASONING if name in message)
+        is_open = prompt.rstrip().endswith(_REASONING_START)
+        keeps_earlier = len(spans) == 1 or prompt.startswith(text[:spans[-2].end])
+        if not keeps_earlier or has_reasoning and not (is_open or last.follows_prompt):
+            self._notes.add(_PROMPT_DIFFERS)
+            return text, last
+        if not last.follows_prompt and is_open and REASONING_END in answer:
+            answer = answer.lstrip().removeprefix(_REASONING_START).lstrip()
+        elif not last.follows_prompt:
+            answer = self._empty_reasoning + answer
+        self._notes.add(_ADAPTED)
+        return prompt + answer + text[last.end:], last._replace(start=len(prompt), end=len(prompt) + len(answer))
 
     def _with_end_token(self, text: str, end: int, closing: str) -> int:
         """`closing` follows the last answer. A template may close earlier ones without a special token."""
-        token = self._special.search(text, end)
+        token = self._special.search(text, end, end + len(closing) + _END_TOKEN_REACH)
         if token and closing.startswith(text[end:token.start()].rstrip()):
             return token.end()
-        return end + _shared_len(closing, text[end:end + len(closing)])
+        return end + shared_len(closing, text[end:end + len(closing)])
 
     def encode(self, conversation: Conversation) -> Encoded:
-        """Of one of `gaps.samples`. Ends with the last answer's end token."""
-        text = self._render(conversation.messages, conversation.tools)
-        spans = [self._span(conversation, index, text) for index in conversation.answers]
-        closing = text[spans[-1][1]:]
+        """The template must be able to render all of the conversation. The result ends with the last end token."""
+        messages, answers, tools = conversation
+        text = self._render(messages, tools)
+        prompt = self._render(messages[:answers[-1]], tools, prompts=True)
+        spans = self._finder.find(conversation, text, prompt)
+        if not all(span.follows_prompt for span in spans[:-1]):
+            self._notes.add(_EARLIER_DIFFER)
+        if not text.startswith(prompt):
+            text, spans[-1] = self._after_prompt(text, spans, prompt, messages[answers[-1]])
+        closing = self._finder.closing if spans[-1].has_end_token else text[spans[-1].end:]
         if not self._special.search(closing):
-            text += self._tokenizer.eos_token or ""
+            text += self._end_token
         if re.search("[\ud800-\udfff]", text):
             raise BadRecord("it has bytes that are not valid in the file's encoding")
         encoding = self._tokenizer(text, add_special_tokens=False, return_offsets_mapping=True, verbose=False)
-        starts, ends = np.array(encoding["offset_mapping"]).reshape(-1, 2).T
+        starts, ends = np.array(encoding["offset_mapping"]).reshape(-1, 2).T.copy()
         is_target = np.zeros(len(starts), bool)
-        for start, end in spans:
-            is_target |= (ends > start) & (starts < self._with_end_token(text, end, closing))
+        for span in spans:
+            end = span.end if span.has_end_token else self._with_end_token(text, span.end, closing)
+            first = ends.searchsorted(span.start, "right")
+            is_target[first:starts.searchsorted(end)] = True
+        if first < len(starts) and starts[first] < len(prompt) == spans[-1].start:
+            self._notes.add(_TOKEN_DIFFERS)
         is_target[:1] = False  # nothing predicts the first token
         if not is_target.any():
             raise BadRecord("its answer has no tokens")
         count = np.flatnonzero(is_target)[-1] + 1
         return Encoded(np.array(encoding["input_ids"][:count], np.uint32), is_target[:count])
+
+    def samples(self, conversation: Conversation) -> list[Encoded]:
+        """Returns the samples of one record, and counts its warnings."""
+        self._notes = set()
+        conversation = conversation._replace(messages=list(map(self._without_own_tokens, conversation.messages)))
+        samples = list(map(self.encode, self._gaps.samples(conversation, self._notes)))
+        self.warnings.update(sorted(self._notes))
+        return samples

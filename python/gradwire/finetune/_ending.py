@@ -6,7 +6,7 @@ from typing import Any
 from .._terminal import log
 from ..torch._lm._files import GENERATION, read_object
 from ._chat import Chat
-from ._records import BadRecord, Conversation
+from ._values import BadRecord, Conversation
 
 _EXCHANGE = Conversation([{"role": "user", "content": "a"}, {"role": "assistant", "content": "b"}], [1], None)
 

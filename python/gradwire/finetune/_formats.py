@@ -15,7 +15,9 @@ from typing import Any, TextIO
 from .._terminal import log
 from ..errors import InputError
 from ._encodings import INVALID, find_encoding, open_text
-from ._records import BadRecord, Layouts, quoted
+from ._records import Layouts
+from ._tools import without_padding
+from ._values import BadRecord, key_of, quoted
 
 Placed = tuple[str, Any]  # "line 7" and the record there, or a BadRecord
 
@@ -126,6 +128,9 @@ def _table(file: TextIO, delimiter: str, header_line: int) -> Iterator[Placed]:
     assert isinstance(header, list)
     while not header[-1].strip():
         header.pop()
+    # A column without a name, or with that of a later one, is called by its number.
+    last = {key_of(name): number for number, name in enumerate(header, 1) if key_of(name)}
+    names = [name if last.get(key_of(name)) == number else f"column_{number}" for number, name in enumerate(header, 1)]
     for line, row in rows:
         if isinstance(row, BadRecord):
             yield f"line {line}", row
@@ -133,7 +138,7 @@ def _table(file: TextIO, delimiter: str, header_line: int) -> Iterator[Placed]:
             yield f"line {line}", BadRecord(f"it has {len(row)} cells, and the header {len(header)}; a cell with "
                                             f"{delimiter!r} in it needs quotes")
         elif [cell.strip(_BLANK) for cell in row[:len(header)]] != [name.strip() for name in header]:
-            yield f"line {line}", dict(itertools.zip_longest(header, row[:len(header)]))
+            yield f"line {line}", dict(itertools.zip_longest(names, row[:len(header)]))
 
 
 def _parquet(path: Path) -> Iterator[Placed]:
@@ -145,7 +150,7 @@ def _parquet(path: Path) -> Iterator[Placed]:
     try:
         with parquet.ParquetFile(path, buffer_size=_HEAD_LEN, pre_buffer=False) as file:
             rows = (row for batch in file.iter_batches(_PARQUET_ROWS, use_threads=False) for row in batch.to_pylist())
-            yield from ((f"row {number}", row) for number, row in enumerate(rows, 1))
+            yield from ((f"row {number}", without_padding(row)) for number, row in enumerate(rows, 1))
     except (pyarrow.ArrowException, OSError) as error:
         raise InputError(f"it is not valid Parquet ({error})") from None
 

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""Tokenizes a data file into the token files, a piece or a record at a time."""
+"""Tokenizes data files into the token files, a piece or a record at a time."""
 import array
+import collections
 import itertools
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
@@ -13,15 +14,17 @@ from tqdm import tqdm
 from ..errors import InputError
 from ._chat import Chat, Encoded
 from ._formats import DataFile
-from ._records import BadRecord, Conversation, Layouts
-from ._summary import printable
+from ._preview import preview
+from ._records import Layouts, MarkedBad
 from ._tokens import NO_TARGET, POSITION, TOKENS, TRAINING, VALIDATION, WORD
+from ._values import BadRecord, Conversation
 
-TEXT_CONTEXT, RECORD_CONTEXT = 256, 1024  # by default
+TEXT_CONTEXT, RECORD_CONTEXT = 256, 1024  # the default windows of a plain text and of a document
+_CONTEXT_MAX = 1 << 15  # by default, for a model that states no limit
 _VALIDATION_FRACTION = 0.05
 _BAD_FRACTION_MAX, _BAD_NAMED_MAX, _BAD_AT_START_MAX = 0.1, 10, 100
 _MARGIN, _PIECE_LEN = 1024, 1 << 16  # characters
-_SHOWN_TOKENS = 60
+_ENDING_LEN = 4  # tokens: an end token, and white space after it
 
 
 class Reading(NamedTuple):
@@ -32,6 +35,13 @@ class Reading(NamedTuple):
     validation: int  # the most samples that are held out
     fields: tuple[str, ...] = ()
     encoding: str | None = None
+    system: str | None = None
+
+
+class Report(NamedTuple):
+    lines: list[str]
+    reminders: list[str]  # the warnings among the lines that are repeated after the training
+    longest: int  # the context that would cut no conversation, as far as `Reading` allows it
 
 
 def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
@@ -62,14 +72,14 @@ def _counted(count: int, noun: str) -> str:
 
 
 class _Writer:
-    def __init__(self, file: BinaryIO, tokenizer: Any, context: int) -> None:
-        self._file, self._tokenizer, self.context = file, tokenizer, context
+    def __init__(self, file: BinaryIO, tokenizer: Any, context: int, window: int) -> None:
+        """Conversations are cut at `context` tokens, and texts are divided into windows of `window`."""
+        self._file, self._tokenizer, self.context, self.window = file, tokenizer, context, window
         self._before, self._after = _added_tokens(tokenizer)
         self.chat: Chat | None = None
         self.spans = array.array("q")
         self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
         self.tokens = self.targets = self.records = self.truncated = self.emptied = self.longest = 0
-        self.shown: list[str] = []
         self.write_header()
 
     def write_header(self) -> None:
@@ -86,17 +96,23 @@ class _Writer:
         """Windows overlap by a token, so that each is a target once. Only a record keeps its short last window."""
         start, end_token = self.tokens, self._tokenizer.eos_token_id
         after = [end_token] if is_record and end_token is not None else self._after
-        for tokens in itertools.chain([self._before], text_tokens(self._tokenizer, pieces), [after]):
+        ending: list[int] = []
+        for tokens in filter(None, text_tokens(self._tokenizer, pieces)):
+            # A record that is formatted already has these tokens in its text.
+            if not ending and not (is_record and tokens[:len(self._before)] == self._before):
+                self._append(self._before)
             self._append(tokens)
-            if not self.shown and len(tokens) > len(self._before):
-                self.shown = [f"  trained  {printable(self._tokenizer.decode(tokens[:_SHOWN_TOKENS]))}"]
-        for first in range(start, self.tokens - (1 if is_record else self.context), self.context):
-            self.spans.extend((first, min(first + self.context + 1, self.tokens)))
+            ending = (ending + tokens[-_ENDING_LEN:])[-_ENDING_LEN:]
+        has_end = end_token in ending and self._tokenizer.decode(ending).rstrip().endswith(self._tokenizer.eos_token)
+        if not (is_record and has_end):
+            self._append(after)
+        for first in range(start, self.tokens - (1 if is_record else self.window), self.window):
+            self.spans.extend((first, min(first + self.window + 1, self.tokens)))
         self.targets += max(0, self.tokens - start - 1)
 
     def add_conversation(self, conversation: Conversation) -> None:
         self.chat = self.chat or Chat(self._tokenizer)
-        parts, first = list(map(self.chat.encode, self.chat.gaps.samples(conversation))), len(self.spans) // 2
+        parts, first = self.chat.samples(conversation), len(self.spans) // 2
         for encoded in parts:
             self._add_encoded(encoded)
         self.further.extend(range(first + 1, len(self.spans) // 2))
@@ -115,16 +131,12 @@ class _Writer:
         self.spans.extend((self.tokens, self.tokens + len(tokens)))
         self._append(np.where(is_target, tokens, tokens | np.uint32(NO_TARGET)))
         self.targets += len(targets)
-        if not self.shown:
-            pairs = zip(tokens.tolist(), is_target, strict=True)
-            for is_trained, run in itertools.groupby(pairs, lambda pair: pair[1]):
-                text = printable(self._tokenizer.decode([token for token, _ in run]))
-                self.shown.append(f"  {'trained' if is_trained else 'context'}  {text}")
 
 
 def _add_records(writer: _Writer, data: DataFile, layouts: Layouts) -> list[str]:
     """Returns warnings about the records that it has skipped."""
-    named, bad = [], 0
+    named, good, bad = [], 0, 0
+    marked: collections.Counter[str] = collections.Counter()
     for place, record in tqdm(data.records(), "tokenizing", unit=" records", delay=2, leave=False, disable=None):
         try:
             if isinstance(record, BadRecord):
@@ -134,19 +146,25 @@ def _add_records(writer: _Writer, data: DataFile, layouts: Layouts) -> list[str]
                 writer.add_text(pieces, is_record=True)
             else:
                 writer.add_conversation(sample)
-            writer.records += 1
+            good += 1
+        except MarkedBad as mark:
+            marked[str(mark)] += 1
         except BadRecord as error:
             bad += 1
             if bad <= _BAD_NAMED_MAX:
                 named.append(f"{data.path}, {place}: {error}")
-            if bad == _BAD_AT_START_MAX and not writer.records:
+            if bad == _BAD_AT_START_MAX and not (good or marked):
                 break
-    if bad and not writer.records:
+    writer.records += good
+    total = good + bad + marked.total()
+    if bad and bad == total:
         raise InputError(f"{named[0]}. No usable record was found")
-    if bad > max(1, _BAD_FRACTION_MAX * (bad + writer.records)):
-        raise InputError("\n  ".join([f"{bad:,} of the {bad + writer.records:,} records are bad; at most "
+    if bad > max(1, _BAD_FRACTION_MAX * total):
+        raise InputError("\n  ".join([f"{bad:,} of the {total:,} records are bad; at most "
                                       f"{_BAD_FRACTION_MAX:.0%} are skipped:", *named]))
     more = [f"warning: skipped {_counted(bad - len(named), 'further bad record')}"] * (bad > len(named))
+    more += [f"warning: left out {_counted(count, 'record')} of {data.path}, because `{name}` marks the answer as bad"
+             for name, count in marked.items()]
     return [f"warning: skipped {line}" for line in named] + more
 
 
@@ -172,36 +190,100 @@ def _hold_out(writer: _Writer, directory: Path, most: int, is_text: bool) -> tup
     return len(spans) - len(held), min(most, len(held))
 
 
-def prepare(path: Path, tokenizer: Any, reading: Reading, directory: Path) -> list[str]:
-    """Returns a report. Gives the tokenizer a chat template if the data needs one and it has none."""
-    layouts = Layouts(reading.fields)
-    data = DataFile(path, layouts, reading.encoding)
-    is_text, limit = data.format == "text", reading.context_max
-    context = reading.context or min(TEXT_CONTEXT if is_text else RECORD_CONTEXT, limit or RECORD_CONTEXT)
-    if limit and context > limit:
-        raise InputError(f"--context is {context}; the model allows up to {limit}")
+def _use_own_validation(writer: _Writer, directory: Path, most: int, training_count: int) -> tuple[int, int]:
+    """The samples after the first `training_count` are from the validation files."""
+    spans = np.frombuffer(writer.spans, np.int64).reshape(-1, 2).astype(POSITION, copy=False)
+    held = spans[training_count:]
+    chosen = np.sort(np.random.RandomState(0).permutation(len(held))[:most])
+    np.save(directory / VALIDATION, held[chosen])
+    np.save(directory / TRAINING, spans[:training_count])
+    return training_count, len(chosen)
+
+
+def _add_files(writer: _Writer, files: list[DataFile], layouts: Layouts, *, is_one_text: bool = False) -> list[str]:
+    """Returns warnings. Among several files, each text is a document."""
+    warnings = []
+    for data in files:
+        if data.format == "text":
+            pieces = tqdm(data.pieces(), "tokenizing", delay=2, leave=False, disable=None)
+            writer.add_text(pieces, is_record=not is_one_text)
+            writer.records += 1
+        else:
+            warnings += _add_records(writer, data, layouts)
+    return warnings
+
+
+def _name_of(paths: Sequence[Path]) -> str:
+    return str(paths[0]) if len(paths) == 1 else f"{paths[0]} with {_counted(len(paths) - 1, 'further file')}"
+
+
+def _lengths(reading: Reading, is_text: bool) -> tuple[int, int]:
+    """Returns the most tokens of a conversation, and those of a text's window."""
+    limit = reading.context_max
+    if limit and reading.context and reading.context > limit:
+        raise InputError(f"--context is {reading.context}; the model allows up to {limit}")
+    context = reading.context or limit or _CONTEXT_MAX
+    return context, reading.context or min(TEXT_CONTEXT if is_text else RECORD_CONTEXT, context)
+
+
+def _chat_lines(chat: Chat) -> list[str]:
+    lines = [f"warning: in {_counted(count, 'record')}, {warning}" for warning, count in chat.warnings.items()]
+    if not chat.has_own_template:
+        lines.append("the model has no chat template, so it gets a plain one, which is saved with the result")
+    return lines
+
+
+def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
+                  directory: Path) -> Report:
+    """Gives the tokenizer a chat template if the data needs one and it has none."""
+    layouts, name = Layouts(reading.fields, reading.system), _name_of(paths)
+    files = [DataFile(path, layouts, reading.encoding) for path in paths]
+    validation_files = [DataFile(path, layouts, reading.encoding) for path in validation_paths]
+    formats = ", ".join(dict.fromkeys(data.format for data in files))
+    is_text = formats == "text"
+    is_one_text = is_text and len(files) == 1
+    context, window = _lengths(reading, is_text)
     if is_text and reading.fields:
-        raise InputError(f"--fields needs records with {layouts.expected}, but {path} is plain text")
+        raise InputError(f"--fields needs records with {layouts.expected}, but {name} is plain text")
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / TOKENS).open("wb") as file:
-        writer, warnings = _Writer(file, tokenizer, context), []
-        if is_text:
-            writer.add_text(tqdm(data.pieces(), "tokenizing", delay=2, leave=False, disable=None), is_record=False)
-        else:
-            warnings = _add_records(writer, data, layouts) + _truncation(writer)
+        writer = _Writer(file, tokenizer, context, window)
+        warnings = _add_files(writer, files, layouts, is_one_text=is_one_text)
+        count, tokens = len(writer.spans) // 2, writer.tokens
+        usable = count - len(writer.further)
+        contents = f"in windows of {window}" if is_text else f"in {_counted(writer.records, 'record')}"
+        answers = f", {writer.targets:,} of them in answers" if writer.chat else ""
+        warnings += _add_files(writer, validation_files, layouts) + _truncation(writer)
         writer.write_header()
-    if (usable := len(writer.spans) // 2 - len(writer.further)) < 2:
-        if is_text:
-            raise InputError(f"{path} has {writer.tokens} tokens; --context {context} needs {2 * context + 1}")
-        raise InputError("; ".join([f"{path} has {_counted(usable, 'usable record')}; training and "
+
+    if usable < (needed := 1 if validation_files else 2):
+        if is_one_text:
+            raise InputError(f"{name} has {tokens} tokens; --context {window} needs {needed * window + 1}")
+        raise InputError("; ".join([f"{name} has {_counted(usable, 'usable record')}; training and "
                                     "validation need at least 2", *warnings]))
-    training, validation = _hold_out(writer, directory, reading.validation, is_text)
-    contents = f"in windows of {context}" if is_text else f"in {_counted(writer.records, 'record')}"
-    answers = f", {writer.targets:,} of them in answers" if writer.chat else ""
-    report = [*warnings, f"{path} ({data.format}): {writer.tokens:,} tokens {contents}{answers}; "
-                         f"{_counted(training, 'sample')} to train on and {validation} held out"]
-    for warning, count in writer.chat.gaps.warnings.items() if writer.chat else ():
-        report.append(f"warning: in {_counted(count, 'record')}, {warning}")
-    if writer.chat and not writer.chat.has_own_template:
-        report.append("the model has no chat template, so it gets a plain one, which is saved with the result")
-    return [*report, "\n".join(["the first sample:", *writer.shown])]
+    if missing := layouts.never_found():
+        raise InputError(f"--fields names {', '.join(missing)}, which no record of {name} has")
+    if reading.system and not writer.chat:
+        raise InputError(f"--system needs conversations, but {name} has only text; name the fields of a question and "
+                         "its answer with --fields PROMPT,ANSWER")
+    if not validation_files:
+        training, validation = _hold_out(writer, directory, reading.validation, is_text)
+        held = f"{validation} held out"
+    elif available := len(writer.spans) // 2 - count:
+        training, validation = _use_own_validation(writer, directory, reading.validation, count)
+        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with (--validation)"
+    else:
+        raise InputError("; ".join([f"{_name_of(validation_paths)} has no usable record to validate with", *warnings]))
+
+    notes, reminders = layouts.unused.report(is_chosen=bool(reading.fields))
+    summary = (f"{name} ({formats}): {tokens:,} tokens {contents}{answers}; "
+               f"{_counted(training, 'sample')} to train on and {held}")
+    first_sample = np.load(directory / TOKENS, "r")[writer.spans[0]:writer.spans[1]].tolist()
+    lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
+             preview(tokenizer, first_sample)]
+    return Report(lines, reminders, min(writer.longest, context))
+
+
+def prepare(path: Path, tokenizer: Any, reading: Reading, directory: Path) -> list[str]:
+    """Prepares a single file, and returns the lines of its report."""
+    return prepare_files([path], [], tokenizer, reading, directory).lines

@@ -1,13 +1,24 @@
 # SPDX-License-Identifier: MIT
 """Turns a record of any known layout into a conversation or a document."""
-import ast
-import contextlib
-import json
 import re
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import Any
 
-Message = dict[str, Any]
+from ._tools import calls_in_text, link_results, read_call, read_tools
+from ._unused import Selection, UnusedFields
+from ._values import (
+    BadRecord,
+    Conversation,
+    Message,
+    as_json,
+    as_list,
+    as_structure,
+    as_text,
+    first_of,
+    is_empty,
+    key_of,
+    quoted,
+)
 
 _CHATS = ("messages", "conversations", "conversation", "dialogue", "dialog", "chat")
 _PROMPTS = ("instruction", "prompt", "question", "query", "problem", "user", "human", "input")
@@ -17,201 +28,238 @@ _SYSTEMS = ("system", "system_prompt")
 _SPEAKERS, _CONTENTS = ("role", "from", "speaker"), ("content", "value", "text", "parts")
 _ROLES = {"system": "system", "developer": "system", "user": "user", "human": "user", "assistant": "assistant",
           "gpt": "assistant", "chatgpt": "assistant", "model": "assistant", "bot": "assistant", "ai": "assistant",
-          "function_call": "assistant", "tool": "tool", "function": "tool", "observation": "tool"}
+          "function_call": "assistant", "tool": "tool", "function": "tool", "observation": "tool",
+          "tool_call": "assistant", "tool_response": "tool", "function_response": "tool", "ipython": "tool"}
 _PASSED_ON = ("name", "tool_call_id", "reasoning_content", "thinking")  # to the chat template
-_QUOTED_MAX = 120
+_FALSE, _TRUE = ("false", "no", "0", "0.0"), ("true", "yes", "1", "1.0")
+_BAD = ("false", "bad", "wrong", "incorrect", "rejected", "undesirable", "thumbs_down")  # a 0 may be a class or a choice
+# The fields of a record or a message that can mark an answer as bad, and the values that do.
+_MARKS = {**dict.fromkeys(("label", "correct", "rating", "feedback"), _BAD),
+          **dict.fromkeys(("weight", "kto_tag", "is_correct", "is_good", "desirable"), _FALSE),
+          "is_bad": _TRUE, "is_rejected": _TRUE}
+_MESSAGE_MARKS = {**_MARKS, "train": _FALSE, "training": _FALSE, "loss": ("false",)}
+_MESSAGE_FIELDS = {*_PASSED_ON, "reasoning", "tool_calls", "function_call", "weight", "train", "training"}
 EXPECTED = ("messages, conversations, instruction and output, prompt and completion, question and answer, or text; "
             "name other fields with --fields PROMPT,ANSWER")
 
 
-class BadRecord(ValueError):
-    """The rest of the file may still be usable."""
+class MarkedBad(BadRecord):
+    """The record is valid, but the field that this names marks its answer as one not to imitate."""
 
 
-class Conversation(NamedTuple):
-    messages: list[Message]  # with role and content
-    answers: list[int]  # the indices of the messages that are trained on
-    tools: list[Any] | None
+def _bad_mark(fields: dict[str, Any], marks: dict[str, tuple[str, ...]]) -> str | None:
+    return next((name for name, value in fields.items() if name in marks and key_of(value) in marks[name]), None)
 
 
-def _key(name: object) -> str:
-    return re.sub(r"[\s-]+", "_", str(name).lstrip("\ufeff").strip().casefold())
+def _messages_in(name: str, value: Any) -> list[Any]:
+    """Returns nothing unless the value is a list of messages, or a single one."""
+    if isinstance(value, str) and re.match(r"""\[\s*{\s*["'](role|content|from["']:\s*["'](human|gpt))["']""", value):
+        value = as_structure(name, value)
+    items = value if isinstance(value, list) else [value]
+    first = items[0] if items and isinstance(items[0], dict) else {}
+    has_speaker = any(key_of(first[speaker]) in _ROLES for speaker in _SPEAKERS if speaker in first)
+    return items if has_speaker and first.keys() & {*_CONTENTS, "tool_calls"} else []
 
 
-def quoted(value: object) -> str:
-    text = repr(value)
-    return text if len(text) <= _QUOTED_MAX else f"{text[:_QUOTED_MAX]}..."
+def _answer_text(name: str, value: Any) -> str:
+    """A list of strings is a JSON value here, as in data for extraction, and so is an empty one."""
+    is_strings = isinstance(value, list) and all(isinstance(item, str) for item in value)
+    return as_text(name, as_json(name, value) if is_strings else value)
 
 
-def _is_empty(value: object) -> bool:
-    """Tables write a missing value as null, NaN or an empty cell."""
-    return value is None or value != value or value == [] or isinstance(value, str) and not value.strip()
-
-
-def _first(names: Iterable[str], fields: dict[str, Any]) -> str | None:
-    """The first that has a value, or else the first that is present."""
-    present = [name for name in names if name in fields]
-    return min(present, key=lambda name: _is_empty(fields[name]), default=None)
-
-
-def _structure(name: str, value: Any) -> Any:
-    """A table's cell holds it as JSON, or as Python or NumPy print it."""
-    if not isinstance(value, str):
-        return value
-    with contextlib.suppress(ValueError, RecursionError):
-        return json.loads(value, strict=False)
-    with contextlib.suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
-        return ast.literal_eval(re.sub(r"}\n\s*{", "}, {", value.strip()))
-    raise BadRecord(f"{name} is {quoted(value)}; expected JSON")
-
-
-def _list(name: str, value: Any) -> list[Any]:
-    if not isinstance(items := [] if _is_empty(value) else _structure(name, value), list):
-        raise BadRecord(f"{name} is {quoted(value)}; expected a list")
-    return items
-
-
-def _part(name: str, part: Any) -> str:
-    text = part.get("text") if isinstance(part, dict) else part
-    if not isinstance(text, str):
-        raise BadRecord(f"{name} has the part {quoted(part)}; expected only text")
-    return text
-
-
-def _text(name: str, value: Any) -> str:
-    if _is_empty(value):
-        return ""
-    if isinstance(value, list):
-        value = "\n".join(_part(name, part) for part in value)
-    elif isinstance(value, int | float):
-        value = json.dumps(value)
-    elif not isinstance(value, str):
-        raise BadRecord(f"{name} is {quoted(value)}; expected text")
-    if re.search("[\ud800-\udfff]", value):
-        raise BadRecord(f"{name} has bytes that are not valid in the file's encoding, or half of a surrogate pair")
-    return str(value).replace("\r\n", "\n")
-
-
-def _tool_call(call: Any) -> Any:
-    """OpenAI's arguments are JSON text, and templates expect an object."""
-    if not isinstance(call, dict) or not isinstance(function := call.get("function"), dict):
-        return call
-    return {**call, "function": {**function, "arguments": _structure("arguments", function.get("arguments") or {})}}
-
-
-def _function_calls(text: str) -> list[Any]:
-    """ShareGPT has them as the text of a message from function_call. Empty if that is anything else."""
-    with contextlib.suppress(BadRecord):
-        calls = value if isinstance(value := _structure("function_call", text), list) else [value]
-        if all(isinstance(call, dict) and "name" in call for call in calls):
-            return [{"type": "function", "function": call} for call in calls]
-    return []
-
-
-def _message(given: Any) -> Message:
-    fields = {_key(name): value for name, value in given.items()} if isinstance(given, dict) else {}
-    speaker, content = _first(_SPEAKERS, fields), _first(_CONTENTS, fields)
-    calls = _list("tool_calls", fields.get("tool_calls"))
-    if not speaker or not (content or calls):
-        raise BadRecord(f"a message is {quoted(given)}; expected role and content, or from and value")
-    if not (role := _ROLES.get(_key(fields[speaker]))):
-        raise BadRecord(f"a message's {speaker} is {quoted(fields[speaker])}; expected system, user, assistant or tool")
-    message: Message = {"role": role, "content": _text(f"the {role}'s message", fields.get(content or ""))}
-    message.update({name: _text(name, fields[name]) for name in _PASSED_ON if not _is_empty(fields.get(name))})
-    if _key(fields[speaker]) == "function_call" and not calls and (calls := _function_calls(message["content"])):
-        message["content"] = ""
-    if calls:
-        message["tool_calls"] = list(map(_tool_call, calls))
-    if fields.get("weight") == 0:
-        message["weight"] = 0
-    return message
-
-
-def _turns(role: str, name: str, value: Any) -> list[Message]:
-    """A prompt or completion is text, or a list of messages."""
-    if isinstance(value, str) and re.match(r"""\[\s*{\s*["'](role|content)["']""", value):
-        value = _structure(name, value)
-    if isinstance(value, list) and value and isinstance(value[0], dict) and "role" in value[0]:
-        return list(map(_message, value))
-    return [{"role": role, "content": _text(name, value)}]
-
-
-def _pair(fields: dict[str, Any], prompt: str, answer: str, contexts: list[str]) -> list[Message]:
-    messages = []
-    for earlier in _list("history", fields.get("history")):
-        if isinstance(earlier, list) and len(earlier) == 2:
-            messages += _turns("user", "history", earlier[0]) + _turns("assistant", "history", earlier[1])
-        else:
-            messages.append(_message(earlier))
-    messages += _turns("user", prompt, fields[prompt])
-    for context in contexts:
-        text = _text(context, fields[context])
-        # A prepared `prompt` often includes the other fields already.
-        if text and not (prompt == "prompt" and text in messages[-1]["content"]):
-            messages[-1]["content"] += f"\n\n{text}"
-    if not messages[-1]["content"]:
-        raise BadRecord(f"{prompt} is empty")
-    if _is_empty(fields[answer]):
-        raise BadRecord(f"{answer} is empty")
-    # Of a prompt that is a list of messages, only the completion is trained on.
-    return [{**message, "weight": 0} for message in messages] + _turns("assistant", answer, fields[answer])
-
-
-def _conversation(messages: list[Message], fields: dict[str, Any]) -> Conversation:
-    system = _first(_SYSTEMS, fields)
-    if system and not _is_empty(fields[system]) and all(message["role"] != "system" for message in messages):
-        messages = _turns("system", system, fields[system]) + messages
-    weights = [message.pop("weight", 1) for message in messages]
-    answers = [index for index, message in enumerate(messages)
-               if message["role"] == "assistant" and index and weights[index]
-               and (message["content"] or "tool_calls" in message)]
-    if not answers:
-        raise BadRecord("it has no answer of the assistant to an earlier message")
-    if any(message["role"] == "user" and not message["content"] for message in messages[:answers[-1]]):
-        raise BadRecord("a message of the user is empty")
-    return Conversation(messages, answers, _list("tools", fields.get("tools")) or None)
+def _joined(texts: Iterable[str]) -> str:
+    return "\n\n".join(filter(None, texts))
 
 
 class Layouts:
-    """`chosen` names the user's own fields: a prompt and an answer, or one text."""
+    """`chosen` names the user's own fields: a prompt and an answer, or one text. Each may join several with `+`.
 
-    def __init__(self, chosen: Iterable[str] = ()) -> None:
-        self._chosen = list(map(_key, chosen))
-        self.expected = " and ".join(self._chosen) or EXPECTED
+    `system` is an instruction for every conversation. In the methods, `rest` holds the fields of a record that are
+    still unused, and a method removes those that it uses.
+    """
 
-    def _select(self, fields: dict[str, Any]) -> list[str]:
-        """The fields that hold a chat or a text, or a prompt and an answer. Empty if there are none."""
+    def __init__(self, chosen: Iterable[str] = (), system: str | None = None) -> None:
+        self._chosen = [(key_of(side), tuple(map(key_of, side.split("+")))) for side in chosen]
+        self._system = system
+        self._found: set[str] = set()
+        self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
+        self.unused = UnusedFields()
+
+    def never_found(self) -> list[str]:
+        """Returns the chosen fields that no record has had."""
+        return [name for side, names in self._chosen if self._found and side not in self._found
+                for name in names if name not in self._found]
+
+    def _select_chosen(self, fields: dict[str, Any]) -> Selection | None:
+        sides = [(side,) if side in fields else tuple(name for name in names if name in fields)
+                 for side, names in self._chosen]
+        if not all(sides):
+            return None
+        if len(sides) == 2:
+            return Selection(sides[0], sides[1])
+        name = sides[0][0]
+        is_chat = name in _CHATS or isinstance(fields[name], list) or bool(_messages_in(name, fields[name]))
+        return Selection(sides[0], is_chat=is_chat)
+
+    def _select(self, fields: dict[str, Any]) -> Selection | None:
         if self._chosen:
-            return self._chosen if all(name in fields for name in self._chosen) else []
-        choices = [[_first(_CHATS, fields)], [_first(_PROMPTS, fields), _first(_ANSWERS, fields)],
-                   [_first(["text"], fields)]]
+            return self._select_chosen(fields)
+        choices = [[first_of(_CHATS, fields)], [first_of(_PROMPTS, fields), first_of(_ANSWERS, fields)],
+                   [first_of(["text"], fields)]]
         present = [[name for name in names if name] for names in choices if all(names)]
         # A record that has a conversation is not trained as text just because its answer is empty.
-        filled = [names for names in present if not all(_is_empty(fields[name]) for name in names)]
-        return (filled or present or [[]])[0]
+        filled = [names for names in present if not all(is_empty(fields[name]) for name in names)]
+        match (filled or present or [[]])[0]:
+            case [prompt, answer]:
+                contexts = [name for name in _CONTEXTS if name != prompt and name in fields]
+                return Selection((prompt, *contexts), (answer,))
+            case [name]:
+                return Selection((name,), is_chat=name in _CHATS)
+        return None
 
     def is_header(self, names: Iterable[object]) -> bool:
-        return bool(self._select(dict.fromkeys(map(_key, names))))
+        return bool(self._select(dict.fromkeys(map(key_of, names))))
 
     def is_record(self, value: object) -> bool:
         """A message or a part of one may also have a field `text`."""
         return isinstance(value, dict) and self.is_header(value) and not (
             "text" in value and any(name in value for name in (*_SPEAKERS, "type")))
 
+    def _message(self, given: Any) -> Message:
+        """An answer that is not to be trained on gets the entry `mark`."""
+        if isinstance(given, str) and given.startswith("{"):  # Parquet's type for JSON
+            given = as_structure("a message", given)
+        fields = {key_of(name): value for name, value in given.items()} if isinstance(given, dict) else {}
+        speaker, content = first_of(_SPEAKERS, fields), first_of(_CONTENTS, fields)
+        calls = list(map(read_call, as_list("tool_calls", fields.get("tool_calls"))))
+        if not calls and fields.get("function_call"):
+            calls = [read_call(fields["function_call"])]
+        if not speaker or not (content or calls):
+            raise BadRecord(f"a message is {quoted(given)}; expected role and content, or from and value")
+        if not (role := _ROLES.get(key_of(fields[speaker]))):
+            raise BadRecord(f"a message's {speaker} is {quoted(fields[speaker])}; expected system, user, assistant or "
+                            "tool")
+        message: Message = {"role": role, "content": as_text(f"the {role}'s message", fields.get(content or ""))}
+        message.update({name: as_text(name, fields[name]) for name in _PASSED_ON if not is_empty(fields.get(name))})
+        if not is_empty(fields.get("reasoning")):
+            message.setdefault("reasoning_content", as_text("reasoning", fields["reasoning"]))
+        is_call = key_of(fields[speaker]) in ("function_call", "tool_call")
+        if is_call and not calls and (calls := calls_in_text(message["content"])):
+            message["content"] = ""
+        if calls:
+            message["tool_calls"] = calls
+        if role == "assistant" and (mark := _bad_mark(fields, _MESSAGE_MARKS)):
+            message["mark"] = mark
+        for name, value in fields.items():
+            if name not in (speaker, content) and name not in _MESSAGE_FIELDS and not is_empty(value):
+                self.unused.add_of_message(name)
+        return message
+
+    def _turns(self, role: str, name: str, value: Any) -> list[Message]:
+        """A prompt or completion is text, or a list of messages."""
+        if messages := _messages_in(name, value):
+            return list(map(self._message, messages))
+        return [{"role": role, "content": (_answer_text if role == "assistant" else as_text)(name, value)}]
+
+    def _history(self, given: Any) -> list[Message]:
+        messages = []
+        for earlier in as_list("history", given):
+            if isinstance(earlier, list) and len(earlier) == 2:
+                messages += self._turns("user", "history", earlier[0]) + self._turns("assistant", "history", earlier[1])
+            else:
+                messages.append(self._message(earlier))
+        return messages
+
+    def _side(self, role: str, names: tuple[str, ...], fields: dict[str, Any]) -> list[Message]:
+        """Joins the fields of a prompt or of an answer."""
+        messages = self._turns(role, names[0], fields[names[0]])
+        for name in names[1:]:
+            turns, last = self._turns(role, name, fields[name]), messages[-1]
+            text = turns[0]["content"]
+            # A prepared `prompt` often includes the other fields already.
+            is_included = not self._chosen and names[0] == "prompt" and text in last["content"]
+            if _messages_in(name, fields[name]) or text and last["role"] != role:
+                messages += turns
+            elif not is_included:
+                last["content"] = _joined([last["content"], text])
+        if not any(message["content"] or "tool_calls" in message for message in messages):
+            raise BadRecord(f"{'+'.join(names) if self._chosen else names[0]} is empty")
+        return messages
+
+    def _pair(self, selection: Selection, fields: dict[str, Any], rest: dict[str, Any]) -> Conversation:
+        prompt = self._side("user", selection.prompt, fields)
+        answer = self._side("assistant", selection.answer, fields)
+        if fields[selection.answer[0]] == [] and isinstance(fields[selection.prompt[0]], list):
+            raise BadRecord(f"{selection.answer[0]} is empty")  # a list of messages, and not a JSON value
+        if prompt[-1]["role"] == answer[0]["role"] == "assistant" and selection.prompt[0] in _CHATS:
+            answer[0]["content"] = _joined([answer[0]["content"], prompt.pop()["content"]])  # a chat and its reasoning
+        if answer[:len(prompt)] == prompt:  # sets of preferences repeat the prompt in `chosen`
+            answer = answer[len(prompt):]
+        prompt = self._history(rest.pop("history", None)) + prompt
+        return self._conversation(prompt + answer, len(answer), rest)
+
+    def _chat(self, selection: Selection, fields: dict[str, Any], rest: dict[str, Any]) -> Conversation:
+        """Further chosen fields continue the first question."""
+        name, *further = selection.prompt
+        messages = list(map(self._message, as_list(name, fields[name])))
+        if further and (question := next((message for message in messages if message["role"] == "user"), None)):
+            question["content"] = _joined([question["content"], *(as_text(name, fields[name]) for name in further)])
+        return self._conversation(messages, len(messages), rest)
+
+    def _with_system(self, messages: list[Message], rest: dict[str, Any]) -> list[Message]:
+        name = first_of(_SYSTEMS, rest)
+        if name and not is_empty(rest[name]) and all(message["role"] != "system" for message in messages):
+            messages = self._turns("system", name, rest.pop(name)) + messages
+        if not self._system:
+            return messages
+        if messages and messages[0]["role"] == "system":
+            return [{**messages[0], "content": _joined([self._system, messages[0]["content"]])}, *messages[1:]]
+        return [{"role": "system", "content": self._system}, *messages]
+
+    def _conversation(self, messages: list[Message], trained_count: int, rest: dict[str, Any]) -> Conversation:
+        """Only the answers among the last `trained_count` messages are trained on."""
+        if mark := _bad_mark(rest, _MARKS):
+            raise MarkedBad(mark)
+        for name in _MARKS.keys() & rest.keys():
+            if key_of(rest[name]) in ("true", "good"):
+                del rest[name]
+        messages = self._with_system(messages, rest)
+        marks = [message.pop("mark", None) for message in messages]
+        first = max(1, len(messages) - trained_count)
+        answers = [index for index, message in enumerate(messages[first:], first)
+                   if message["role"] == "assistant" and not marks[index]
+                   and (message["content"] or "tool_calls" in message)]
+        if not answers and any(marks):
+            raise MarkedBad(next(filter(None, marks)))
+        if not answers:
+            raise BadRecord("it has no answer of the assistant to an earlier message")
+        if any(message["role"] == "user" and not message["content"] for message in messages[:answers[-1]]):
+            raise BadRecord("a message of the user is empty")
+        link_results(messages)
+        tools = read_tools(rest.pop("tools", None))
+        if not tools and "functions" in rest and any("tool_calls" in message for message in messages):
+            tools = read_tools(rest.pop("functions"))
+        return Conversation(messages, answers, tools or None)
+
     def read(self, record: Any) -> Conversation | str:
         if isinstance(record, list):
-            return _conversation(list(map(_message, record)), {})
+            return self._conversation(list(map(self._message, record)), len(record), {})
         if not isinstance(record, dict):
             raise BadRecord(f"it is {quoted(record)}; expected an object")
-        fields = {_key(name): value for name, value in record.items()}
-        match self._select(fields):
-            case [prompt, answer]:
-                contexts = [] if self._chosen else [name for name in _CONTEXTS if name != prompt and name in fields]
-                return _conversation(_pair(fields, prompt, answer, contexts), fields)
-            case [name] if name in _CHATS or self._chosen and isinstance(fields[name], list):
-                return _conversation(list(map(_message, _list(name, fields[name]))), fields)
-            case [name]:
-                if not (text := _text(name, fields[name])):
-                    raise BadRecord(f"{name} is empty")
-                return text
-        raise BadRecord(f"its fields are {quoted(list(record))}; expected {self.expected}")
+        fields = {key_of(name): value for name, value in record.items()}
+        if not (selection := self._select(fields)):
+            raise BadRecord(f"its fields are {quoted(list(record))}; expected {self.expected}")
+        used = selection.prompt + selection.answer
+        self._found.update(used)
+        rest = {name: value for name, value in fields.items() if name not in used and not is_empty(value)}
+        sample: Conversation | str
+        if selection.answer or selection.is_chat:
+            sample = (self._chat if selection.is_chat else self._pair)(selection, fields, rest)
+            texts = [message["content"] for message in sample.messages if message["role"] != "system"]
+        else:
+            sample = _joined(as_text(name, fields[name]) for name in used)
+            texts = [sample]
+        if not sample:
+            raise BadRecord(f"{'+'.join(used)} is empty")
+        self.unused.add(rest, selection, texts)
+        return sample

@@ -1,62 +1,137 @@
 # SPDX-License-Identifier: MIT
-"""Rewrites the parts of a conversation that a chat template would refuse or leave out, and counts those records."""
-import collections
-import json
-from collections.abc import Callable, Iterator
-from typing import Any
+"""Rewrites the parts of a conversation that a chat template would refuse or leave out.
 
-from ._records import BadRecord, Conversation, Message
+It finds them at the start, by rendering small conversations with a mark in each part.
+"""
+import itertools
+import re
+from collections.abc import Callable, Iterator
+
+from ._answers import Render
+from ._values import BadRecord, Conversation, Message, as_json
 
 _MARK = "Zq7mark"
 HIDDEN_END, REASONING_END = "\U0010fffc", "</think>"  # a private character hides it from a template that cuts there
-_REASONING = ("reasoning_content", "thinking")
+REASONING = ("reasoning_content", "thinking")
 _USER, _ASSISTANT = {"role": "user", "content": "a"}, {"role": "assistant", "content": "b"}
 _UNANSWERED = "the user's last message has no answer, so it is left out"
 _NO_SYSTEM = "the model's chat template takes no system message, so that goes before the user's first one"
 _NO_TOOLS = "the model's chat template leaves out `tools`, so the model does not see them; put them in a system message"
 _NO_CALLS = "the model's chat template leaves out tool calls, so they are trained as JSON text"
+_NO_RESULTS = "the model's chat template takes no results of tools, so they become messages of the user"
+_ONE_CALL = "the model's chat template takes one tool call in an answer, so several become answers of their own"
+_NO_CALL_TEXT = "the model's chat template leaves out the text beside a tool call, so that is not trained"
 _NO_REASONING = "the model's chat template leaves out an answer's reasoning, so that is not trained"
 _LAST_REASONING = "the model's chat template drops the reasoning of earlier answers, so those become separate samples"
 
 
-def _with_marked_reasoning(message: Message) -> Message:
-    marked = {name: message[name] + _MARK for name in _REASONING if name in message}
-    return {**message, **marked, "content": message["content"].replace(REASONING_END, _MARK + REASONING_END, 1)}
+def _calling(*values: str) -> Message:
+    """Returns an answer with a call for each value."""
+    calls = [{"type": "function", "id": f"call{number:05}", "function": {"name": "f", "arguments": {"a": value}}}
+             for number, value in enumerate(values)]
+    return {"role": "assistant", "content": "", "tool_calls": calls}
+
+
+def _with_marked_reasoning(message: Message, mark: str) -> Message:
+    marked = {name: message[name] + mark for name in REASONING if name in message}
+    return {**message, **marked, "content": message["content"].replace(REASONING_END, mark + REASONING_END, 1)}
 
 
 def _with_calls_as_text(message: Message) -> Message:
-    calls = [call.get("function", call) if isinstance(call, dict) else call for call in message.get("tool_calls", ())]
-    texts = [message["content"], *(json.dumps(call, ensure_ascii=False, default=str) for call in calls)]
+    texts = [message["content"], *(as_json("a tool call", call["function"]) for call in message["tool_calls"])]
     return {**{name: value for name, value in message.items() if name != "tool_calls"},
             "content": "\n".join(filter(None, texts))}
 
 
-class TemplateGaps:
-    def __init__(self, render: Callable[[list[Message], list[Any] | None], str]) -> None:
-        self._render = render
-        self.warnings: collections.Counter[str] = collections.Counter()  # with the number of records
-        call = {"type": "function", "id": "a" * 9, "function": {"name": _MARK, "arguments": {}}}
-        self._has_system = self._shows_mark([{"role": "system", "content": _MARK}, _USER, _ASSISTANT])
-        self._has_calls = self._shows_mark([_USER, {**_ASSISTANT, "content": "", "tool_calls": [call]}])
+def _with_arguments_as_text(message: Message) -> Message:
+    calls = [{**call, "function": {**call["function"], "arguments": as_json("a call", call["function"]["arguments"])}}
+             for call in message["tool_calls"]]
+    return {**message, "tool_calls": calls}
 
-    def _shows_mark(self, messages: list[Message], tools: list[Any] | None = None) -> bool:
+
+def _one_call_at_a_time(message: Message, results: list[Message]) -> Iterator[Message]:
+    """Yields an answer for each call of the message, followed by its result."""
+    for call in message["tool_calls"]:
+        yield {**message, "tool_calls": [call]}
+        message = {"role": "assistant", "content": ""}
+        if own := next((result for result in results if result.get("tool_call_id") == call["id"]), None):
+            results.remove(own)
+            yield own
+    yield from results
+
+
+def _with_single_calls(conversation: Conversation) -> Conversation:
+    given, trained = conversation.messages, set(conversation.answers)
+    starts = [index for index, message in enumerate(given) if not index or message["role"] != "tool"]
+    messages: list[Message] = []
+    answers = []
+    for start, end in itertools.pairwise([*starts, len(given)]):
+        turn = given[start:end]
+        for message in _one_call_at_a_time(turn[0], turn[1:]) if "tool_calls" in turn[0] else turn:
+            if start in trained and message["role"] == "assistant":
+                answers.append(len(messages))
+            messages.append(message)
+    return Conversation(messages, answers, conversation.tools)
+
+
+def _with_results_as_questions(conversation: Conversation) -> Conversation:
+    """Neighbouring ones become one message, because a template may demand that the roles alternate."""
+    messages: list[Message] = []
+    positions = []
+    for message in conversation.messages:
+        if message["role"] not in ("tool", "user"):
+            messages.append(message)
+        elif messages and messages[-1]["role"] == "user":
+            messages[-1]["content"] += f"\n\n{message['content']}"
+        else:
+            messages.append({"role": "user", "content": message["content"]})
+        positions.append(len(messages) - 1)
+    return Conversation(messages, [positions[index] for index in conversation.answers], conversation.tools)
+
+
+class TemplateGaps:
+    def __init__(self, render: Render) -> None:
+        self._render = render
+        self._has_system = self._shows_mark([{"role": "system", "content": _MARK}, _USER, _ASSISTANT])
+        self._reasoning_field = next((name for name in REASONING
+                                      if self._shows_mark([_USER, {**_ASSISTANT, name: _MARK}])), None)
+        forms: list[Callable[[Message], Message]] = [dict, _with_arguments_as_text]
+        self._call_form = form = next((form for form in forms if self._shows_mark([_USER, form(_calling(_MARK))])),
+                                      _with_calls_as_text)
+        self._has_several_calls = self._shows_mark([_USER, form(_calling("a", _MARK))])
+        self._has_call_text = self._shows_mark([_USER, form({**_calling("a"), "content": _MARK})])
+        result = {"role": "tool", "name": "f", "tool_call_id": "call00000", "content": _MARK}
+        self._has_results = self._shows_mark([_USER, form(_calling("a")), result, _ASSISTANT])
+        self._has_lone_results = self._shows_mark([_USER, _ASSISTANT, result, _ASSISTANT])
+
+    def _shows_mark(self, messages: list[Message]) -> bool:
         try:
-            return _MARK in self._render(messages, tools)
+            return _MARK in self._render(messages, None)
         except BadRecord:
             return False
 
-    def _drops_reasoning(self, conversation: Conversation, index: int) -> bool:
-        messages, _, tools = conversation
-        marked = _with_marked_reasoning(messages[index])
-        return marked != messages[index] and not self._shows_mark([*messages[:index], marked, *messages[index + 1:]],
-                                                                  tools)
+    def _with_reasoning_field(self, message: Message) -> Message:
+        """Files and templates have different names for it."""
+        given = next((message[name] for name in REASONING if name in message), None)
+        return {self._reasoning_field: given, **message} if given and self._reasoning_field else message
+
+    def _without_reasoning(self, conversation: Conversation) -> list[int]:
+        """Returns the answers whose reasoning the template drops."""
+        messages, answers, tools = conversation
+        marked = list(messages)
+        for index in answers:
+            marked[index] = _with_marked_reasoning(messages[index], f"{_MARK}{index}x")
+        if marked == messages:
+            return []
+        shown = set(re.findall(f"{_MARK}([0-9]+)x", self._render(marked, tools)))
+        return [index for index in answers if marked[index] != messages[index] and str(index) not in shown]
 
     def _by_reasoning(self, conversation: Conversation, notes: set[str]) -> Iterator[Conversation]:
         """An answer that is trained without its reasoning would teach the model to skip that."""
         messages, answers, tools = conversation
         while answers:
             part = Conversation(messages[:answers[-1] + 1], answers, tools)
-            dropped = [index for index in answers if self._drops_reasoning(part, index)]
+            dropped = self._without_reasoning(part)
             if answers[-1] in dropped and REASONING_END in (last := part.messages[-1])["content"]:
                 part.messages[-1] = {**last, "content": last["content"].replace(REASONING_END, HIDDEN_END)}
                 dropped.pop()
@@ -65,22 +140,37 @@ class TemplateGaps:
                 dropped = []
             if dropped:
                 notes.add(_LAST_REASONING)
-            yield part._replace(answers=[index for index in answers if index not in dropped])
+            yield part._replace(answers=sorted(set(answers) - set(dropped)))
             answers = dropped
 
-    def samples(self, conversation: Conversation) -> list[Conversation]:
+    def _with_usable_tools(self, conversation: Conversation, notes: set[str]) -> Conversation:
+        calling = [message for message in conversation.messages if "tool_calls" in message]
+        if not self._has_several_calls and any(len(message["tool_calls"]) > 1 for message in calling):
+            notes.add(_ONE_CALL)
+            conversation = _with_single_calls(conversation)
+        if not self._has_call_text and any(message["content"] for message in calling):
+            notes.add(_NO_CALL_TEXT)
+        if calling and self._call_form is _with_calls_as_text:
+            notes.add(_NO_CALLS)
+        messages = [self._call_form(message) if "tool_calls" in message else message
+                    for message in conversation.messages]
+        conversation = conversation._replace(messages=messages)
+        has_results = self._has_results if calling else self._has_lone_results
+        if not has_results and any(message["role"] == "tool" for message in messages):
+            notes.add(_NO_RESULTS)
+            conversation = _with_results_as_questions(conversation)
+        messages, _, tools = conversation
+        if tools and self._render(messages, tools) == self._render(messages, None):
+            notes.add(_NO_TOOLS)
+        return conversation
+
+    def samples(self, conversation: Conversation, notes: set[str]) -> list[Conversation]:
+        """Adds a warning to `notes` for each kind of change."""
         messages, answers, tools = conversation
-        notes = {_UNANSWERED for message in messages[answers[-1]:] if message["role"] == "user"}
-        messages = messages[:answers[-1] + 1]
+        notes.update(_UNANSWERED for message in messages[answers[-1]:] if message["role"] == "user")
+        messages = list(map(self._with_reasoning_field, messages[:answers[-1] + 1]))
         if not self._has_system and [message["role"] for message in messages[:2]] == ["system", "user"]:
             notes.add(_NO_SYSTEM)
             content = f"{messages[0]['content']}\n\n{messages[1]['content']}".lstrip("\n")
             messages, answers = [{**messages[1], "content": content}, *messages[2:]], [index - 1 for index in answers]
-        if not self._has_calls and any("tool_calls" in message for message in messages):
-            notes.add(_NO_CALLS)
-            messages = list(map(_with_calls_as_text, messages))
-        if tools and self._render(messages, tools) == self._render(messages, None):
-            notes.add(_NO_TOOLS)
-        found = list(self._by_reasoning(Conversation(messages, answers, tools), notes))
-        self.warnings.update(sorted(notes))
-        return found
+        return list(self._by_reasoning(self._with_usable_tools(Conversation(messages, answers, tools), notes), notes))

@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: MIT
+"""Brings tools, their calls and their results into the one form that chat templates expect."""
+import contextlib
+from typing import Any
+
+from ._values import BadRecord, Message, as_list, as_structure, key_of, quoted
+
+_TOOL_FIELDS = ("tools", "functions", "tool_calls", "function_call")
+
+
+def without_padding(value: Any, *, is_in_tool: bool = False) -> Any:
+    """Parquet gives each tool and call the parameters of all the others, as nulls. This removes them from a row."""
+    if isinstance(value, list):
+        return [without_padding(item, is_in_tool=is_in_tool) for item in value]
+    if not isinstance(value, dict):
+        return value
+    return {name: without_padding(item, is_in_tool=is_in_tool or key_of(name) in _TOOL_FIELDS)
+            for name, item in value.items() if item is not None or not is_in_tool}
+
+
+def read_tools(given: Any) -> list[Any]:
+    """ShareGPT lists bare functions, which OpenAI's layout wraps."""
+    tools = []
+    for tool in as_list("tools", given):
+        with contextlib.suppress(BadRecord):
+            tool = as_structure("a tool", tool)
+        if isinstance(tool, dict) and "name" in tool and tool.get("type", "function") == "function":
+            bare = {name: value for name, value in tool.items() if name != "type"}
+            tool = {"function": tool.get("function", bare)}
+        if isinstance(tool, dict) and "function" in tool:
+            tool = {"type": "function", **tool}
+        tools.append(tool)
+    return tools
+
+
+def read_call(given: Any) -> dict[str, Any]:
+    """OpenAI's arguments are JSON text, and templates expect an object."""
+    call = as_structure("a tool call", given)
+    function = call.get("function") or call if isinstance(call, dict) else None
+    if not isinstance(function, dict) or not isinstance(function.get("name"), str):
+        raise BadRecord(f"a tool call is {quoted(given)}; expected a name and arguments")
+    arguments = next(filter(None, map(function.get, ("arguments", "parameters", "args", "input"))), {})
+    return {"id": call.get("id"), "type": "function",
+            "function": {"name": function["name"], "arguments": as_structure("arguments", arguments)}}
+
+
+def calls_in_text(text: str) -> list[dict[str, Any]]:
+    """ShareGPT has calls as the text of a message from function_call. Returns nothing if that is anything else."""
+    with contextlib.suppress(BadRecord):
+        value = as_structure("function_call", text)
+        return list(map(read_call, value if isinstance(value, list) else [value]))
+    return []
+
+
+def link_results(messages: list[Message]) -> None:
+    """Gives each call an id, and each result the id and the name of its call, where the file has none."""
+    unanswered: list[dict[str, Any]] = []
+    count = 0
+    for message in messages:
+        if "tool_calls" in message:
+            unanswered = list(message["tool_calls"])
+            for call in unanswered:
+                count += 1
+                call["id"] = call["id"] or f"call{count:05}"  # some templates demand nine letters or digits
+        elif message["role"] == "tool" and unanswered:
+            by_id = [call for call in unanswered if call["id"] == message.get("tool_call_id")]
+            by_name = [call for call in unanswered if call["function"]["name"] == message.get("name")]
+            call = (by_id or by_name or unanswered)[0]
+            unanswered.remove(call)
+            message.setdefault("tool_call_id", call["id"])
+            message.setdefault("name", call["function"]["name"])

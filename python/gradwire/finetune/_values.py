@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: MIT
+"""Reads the value of a record's field as text, as a list or as JSON, however the file spells it."""
+import ast
+import contextlib
+import functools
+import json
+import re
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+Message = dict[str, Any]
+
+_QUOTED_MAX = 120
+_TEXT_TYPES = ("text", "input_text", "output_text")
+_OTHER_TYPES = ("image", "image_url", "input_image", "audio", "input_audio", "video", "file", "input_file", "tool_use",
+                "tool_result", "thinking")  # of the parts of a message
+
+
+class BadRecord(ValueError):
+    """The rest of the file may still be usable."""
+
+
+class Conversation(NamedTuple):
+    messages: list[Message]  # with role and content
+    answers: list[int]  # the indices of the messages that are trained on
+    tools: list[Any] | None
+
+
+@functools.lru_cache(maxsize=1024)
+def _normalized(name: str) -> str:
+    return re.sub(r"[\s-]+", "_", name.lstrip("\ufeff").strip().casefold())
+
+
+def key_of(name: object) -> str:
+    return _normalized(str(name))
+
+
+def quoted(value: object) -> str:
+    text = repr(value)
+    return text if len(text) <= _QUOTED_MAX else f"{text[:_QUOTED_MAX]}..."
+
+
+def is_empty(value: object) -> bool:
+    """Tables write a missing value as null, NaN or an empty cell."""
+    return value is None or value != value or value == [] or isinstance(value, str) and not value.strip()
+
+
+def first_of(names: Iterable[str], fields: dict[str, Any]) -> str | None:
+    """Returns the first name that has a value, or else the first that is present."""
+    present = [name for name in names if name in fields]
+    return min(present, key=lambda name: is_empty(fields[name]), default=None)
+
+
+def as_structure(name: str, value: Any) -> Any:
+    """A table's cell holds it as JSON, or as Python or NumPy print it."""
+    if not isinstance(value, str):
+        return value
+    with contextlib.suppress(ValueError, RecursionError):
+        return json.loads(value, strict=False)
+    with contextlib.suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+        return ast.literal_eval(re.sub(r"}\n\s*{", "}, {", value.strip()))
+    raise BadRecord(f"{name} is {quoted(value)}; expected JSON")
+
+
+def as_list(name: str, value: Any) -> list[Any]:
+    if not isinstance(items := [] if is_empty(value) else as_structure(name, value), list):
+        raise BadRecord(f"{name} is {quoted(value)}; expected a list")
+    return items
+
+
+def _scalar_text(value: object) -> str:
+    """Parquet also has dates and decimals."""
+    if isinstance(value, bytes):
+        raise TypeError("binary data is not text")
+    return str(value)
+
+
+def as_json(name: str, value: Any) -> str:
+    try:
+        return json.dumps(value, ensure_ascii=False, default=_scalar_text)
+    except (TypeError, ValueError, RecursionError):
+        raise BadRecord(f"{name} is {quoted(value)}; expected text or a JSON value") from None
+
+
+def _is_text_part(part: Any) -> bool:
+    """An object with further fields, such as an entity's text and label, is data and not a part of a message."""
+    if not isinstance(part, dict) or not isinstance(part.get("text"), str):
+        return False
+    return part.get("type") in _TEXT_TYPES or all(value is None for name, value in part.items() if name != "text")
+
+
+def _list_text(name: str, parts: list[Any]) -> str:
+    if all(isinstance(part, str) or _is_text_part(part) for part in parts):
+        return "\n".join(part if isinstance(part, str) else part["text"] for part in parts)
+    for part in parts:
+        if isinstance(part, dict) and (part.get("type") in _OTHER_TYPES or {"inline_data", "image"} & part.keys()):
+            raise BadRecord(f"{name} has the part {quoted(part)}; expected only text")
+    return as_json(name, parts)
+
+
+def as_text(name: str, value: Any) -> str:
+    """A list of texts becomes lines, and any other structure becomes JSON."""
+    if is_empty(value):
+        return ""
+    if isinstance(value, list):
+        value = _list_text(name, value)
+    elif isinstance(value, dict) and value.get("type") in _TEXT_TYPES and _is_text_part(value):
+        value = value["text"]
+    elif not isinstance(value, str):
+        value = as_json(name, value)
+    if re.search("[\ud800-\udfff]", value):
+        raise BadRecord(f"{name} has bytes that are not valid in the file's encoding, or half of a surrogate pair")
+    return str(value).replace("\r\n", "\n")
