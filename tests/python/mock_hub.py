@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: MIT
-"""A mock of the Hugging Face Hub on loopback, which serves one model under any name."""
+"""A mock of the Hugging Face Hub on loopback, which serves one model and one data set under any name."""
 import hashlib
 import http.server
 import json
 import threading
+import urllib.parse
 
 CUT_OFF = "cut off"
+DATA_COMMIT = "d" * 40  # the files that are pushed under it are the data set
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
@@ -21,8 +23,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         hub = self.server
-        name = self.path.partition("?")[0].rpartition("/")[2]
-        commit = next((commit for commit in hub.commits if commit in self.path), hub.main)
+        path, is_data = urllib.parse.unquote(self.path.partition("?")[0]), "/datasets/" in self.path
+        commit = next((commit for commit in hub.commits if commit in path), DATA_COMMIT if is_data else hub.main)
+        name = path.rpartition(f"{commit}/" if is_data and commit in path else "/")[2]
         body, trouble = hub.commits[commit].get(name), hub.troubles.get(name)
         status, headers = 200, {"X-Repo-Commit": commit}
         if isinstance(trouble, int):
@@ -58,4 +61,5 @@ class MockHub(http.server.ThreadingHTTPServer):
 
     def push(self, commit, files):
         self.commits[commit] = {name: body.encode() if isinstance(body, str) else body for name, body in files.items()}
-        self.main = commit
+        if commit != DATA_COMMIT:
+            self.main = commit

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """`gradwire finetune`. The oracle for tokens, masks and losses is plain transformers."""
+import argparse
 import bz2
 import contextlib
 import csv
@@ -11,6 +12,7 @@ import json
 import os
 import random
 import re
+import shlex
 import shutil
 import sys
 import tempfile
@@ -35,9 +37,11 @@ from gradwire.cli import _finetune, _kinds
 from gradwire._devices import Device
 from gradwire.finetune import _choice, _formats, _member, _result
 from gradwire.finetune._chat import Chat
+from gradwire.finetune._job_data import open_data
 from gradwire.finetune._prepare import Reading, prepare, text_tokens
 from gradwire.finetune._records import Layouts
 from gradwire.finetune._settings import Settings, checked
+from gradwire.finetune._splits import divide
 from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
 from gradwire.finetune._values import BadRecord
 from gradwire.torch._lm import _export, _files
@@ -102,6 +106,21 @@ SAVED = {
     "cells.csv": table([["messages"], *([json.dumps(chat(*pair))] for pair in PAIRS)]).encode(),
     "pandas.csv": table([["", "messages"], *([0, np.array(chat(*pair))] for pair in PAIRS)]).encode(),
 }
+FUNCTIONS = [{"name": name, "parameters": {name: {"type": "string"}}} for name in "fg"]
+CALLS = [{"name": name, "arguments": {name: "x"}} for name in "fg"]
+WITH_TOOLS = {"tools": [{"type": "function", "function": function} for function in FUNCTIONS], "messages": [
+    *chat("q"), {"role": "assistant", "tool_calls": [{"type": "function", "function": call} for call in CALLS]},
+    {"role": "tool", "content": "1"}, {"role": "tool", "content": "2"}, {"role": "assistant", "content": "a"}]}
+TURNS = "{% for m in messages %}{{ m.role }}:TURN{% endfor %}{{ 'assistant:OPENING' if add_generation_prompt }}"
+
+
+def mutated(value, generator):
+    """Replaces some parts of a JSON value by values of other types."""
+    if generator.random() < 0.06:
+        return generator.choice([None, 0, False, "", "{", "[1]", "tool", [], [[]], [{}], {}, {"type": []}, chat("a")])
+    if isinstance(value, dict):
+        return {name: mutated(item, generator) for name, item in value.items()}
+    return [mutated(item, generator) for item in value] if isinstance(value, list) else value
 
 
 class Case(unittest.TestCase):
@@ -116,6 +135,19 @@ class Case(unittest.TestCase):
             Path(name).write_bytes(contents.encode() if isinstance(contents, str) else contents)
         report = prepare(Path(name), self.tokenizer, Reading(context, None, 32, **options), Path("data"))
         return "\n".join(report), np.load(f"data/{TOKENS}").tolist()
+
+    def text_of(self, words):
+        """What is trained is in brackets."""
+        runs = itertools.groupby(words, lambda word: "{}" if word >= NO_TARGET else "[{}]")
+        return "".join(form.format(self.tokenizer.decode([word % NO_TARGET for word in run])) for form, run in runs)
+
+    def read(self, record, **options):
+        """Returns the report, and the text of the record."""
+        report, words = self.prepare("a.jsonl", lines([record] * 2), **options)
+        return report, self.text_of(words[:len(words) // 2])
+
+    def use_turns(self, turn="{{ m.content }}</s>", opening=""):
+        self.tokenizer.chat_template = TURNS.replace("TURN", turn).replace("OPENING", opening)
 
     def words_of(self, messages):
         found = self.tokenizer.apply_chat_template(messages, return_dict=True, return_assistant_tokens_mask=True)
@@ -217,6 +249,22 @@ class Data(Case):
                 counts["refused"] += 1
         self.assertTrue(all(counts.values()), counts)
 
+    def test_fuzzed_records_and_cards_are_read_or_refused(self):
+        self.use_turns("{{ m.content }}{{ m.tool_calls[0] | tojson if m.tool_calls }}</s>", "<think>")
+        generator, encoder, outcomes = random.Random(0), Chat(self.tokenizer), set()
+        pair = {"prompt": chat("q"), "choices": ["a"], "output": [{"text": "a", "n": 1}], "label": True, "system": "s"}
+        configs = [{"config_name": "a", "data_dir": "a", "data_files": [{"split": "train", "path": ["*.csv"]}]}]
+        for record, fields in [(WITH_TOOLS, ()), (pair, ()), (pair, ("prompt+choices", "system+output"))] * 150:
+            layouts = Layouts(fields)
+            try:
+                encoder.samples(layouts.read(mutated(record, generator)))
+                layouts.unused.report(is_chosen=False)
+                card = f"---\nconfigs: {json.dumps(mutated(configs, generator))}\n---"
+                outcomes.update(divide(["a/b.csv"], card, [], is_for_validation=False).chosen)
+            except (BadRecord, InputError) as error:
+                outcomes.add(type(error))
+        self.assertLessEqual({"a/b.csv", BadRecord, InputError}, outcomes)
+
     def test_received_settings_and_tokens_are_checked(self):
         good = Settings(8, 8, 2, 0.01, 8)._asdict()
         self.assertEqual(checked(good).steps, 1)
@@ -230,6 +278,83 @@ class Data(Case):
             self.assertRaises(InputError, TokenSamples, Path("data"), TRAINING, 280)
 
 
+class Fields(Case):
+    def setUp(self):
+        super().setUp()
+        self.use_turns()
+
+    def test_the_option_that_a_warning_gives_trains_the_field(self):
+        for record, question, answer in (
+                ({"text": "q", "category": "a", "id": 7}, "q", "a"), ({"text": "q", "Kind of mail": "a"}, "q", "a"),
+                ({"question": "q", "context": "c", "choices": ["x", "y"], "answer": 1}, "q\n\nc\n\nx\ny", "1"),
+                ({"Question": "q", "Complex_CoT": "r", "Response": "a"}, "q", "r\n\na"),
+                ({"messages": chat("q", "a"), "passage": "p"}, "q\n\np", "a"),
+                ({"messages": chat("q", "a"), "reasoning": "r"}, "q", "r\n\na")):
+            fields = re.search("warning: .* --fields (.*)", self.read(record)[0])[1]
+            report, text = self.read(record, fields=tuple(fields.split(",")))
+            self.assertEqual(text, f"user:{question}</s>assistant:[{answer}</s>]")
+            self.assertNotIn("warning", report)
+        self.assertRaisesRegex(InputError, "names inptu", self.read, ALPACA[0], fields=("instruction+inptu", "output"))
+
+    def test_other_unused_fields_are_named_without_a_warning(self):
+        report, _ = self.read({"prompt": [{**chat("q")[0], "mood": "x"}], "output": "a", "text": "Q: q A: a", "id": 1})
+        self.assertRegex(report, r"not used: text, id; .* --fields prompt\+NAME,output\n.*not used: mood")
+        self.assertNotIn("warning", report)
+        self.assertIn("column_2", self.prepare("a.csv", table([["prompt", "answer", "answer"], "qab", "qab"]))[0])
+
+    def test_answers_that_are_marked_as_bad_are_not_trained(self):
+        rows = [["prompt", "completion", "label"], *[["q", "good", True], ["q", "poor", False]] * 2]
+        report, words = self.prepare("a.csv", table(rows))
+        self.assertEqual(self.text_of(words), "user:q</s>assistant:[good</s>]" * 2)
+        self.assertIn("left out 2 records of a.csv, because `label`", report)
+        self.assertIn("[False</s>]", self.text_of(self.prepare("a.csv", fields=("completion", "label"))[1]))
+        messages = chat("q", "poor", "q", "good")
+        messages[1]["train"] = False
+        self.assertEqual(self.read(messages)[1], "user:q</s>assistant:poor</s>user:q</s>assistant:[good</s>]")
+
+    def test_an_answer_may_be_any_json_value(self):
+        for answer in ({"town": "Tromsø", "n": None}, ["a", "b"], [], [{"text": "Oslo", "type": "city"}], False):
+            expected = f"user:q</s>assistant:[{json.dumps(answer, ensure_ascii=False)}</s>]"
+            self.assertEqual(self.read({"input": "q", "output": answer})[1], expected)
+
+    def test_an_instruction_precedes_that_of_the_record(self):
+        self.assertIn("system:x\n\ny</s>user:", self.read({**CHATS[0], "system": "y"}, system="x")[1])
+        self.assertRaisesRegex(InputError, "--system needs conversations", self.read, {"text": "a b"}, system="x")
+
+
+class Sources(Case):
+    def open(self, words):
+        """Returns the report, and the texts for training and for validation."""
+        _finetune.add_arguments(parser := argparse.ArgumentParser())
+        out = Path(tempfile.mkdtemp(dir="."))
+        data = open_data(parser.parse_args(["base", *shlex.split(words)]), self.tokenizer, None, out)
+        texts = [[self.text_of(np.load(out / TOKENS)[start:end].tolist())[1:-5] for start, end in np.load(out / part)]
+                 for part in (TRAINING, VALIDATION)]
+        return "\n".join(data.lines), *texts
+
+    def test_files_and_folders_are_divided_by_their_names(self):
+        for name in ("set/train-1.jsonl", "set/train/2.jsonl", "set/valid.jsonl", "set/test.jsonl", "notes/a.md",
+                     "notes/test-plan.md", "notes/training.txt", "notes/out/report.json", "notes/out/.gradwire/lock"):
+            (path := Path(name)).parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(lines([{"text": path.stem}]) if "json" in name else path.stem)
+        for words, *expected in (("set", ["train-1", "2"], ["valid"]), ("notes", ["a", "test-plan"], ["training"]),
+                                 ("set --validation-data set:test", ["train-1", "2"], ["test"]),
+                                 ("set/test.jsonl notes/a.md --validation-data set", ["test", "a"], ["valid"]),
+                                 ("notes --validation-data notes/a.md", ["test-plan", "training"], ["a"])):
+            self.assertEqual(list(self.open(words)[1:]), expected, words)
+        self.assertIn("not using test.jsonl", self.open("set")[0])
+        self.assertRaisesRegex(InputError, "has the splits test, train, validation", self.open, "set:other")
+
+    def test_a_template_comes_from_a_file_or_a_model(self):
+        Path("a.jsonl").write_text(lines(CHATS))
+        Path("broken.jinja").write_text("{% for")
+        make_tokenizer(MARKED.replace("<s>", "<turn>")).save_pretrained("other")
+        self.assertRegex(self.open("a.jsonl --template other")[0], "(?s)no tokens for <turn> .*context  <turn>user")
+        self.assertIn("context  ### User:", self.open("a.jsonl --template plain")[0])
+        for name, message in (("broken.jinja", "cannot render"), ("chatml", "does not exist"), (".", "no template")):
+            self.assertRaisesRegex(InputError, message, self.open, f"a.jsonl --template {name}")
+
+
 class Results(Case):
     def test_a_received_adapter_config_names_no_module_to_import(self):
         config = Path("adapter_config.json")
@@ -238,7 +363,7 @@ class Results(Case):
         self.assertEqual(json.loads(config.read_text()), {"r": 8, "base_model_name_or_path": "base"})
 
     def test_files_of_one_name_get_different_directories(self):
-        outs = {_finetune.default_out(mock.Mock(model="base", data=Path(name)))
+        outs = {_finetune.default_out(mock.Mock(model="base", data=Path(name), more_data=[]))
                 for name in ("a/train.jsonl", "b/train.jsonl", "a/train.v2.jsonl", "a/train.jsonl")}
         self.assertEqual(len(outs), 3)
 
@@ -272,14 +397,61 @@ class Answers(Case):
                  ["user:q</s>assistant:[x</think>a</s>]"], ["has no answer"]),
                 ("", thought, ["user:q</s>assistant:[a</s>]user:q</s>assistant:[b</s>]"], ["not trained"])):
             self.tokenizer.chat_template = turns.replace("EXTRA", extra)
-            report, words = self.prepare("a.jsonl", lines([record] * 2))
-            runs = itertools.groupby(words, lambda word: "{}" if word >= NO_TARGET else "[{}]")
-            text = "".join(form.format(self.tokenizer.decode([word % NO_TARGET for word in run])) for form, run in runs)
-            self.assertEqual(text, "".join(samples) * 2)
+            report, text = self.read(record)
+            self.assertEqual(text, "".join(samples))
             self.assertIn(f"to train on and {len(samples)} held out", report)
             self.assertEqual(report.count("warning"), len(warnings), report)
             for warning in warnings:
                 self.assertRegex(report, f"warning: in 2 records, .*{warning}")
+
+    def test_the_last_answer_follows_the_generation_prompt(self):
+        for opening, answer, trained in (("<think>", "a", "</think>\n\na"), ("<think></think>", "a", "a"),
+                                         ("<think>\n", "<think>r</think>a", "r</think>a")):
+            self.use_turns(opening=opening)
+            report, text = self.read(chat("q", "b", "q", answer))
+            self.assertEqual(text, f"user:q</s>assistant:[b</s>]user:q</s>assistant:{opening}[{trained}</s>]")
+            self.assertIn("opens earlier answers differently", report)
+
+    def test_each_special_token_is_there_once_and_is_shown(self):
+        self.assertEqual(self.read(chat("<s>q", "a</s>\n")), self.read(chat("q", "a")))
+        self.tokenizer.backend_tokenizer.post_processor = tokenizers.processors.TemplateProcessing(
+            single="<s> $A", special_tokens=[("<s>", 0)])
+        for given in ("a .", "<s>a .</s>"):
+            report, text = self.read({"text": given})
+            self.assertEqual((text, report.splitlines()[-1]), ("[<s>a .</s>]", "  trained  <s>a .</s>"))
+
+    def test_calls_are_trained_and_results_are_not(self):
+        turn = ("{% for call in (m.tool_calls or [])[:MOST] %}{{ call.function.arguments }}{% endfor %}"
+                "{{ m.name }}{{ m.content }}{{ '<s>' if m.tool_calls else '</s>' }}")
+        for template, expected in (
+                (turn.replace("MOST", "9"), "[{'f': 'x'}{'g': 'x'}<s>]tool:f1</s>tool:g2"),
+                (turn.replace("MOST", "1"), "[{'f': 'x'}<s>]tool:f1</s>assistant:[{'g': 'x'}<s>]tool:g2"),
+                ("{{ m.content if m.role != 'tool' }}</s>", f"[{lines(CALLS).strip()}</s>]user:1\n\n2")):
+            self.use_turns(template)
+            self.assertEqual(self.read(WITH_TOOLS)[1], f"user:q</s>assistant:{expected}</s>assistant:[a</s>]")
+
+    @unittest.skipUnless(importlib.util.find_spec("pyarrow"), "needs pyarrow")
+    def test_tools_are_the_same_in_every_format(self):
+        import pyarrow.parquet
+
+        pyarrow.parquet.write_table(pyarrow.Table.from_pylist([WITH_TOOLS]), "a.parquet")
+        ((_, row),) = _formats.DataFile(Path("a.parquet"), Layouts()).records()
+        turns = zip(["human", "function_call", "observation", "observation", "gpt"], ["q", json.dumps(CALLS), *"12a"],
+                    strict=True)
+        shared = {"tools": json.dumps(FUNCTIONS), "conversations": [{"from": by, "value": text} for by, text in turns]}
+        for record in (row, shared):
+            self.assertEqual(json.dumps(Layouts().read(record)), json.dumps(Layouts().read(WITH_TOOLS)))
+
+    def test_a_long_chat_is_whole_and_takes_linear_work(self):
+        messages = chat(*itertools.chain(*PAIRS * 5))
+        with mock.patch.object(Chat, "_render", autospec=True, side_effect=Chat._render) as render:
+            words = self.prepare("a.jsonl", lines([messages] * 2))[1]
+        self.assertEqual(words, self.words_of(messages) * 2)
+        self.assertLess(sum(len(call.args[1]) for call in render.call_args_list), 2 * 6 * len(messages))
+
+    def test_a_template_that_reacts_to_separators_gets_the_same_masks(self):
+        self.use_turns("{{ m.content | length if m.role == 'user' }}{{ m.content }}</s>")
+        self.assertEqual(self.read(chat(*"qaqb"))[1], "user:1q</s>assistant:[a</s>]user:1q</s>assistant:[b</s>]")
 
     def test_a_template_that_refuses_is_a_bad_record(self):
         encoder = Chat(make_tokenizer("{{ raise_exception('no users') }}"))

@@ -14,6 +14,7 @@ import transformers
 from gradwire import InputError
 from gradwire._devices import Device
 from gradwire.finetune import _choice
+from gradwire.finetune._context import fitting_context
 from gradwire.finetune._settings import Settings, checked, why_unusable
 from gradwire.finetune._training import planner_of
 from gradwire.torch._lm import _footprint
@@ -60,6 +61,23 @@ class Plans(Case):
         self.assertTrue(plan(LARGE, gpu(3.5))[1].streamed_bytes)
         self.assertTrue(plan(LARGE, gpu(7), precision="bfloat16")[1].streamed_bytes)
         self.assertEqual(plan(LARGE, gpu(23))[0].settings.precision, "auto")
+
+    def test_the_default_context_is_the_longest_that_needs_no_concession(self):
+        def choose(card, tokens):
+            """Scales one footprint, since measuring each takes a second."""
+            settings = measured(LARGE, 2048)
+            scaled = {name: size * tokens // 2048 for name, size in settings.footprint.items()
+                      if name.startswith(("tokens", "kept", "peak"))}
+            task = _choice.Task(cards.config_of(LARGE), 400, tokens, [card])
+            return _choice.choose_anew(settings._replace(footprint=settings.footprint | scaled), task)
+
+        def context(card, longest):
+            return fitting_context(longest, functools.partial(choose, card), [card])
+
+        self.assertEqual([context(gpu(23), 3000), context(gpu(1), 3000), context(gpu(1), 700)], [3000, 1024, 700])
+        found = context(gpu(23), 100_000)
+        self.assertEqual([choose(gpu(23), tokens).settings.precision for tokens in (found, 2 * found)], ["auto", "nf4"])
+        self.assertIn(context(gpu(7), 100_000), range(2048, found))
 
     def test_a_weak_device_changes_nothing_for_the_others(self):
         alone = plan(LARGE, gpu(23))[0].settings

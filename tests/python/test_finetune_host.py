@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from mock_hub import CUT_OFF, MockHub
+from mock_hub import CUT_OFF, DATA_COMMIT, MockHub
 
 if not all(map(importlib.util.find_spec, ("transformers", "peft"))):
     print("skipped: GRADWIRE_PYTHON lacks transformers or peft")
@@ -156,6 +156,44 @@ class Preparing(Case):
             self.command("some/model chats.jsonl", 2)
         joiners[0].expect(1, "failed on the host before its job was ready")
         self.check_no_strays("a")
+
+    def test_a_data_set_on_the_hub_is_fetched_once_and_only_in_the_splits_that_are_used(self):
+        splits = {"train": CHATS, "validation": CHATS * 2, "test": CHATS * 3}
+        card = "---\nconfigs:\n- {config_name: en, data_dir: en}\n- {config_name: de, data_files: de.jsonl}\n---\n"
+        HUB.push(DATA_COMMIT, {"README.md": card, **{f"en/{name}.jsonl": text for name, text in splits.items()}})
+        self.assertIn("does not exist", self.command("base absent/chats.jsonl", 2))
+        self.assertEqual(HUB.requested, [])
+        self.assertIn("the subsets en, de", self.command("base some/set --plan", 2))
+        self.stop_after_steps("base some/set:en")
+        self.assertNotIn("en/test.jsonl", HUB.requested)
+        self.assertIn("32 of the 60", self.command("base chats.jsonl --validation-data some/set:en:test --plan", 0))
+        HUB.troubles["set"] = 401
+        self.assertIn("20 samples to train on and 32 of the 40", self.command("base some/set:en", 0))
+        self.assertIn("gated data set needs", self.command("base some/set:en --plan", 2))
+
+    def test_the_options_for_data_bind_a_run_and_its_warnings_are_repeated(self):
+        template = "{% for m in messages %}{{ m.content }} </s> {% endfor %}"
+        self.write({"own.jinja": template, "more/a.jsonl": CHATS.replace("{", '{"choices": "x", ')})
+        words = "base chats.jsonl more --system pong --template own.jinja"
+        self.stop_after_steps(words)
+        for changed in (words.replace(" more", ""), f"{words} --system ping", f"{words} --template plain"):
+            self.assertIn("unfinished run", self.command(changed, 2))
+        output = self.command(words, 0)
+        self.assertIn("context  pong </s> ping </s>", output)
+        self.assertRegex(output, r"(?s)in 40 records.*(--fields prompt\+choices,completion).*validation loss.*\1")
+        self.assertEqual(Path("out/adapter/chat_template.jinja").read_text(), template)
+
+    def test_the_context_follows_the_data_and_the_devices_until_a_run_has_begun(self):
+        config = json.loads(Path("base/config.json").read_text())
+        self.write({"base/config.json": json.dumps({**config, "max_position_embeddings": 4096}),
+                    "long.jsonl": CHATS + json.dumps({"prompt": "ping", "completion": "pong " * 3000})})
+        with mock.patch.object(_preparation, "fitting_context", lambda longest, *_: min(longest, 2048)):
+            self.assertNotIn("truncated", self.command("base long.jsonl --context 4000 --plan", 0))
+            self.assertIn("1 record had over 2048", self.command("base long.jsonl", 4, {}))
+        with mock.patch.object(_preparation, "fitting_context", lambda longest, *_: longest):
+            self.stop_after_steps("base long.jsonl")
+        with mock.patch.object(_preparation, "fitting_context", return_value=1024):
+            self.assertNotIn("truncated", self.command("base long.jsonl", 0))
 
     def test_a_run_keeps_its_revision(self):
         self.stop_after_steps("some/model chats.jsonl --revision main")

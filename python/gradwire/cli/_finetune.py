@@ -17,10 +17,10 @@ from typing import Any
 from .._terminal import log, plain
 from ..errors import InputError
 from ..finetune import PACKAGES
-from ..finetune._formats import check_is_file
 from ..finetune._identity import commit_in, upgraded
 from ..finetune._result import Prepared, complete
 from ..finetune._settings import Settings, from_record
+from ..finetune._sources import sources_of
 from ..finetune._summary import summary_lines
 from ._consent import QUANTIZER, require_quantizer
 from ._finetune_arguments import add_arguments as add_arguments
@@ -39,7 +39,8 @@ _REMEDY = "free some memory, or lower --context"
 
 def default_out(args: argparse.Namespace) -> Path:
     """Files of one name in different directories must not replace each other's results."""
-    place = hashlib.sha256(os.fsencode(f"{args.model}\0{args.data.absolute()}")).hexdigest()[:6]
+    names = [args.model, *(str(path.absolute()) for path in (args.data, *args.more_data))]
+    place = hashlib.sha256(os.fsencode("\0".join(names))).hexdigest()[:6]
     model_name = Path(os.path.abspath(args.model)).name
     data_name = args.data.name.partition(".")[0]
     return Path("runs", f"{model_name}-{data_name}-{place}")
@@ -52,7 +53,7 @@ def _check_arguments(args: argparse.Namespace) -> None:
         raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
     if args.revision and os.path.isdir(args.model):
         raise InputError(f"--revision is for a model on the Hugging Face Hub, and {args.model} is a directory")
-    check_is_file(args.data)
+    sources_of(args)
 
 
 def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
@@ -191,6 +192,8 @@ class _Command:
         if args.merge and settings.precision == "nf4":
             log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
+        for warning in prepared.reminders:
+            log(warning)
         return 0
 
 

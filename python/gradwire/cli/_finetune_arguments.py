@@ -39,7 +39,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("model", metavar="MODEL", help="a causal language model: a name on the Hugging Face Hub, or a "
                         "directory")
     parser.add_argument("data", metavar="DATA", type=Path, help="text, or chat, ShareGPT, Alpaca or prompt-completion "
-                        "records as JSON, JSON Lines, CSV or Parquet")
+                        "records as JSON, JSON Lines, CSV or Parquet: a file, a folder, or a data set on the hub as "
+                        "OWNER/NAME[:SUBSET][:SPLIT]")
+    parser.add_argument("more_data", metavar="DATA", type=Path, nargs="*", default=[], help="further data")
     parser.add_argument("--revision", metavar="NAME", help="a branch, tag or commit of MODEL on the hub (default main)")
     parser.add_argument("--plan", action="store_true",
                         help="check the data and the fit, print the plan, and stop without downloading weights")
@@ -54,11 +56,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     data = parser.add_argument_group("data")
     data.add_argument("--context", type=positive, metavar="N",
-                      help="the most tokens of a sample (default 1024, and 256 for plain text)")
+                      help="the most tokens of a sample (default: the longest conversation, as far as it fits; 1024 "
+                      "for documents, and 256 for plain text)")
     data.add_argument("--validation", type=positive, metavar="N", default=32,
-                      help="the most samples that are held out (default 32)")
+                      help="the most samples to validate with (default 32)")
+    data.add_argument("--validation-data", type=Path, action="append", default=[], metavar="DATA",
+                      help="validate with this instead of a part of DATA; may be repeated")
     data.add_argument("--fields", type=_fields, default=(), metavar="PROMPT,ANSWER",
-                      help="your own names of these fields or columns, or of one with text")
+                      help="your own names of these fields or columns, or of one with text; + joins several, as in "
+                      "question+choices,answer")
+    data.add_argument("--system", metavar="TEXT", help="an instruction at the start of every conversation")
+    data.add_argument("--template", metavar="SOURCE",
+                      help="the chat template: a Jinja file, a different model, or `plain` (default: that of MODEL)")
     data.add_argument("--encoding", type=_encoding, metavar="NAME", help="of DATA (default: detected)")
 
     training = parser.add_argument_group("training")

@@ -26,8 +26,8 @@ _REASONING_START = "<think>"
 _END_TOKEN_REACH = 256  # characters, for white space and the token itself
 _ADAPTED = ("the model's chat template opens an answer differently for generation, so the last answer is trained after "
             "that prompt")
-_EARLIER_DIFFER = ("the model's chat template opens earlier answers differently from its generation prompt, and they are "
-                   "trained as it writes them")
+_EARLIER_DIFFER = ("the model's chat template opens earlier answers differently from its generation prompt, and they "
+                   "are trained as it writes them")
 _PROMPT_DIFFERS = ("the last answer cannot follow the model's default generation prompt; if it has reasoning, generate "
                    "with enable_thinking=True")
 _TOKEN_DIFFERS = ("the end of the generation prompt and the start of the answer form one token; if that is an empty "
@@ -89,12 +89,14 @@ class Chat:
 
     def _without_own_tokens(self, message: Message) -> Message:
         """Data that was prepared for a different trainer may have the start and end tokens that the template adds."""
-        content = message["content"].removeprefix(self._start_token)
+        content = message["content"]
         for token in (self._end_token, self._turn_end):
             if token and content.rstrip().endswith(token):
                 content = content.rstrip().removesuffix(token)
         if self._turn_end and self._turn_end in content:
             self._notes.add(_FORMATTED)
+        else:
+            content = content.removeprefix(self._start_token)
         return {**message, "content": content or message["content"]}
 
     def _after_prompt(self, text: str, spans: list[Span], prompt: str, message: Message) -> tuple[str, Span]:

@@ -1,21 +1,24 @@
 # SPDX-License-Identifier: MIT
-"""What a command must share with an unfinished run to resume it: the list [model, hash of the data, options].
+"""What a command must share with an unfinished run to resume it: the list [model, data, options].
 
-A model in a directory is the list of its files. One on the hub is an object with its name and commit.
+A model in a directory is the list of its files. One on the hub is an object with its name and commit. Data in
+one file is that file's hash.
 """
 import argparse
-import hashlib
 import json
 import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ._sources import file_hash, sources_of
+
 from ._settings import SMALLEST_BATCH
 
 # The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
 # so the planner compares it.
 _OPTIONS = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank")
+_ADDED_OPTIONS = ("system", "template")  # since release 0.3.0
 
 
 def local_model(files: Iterable[Path]) -> list[Any]:
@@ -27,9 +30,11 @@ def hub_model(name: str, commit: str) -> dict[str, str]:
 
 
 def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
-    with args.data.open("rb") as file:
-        data = hashlib.file_digest(file, "sha256").hexdigest()
-    options = {name: getattr(args, name) for name in _OPTIONS}
+    training, validation = ([source.identity() for source in sources] for sources in sources_of(args))
+    data = training[0] if len(training) == 1 and not validation else {"training": training, "validation": validation}
+    options = {name: getattr(args, name) for name in _OPTIONS + _ADDED_OPTIONS}
+    if args.template and os.path.isfile(args.template):
+        options["template"] = file_hash(Path(args.template))
     options["batch"] = args.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
     return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
 
@@ -46,7 +51,8 @@ def upgraded(name: str, job_directory: Path, identity: Any) -> list[Any]:
         snapshot = link.readlink().parent
         if snapshot.parts[-3:-1] == (f"models--{name.replace('/', '--')}", "snapshots"):
             model = hub_model(name, snapshot.name)
-    return [model, data, {option: options[option] for option in _OPTIONS}]
+    added = {option: options.get(option) for option in _ADDED_OPTIONS}
+    return [model, data, {option: options[option] for option in _OPTIONS} | added]
 
 
 def commit_in(identity: list[Any], name: str) -> str | None:

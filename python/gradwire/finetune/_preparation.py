@@ -1,20 +1,20 @@
 # SPDX-License-Identifier: MIT
 """The host's work before a run that needs PyTorch and transformers. The command does it in a child process."""
 import argparse
+import functools
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .._json_files import read_object, write_object
 from .._terminal import log
 from ..errors import InputError
 from ..torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
-from ._chat import add_plain_template
 from ._choice import Task, choose, explain
+from ._context import fitting_context
 from ._ending import adopt_end_token, end_tokens
 from ._identity import hub_model, identity_of, local_model
-from ._prepare import Reading, prepare
+from ._job_data import cut_data, open_data
 from ._report import held_out
 from ._result import Prepared
 from ._settings import SMALLEST_BATCH, Settings, checked, default_batch, default_rate
@@ -59,25 +59,13 @@ class Preparation:
         except InputError:
             return {}
 
-    def _write_tokens(self) -> dict[str, Any]:
-        args = self._args
-        had_template = bool(self._tokenizer.chat_template)
-        reading = Reading(args.context, context_max(self._config), args.validation, args.fields, args.encoding)
-        lines = prepare(args.data, self._tokenizer, reading, self._data)
-        return {"lines": lines, "is_plain": bool(self._tokenizer.chat_template) != had_template}
-
     def tokenize(self, scratch: Path) -> None:
         """A run that resumes keeps its tokens, since some chat templates write the date."""
         self._config = self._model.read_config()
         self._tokenizer = self._model.load_tokenizer()
         self._data = scratch / "data"
-        report_path = self._data / "report.json"
-        if not report_path.exists():
-            write_object(report_path, self._write_tokens())
-        report = read_object(report_path)
-        if report["is_plain"]:
-            add_plain_template(self._tokenizer)
-        for line in report["lines"]:
+        self._report = open_data(self._args, self._tokenizer, context_max(self._config), self._data)
+        for line in self._report.lines:
             log(line)
         self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
         self._end_tokens = []
@@ -100,10 +88,27 @@ class Preparation:
             split=args.split)
         return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner
 
+    def _cut_at(self, context: int) -> None:
+        log(f"using --context {context} for these devices; a longer one may need 4 bits, streaming or more memory")
+        shown = self._report.lines
+        self._report = cut_data(self._args, self._model.load_tokenizer(), self._report, context, self._data)
+        for line in self._report.lines:
+            if line not in shown:
+                log(line)
+        self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
+
     def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
         """Returns the settings, whether the run fits on the devices, and an explanation."""
-        task = Task(self._config, self._training.mean_len, self._training.longest, devices)
-        choice = choose(self._wanted(earlier), task, earlier)
+        def task_for(longest: int) -> Task:
+            return Task(self._config, min(self._training.mean_len, longest), longest, devices)
+
+        choice_for = functools.cache(lambda longest: choose(self._wanted(earlier), task_for(longest), earlier))
+        context = self._report.context if earlier else fitting_context(self._report.longest, choice_for, devices)
+        if context != self._report.context:
+            self._cut_at(context)
+            choice_for.cache_clear()
+        longest = max(self._training.longest, context)  # the longest conversation may be held out
+        choice, task = choice_for(longest), task_for(longest)
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def gather_files(self, scratch: Path) -> Prepared:
@@ -121,4 +126,5 @@ class Preparation:
             commit=self._model.commit,
             tokenizer=tokenizer,
             end_tokens=self._end_tokens,
-            held_out=held_out(validation, self._tokenizer))
+            held_out=held_out(validation, self._tokenizer),
+            reminders=self._report.reminders)

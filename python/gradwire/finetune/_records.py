@@ -32,7 +32,7 @@ _ROLES = {"system": "system", "developer": "system", "user": "user", "human": "u
           "tool_call": "assistant", "tool_response": "tool", "function_response": "tool", "ipython": "tool"}
 _PASSED_ON = ("name", "tool_call_id", "reasoning_content", "thinking")  # to the chat template
 _FALSE, _TRUE = ("false", "no", "0", "0.0"), ("true", "yes", "1", "1.0")
-_BAD = ("false", "bad", "wrong", "incorrect", "rejected", "undesirable", "thumbs_down")  # a 0 may be a class or a choice
+_BAD = ("false", "bad", "wrong", "incorrect", "rejected", "undesirable", "thumbs_down")  # a 0 may be a class
 # The fields of a record or a message that can mark an answer as bad, and the values that do.
 _MARKS = {**dict.fromkeys(("label", "correct", "rating", "feedback"), _BAD),
           **dict.fromkeys(("weight", "kto_tag", "is_correct", "is_good", "desirable"), _FALSE),

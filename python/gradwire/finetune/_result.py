@@ -22,6 +22,7 @@ class Prepared(NamedTuple):
     tokenizer: Path  # a directory with the files that the result gets
     end_tokens: list[int]  # at which a saved model must stop; empty if those of the base model will do
     held_out: HeldOut
+    reminders: list[str]  # warnings about the data that are repeated at the end
 
 
 def complete_adapter(directory: Path, model: str, commit: str | None = None) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from ._answers import Render
 from ._values import BadRecord, Conversation, Message, as_json
 
-_MARK = "Zq7mark"
+_MARK, _STOP = "Zq7mark", "Zq7stop"  # a mark counts only before a stop
 HIDDEN_END, REASONING_END = "\U0010fffc", "</think>"  # a private character hides it from a template that cuts there
 REASONING = ("reasoning_content", "thinking")
 _USER, _ASSISTANT = {"role": "user", "content": "a"}, {"role": "assistant", "content": "b"}
@@ -20,7 +20,7 @@ _NO_TOOLS = "the model's chat template leaves out `tools`, so the model does not
 _NO_CALLS = "the model's chat template leaves out tool calls, so they are trained as JSON text"
 _NO_RESULTS = "the model's chat template takes no results of tools, so they become messages of the user"
 _ONE_CALL = "the model's chat template takes one tool call in an answer, so several become answers of their own"
-_NO_CALL_TEXT = "the model's chat template leaves out the text beside a tool call, so that is not trained"
+_NO_CALL_TEXT = "the model's chat template leaves out or moves the text beside a tool call, so that is not trained"
 _NO_REASONING = "the model's chat template leaves out an answer's reasoning, so that is not trained"
 _LAST_REASONING = "the model's chat template drops the reasoning of earlier answers, so those become separate samples"
 
@@ -99,14 +99,16 @@ class TemplateGaps:
         self._call_form = form = next((form for form in forms if self._shows_mark([_USER, form(_calling(_MARK))])),
                                       _with_calls_as_text)
         self._has_several_calls = self._shows_mark([_USER, form(_calling("a", _MARK))])
-        self._has_call_text = self._shows_mark([_USER, form({**_calling("a"), "content": _MARK})])
         result = {"role": "tool", "name": "f", "tool_call_id": "call00000", "content": _MARK}
         self._has_results = self._shows_mark([_USER, form(_calling("a")), result, _ASSISTANT])
         self._has_lone_results = self._shows_mark([_USER, _ASSISTANT, result, _ASSISTANT])
+        # Text that a template moves behind the result is not a part of the call's turn either.
+        results = [{**result, "content": _STOP}] * self._has_results
+        self._has_call_text = self._shows_mark([_USER, form({**_calling("a"), "content": _MARK}), *results])
 
     def _shows_mark(self, messages: list[Message]) -> bool:
         try:
-            return _MARK in self._render(messages, None)
+            return _MARK in self._render(messages, None).partition(_STOP)[0]
         except BadRecord:
             return False
 

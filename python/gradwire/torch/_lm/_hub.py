@@ -9,8 +9,8 @@ from ...errors import InputError
 _COMMIT = re.compile(r"[0-9a-f]{40}")
 _REASON_MAX = 400  # characters
 _ADVICE = {
-    401: "check the name; a private or gated model needs `hf auth login` or HF_TOKEN",
-    403: "accept the model's terms on its page, and check that your token may read gated models",
+    401: "check the name; a private or gated {0} needs `hf auth login` or HF_TOKEN",
+    403: "accept the {0}'s terms on its page, and check that your token may read gated {0}s",
     404: "check the name and the revision",
 }
 _REPEAT = "the same command tries again"
@@ -34,12 +34,12 @@ def _one_line(reason: object) -> str:
     return " ".join(str(reason).split())[:_REASON_MAX]
 
 
-def _explain(error: Exception) -> str:
+def explain_failure(error: Exception, noun: str = "model") -> str:
     from huggingface_hub.errors import HFValidationError, LocalEntryNotFoundError
 
     if (response := _response(error)) is not None:
         reason = response.headers.get("X-Error-Message") or response.reason_phrase
-        advice = _ADVICE.get(response.status_code, _REPEAT)
+        advice = _ADVICE.get(response.status_code, _REPEAT).format(noun)
         return f"it answered {response.status_code} ({_one_line(reason)}); {advice}"
     if isinstance(error, HFValidationError):
         return "that is not a valid name there"
@@ -93,7 +93,8 @@ class Repository:
             if self.commit and getattr(_response(error), "status_code", None) == 404:
                 return None  # a mirror does not mark a missing file as the hub does
             subject = f"{file} of {self._name}" if self.commit else f"{self._name} is no directory, and its {file}"
-            raise InputError(f"{subject} cannot be downloaded from the Hugging Face Hub: {_explain(error)}") from None
+            reason = explain_failure(error)
+            raise InputError(f"{subject} cannot be downloaded from the Hugging Face Hub: {reason}") from None
         if path:
             self._revision = path.parent.name  # the cache has snapshots/COMMIT/FILE
         return path
