@@ -429,6 +429,8 @@ class Answers(Case):
                 ("{{ m.content if m.role != 'tool' }}</s>", f"[{lines(CALLS).strip()}</s>]user:1\n\n2")):
             self.use_turns(template)
             self.assertEqual(self.read(WITH_TOOLS)[1], f"user:q</s>assistant:{expected}</s>assistant:[a</s>]")
+        unknown = [*chat("q"), {"role": "assistant", "tool_calls": [{"tool": "f"}]}]
+        self.assertEqual(self.read(unknown)[1], 'user:q</s>assistant:[{"tool": "f"}</s>]')
 
     @unittest.skipUnless(importlib.util.find_spec("pyarrow"), "needs pyarrow")
     def test_tools_are_the_same_in_every_format(self):

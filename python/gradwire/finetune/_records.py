@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: MIT
 """Turns a record of any known layout into a conversation or a document."""
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ._tools import calls_in_text, link_results, read_call, read_tools
+from ._tools import link_results, read_calls, read_tools
 from ._unused import Selection, UnusedFields
 from ._values import (
     BadRecord,
@@ -47,7 +47,7 @@ class MarkedBad(BadRecord):
     """The record is valid, but the field that this names marks its answer as one not to imitate."""
 
 
-def _bad_mark(fields: dict[str, Any], marks: dict[str, tuple[str, ...]]) -> str | None:
+def _bad_mark(fields: dict[str, Any], marks: Mapping[str, tuple[str, ...]]) -> str | None:
     return next((name for name, value in fields.items() if name in marks and key_of(value) in marks[name]), None)
 
 
@@ -58,7 +58,8 @@ def _messages_in(name: str, value: Any) -> list[Any]:
     items = value if isinstance(value, list) else [value]
     first = items[0] if items and isinstance(items[0], dict) else {}
     has_speaker = any(key_of(first[speaker]) in _ROLES for speaker in _SPEAKERS if speaker in first)
-    return items if has_speaker and first.keys() & {*_CONTENTS, "tool_calls"} else []
+    has_content = bool(first.keys() & {*_CONTENTS, "tool_calls"})
+    return items if has_speaker and has_content or first.keys() >= {"role", "content"} else []
 
 
 def _answer_text(name: str, value: Any) -> str:
@@ -131,10 +132,10 @@ class Layouts:
             given = as_structure("a message", given)
         fields = {key_of(name): value for name, value in given.items()} if isinstance(given, dict) else {}
         speaker, content = first_of(_SPEAKERS, fields), first_of(_CONTENTS, fields)
-        calls = list(map(read_call, as_list("tool_calls", fields.get("tool_calls"))))
-        if not calls and fields.get("function_call"):
-            calls = [read_call(fields["function_call"])]
-        if not speaker or not (content or calls):
+        listed = as_list("tool_calls", fields.get("tool_calls"))
+        given_calls = listed or fields.get("function_call")
+        calls = read_calls(given_calls) if given_calls else []
+        if not speaker or not (content or calls or listed):
             raise BadRecord(f"a message is {quoted(given)}; expected role and content, or from and value")
         if not (role := _ROLES.get(key_of(fields[speaker]))):
             raise BadRecord(f"a message's {speaker} is {quoted(fields[speaker])}; expected system, user, assistant or "
@@ -144,10 +145,13 @@ class Layouts:
         if not is_empty(fields.get("reasoning")):
             message.setdefault("reasoning_content", as_text("reasoning", fields["reasoning"]))
         is_call = key_of(fields[speaker]) in ("function_call", "tool_call")
-        if is_call and not calls and (calls := calls_in_text(message["content"])):
+        if is_call and not calls and (calls := read_calls(message["content"])):
             message["content"] = ""
         if calls:
             message["tool_calls"] = calls
+        elif listed:  # no template could render them
+            texts = [message["content"], *(as_json("tool_calls", call) for call in listed)]
+            message["content"] = "\n".join(filter(None, texts))
         if role == "assistant" and (mark := _bad_mark(fields, _MESSAGE_MARKS)):
             message["mark"] = mark
         for name, value in fields.items():

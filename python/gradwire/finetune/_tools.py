@@ -33,23 +33,28 @@ def read_tools(given: Any) -> list[Any]:
     return tools
 
 
-def read_call(given: Any) -> dict[str, Any]:
+def _read_call(given: Any) -> dict[str, Any]:
     """OpenAI's arguments are JSON text, and templates expect an object."""
     call = as_structure("a tool call", given)
     function = call.get("function") or call if isinstance(call, dict) else None
     if not isinstance(function, dict) or not isinstance(function.get("name"), str):
         raise BadRecord(f"a tool call is {quoted(given)}; expected a name and arguments")
-    arguments = next(filter(None, map(function.get, ("arguments", "parameters", "args", "input"))), {})
+    arguments: Any = next(filter(None, map(function.get, ("arguments", "parameters", "args", "input"))), {})
     return {"id": call.get("id"), "type": "function",
             "function": {"name": function["name"], "arguments": as_structure("arguments", arguments)}}
 
 
-def calls_in_text(text: str) -> list[dict[str, Any]]:
-    """ShareGPT has calls as the text of a message from function_call. Returns nothing if that is anything else."""
-    with contextlib.suppress(BadRecord):
-        value = as_structure("function_call", text)
-        return list(map(read_call, value if isinstance(value, list) else [value]))
-    return []
+def read_calls(given: Any) -> list[dict[str, Any]]:
+    """Takes a call, a list of calls, or either as text. Returns nothing if they are in no known layout."""
+    calls = []
+    try:
+        value = as_structure("tool_calls", given)
+        calls = value if isinstance(value, list) else [value]
+        return list(map(_read_call, calls))
+    except BadRecord:
+        if any(isinstance(call, dict) and isinstance(call.get("function"), dict) for call in calls):
+            raise  # the layout is OpenAI's, and the call is damaged
+        return []
 
 
 def link_results(messages: list[Message]) -> None:
