@@ -250,6 +250,15 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     wire_lines(c, view->reason, sizeof view->reason);
 }
 
+uint64_t elastic_round_steps_max(uint64_t steps_total)
+{
+    const uint64_t steps = steps_total / ELASTIC_ROUNDS_MIN;
+
+    if (steps_total == 0)
+        return UINT64_MAX;
+    return steps > 2 ? steps : 2;
+}
+
 uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch)
 {
     return (batch - 1) / micro_batch + 1;

@@ -106,6 +106,12 @@ struct elastic_totals {
     bool has_own_data, has_costs;
 };
 
+enum { ELASTIC_ROUNDS_MIN = 16 };
+
+/* The steps of a run that one round of several members may cover: so few that the run has
+ * ELASTIC_ROUNDS_MIN rounds, but at least two.  UINT64_MAX if `steps_total` is 0, for unknown. */
+uint64_t elastic_round_steps_max(uint64_t steps_total);
+
 /* 0: not measured.  With costs, a sample is one of the mean cost. */
 struct elastic_times {
     uint64_t sample_ns;   /* that each sample adds to a micro-batch */

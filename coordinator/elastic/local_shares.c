@@ -11,6 +11,7 @@
 #include <coordinator/elastic/local_shares.h>
 
 #include <coordinator/elastic/estimate.h>
+#include <coordinator/elastic/run_length.h>
 
 #include <math.h>
 
@@ -51,6 +52,22 @@ double local_shares_mean_step_ns(const struct shares_problem *problem, const str
     return sum_of(shares) / samples_per_ns;
 }
 
+double local_shares_batch_ns(const struct shares_problem *problem, const struct shares *shares)
+{
+    return local_shares_mean_step_ns(problem, shares) * problem->totals.batch / sum_of(shares);
+}
+
+uint32_t local_shares_members_max(const struct shares_problem *problem)
+{
+    const double batch = problem->totals.batch;
+
+    if (problem->use_all || batch == 0)
+        return ELASTIC_MEMBERS_MAX;
+    const double members = run_length_scale_max(problem) * batch / fmin(SHARE_MIN, batch);
+
+    return (uint32_t)fmin(members, ELASTIC_MEMBERS_MAX);
+}
+
 /* Whole batches a nanosecond. */
 static double speed_of(const struct shares_problem *problem, const struct group_member *who)
 {
@@ -64,14 +81,33 @@ bool local_shares_is_too_far(const struct shares_problem *problem, const struct 
 {
     const double bytes =
         estimate_bytes(problem, estimate_log_codec(problem->model), problem->count);
+    const double steps_max = fmin(ROUND_STEPS_MAX, run_length_exchange_steps_max(problem));
     double speed = 0;
 
     if (!estimate_is_measured(who) || who->report.times.rate_bps == 0 || problem->totals.batch == 0)
         return false;
     for (uint32_t i = 0; i < problem->count; i++)
         speed += speed_of(problem, problem->candidates[i]);
+    speed *= fmin((double)local_shares_members_max(problem) / problem->count, 1);
     return estimate_transfer_ns(problem, who, bytes) >
-           fmax(ROUND_STEPS_MAX / speed, harmless_transfer_ns);
+           fmax(steps_max / speed, harmless_transfer_ns);
+}
+
+/* A member at work keeps its place unless a different one is clearly faster. */
+static double priority_of(const struct shares_problem *problem, const struct group_member *who)
+{
+    return speed_of(problem, who) * (who->role == ROLE_ACTIVE ? 1 + share_noise : 1);
+}
+
+static void remove_slowest(const struct shares_problem *problem, struct shares *shares)
+{
+    uint32_t slowest = 0;
+
+    for (uint32_t rank = 1; rank < shares->size; rank++)
+        if (priority_of(problem, shares->ranks[rank].who) <=
+            priority_of(problem, shares->ranks[slowest].who))
+            slowest = rank;
+    shares->ranks[slowest] = shares->ranks[--shares->size];
 }
 
 static void choose_members(const struct shares_problem *problem, struct shares *out)
@@ -90,6 +126,8 @@ static void choose_members(const struct shares_problem *problem, struct shares *
             (!is_negligible && !local_shares_is_too_far(problem, who)))
             out->ranks[out->size++].who = who;
     }
+    while (out->size > local_shares_members_max(problem))
+        remove_slowest(problem, out);
 }
 
 /* For the progress of one step on the batch.  A sum below the batch comes from rounding, and must
@@ -170,7 +208,9 @@ struct shares local_shares_best(const struct shares_problem *problem, const stru
 
     set_scale(problem, &best, 1);
     for (uint32_t i = 1; i <= last; i++) {
-        set_scale(problem, &tried, exp2((double)i / SCALES_PER_DOUBLING));
+        const double scale = exp2((double)i / SCALES_PER_DOUBLING);
+
+        set_scale(problem, &tried, fmin(scale, run_length_scale_max(problem)));
         if (tried.step_ns < best.step_ns)
             best = tried;
     }

@@ -11,6 +11,12 @@ double local_shares_step_ns(const struct shares_problem *problem, const struct s
 /* The time in which the members use the sum of their shares. */
 double local_shares_mean_step_ns(const struct shares_problem *problem, const struct shares *shares);
 
+/* The time in which they use as many samples as one step of the run has. */
+double local_shares_batch_ns(const struct shares_problem *problem, const struct shares *shares);
+
+/* With more members, even the smallest shares would leave the run too few optimizer steps. */
+uint32_t local_shares_members_max(const struct shares_problem *problem);
+
 /* Its link would make the rounds so long that it costs more than it adds. */
 bool local_shares_is_too_far(const struct shares_problem *problem, const struct group_member *who);
 

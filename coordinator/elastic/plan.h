@@ -19,6 +19,7 @@ struct shares {
     double step_ns;     /* for the progress that one synchronous step makes */
     double period_ns;   /* the shortest round; one lasts longer if its exchange does */
     double exchange_ns; /* of a round */
+    double round_steps; /* of the run that a round covers, before its length limits that */
     double scale;       /* of local shares: about their sum over the batch, and at least 1 */
     uint32_t size;
     struct share {

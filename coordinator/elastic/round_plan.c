@@ -71,13 +71,22 @@ static double exchange_ns(const struct shares_problem *problem, const struct sha
     return slowest_ns;
 }
 
+/* The time in which the members compute the longest round that the run's length allows. */
+static double full_round_ns(const struct shares_problem *problem, const struct shares *rounds)
+{
+    const uint64_t steps_total = problem->totals.has_own_data ? 0 : problem->totals.steps_total;
+
+    return (double)elastic_round_steps_max(steps_total) * local_shares_batch_ns(problem, rounds);
+}
+
 /* Fewer bits shorten neither a round trip nor a round that its period bounds.  The links' rates are
  * optimistic on a shared medium, so only a measured exchange leads back to int8. */
 static bool needs_int4(const struct shares_problem *problem, const struct shares *rounds,
                        double step_ns)
 {
     const double transfer_ns = exchange_ns(problem, rounds, CODEC_INT8) - round_trip_ns(rounds);
-    const double limit_ns = fmax(int4_from_steps * step_ns, rounds->period_ns);
+    const double limit_ns =
+        fmin(fmax(int4_from_steps * step_ns, rounds->period_ns), full_round_ns(problem, rounds));
 
     if (problem->running.is_local && problem->running.codec == CODEC_INT4)
         return !is_measured(problem, rounds) || int4_hysteresis * transfer_ns > limit_ns;
@@ -115,6 +124,11 @@ void round_plan_choose(const struct shares_problem *problem, struct shares *roun
         rounds->period_ns = fmax(rounds->period_ns, alone_period_ns);
     rounds->codec = choose_codec(problem, rounds, step_ns);
     rounds->exchange_ns = exchange_ns(problem, rounds, rounds->codec);
+    rounds->round_steps =
+        fmax(rounds->period_ns, rounds->exchange_ns) / local_shares_batch_ns(problem, rounds);
+    if (rounds->size > 1)
+        rounds->period_ns =
+            fmin(rounds->period_ns, fmax(full_round_ns(problem, rounds), ROUND_PERIOD_MIN_NS));
     text_format(rounds->reason, sizeof rounds->reason,
                 "a step computes for %.1f ms and an exchange %s %.1f ms (%.1f ms of CPU)",
                 step_ns / 1e6, is_measured(problem, rounds) ? "takes" : "may take",

@@ -3,7 +3,8 @@
 #define COORDINATOR_ELASTIC_ROUND_PLAN_H
 
 /* The period and the codec of local rounds.  A round lasts for its period or its exchange,
- * whichever is longer, so the period does not depend on the link. */
+ * whichever is longer, so the period does not depend on the link.  In a short run the members
+ * end a round sooner, at elastic_round_steps_max, and wait for its exchange. */
 
 #include <coordinator/elastic/plan.h>
 

@@ -5,6 +5,7 @@
 #include <coordinator/elastic/estimate.h>
 #include <coordinator/elastic/local_shares.h>
 #include <coordinator/elastic/round_plan.h>
+#include <coordinator/elastic/run_length.h>
 
 #include <math.h>
 
@@ -204,7 +205,8 @@ static bool rounds_pay(const struct shares_problem *problem, const struct shares
         context.worthwhile = 1.12;
     strategy_auto.choose(&context, &decision);
     is_known &= problem->running.size > 0 && estimate_is_measured(problem->running.ranks[0].who);
-    return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS;
+    return is_known && rounds->size > 1 && decision.mode.exchange == EXCHANGE_DELTAS &&
+           run_length_allows(problem, steps, rounds);
 }
 
 /* A gradient takes longer than the measured deltas by at most the ratio of their lengths. */
@@ -286,6 +288,18 @@ double shares_running_ns(const struct shares_problem *problem)
     return plan.step_ns;
 }
 
+/* Whether mode auto would give it a share of local rounds if the run had no end. */
+static bool needs_longer_run(const struct shares_problem *problem, const struct group_member *who)
+{
+    struct shares_problem endless = *problem;
+    struct shares now, longer;
+
+    endless.totals.steps_total = 0;
+    shares_choose(problem, &now);
+    shares_choose(&endless, &longer);
+    return !shares_find(&now, who) && shares_find(&longer, who);
+}
+
 void shares_explain(const struct shares_problem *problem, const struct shares *shares,
                     const struct group_member *who, struct member_plan *plan,
                     char why[BODY_TEXT_MAX])
@@ -304,6 +318,10 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
         plan->standby = STANDBY_SURPLUS;
         text_format(why, BODY_TEXT_MAX, "every %s of a step already has a member; to use it, %s",
                     leaf, cure);
+    } else if (shares->is_local && shares->size == local_shares_members_max(problem)) {
+        plan->standby = STANDBY_SURPLUS;
+        text_format(why, BODY_TEXT_MAX,
+                    "a step has too few samples for a further member; to use it, raise batch");
     } else if (shares->is_local ? !local_shares_is_too_far(problem, who) : leaf_ms >= step_ms) {
         plan->standby = STANDBY_SLOW;
         text_format(why, BODY_TEXT_MAX,
@@ -328,4 +346,8 @@ void shares_explain(const struct shares_problem *problem, const struct shares *s
             ceil(bytes / 1e3), 8e-6 * (double)times.rate_bps, step_ms,
             problem->model->mode == ELASTIC_SYNC ? ", use mode auto" : "");
     }
+    if (needs_longer_run(problem, who))
+        text_append(
+            why, BODY_TEXT_MAX,
+            "; a longer run would use it too, as would Elastic's mode local at some cost in loss");
 }

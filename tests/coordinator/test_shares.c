@@ -218,6 +218,116 @@ START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
 }
 END_TEST
 
+/* ---------- the run's length ---------- */
+
+struct adapter_run {
+    uint32_t members, steps, step_ms, mbit; /* a step of 8 samples takes one machine so long */
+};
+
+/* An adapter of 2.4 million parameters in mode auto, after the trial of its members. */
+static void plan_adapter(struct adapter_run run)
+{
+    reset(run.members, 8);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->model.mode = ELASTIC_AUTO;
+        at->model.count = 2442240;
+        at->report.totals.micro_batch = 1;
+        at->report.totals.steps_total = run.steps;
+        at->report.times = (struct elastic_times){.sample_ns = run.step_ms * MS / 8,
+                                                  .rate_bps = UINT64_C(125000) * run.mbit,
+                                                  .rtt_ns = 6 * MS};
+    }
+    install();
+}
+
+static void assert_reason_has(const struct group_member *who, const char *part)
+{
+    const struct roles_config now = config();
+    char why[BODY_TEXT_MAX];
+
+    ck_assert_int_eq(who->role, ROLE_STANDBY);
+    roles_explain(&now, &roles, who, why);
+    ck_assert_msg(strstr(why, part), "%s", why);
+}
+
+START_TEST(length__a_short_run_on_wifi_uses_both_members_in_sync)
+{
+    static const struct adapter_run runs[] = {{2, 24, 13000, 90}, {2, 53, 2700, 90}};
+
+    plan_adapter(runs[_i % 2]);
+    for (struct group_member *at = table.all; at->member && _i >= 2; at++) {
+        at->report.totals.has_costs = true;
+        at->report.totals.micro_batch = 8;
+    }
+    install();
+    measure_wait(1000);
+    ck_assert(!review());
+    ck_assert(!running.is_local);
+    ck_assert_uint_eq(running.size, 2);
+    assert_shares(4, 4);
+}
+END_TEST
+
+START_TEST(length__decides_whether_auto_leaves_sync)
+{
+    static const struct {
+        struct adapter_run run;
+        uint32_t done, passes;
+        bool is_local;
+        uint32_t size;
+    } cases[] = {{{4, 19, 2700, 3}, 0, 1, false, 1},    {{8, 19, 2700, 3}, 0, 1, false, 1},
+                 {{4, 200, 2700, 3}, 0, 1, false, 1},   {{4, 300, 2700, 3}, 0, 1, true, 4},
+                 {{4, 300, 2700, 3}, 290, 1, false, 1}, {{4, 300, 2700, 3}, 290, 30, true, 4},
+                 {{2, 127, 2700, 90}, 0, 1, false, 2},  {{2, 129, 2700, 90}, 0, 1, true, 2},
+                 {{8, 300, 2700, 20}, 0, 1, true, 4},   {{8, 300, 2700, 3}, 0, 1, true, 4},
+                 {{8, 1000, 2700, 20}, 0, 1, true, 8}};
+
+    plan_adapter(cases[_i].run);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->report.totals.steps = cases[_i].done;
+        at->report.totals.passes = cases[_i].passes;
+    }
+    install();
+    ck_assert_int_eq(running.is_local, cases[_i].is_local);
+    ck_assert_uint_eq(running.size, cases[_i].size);
+    ck_assert(!review());
+    if (running.size < cases[_i].run.members) {
+        const struct group_member *last = &table.all[cases[_i].run.members - 1];
+
+        assert_reason_has(last, running.is_local ? "too few samples" : "use a faster link");
+        assert_reason_has(
+            last,
+            "a longer run would use it too, as would Elastic's mode local at some cost in loss");
+    }
+}
+END_TEST
+
+START_TEST(length__limits_how_far_auto_enlarges_the_shares)
+{
+    reset(8, 32);
+    set_costs(36 * MS, MS, 0);
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->model.mode = ELASTIC_AUTO;
+        at->report.totals.is_local = true;
+        at->report.totals.steps_total = _i == 0 ? 300 : 1000;
+    }
+    install();
+    assert_shares(4U << _i, 4U << _i);
+}
+END_TEST
+
+START_TEST(length__a_short_run_takes_int4_before_its_members_wait)
+{
+    reset(2, 16);
+    for (struct group_member *at = table.all; at->member; at++)
+        at->report.totals.steps_total = _i == 0 ? 1000 : 20;
+    install();
+    measure_wait(240); /* three steps */
+    install();
+    ck_assert_uint_eq(running.codec, _i == 0 ? CODEC_INT8 : CODEC_INT4);
+}
+END_TEST
+
 /* ---------- shares ---------- */
 
 START_TEST(shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small)
@@ -376,6 +486,10 @@ int main(void)
     tcase_add_loop_test(tcase, codec__is_int4_on_a_slow_probed_link_unless_the_user_chose, 0, 2);
     tcase_add_test(tcase, codec__stays_int8_if_the_wait_is_latency);
     tcase_add_loop_test(tcase, mode__returns_to_sync_by_the_length_of_the_measured_codec, 0, 2);
+    tcase_add_loop_test(tcase, length__a_short_run_on_wifi_uses_both_members_in_sync, 0, 4);
+    tcase_add_loop_test(tcase, length__decides_whether_auto_leaves_sync, 0, 11);
+    tcase_add_loop_test(tcase, length__limits_how_far_auto_enlarges_the_shares, 0, 2);
+    tcase_add_loop_test(tcase, length__a_short_run_takes_int4_before_its_members_wait, 0, 2);
     tcase_add_test(tcase, shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small);
     tcase_add_loop_test(tcase, shares__grow_with_the_root_of_the_fixed_cost_and_then_stay, 0, 2);
     tcase_add_loop_test(tcase, shares__do_not_grow_for_a_small_gain_or_with_own_data, 0, 2);

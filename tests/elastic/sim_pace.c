@@ -10,6 +10,7 @@
 #include "world.h"
 
 #include <cluster/util/text.h>
+#include <lib/src/elastic/local_steps.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -43,6 +44,9 @@ static struct story {
         bool has_skipped;
     } members[HUB];
     uint64_t started_ns, ended_ns, longest_pause_ns, longest_end_pause_ns;
+    /* In samples: the most that one exchange has merged, and by which a member's estimate of the
+     * group's work has been off. */
+    uint64_t merged, largest_round, largest_error;
     uint32_t misses;
     uint32_t mains; /* a bit for each member that has had rank 0 in a step */
     bool has_named_bad, has_rounds, has_lost_member;
@@ -104,11 +108,29 @@ static void note_step(const struct machine *machine)
     own->stepped_ns = story.ended_ns = world.now;
 }
 
+static void note_progress(const struct trainer *t)
+{
+    const uint64_t estimate = t->progress.samples + local_unmerged(t);
+    uint64_t computed = 0;
+
+    for (uint32_t i = 0; i < HUB; i++)
+        computed += machine_at(i)->worker ? machine_at(i)->script.computed : 0;
+    const uint64_t error = estimate > computed ? estimate - computed : computed - estimate;
+
+    if (error > story.largest_error)
+        story.largest_error = error;
+    if (t->progress.samples > story.merged + story.largest_round)
+        story.largest_round = t->progress.samples - story.merged;
+    if (t->progress.samples > story.merged)
+        story.merged = t->progress.samples;
+}
+
 static void after_script(struct machine *machine)
 {
     struct script *script = &machine->script;
 
     note_step(machine);
+    note_progress(&script->trainer);
     watched(machine)->has_skipped |= script->trainer.note[0] != '\0';
     if (script->task.kind != GRADWIRE_TASK_COMPUTE)
         return;
@@ -462,7 +484,7 @@ static void coordinator_restarts(void)
 /* It is too slow for a micro-batch of a synchronous step, but adds a fifth in rounds. */
 static void slower_member_still_helps(void)
 {
-    begin(SHORT_STEPS);
+    begin(LONG_STEPS);
     world.plan.model.mode = ELASTIC_AUTO;
     world.nodes = 2;
     for (uint32_t i = world.nodes; i < HUB; i++)
@@ -472,6 +494,37 @@ static void slower_member_still_helps(void)
     machine_at(BAD)->sample_ns *= 5;
     complete();
     require(story.has_rounds, "a member that would save a sixth of the time is not used");
+}
+
+/* The members could compute about half of the run during one exchange. */
+static void run_is_short_for_its_links(void)
+{
+    const struct rdt_link_config slow = {.rate_bps = 500000, .seed = world.seed};
+    const uint64_t two_steps = UINT64_C(2) * BATCH;
+
+    begin(SHORT_STEPS);
+    set_sample_time(5 * millisecond);
+    world.plan.model.mode = draw(2) ? ELASTIC_AUTO : ELASTIC_LOCAL;
+    world.plan.model.count = SCRIPT_FLOATS_MAX;
+    for (uint32_t i = 0; i < HUB; i++)
+        rdt_link_set(machine_at(i)->link, &slow);
+    complete();
+    if (world.plan.model.mode == ELASTIC_AUTO) {
+        require(!story.has_rounds, "mode auto has left sync in a short run");
+        return;
+    }
+    require(story.largest_round <= two_steps, "a round has covered more than two steps");
+    require(story.largest_error <= two_steps, "a member's progress was off by more than a round");
+    for (uint32_t i = 0; i < world.nodes; i++)
+        require(machine_at(i)->script.computed > two_steps, "a member has had little work");
+}
+
+static void length_decides_the_rounds(void)
+{
+    if (world.seed % 2 == 0)
+        run_is_short_for_its_links();
+    else
+        slower_member_still_helps();
 }
 
 /* ---------- healthy scripts ---------- */
@@ -600,7 +653,7 @@ int main(int argc, char **argv)
                    {"member drops out", member_drops_out},
                    {"link is slow", link_is_slow},
                    {"coordinator restarts", coordinator_restarts},
-                   {"slower member still helps", slower_member_still_helps},
+                   {"length decides the rounds", length_decides_the_rounds},
                    {"all pause together", all_pause_together},
                    {"main member pauses", main_member_pauses},
                    {"samples are unequal", samples_are_unequal},

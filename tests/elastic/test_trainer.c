@@ -175,7 +175,8 @@ START_TEST(trainer__returns_samples_for_a_member_that_has_none)
         p->offer.contribution,
         {.content = CONTENT_DELTA, .instance = INSTANCE + 2, .wanted = 32, .unit = 4}};
 
-    ck_assert_uint_eq(computed, 24);
+    ck_assert_uint_eq(computed, 12); /* its offer, and a full round of so short a run */
+    ck_assert_uint_eq(computed + local_unused(&script.trainer, 0), 24);
     list[0].instance = INSTANCE;
     list[0].wanted = list[1].wanted;
     list[0].is_local = list[1].is_local = true;

@@ -298,6 +298,9 @@ struct gradwire_elastic_status {
     double compute_seconds, overhead_seconds, wait_seconds;
     uint32_t is_complete; /* the run has finished, with or without this member */
     uint32_t is_saved;    /* and a member has carried out SAVE_RESULT */
+    /* In local mode, an estimate of what the group has computed beyond `steps` and `samples`, which
+     * advance only when a round is merged.  It is for display, and differs between members. */
+    uint64_t unmerged_steps, unmerged_samples;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

@@ -3,6 +3,7 @@
  * trainer on the caller's. */
 #define _GNU_SOURCE
 #include "forecast.h"
+#include "local_steps.h"
 #include "options.h"
 #include "runner.h"
 #include "task.h"
@@ -426,6 +427,9 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     pthread_mutex_lock(&member->runner.mutex);
     if (!trainer->is_alone)
         describe_view(&member->participant, &status);
+    status.unmerged_samples = local_unmerged(trainer);
+    status.unmerged_steps =
+        progress_steps(&trainer->progress, status.unmerged_samples) - totals.steps;
     status.is_complete = member->participant.is_released;
     status.is_saved = member->participant.result.is_saved;
     pthread_mutex_unlock(&member->runner.mutex);

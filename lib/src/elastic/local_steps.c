@@ -68,6 +68,18 @@ uint64_t local_wanted(const struct trainer *t, uint64_t pending)
     return (uint64_t)(t->unit + (t->unit == 0)) * (uint64_t)fmax(steps, LEASE_STEPS_MIN);
 }
 
+/* Whether its unsent steps are its part of the longest round that the run's length allows.  It then
+ * takes no further step until it has offered them. */
+static bool is_round_full(const struct trainer *t)
+{
+    if (t->settings.has_own_data || t->group_len <= t->unit || t->rounds.unsent == 0)
+        return false;
+    const uint64_t steps_max = elastic_round_steps_max(progress_totals(&t->progress).steps_total);
+    const double own_part = (double)t->unit / (double)t->group_len;
+
+    return (double)t->rounds.unsent >= round(own_part * (double)steps_max * t->settings.batch);
+}
+
 uint64_t local_available(const struct trainer *t)
 {
     const struct participant *p = t->participant;
@@ -78,7 +90,7 @@ uint64_t local_available(const struct trainer *t)
         (p->view_number != 0 && (!is_listed_as_active(p) || p->view.ends_rounds)))
         return 0;
     if (!t->settings.has_own_data)
-        return local_unused(t, 0);
+        return is_round_full(t) ? 0 : local_unused(t, 0);
     if (t->applied < p->view.start.position) /* earlier rounds would discard its steps */
         return 0;
     if (in_progress >= local_wanted(t, 0) + t->unit ||
@@ -97,6 +109,25 @@ uint64_t local_unused(const struct trainer *t, uint64_t skipped)
     const uint64_t returned = t->rounds.offered > 0 && !t->must_offer ? t->surplus : 0;
 
     return leased > taken + returned ? leased - taken - returned : 0;
+}
+
+uint64_t local_unmerged(const struct trainer *t)
+{
+    const struct sample_ranges *leases = &t->progress.leases;
+    /* The progress includes a total from the start of its merge. */
+    const bool is_offer_counted = t->sweep.kind == SWEEP_MERGE && t->sweep.merge.settles;
+    const uint64_t own = (is_offer_counted ? 0 : t->rounds.offered) + t->rounds.unsent;
+    uint64_t leased_to_others = 0;
+
+    if (!t->progress.is_open || t->unit == 0)
+        return 0;
+    const uint64_t others = t->group_len > t->unit ? own * (t->group_len - t->unit) / t->unit : 0;
+
+    if (t->settings.has_own_data)
+        return own + others;
+    for (const struct sample_range *at = leases->list; at < leases->list + leases->count; at++)
+        leased_to_others += at->owner != t->participant->instance ? at->end - at->first : 0;
+    return own + (others < leased_to_others ? others : leased_to_others);
 }
 
 void local_list_samples(const struct trainer *t, uint64_t skipped, uint32_t count, uint64_t *out)
@@ -185,7 +216,7 @@ bool local_is_round_over(const struct trainer *t, uint64_t available, uint64_t n
 
     if (!participant_is_due(p))
         return false;
-    if (p->halt > p->halted || p->view.ends_rounds ||
+    if (p->halt > p->halted || p->view.ends_rounds || is_round_full(t) ||
         (available == 0 && !local_waits_for_others(t)))
         return true;
     const bool has_begun = exchange_waiting(&p->exchange, &since_ns);

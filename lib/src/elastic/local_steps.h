@@ -69,4 +69,8 @@ void local_discard(struct trainer *t);
 enum trainer_result local_end(struct trainer *t);
 void local_close(struct trainer *t);
 
+/* An estimate of the samples that the group has computed, but that no round has merged yet.  It
+ * assumes that the others have taken as many steps as this member, as far as their leases allow. */
+uint64_t local_unmerged(const struct trainer *trainer);
+
 #endif
