@@ -9,7 +9,10 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from ._throughput import Mark, Throughput
+
 _FIRST_S, _EVERY_S = 2, 10
+_SETTLING_ROUNDS = 2  # after the members have changed, so many rounds still carry work from before
 
 
 def log(line: str) -> None:
@@ -54,35 +57,63 @@ class Position(NamedTuple):
     samples: int
     loss: float
     note: str = ""
+    members: int = 1  # that are at work; 0 if this process is not one of them
+    rounds: int | None = None  # that have been merged, in mode local
+    is_known: bool = True  # False on standby, where a member does not learn how far the run is
 
 
 class Progress:
-    def __init__(self, is_shown: bool) -> None:
-        self._is_shown = is_shown
-        self._last: tuple[float, Position] | None = None
+    def __init__(self, is_shown: bool, closing_steps: float = 0) -> None:
+        """`closing_steps` is the work that follows the last step, in units of one step's time."""
+        self.is_shown, self._closing_steps = is_shown, closing_steps
         self._due = time.monotonic() + _FIRST_S
+        self._throughput = Throughput()
+        self._members, self._samples, self._settled_round = 0, 0, 0
 
     def is_due(self) -> bool:
-        return self._is_shown and time.monotonic() >= self._due
+        return self.is_shown and time.monotonic() >= self._due
 
     def restart(self, status: Position) -> None:
-        """Measures the speed from here."""
-        self._last = time.monotonic(), status
+        """Measures the speed from here, where a step begins."""
+        self._observe(status)
+        start = Mark(time.monotonic(), status.steps, status.samples)
+        self._throughput, self._samples = Throughput(start if self._is_measurable(status) else None), status.samples
+
+    def update(self, status: Position) -> None:
+        """Shows the position if that is due. Call it whenever the position may have changed."""
+        self._observe(status)
+        if self.is_due():
+            self.show(status)
 
     def show(self, status: Position) -> None:
-        if not self._is_shown:
+        if not self.is_shown:
             return
-        now = time.monotonic()
-        parts = [f"step {status.steps}" + (f"/{status.steps_total}" if status.steps_total else "")]
-        if math.isfinite(status.loss):
-            parts.append(f"loss {status.loss:.4f}")
-        if self._last and status.steps > self._last[1].steps:
-            seconds, before = now - self._last[0], self._last[1]
-            parts.append(f"{(status.samples - before.samples) / seconds:.1f} samples/s")
-            if status.steps_total > status.steps:
-                left = (status.steps_total - status.steps) * seconds / (status.steps - before.steps)
-                parts.append(f"{datetime.timedelta(seconds=round(left))} left")
-        if status.note:
-            parts.append(status.note)
-        log(", ".join(parts))
-        self._last, self._due = (now, status), now + _EVERY_S
+        self._observe(status)
+        step = f"step {status.steps}" + (f"/{status.steps_total}" if status.steps_total else "")
+        log(", ".join([step, *self._details(status)]) if status.is_known else status.note)
+        self._due = time.monotonic() + _EVERY_S
+
+    def _is_measurable(self, status: Position) -> bool:
+        return status.members > 0 and (status.rounds is None or status.rounds >= self._settled_round)
+
+    def _observe(self, status: Position) -> None:
+        if status.members != self._members:
+            self._members, self._samples, self._throughput = status.members, status.samples, Throughput()
+            self._settled_round = status.rounds + _SETTLING_ROUNDS if status.rounds and status.samples else 0
+        if status.samples > self._samples:
+            self._samples = status.samples
+            if self._is_measurable(status):
+                self._throughput.add(Mark(time.monotonic(), status.steps, status.samples))
+
+    def _steps_left(self, status: Position) -> float:
+        """Includes the closing work. Returns 0 after the last step, or if the total is unknown."""
+        return status.steps_total - status.steps + self._closing_steps if status.steps_total > status.steps else 0
+
+    def _details(self, status: Position) -> list[str]:
+        parts = [f"loss {status.loss:.4f}"] if math.isfinite(status.loss) else []
+        if speed := self._throughput.speed(time.monotonic()):
+            rate = speed.samples_per_s
+            parts.append(f"{rate:.1f} samples/s" if rate >= 1 else f"{rate:.2g} samples/s")
+            if steps_left := self._steps_left(status):
+                parts.append(f"{datetime.timedelta(seconds=round(steps_left * speed.step_s))} left")
+        return [*parts, status.note] if status.note else parts

@@ -60,7 +60,7 @@ class Status(ctypes.Structure):
                 ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double),
                 ("is_stopped", c_uint32), ("realignments", c_uint32), ("compute_seconds", c_double),
                 ("overhead_seconds", c_double), ("wait_seconds", c_double), ("is_complete", c_uint32),
-                ("is_saved", c_uint32)]
+                ("is_saved", c_uint32), ("unmerged_steps", c_uint64), ("unmerged_samples", c_uint64)]
 
 
 @functools.cache

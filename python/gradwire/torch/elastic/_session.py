@@ -57,7 +57,14 @@ class Session:
             note = ROLES[status.role]
         elif status.view:
             note = f"{status.members} active, mode {MODES[status.mode]}"
-        return Position(status.steps, status.steps_total, status.samples, status.loss, note)
+        steps = status.steps + status.unmerged_steps
+        if status.steps < status.steps_total:  # the last step is complete only once it is merged
+            steps = min(steps, status.steps_total - 1)
+        has_rounds = self.is_in_group and MODES[status.mode] == "local"
+        return Position(steps, status.steps_total, status.samples + status.unmerged_samples, status.loss, note,
+                        members=status.members if ROLES[status.role] == "active" else 0,
+                        rounds=status.exchanges if has_rounds else None,
+                        is_known=ROLES[status.role] != "standby" or bool(status.is_complete))
 
     def is_main(self) -> bool:
         status = self.status()
@@ -335,8 +342,8 @@ class Session:
                 if task.more_follow and task.kind != Kind.COMPUTE:
                     continue
                 self._is_torn = False
-                if self.progress.is_due():
-                    self.progress.show(self.position())
+                if self.progress.is_shown and not self.has_dry_run:
+                    self.progress.update(self.position())
                 if is_over:
                     return
                 self._signals.check()
