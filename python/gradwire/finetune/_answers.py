@@ -105,7 +105,7 @@ class AnswerFinder:
             start = min(start, len(header))
         if start == end:
             raise BadRecord("the model's chat template leaves out one of its answers")
-        return Span(min(start, len(prompt)) if follows_prompt else start, end, has_end_token, follows_prompt)
+        return Span(len(prompt) if follows_prompt and len(prompt) < end else start, end, has_end_token, follows_prompt)
 
     def _find_alone(self, conversation: Conversation, index: int, text: str, prompt: str) -> Span:
         messages, _, tools = conversation
@@ -137,6 +137,10 @@ class AnswerFinder:
         """`text` is the whole conversation, and `prompt` is the generation prompt of its last answer."""
         messages, answers, tools = conversation
         is_simple = len(answers) == 1 and text.startswith(prompt)
+        last = messages[answers[-1]]
+        if is_simple and "tool_calls" not in last and text.endswith(last["content"] + self.closing, len(prompt)):
+            # Most records have one answer that the template copies, and they need no further rendering.
+            return [Span(len(prompt), len(text) - len(self.closing), has_end_token=False, follows_prompt=True)]
         if not is_simple and (spans := self._find_together(conversation, text)):
             return spans
         earlier = [self._find_alone(conversation, index, text, self._render(messages[:index], tools, prompts=True))

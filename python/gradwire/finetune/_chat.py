@@ -32,6 +32,7 @@ _PROMPT_DIFFERS = ("the last answer cannot follow the model's default generation
                    "with enable_thinking=True")
 _TOKEN_DIFFERS = ("the end of the generation prompt and the start of the answer form one token; if that is an empty "
                   "reasoning, generate with enable_thinking=False")
+_LEADING_SPACE = "the answer begins with white space, which changes the last token of its prompt"
 _FORMATTED = "a message contains the token that ends a turn; if the data is formatted already, train it as text"
 
 
@@ -147,7 +148,7 @@ class Chat:
             first = ends.searchsorted(span.start, "right")
             is_target[first:starts.searchsorted(end)] = True
         if first < len(starts) and starts[first] < len(prompt) == spans[-1].start:
-            self._notes.add(_TOKEN_DIFFERS)
+            self._notes.add(_LEADING_SPACE if messages[answers[-1]]["content"][:1].isspace() else _TOKEN_DIFFERS)
         is_target[:1] = False  # nothing predicts the first token
         if not is_target.any():
             raise BadRecord("its answer has no tokens")

@@ -55,6 +55,8 @@ def _messages_in(name: str, value: Any) -> list[Any]:
     """Returns nothing unless the value is a list of messages, or a single one."""
     if isinstance(value, str) and re.match(r"""\[\s*{\s*["'](role|content|from["']:\s*["'](human|gpt))["']""", value):
         value = as_structure(name, value)
+    if not isinstance(value, list | dict):
+        return []
     items = value if isinstance(value, list) else [value]
     first = items[0] if items and isinstance(items[0], dict) else {}
     has_speaker = any(key_of(first[speaker]) in _ROLES for speaker in _SPEAKERS if speaker in first)
