@@ -21,7 +21,7 @@ import transformers
 from gradwire._devices import Device
 from gradwire.torch._lm._adapter import default_lora
 from gradwire.torch._lm._architecture import build
-from gradwire.torch._lm._attention import repeat_heads_without_flash
+from gradwire.torch._lm._attention import register_attention
 from gradwire.torch._lm._files import find_files, read_config
 from gradwire.torch._lm._footprint import measure_footprint
 from gradwire.torch._lm._methods import Planner
@@ -29,7 +29,7 @@ from gradwire.torch._lm._opening import open_model
 from gradwire.torch._lm._whole import WholeModel
 
 transformers.logging.set_verbosity_error()
-repeat_heads_without_flash()  # as in a member. The oracles run on the CPU, which it leaves alone
+register_attention()  # as in a member. The oracles run on the CPU, which it leaves alone
 CPU = torch.device("cpu")
 SHAPE = {"vocab_size": 96, "hidden_size": 32, "intermediate_size": 64, "num_attention_heads": 2, "head_dim": 16,
          "num_key_value_heads": 1, "bos_token_id": 0, "eos_token_id": 1, "pad_token_id": 0, "initializer_range": 0.1}

@@ -17,7 +17,7 @@ from .. import _devices
 from .._terminal import size_text
 from ..torch._lm._adapter import default_lora
 from ..torch._lm._arithmetic import fastest_dtype
-from ..torch._lm._attention import repeat_heads_without_flash
+from ..torch._lm._attention import register_attention
 from ..torch._lm._files import find_files, read_config
 from ..torch._lm._footprint import measure_footprint
 from ..torch._lm._methods import GPU_RESERVE_BYTES, Method, Planner
@@ -48,7 +48,7 @@ def _gradient_of(model: nn.Module) -> Tensors:
 
 class LanguageChecks:
     def __init__(self, directory: Path, device: torch.device) -> None:
-        repeat_heads_without_flash()  # as a member does; the reference on the CPU is not affected
+        register_attention()  # as a member does; the reference on the CPU is not affected
         self._directory, self._device = directory, device
         self._described = _devices.describe(device)
         self._usual_dtype = fastest_dtype(self._described, "auto")

@@ -34,6 +34,7 @@ class Task(NamedTuple):
     mean_len: float  # of the samples, in tokens
     longest: int
     devices: Sequence[Device]  # the first is on this machine
+    opening: int = 0  # the tokens that an average sample has in common with many others
 
 
 class Choice(NamedTuple):
@@ -206,7 +207,7 @@ def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> S
         wanted = wanted._replace(precision="nf4")
     elif wanted.precision == "nf4" and not importlib.util.find_spec("bitsandbytes"):
         raise InputError("--frozen-nf4 needs bitsandbytes; run: pip install bitsandbytes")
-    footprint = measure_footprint(task.config, lora_of(earlier or wanted, task.config), task.longest)
+    footprint = measure_footprint(task.config, lora_of(earlier or wanted, task.config), task.longest, task.opening)
     # This process has imported what a member will. A resumed run keeps the figure, so that its job stays the same.
     process_bytes = (earlier and earlier.process_bytes) or _devices.used_bytes(torch.device("cpu"))
     return wanted._replace(micro_batch=1, micro_batch_max=min(wanted.micro_batch, wanted.batch),

@@ -20,7 +20,7 @@ from .. import _devices
 from .._host_memory import free_host_bytes
 from .._terminal import log, size_text
 from ..errors import Error, InputError
-from ..torch._lm._attention import repeat_heads_without_flash
+from ..torch._lm._attention import register_attention
 from ..torch._lm._files import GENERATION, find_files, read_config, read_object, vocabulary
 from ..torch._lm._opening import open_model
 from ..torch._lm._speed import measure_flops, seconds_per_token
@@ -53,7 +53,7 @@ class _Member:
                                             for part in (TRAINING, VALIDATION))
         self._device = _devices.current()
         _devices.limit_memory(self._device)
-        repeat_heads_without_flash()
+        register_attention()
         if self.settings.precision == "nf4":  # now, so that the plan counts its memory
             importlib.import_module("bitsandbytes")
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"

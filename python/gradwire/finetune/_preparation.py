@@ -100,7 +100,8 @@ class Preparation:
     def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
         """Returns the settings, whether the run fits on the devices, and an explanation."""
         def task_for(longest: int) -> Task:
-            return Task(self._config, min(self._training.mean_len, longest), longest, devices)
+            opening = min(int(self._training.opening_lengths().mean()), longest - 1)
+            return Task(self._config, min(self._training.mean_len, longest), longest, devices, opening)
 
         choice_for = functools.cache(lambda longest: choose(self._wanted(earlier), task_for(longest), earlier))
         context = self._report.context if earlier else fitting_context(self._report.longest, choice_for, devices)

@@ -4,6 +4,7 @@
 `tokens.npy` holds 32-bit words: a token's number, plus 2^31 if it is not a target. `training.npy` and `validation.npy`
 have a row for each sample: the positions of its first token and of the one after its last.
 """
+import itertools
 import math
 import os
 import tokenize
@@ -67,21 +68,28 @@ class TokenSamples:
     def _common_openings(self) -> set[tuple[int, ...]]:
         """Returns the words with which so many samples begin that these often meet in a row."""
         chosen = self._spans[::math.ceil(len(self._spans) / _SURVEYED)]
-        samples = sorted(self._words[start:end - 1].tolist() for start, end in chosen)
+        words = (self._words[start:end - 1].tolist() for start, end in chosen)
+        samples = sorted(list(itertools.takewhile(lambda word: word >= NO_TARGET, each)) for each in words)
         distance = math.ceil(len(samples) / _ROW_SAMPLES)
         pairs = zip(samples, samples[distance:], strict=False)
         return {tuple(os.path.commonprefix(pair)) for pair in pairs} - {()}
 
-    def costs(self, *, shares_openings: bool = True) -> NDArray[np.int64]:
-        """Returns about how many tokens each sample adds to a row, in the order of this data set."""
+    def opening_lengths(self) -> NDArray[np.int64]:
+        """Returns how many tokens each stored sample has in common with many others."""
         starts, lengths = self._spans[:, 0], self._spans[:, 1] - self._spans[:, 0] - 1
         shared = np.zeros(len(lengths), np.int64)
-        for opening in sorted(self._common_openings() if shares_openings else (), key=len):
+        for opening in sorted(self._common_openings(), key=len):
             matching = np.flatnonzero(lengths >= len(opening))
             for offset in range(len(opening) - 1, -1, -math.ceil(len(opening) / _COMPARED_WORDS)):
                 matching = matching[self._words[starts[matching] + offset] == opening[offset]]
             shared[matching] = len(opening)
-        costs = np.asarray(lengths - shared * (_ROW_SAMPLES - 1) // _ROW_SAMPLES)
+        return shared
+
+    def costs(self, *, shares_openings: bool = True) -> NDArray[np.int64]:
+        """Returns about how many tokens each sample adds to a row, in the order of this data set."""
+        costs = np.asarray(self._spans[:, 1] - self._spans[:, 0] - 1)
+        if shares_openings:
+            costs -= self.opening_lengths() * (_ROW_SAMPLES - 1) // _ROW_SAMPLES
         return costs if self._order is None else costs[self._order.numpy()]
 
     def dataset(self) -> Any:

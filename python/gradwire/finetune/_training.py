@@ -53,7 +53,8 @@ def planner_of(settings: Settings, device: Device) -> Planner:
     sizes = settings.footprint
     if set(sizes) != set(Footprint._fields) or not (sizes["tokens"] and sizes["vocabulary"] and sizes["active"]):
         raise InputError("the run's footprint is incomplete; install the same version of Gradwire on all machines")
-    return Planner(Footprint(**sizes), settings.precision, settings.pass_samples, device, settings.process_bytes)
+    samples_max = settings.micro_batch_max or settings.batch
+    return Planner(Footprint(**sizes), settings.precision, samples_max, device, settings.process_bytes)
 
 
 @torch.no_grad()

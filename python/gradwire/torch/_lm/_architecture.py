@@ -129,6 +129,12 @@ def find_blocks(base: Any) -> str | None:
     return max((name for name in lists if not name.startswith(others)), key=lists.__getitem__, default=None)
 
 
+def block_kind(block: nn.Module) -> str:
+    """Is equal for blocks that do the same work."""
+    flags = [value for part in block.modules() for value in vars(part).values() if isinstance(value, bool | str | None)]
+    return repr((flags, [tensor.shape for tensor in block.parameters()]))
+
+
 def non_text_parts(base: Any) -> list[str]:
     """Returns the names of the largest modules that only images or audio pass through."""
     if "text_config" not in base.config.sub_configs:

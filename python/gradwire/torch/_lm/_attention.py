@@ -1,30 +1,148 @@
 # SPDX-License-Identifier: MIT
-"""Keeps attention's memory linear in the tokens on GPUs that cannot use flash attention.
+"""What "sdpa" means to transformers in this process: attention within rows, and linear memory on older GPUs.
 
-Of PyTorch's fused kernels, only flash attention is sure to take keys and values with fewer heads than the queries.
-Without it, as on a T4 or in float32, all scores would exist at once. With repeated heads, a fused kernel can run.
+DESIGN: one mask over a whole row would make attention quadratic in the row's length. So a row is cut into *spans* of
+whole samples, and each span attends to its opening and itself in a call of its own. The model builds its masks as
+always, and gets the spans in their place. Its own rule, such as a sliding window, is applied to the positions. A model
+that reads its mask itself fails on the spans, so it cannot be wrong unnoticed.
 """
+import contextlib
 import functools
+import itertools
+import math
 import types
-from typing import Any
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor
+from torch.nn import functional
+
+_CPU_SPAN_TOKENS, _GPU_SPAN_TOKENS = 64, 512  # up to which samples go into one span, since each call has a fixed cost
+_MASK_ALIGNMENT = 16  # of a mask's lines, without which a GPU pads a copy in every layer
+
+
+class _Span(NamedTuple):
+    length: int
+    opening: Tensor | None  # the indices of the earlier tokens of the row that it sees
+    mask: Tensor | None  # (1, 1, length, opening + length), which is added to the scores; None for causal attention
+
+
+class _Spans(NamedTuple):
+    spans: list[_Span]
+
+
+class Row:
+    """Knows which tokens of a row see each other."""
+
+    def __init__(self, positions: Tensor, device: torch.device, dtype: torch.dtype) -> None:
+        """`positions` are on the host. Attention will run on `device`, in `dtype`."""
+        self._positions, self._dtype = positions[0].tolist(), dtype
+        length = len(self._positions)
+        self._ends = [length] * length  # for each token, the first later one that does not see it
+        openings: dict[int, list[int]] = {0: []}  # by the index at which a sample starts
+        visible: list[int] = []
+        for index, position in enumerate(self._positions):
+            if position < len(visible):
+                for hidden in visible[position:]:
+                    self._ends[hidden] = index
+                del visible[position:]
+                openings[index] = visible.copy()
+            visible.append(index)
+
+        span_tokens = _CPU_SPAN_TOKENS if device.type == "cpu" else _GPU_SPAN_TOKENS
+        starts = [0]
+        for start, stop in itertools.pairwise([*openings, length]):
+            # Each span copies the keys of its opening, so a long opening gets long spans.
+            if start and stop - starts[-1] > max(span_tokens, 2 * len(openings[start])):
+                starts.append(start)
+        self._cuts = [(start, stop, openings[start]) for start, stop in itertools.pairwise([*starts, length])]
+
+    @contextlib.contextmanager
+    def entered(self, device: torch.device) -> Iterator[dict[str, Tensor]]:
+        """Yields the arguments of the forward pass. The mask keeps transformers from separating the samples itself."""
+        register_attention()
+        positions = torch.tensor([self._positions]).to(device)
+        token = _current_row.set(self)
+        try:
+            yield {"position_ids": positions, "attention_mask": torch.ones_like(positions)}
+        finally:
+            _current_row.reset(token)
+
+    def spans(self, rule: Callable[..., Tensor], causal_len: float, device: torch.device) -> _Spans:
+        """`rule` is a mask function of transformers. For fewer than `causal_len` tokens, it is merely causal."""
+        positions, ends = torch.tensor([self._positions, self._ends]).to(device)
+        zero, spans = positions.new_zeros(1, 1), []
+        for start, stop, opening in self._cuts:
+            length = stop - start
+            is_one_sample = not opening and self._positions[stop - 1] == length - 1
+            if is_one_sample and length < causal_len:
+                spans.append(_Span(length, None, None))
+                continue
+            keys = torch.tensor([*opening, *range(start, stop)]).to(device)
+            queries = keys[len(opening):, None]
+            is_in_sample = (keys <= queries) & (queries < ends[keys])
+            sees = is_in_sample & rule(zero, zero, positions[queries], positions[keys][None])
+            line_len = math.ceil(len(keys) / _MASK_ALIGNMENT) * _MASK_ALIGNMENT
+            mask = torch.zeros(1, 1, length, line_len, dtype=self._dtype, device=device)[..., :len(keys)]
+            spans.append(_Span(length, keys[:len(opening)] if opening else None, mask.masked_fill_(~sees, -math.inf)))
+        return _Spans(spans)
+
+
+_current_row: ContextVar[Row | None] = ContextVar("row", default=None)
+
+
+def _mask(plain: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+    if not (row := _current_row.get()):
+        return plain(*arguments, **options)
+    causal_len = (options.get("local_size") or math.inf) if options.get("allow_is_causal_skip") else 0
+    return row.spans(options["mask_function"], causal_len, options["attention_mask"].device)
+
+
+def _with_repeated_heads(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
+                         *arguments: Any, **options: Any) -> Any:
+    """Of a GPU's fused kernels, only flash attention is sure to take keys with fewer heads than the queries.
+
+    Without it, as on a T4 or in float32, all scores would exist at once. With repeated heads, a fused kernel can run.
+    """
+    kind, groups = query.device.type, query.shape[1] // key.shape[1]
+    has_flash = torch.is_autocast_enabled(kind) and torch.get_autocast_dtype(kind) == torch.bfloat16
+    if kind != "cpu" and groups > 1 and not has_flash:
+        key, value = key.repeat_interleave(groups, 1), value.repeat_interleave(groups, 1)
+        module = types.SimpleNamespace(is_causal=getattr(module, "is_causal", True), training=module.training)
+    return plain(module, query, key, value, *arguments, **options)
+
+
+def _seen_by(spans: list[_Span], states: Tensor) -> list[Tensor]:
+    """Takes a row's keys or values, (1, heads, tokens, width), and returns those of each span."""
+    parts = states.split([span.length for span in spans], 2)
+    return [own if span.opening is None else torch.cat([states.index_select(2, span.opening), own], 2)
+            for span, own in zip(spans, parts, strict=True)]
+
+
+def _attention(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
+               attention_mask: Any, *arguments: Any, **options: Any) -> Any:
+    if not isinstance(attention_mask, _Spans):
+        return plain(module, query, key, value, attention_mask, *arguments, **options)
+    spans, outputs = attention_mask.spans, []
+    queries = query.split([span.length for span in spans], 2)
+    for span, *states in zip(spans, queries, _seen_by(spans, key), _seen_by(spans, value), strict=True):
+        if query.is_cpu and span.mask is not None:  # transformers would repeat the heads, which a CPU does not need
+            output = functional.scaled_dot_product_attention(
+                *states, attn_mask=span.mask, dropout_p=options.get("dropout", 0.0), scale=options.get("scaling"),
+                enable_gqa=True)
+            outputs.append(output.transpose(1, 2))
+        else:
+            outputs.append(plain(module, *states, span.mask, *arguments, **options)[0])
+    return (torch.cat(outputs, 1) if len(outputs) > 1 else outputs[0].contiguous()), None
 
 
 @functools.cache
-def repeat_heads_without_flash() -> None:
-    """Changes what "sdpa" means to transformers, for the whole process."""
-    from transformers import AttentionInterface
+def register_attention() -> None:
+    """Outside rows, nothing changes on a CPU."""
+    from transformers import AttentionInterface, AttentionMaskInterface
 
-    plain = AttentionInterface()["sdpa"]
-
-    def attention(module: Any, query: Tensor, key: Tensor, value: Tensor, *arguments: Any, **options: Any) -> Any:
-        kind, groups = query.device.type, query.shape[1] // key.shape[1]
-        has_flash = torch.is_autocast_enabled(kind) and torch.get_autocast_dtype(kind) == torch.bfloat16
-        if kind != "cpu" and groups > 1 and not has_flash:
-            key, value = key.repeat_interleave(groups, 1), value.repeat_interleave(groups, 1)
-            module = types.SimpleNamespace(is_causal=getattr(module, "is_causal", True), training=module.training)
-        return plain(module, query, key, value, *arguments, **options)
-
-    AttentionInterface.register("sdpa", attention)
+    whole = functools.partial(_with_repeated_heads, AttentionInterface()["sdpa"])
+    AttentionInterface.register("sdpa", functools.partial(_attention, whole))
+    AttentionMaskInterface.register("sdpa", functools.partial(_mask, AttentionMaskInterface()["sdpa"]))

@@ -18,10 +18,14 @@ from ...errors import InputError
 from .._common._allocations import Allocations
 from .._common._console import muted
 from .._internals import FAKE_TENSOR_LOGGER, fake_tensors, observe_operations
-from ._architecture import build, files_dtype
+from ._architecture import block_kind, build, files_dtype
 from ._arithmetic import Arithmetic
+from ._attention import Row
 from ._forward import Forward, wrapped
+from ._fused import fuse
 from ._language import Checkpoint, LanguageModel
+from ._row_check import why_no_rows
+from ._rows import costly_positions
 from ._weights import Role, Storage, own_tensors, replace_tensors
 
 _UNTRACED_COPIES = 3  # of the inputs and outputs of its matrices, which a block that cannot be traced is taken to keep
@@ -44,12 +48,15 @@ class Footprint(NamedTuple):
     vocabulary: int
     width: int
     blocks: int
-    # Bytes of activations for one sample of so many tokens, if matrices are multiplied in 16 and in 32 bits:
+    # Bytes of activations for one row of so many tokens, if matrices are multiplied in 16 and in 32 bits:
     tokens: int
     kept_16: int  # by all blocks, from the forward pass until the backward pass
     peak_16: int  # of the costliest block, with what the model holds outside the blocks
     kept_32: int
     peak_32: int
+    # How samples go through the model:
+    has_rows: int  # 1 if rows are exact for it, and otherwise 0
+    opening: int  # the tokens that an average sample can share with others
 
 
 class _GroupedProduct(TorchFunctionMode):
@@ -61,15 +68,9 @@ class _GroupedProduct(TorchFunctionMode):
         return func(*args, **kwargs or {})
 
 
-def _kind(block: nn.Module) -> str:
-    """Is equal for blocks that do the same work."""
-    flags = [value for part in block.modules() for value in vars(part).values() if isinstance(value, bool | str | None)]
-    return repr((flags, [tensor.shape for tensor in block.parameters()]))
-
-
 class _Tracer:
     def __init__(self, model: LanguageModel) -> None:
-        self._kinds = {block: _kind(block) for block in model.blocks}
+        self._kinds = {block: block_kind(block) for block in model.blocks}
         self._traced: dict[str, tuple[int, int, int]] = {}  # kept bytes, peak bytes, and the length of the result
         self._allocations = Allocations()
         self._model = model
@@ -97,15 +98,16 @@ class _Tracer:
         self._peak = max(self._peak, outside + peak)
         return (hidden, *[None] * (result_len - 1)) if result_len else hidden
 
-    def run(self, tokens: int, dtype: torch.dtype) -> tuple[int, int]:
+    def run(self, tokens: int, dtype: torch.dtype, positions: Tensor | None) -> tuple[int, int]:
         model = self._model
+        row = None if positions is None else Row(positions, model.device, dtype)
         with muted(FAKE_TENSOR_LOGGER), fake_tensors(), torch.enable_grad():
             tensors = [tensor for part in model.module.modules() for _, tensor in own_tensors(part)]
             replace_tensors(model.module, {id(tensor): torch.empty(tensor.shape, dtype=tensor.dtype)
                                            for tensor in tensors})
             with (wrapped(model.blocks, self._in_place_of_block), _GroupedProduct(),
                   observe_operations(self._allocations.observe)):
-                Forward(model, Arithmetic(dtype)).body(torch.zeros(1, tokens, dtype=torch.long))
+                Forward(model, Arithmetic(dtype)).body(torch.zeros(1, tokens, dtype=torch.long), row=row)
         return self._kept, max(self._peak, self._allocations.peak)
 
 
@@ -120,10 +122,10 @@ def _detached(value: Any) -> Any:
     return value
 
 
-def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype) -> tuple[int, int]:
+def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype, positions: Tensor | None) -> tuple[int, int]:
     """Returns the kept and the peak bytes. A model whose work depends on its values gets a generous guess."""
     with contextlib.suppress(Exception):
-        return _Tracer(model).run(tokens, dtype)
+        return _Tracer(model).run(tokens, dtype, positions)
     widths = [sum(sum(tensor.shape[-2:]) for tensor in block.parameters() if tensor.dim() >= 2)
               for block in model.blocks or [model.base]]
     bytes_per_width = _UNTRACED_COPIES * tokens * dtype.itemsize
@@ -163,7 +165,7 @@ def _active_weights(model: LanguageModel, text_config: Any) -> int:
     return total
 
 
-def measure_footprint(config: Any, lora: Any, tokens: int) -> Footprint:
+def measure_footprint(config: Any, lora: Any, tokens: int, opening: int = 0) -> Footprint:
     """Without `lora`, all weights are trained. `tokens` are those of the longest sample."""
     base = build(config)
     if base.config.is_encoder_decoder:
@@ -172,10 +174,14 @@ def measure_footprint(config: Any, lora: Any, tokens: int) -> Footprint:
     model = LanguageModel(base, Checkpoint(config), lora, torch.device("cpu"), seed=None)
     text_config, counts = config.get_text_config(), _count_weights(model)
     vocabulary, width = base.get_input_embeddings().weight.shape
-    kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32)
+    fuse(base)
+    has_rows = not why_no_rows(config)
+    positions = costly_positions(tokens, tokens) if has_rows else None
+    kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32, positions)
     if model.frozen:
         model.narrow(Storage(torch.bfloat16))
-        kept_16, peak_16 = _activations(model, tokens, torch.bfloat16)
+        kept_16, peak_16 = _activations(model, tokens, torch.bfloat16, positions)
     return Footprint(**counts, active=_active_weights(model, text_config), file_itemsize=files_dtype(config).itemsize,
                      vocabulary=vocabulary, width=width, blocks=len(model.blocks), tokens=tokens,
-                     kept_16=kept_16, peak_16=peak_16, kept_32=kept_32, peak_32=peak_32)
+                     kept_16=kept_16, peak_16=peak_16, kept_32=kept_32, peak_32=peak_32,
+                     has_rows=int(has_rows), opening=opening if has_rows else 0)

@@ -15,6 +15,7 @@ from torch.utils.checkpoint import checkpoint
 
 from ._architecture import text_options
 from ._arithmetic import Arithmetic
+from ._attention import Row
 from ._language import LanguageModel
 
 _CACHE_NAMES = ("cache", "past_key_values")  # by the version of transformers
@@ -62,7 +63,7 @@ class Forward:
         with self._arithmetic.autocast(tokens.device):
             return self._base(input_ids=tokens, **options)
 
-    def body(self, tokens: Tensor, cache: dict[str, Any] | None = None) -> Tensor:
+    def body(self, tokens: Tensor, cache: dict[str, Any] | None = None, row: Row | None = None) -> Tensor:
         """Returns (samples, tokens, width). `cache` is updated, and stays empty if the model has none."""
         outputs: list[Any] = []
 
@@ -81,7 +82,8 @@ class Forward:
                 hooks.enter_context(module.register_forward_hook(record))
             if self._head is not None:
                 hooks.enter_context(self._head.register_forward_pre_hook(stop))
-            outputs.append(self._call(tokens, use_cache=cache is not None, **(cache or {})))
+            options: dict[str, Any] = hooks.enter_context(row.entered(tokens.device)) if row else cache or {}
+            outputs.append(self._call(tokens, use_cache=cache is not None, **options))
         output = outputs[0]
         if cache is not None:
             cache.update({name: value for name, value in output.items() if name in _CACHE_NAMES})

@@ -8,7 +8,7 @@ A module gets its new `forward` through a subclass. A bound method would make a 
 of a copy in memory.
 """
 import functools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 import torch
@@ -51,7 +51,7 @@ def is_scaled_table(module: nn.Module) -> bool:
     return type(module).__name__.endswith("ScaledWordEmbedding") and hasattr(module, "embed_scale")
 
 
-def _compute_dtype(x: Tensor) -> torch.dtype:
+def compute_dtype(x: Tensor) -> torch.dtype:
     kind = x.device.type
     return torch.get_autocast_dtype(kind) if torch.is_autocast_enabled(kind) else x.dtype
 
@@ -76,21 +76,35 @@ def _restored_rows(stored: Tensor, form: Form, like: Tensor) -> Iterator[Tensor]
         release_pages(weight)
 
 
-class _Product(torch.autograd.Function):
-    """Computes x @ weight.T in the type of x, without keeping the restored weight for the backward pass."""
+class Matrix(NamedTuple):
+    """A frozen weight as it is stored. Its products have the type of their argument, and keep no restored weight."""
+
+    stored: Tensor
+    form: Form | None  # None for a plain weight on the device
 
     @staticmethod
-    def forward(context: Any, x: Tensor, stored: Tensor, form: Form) -> Tensor:
-        context.stored, context.form = stored, form
-        parts = [x @ rows.T for rows in _restored_rows(stored, form, x)]
+    def of(layer: Any) -> "Matrix":
+        form = getattr(layer, "weight_form", None)
+        has_4_bits = form is not None and bool(form.code)
+        return Matrix(layer.weight.T if is_transposed(layer) and not has_4_bits else layer.weight, form)
+
+    def is_ready_for(self, x: Tensor) -> bool:
+        return self.stored.dtype == x.dtype and self.stored.device == x.device and not is_mapped(self.stored)
+
+    def _pieces(self, like: Tensor) -> Iterable[Tensor]:
+        if self.form is None or self.is_ready_for(like):
+            return [self.stored.to(like.dtype)]
+        return _restored_rows(self.stored, self.form, like)
+
+    def forward(self, x: Tensor) -> Tensor:
+        """Takes (tokens, inputs), and returns (tokens, outputs)."""
+        parts = [x @ rows.T for rows in self._pieces(x)]
         return parts[0] if len(parts) == 1 else torch.cat(parts, -1)
 
-    @staticmethod
-    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None, None]:
-        outputs, inputs = context.form.shape
-        gradient = gradients[0].reshape(-1, outputs)
+    def backward(self, gradient: Tensor) -> Tensor:
+        """Takes (tokens, outputs), and returns (tokens, inputs)."""
         total, first = None, 0
-        for rows in _restored_rows(context.stored, context.form, gradient):
+        for rows in self._pieces(gradient):
             part = gradient[:, first:first + len(rows)]
             first += len(rows)
             if total is None:
@@ -100,16 +114,27 @@ class _Product(torch.autograd.Function):
             else:  # a sum in 16 bits would round after every piece
                 total = total.float().add_(part @ rows)
         assert total is not None
-        return total.view(*gradients[0].shape[:-1], inputs), None, None
+        return total.to(gradient.dtype)
+
+
+class _Product(torch.autograd.Function):
+    @staticmethod
+    def forward(context: Any, x: Tensor, matrix: Matrix) -> Tensor:
+        context.matrix = matrix
+        return matrix.forward(x)
+
+    @staticmethod
+    def backward(context: Any, *gradients: Tensor) -> tuple[Tensor, None]:
+        gradient = gradients[0]
+        total = context.matrix.backward(gradient.reshape(-1, gradient.shape[-1]))
+        return total.view(*gradient.shape[:-1], total.shape[-1]), None
 
 
 def _linear(module: Any, x: Tensor) -> Tensor:
-    form = module.weight_form
-    weight = module.weight.T if is_transposed(module) and not form.code else module.weight
-    x = x.to(_compute_dtype(x))
-    if weight.dtype == x.dtype and weight.device == x.device and not is_mapped(weight):
-        return nn.functional.linear(x, weight, module.bias)
-    product = _Product.apply(x, weight, form)
+    x, matrix = x.to(compute_dtype(x)), Matrix.of(module)
+    if matrix.is_ready_for(x):
+        return nn.functional.linear(x, matrix.stored, module.bias)
+    product = _Product.apply(x, matrix)
     return product if module.bias is None else product + module.bias.to(product.dtype)
 
 
@@ -121,7 +146,7 @@ def _lookup(module: Any, indices: Tensor) -> Tensor:
 
 
 def _restored(stored: Tensor, form: Form, hidden: Tensor) -> Tensor:
-    weight, dtype = stored.to(hidden.device), _compute_dtype(hidden)
+    weight, dtype = stored.to(hidden.device), compute_dtype(hidden)
     if form.code:
         restored = torch.cat(list(dequantized_rows(weight, form.shape, form.code, dtype, form.piece_values)))
     else:
@@ -147,14 +172,14 @@ def _block(module: Any, *arguments: Any, **options: Any) -> Any:
 
 
 @functools.cache
-def _subclass(kind: type, forward: Callable[..., Any]) -> type:
+def with_forward(kind: type, forward: Callable[..., Any]) -> type:
     return type(kind.__name__, (kind,), {"forward": forward, "__module__": kind.__module__})
 
 
 def restore_on_use(module: Any, form: Form) -> None:
     """Prepares a linear layer or an embedding for a weight in that form, on any device."""
     if not hasattr(module, "weight_form"):
-        module.__class__ = _subclass(module.__class__, _lookup if isinstance(module, nn.Embedding) else _linear)
+        module.__class__ = with_forward(module.__class__, _lookup if isinstance(module, nn.Embedding) else _linear)
     module.weight_form = form
 
 
@@ -164,5 +189,5 @@ def restore_within(block: Any, name: str, form: Form) -> None:
     Unless the block is recomputed, the backward pass keeps the restored weight.
     """
     if not hasattr(block, "weight_forms"):
-        block.__class__, block.weight_forms = _subclass(block.__class__, _block), {}
+        block.__class__, block.weight_forms = with_forward(block.__class__, _block), {}
     block.weight_forms[name] = form

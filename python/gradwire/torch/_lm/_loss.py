@@ -6,7 +6,6 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch.nn import functional
 
 IGNORED = -100  # a target that does not count
 _LOGITS_MAX, _TOKENS_MIN = 1 << 23, 128  # of one piece; fewer tokens would slow the product
@@ -38,6 +37,19 @@ class _KnownGradient(torch.autograd.Function):
         return context.saved_tensors[0] * gradients[0], None, None
 
 
+def _cross_entropy(logits: Tensor, labels: Tensor, factor: float) -> Tensor:
+    """Returns the sum of the losses, and takes `factor` times its gradient through the backward pass.
+
+    That gradient is the softmax, less 1 at the label. It is formed in place, where autograd would need two more copies.
+    """
+    is_counted, columns = (labels != IGNORED).float()[:, None], labels.clamp(min=0)[:, None]
+    log_softmax = logits.detach().log_softmax(1)
+    loss = -(log_softmax.gather(1, columns) * is_counted).sum()
+    if logits.requires_grad:
+        logits.backward(log_softmax.exp_().scatter_add_(1, columns, -is_counted).mul_(factor * is_counted))
+    return loss
+
+
 def loss_in_pieces(head: Head, hidden: Tensor, targets: Tensor, vocabulary: int, weight: float,
                    scale: float) -> Tensor:
     """Returns `weight` times the sum of the tokens' losses. Its gradients are `scale` times too large.
@@ -49,10 +61,7 @@ def loss_in_pieces(head: Head, hidden: Tensor, targets: Tensor, vocabulary: int,
     gradients = []
     for part, labels in zip(hidden.tensor_split(count), targets.tensor_split(count), strict=True):
         leaf = part.detach().requires_grad_(hidden.requires_grad)
-        loss = functional.cross_entropy(head(leaf), labels, ignore_index=IGNORED, reduction="sum") * weight
-        if loss.requires_grad:
-            (loss * scale).backward()
-        total += loss.detach()
+        total += weight * _cross_entropy(head(leaf), labels, weight * scale)
         if leaf.grad is not None:
             gradients.append(leaf.grad)
     return _KnownGradient.apply(hidden, total, torch.cat(gradients)) if gradients else total

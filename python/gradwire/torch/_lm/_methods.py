@@ -20,8 +20,9 @@ GPU_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces a
 _CPU_RESERVE_BYTES = 128 << 20  # for code that is loaded later, the transport and the matrix library's buffers
 GPU_OVERHEAD, CPU_OVERHEAD = 1.25, 1.1  # on what is allocated and freed in every pass
 _TRAINABLE_COPIES = 7  # the weights, their gradient, AdamW's two moments, and Elastic's partial sums
-_LOGIT_COPIES = 4  # the logits, their log-softmax, and the gradients of both
+_LOGIT_COPIES = 4  # the logits and their gradient, and both again in a model that caps them
 _RECOMPUTING_STEPS, _STREAMING_STEPS = 8, 16
+_CPU_TOKENS, _GPU_TOKENS = 384, 4096  # of a pass after its opening, beyond which a longer one is hardly faster
 _BUSY_TOKENS = 1024  # of a pass; with fewer, a GPU mostly waits for weights to be restored or copied
 
 
@@ -54,7 +55,7 @@ class Planner(NamedTuple):
 
     footprint: Footprint
     precision: str  # of the run's frozen weights: "auto", "float32", "bfloat16" or "nf4"
-    micro_batch: int  # the most samples that the device gets at once
+    micro_batch: int  # the most samples in a forward pass
     device: Device
     process_bytes: int = 0  # that Python and the libraries take of a CPU's memory
     host_memory: float = math.inf  # that is free for a GPU's offloaded activations
@@ -83,6 +84,9 @@ class Planner(NamedTuple):
         samples = method.tokens / sizes.tokens
         kept, peak = (sizes.kept_16, sizes.peak_16) if itemsize == 2 else (sizes.kept_32, sizes.peak_32)
         all_kept, in_block = samples * kept, samples * peak
+        if sizes.has_rows and not self.is_cpu:  # under a mask, keys and values are repeated for each head
+            repeated = 2 * itemsize * method.tokens * sizes.width
+            all_kept, in_block = all_kept + sizes.blocks * repeated, in_block + repeated
         in_head = 4 * _LOGIT_COPIES * sizes.vocabulary * min(method.tokens, piece_len(sizes.vocabulary))
         in_head += 4 * 4 * method.tokens * sizes.width  # the last norm's tensors, the targets' and their gradient
 
@@ -123,10 +127,13 @@ class Planner(NamedTuple):
         return [False, True] if self.footprint.file_itemsize == 2 and has_frozen else [False]
 
     def _pass_lengths(self) -> list[int]:
-        counts = [self.micro_batch]
-        while counts[-1] > 1:
-            counts.append(math.ceil(counts[-1] / 2))
-        return [count * self.footprint.tokens for count in counts]
+        """Returns them from the length that suits the device down to that of the longest sample."""
+        sizes = self.footprint
+        tokens = _CPU_TOKENS if self.is_cpu else _GPU_TOKENS
+        lengths = [min(sizes.opening + tokens, self.micro_batch * sizes.tokens)]
+        while lengths[-1] > sizes.tokens:
+            lengths.append((min(sizes.opening, sizes.tokens) + lengths[-1]) // 2)
+        return [*lengths[:-1], sizes.tokens]
 
     def _recomputing(self, method: Method) -> list[Method]:
         blocks = self.footprint.blocks
@@ -141,18 +148,21 @@ class Planner(NamedTuple):
     def methods(self) -> list[Method]:
         """The fastest comes first. No weight that one keeps off the device returns there in a later one."""
         dtype, lengths = fastest_dtype(self.device, self.precision), self._pass_lengths()
-        methods = [Method(dtype, is_narrow, tokens) for is_narrow in self._storages(dtype) for tokens in lengths]
+        opening = self.footprint.opening
+        busy_tokens = next((tokens for tokens in lengths if tokens <= opening + _BUSY_TOKENS), lengths[-1])
+        # Rows that are mostly their opening waste more time than recomputing does.
+        useful = [tokens for tokens in lengths if tokens >= min(2 * opening, busy_tokens)]
+        methods = [Method(dtype, is_narrow, tokens) for is_narrow in self._storages(dtype) for tokens in useful]
         methods.append(methods[-1]._replace(offloads_tables=self.footprint.tables > 0))
         if self.is_cpu:  # it reads a mapped file in place, so streaming costs less than recomputing
             methods += self._streaming(methods[-1])
             methods += self._recomputing(methods[-1])
-            return list(dict.fromkeys(methods))
-        busy_tokens = next((tokens for tokens in lengths if tokens <= _BUSY_TOKENS), lengths[-1])
+            return list(dict.fromkeys([*methods, methods[-1]._replace(tokens=lengths[-1])]))
         methods += self._recomputing(methods[-1]._replace(tokens=busy_tokens))
         if 0 < self._block_inputs_bytes(methods[-1]) <= self.host_memory:
             methods.append(methods[-1]._replace(offloads_activations=True))
-        shortest = methods[-1]._replace(tokens=lengths[-1])
-        methods += [shortest, *self._streaming(methods[-1]), self._streaming(shortest)[-1]]
+        streaming = self._streaming(methods[-1])
+        methods += [methods[-1]._replace(tokens=useful[-1]), *streaming, streaming[-1]._replace(tokens=lengths[-1])]
         return list(dict.fromkeys(methods))
 
     def smallest(self) -> Method:

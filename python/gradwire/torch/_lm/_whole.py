@@ -3,7 +3,7 @@
 import functools
 import gc
 import math
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from typing import Any, TypeVar
 
 import torch
@@ -15,27 +15,17 @@ from .._common._allocations import claim_memory
 from .._common._console import log
 from ._architecture import files_dtype
 from ._arithmetic import Arithmetic
+from ._attention import Row
 from ._forward import Forward, recomputed, wrapped
+from ._fused import fuse
 from ._language import LanguageModel
 from ._loss import IGNORED, loss_in_pieces, with_targets
 from ._methods import Method, Planner
+from ._row_check import takes_rows
+from ._rows import Arrangement, Pair, Pass
 from ._weights import Role, Storage
 
 _Result = TypeVar("_Result")
-Pair = tuple[Tensor, Tensor]  # (samples, tokens) of inputs and of targets on the host, padded on the right
-
-
-def _passes(batch: Pair, tokens_max: int, samples_max: float) -> Iterator[Pair]:
-    """Divides a batch into groups of similar length. Nothing after a sample's last target is computed."""
-    inputs, targets = batch
-    positions = torch.arange(1, targets.shape[1] + 1)
-    lengths = ((targets != IGNORED) * positions).amax(1).clamp(min=1).tolist()
-    waiting = sorted(range(len(lengths)), key=lambda index: -lengths[index])
-    while waiting:
-        longest = lengths[waiting[0]]
-        count = int(max(1, min(samples_max, tokens_max // longest)))
-        chosen, waiting = sorted(waiting[:count]), waiting[count:]
-        yield inputs[chosen, :longest], targets[chosen, :longest]
 
 
 class WholeModel:
@@ -46,6 +36,12 @@ class WholeModel:
         self._forward = Forward(model, self.arithmetic)
         self._vocabulary = model.config.get_text_config().vocab_size
         self._is_placed = self._has_moved = planner is None
+        self._arrangement = Arrangement(False, 0, method.tokens)
+        if planner:
+            fuse(model.base)
+            # The footprint's answer is for the host's version of transformers.
+            self._arrangement = Arrangement(takes_rows(model.config), planner.footprint.width, method.tokens,
+                                            planner.micro_batch)
         self._attempt(lambda: None)
         self.parameters = [tensor for tensor in model.module.parameters() if tensor.requires_grad]
 
@@ -117,22 +113,23 @@ class WholeModel:
 
     # ---------- computing ----------
 
-    def loss_of_pass(self, batch: Pair, weight: float) -> Tensor:
-        inputs, targets = batch
+    def loss_of_pass(self, part: Pass, weight: float) -> Tensor:
+        inputs, targets, positions, _ = part
+        row = None if positions is None else Row(positions, self.model.device, self.arithmetic.dtype)
         recomputing = functools.partial(recomputed, offloads=self.method.offloads_activations)
         count = self.method.recomputed_blocks if torch.is_grad_enabled() else 0
         with wrapped(self.model.blocks[:count], recomputing):
-            hidden = self._forward.body(inputs.to(self.model.device))
+            hidden = self._forward.body(inputs.to(self.model.device), row=row)
         hidden, targets = with_targets(hidden.flatten(0, 1), targets.flatten())
         return loss_in_pieces(self._forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
 
     def _mean_loss(self, batch: Pair, count: int, spare_copies: int) -> float:
-        samples_max = self.planner.micro_batch if self.planner else math.inf
+        passes = self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
         while True:
             for parameter in self.parameters:
                 parameter.grad = None
             losses = []
-            for part in _passes(batch, self.method.tokens, samples_max):
+            for part in passes:
                 loss = self.loss_of_pass(part, 1 / max(count, 1))
                 if loss.requires_grad:
                     loss.backward()

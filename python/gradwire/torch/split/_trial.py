@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Finds a language model's structure by running it, and checks that the chain of its layers computes the same.
 
-DESIGN: no rank can hold the model, so the trial runs on a copy whose weights are overlapping views of a few random
-numbers, and whose matrix products use only a few inputs. Data flows through it as it does through the real model.
+No rank can hold the model, so the trial runs on made-up weights.
 """
 import copy
 import inspect
@@ -10,17 +9,14 @@ from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
-from torch.overrides import TorchFunctionMode
 
 from ...errors import InputError
 from .._lm._architecture import find_blocks
 from .._lm._arithmetic import Arithmetic
-from .._lm._weights import replace_tensors
+from .._lm._mock_up import FewInputs, ordinary_tokens, with_made_up_weights
 from ._model import tensors_of
 from ._stack import Context, Skeleton, Structure, layers_of
 
-_INPUTS, _SCALE = 8, 0.3  # of a matrix product; of the weights
 _POSITIONS = (0, 1, 0, 1, 2)  # two packed samples
 _WATCHED = slice(2, 4)  # tokens that must depend on neither the first sample nor the last token
 _TOLERANCE = 1e-4  # relative to the largest value
@@ -29,27 +25,6 @@ _TOLERANCE = 1e-4  # relative to the largest value
 class Trial(NamedTuple):
     skeleton: Skeleton
     can_pack: bool  # whether attention stays within a sample if the positions start again
-
-
-class _FewInputs(TorchFunctionMode):
-    def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        if func is functional.linear and len(args) > 1:
-            args = (args[0][..., :_INPUTS], args[1][..., :_INPUTS], *args[2:])
-        elif func is torch.addmm and len(args) == 3:
-            args = (args[0], args[1][:, :_INPUTS], args[2][:_INPUTS])
-        return func(*args, **kwargs or {})
-
-
-def _with_made_up_weights(base: Any) -> Any:
-    model = copy.deepcopy(base).eval().requires_grad_(False)
-    if hasattr(model, "set_experts_implementation"):
-        model.set_experts_implementation("eager")  # the others copy the weights of all experts
-    tensors = list(model.state_dict(keep_vars=True).values())
-    count = len(tensors) + max(sum(tensor.shape) for tensor in tensors)
-    values = _SCALE * torch.randn(count, generator=torch.Generator().manual_seed(0))
-    replace_tensors(model, {id(tensor): values.to(tensor.dtype).as_strided(tensor.shape, [1] * tensor.dim(), offset)
-                            for offset, tensor in enumerate(tensors)})
-    return model
 
 
 def _other_parts(model: nn.Module, blocks: str) -> dict[str, nn.Module]:
@@ -96,14 +71,13 @@ def _run_chain(model: Any, skeleton: Skeleton, tokens: Tensor, options: dict[str
 
 
 def _try(base: Any) -> Trial:
-    model, tokens = _with_made_up_weights(base), torch.arange(len(_POSITIONS))[None]
-    tokens = (tokens + _INPUTS) % base.config.get_text_config().vocab_size  # the first ones are often special
+    model, tokens = with_made_up_weights(copy.deepcopy(base)), ordinary_tokens(base.config, len(_POSITIONS))[None]
     has_positions = "position_ids" in inspect.signature(model.forward).parameters
     options = {"position_ids": torch.tensor([_POSITIONS])} if has_positions else {}
-    with _FewInputs():
+    with FewInputs():
         structure, expected = _observe(model, tokens, options)
     skeleton = Skeleton(base, structure)
-    with _FewInputs():
+    with FewInputs():
         embedded, logits = _run_chain(model, skeleton, tokens, options)
     if not (logits - expected[0]).abs().max() <= _TOLERANCE * expected.abs().max():
         raise InputError("its layers, run one after the other, do not give the logits of its forward pass")
