@@ -12,6 +12,7 @@ from lm_case import (
     CPU,
     FAMILIES,
     GEMMA_3N,
+    HYBRIDS,
     INPUTS,
     Case,
     expected,
@@ -66,6 +67,7 @@ class Families(Case):
         path = saved(family)
         plain, whole = plain_peft(path).eval(), fastest(path)
         self.assert_gradient(whole, path)
+        self.assertEqual(footprint_of(path).has_rows, family not in HYBRIDS)
         self.assertEqual(footprint_of(path).trainable, len(expected(path)[1]))  # so text trains all of the adapter
         self.assert_gradient(smallest(path, CPU, "nf4"), path, has_4_bits=True)
         self.assert_gradient(fastest(path, standin.DEVICE), path)

@@ -3,6 +3,7 @@
 
 The strongest device decides. Each device then chooses its own method from the footprint in the settings.
 """
+import functools
 import importlib.util
 import math
 from collections.abc import Sequence
@@ -122,13 +123,19 @@ def _as_elastic(settings: Settings, task: Task) -> Choice:
 def _split_in(precision: str, settings: Settings, task: Task) -> Choice:
     settings = _with_least_memory(settings._replace(split=True, precision=precision))
     devices, local = _usable(settings, task) or task.devices, task.devices[0]
-    found = estimate(task.config, tokens=task.longest, batch=settings.batch, device=local.kind,
-                     memory=[device.memory for device in devices], micro_batch=settings.micro_batch_max or None,
-                     compute_dtype=split_dtype(settings, local), **split_options(settings, task.config))
+    estimated = functools.partial(estimate, task.config, tokens=task.longest, batch=settings.batch, device=local.kind,
+                                  memory=[device.memory for device in devices],
+                                  compute_dtype=split_dtype(settings, local), **split_options(settings, task.config))
+    found = estimated(micro_batch=settings.micro_batch_max or None)
+    opening = settings.footprint["opening"]
+    if found.fits and not settings.micro_batch_max and found.micro_batch * task.longest < 2 * opening:
+        longer = estimated(micro_batch=2)  # leaves room in a row for more than its opening
+        found = longer if longer.fits else found
     has = size_text(sum(device.memory for device in devices))
     reason = (f"the model needs about {size_text(sum(found.memory))} of their {has}" if found.fits else
               f"{size_text(found.missing)} of memory is missing. {found.advice}")
-    step_s = found.seconds * task.mean_len / task.longest
+    own_share = 1 - opening / (found.micro_batch * task.longest + 1)  # of a row's tokens
+    step_s = found.seconds * min(task.mean_len, (task.mean_len - opening) / own_share) / task.longest
     return Choice(settings._replace(micro_batch=found.micro_batch), reason, step_s, found.fits)
 
 
@@ -143,9 +150,13 @@ def _as_split(settings: Settings, task: Task) -> Choice:
     return _split_in("nf4", settings, task)._replace(why_4_bits="the devices cannot hold it in 16")
 
 
-def _token_seconds(settings: Settings, task: Task, method: Method, flops: float) -> float:
-    pass_tokens = min(method.tokens, settings.micro_batch * task.mean_len)
-    return seconds_per_token(Footprint(**settings.footprint), method, flops, pass_tokens)
+def _step_seconds(settings: Settings, task: Task, method: Method, flops: float) -> float:
+    """Returns the time that one device needs for a whole step."""
+    sizes = Footprint(**settings.footprint)
+    own_len = max(1, task.mean_len - sizes.opening)
+    pass_samples = max(1, min(settings.samples_max, (method.tokens - sizes.opening) / own_len))
+    pass_tokens = sizes.opening + pass_samples * own_len
+    return settings.batch / pass_samples * pass_tokens * seconds_per_token(sizes, method, flops, pass_tokens)
 
 
 def _is_pipeline_faster(settings: Settings, task: Task) -> bool:
@@ -153,9 +164,12 @@ def _is_pipeline_faster(settings: Settings, task: Task) -> bool:
     methods = [method for device in task.devices if device.kind != "cpu" and (method := _method(settings, device))]
     if len(methods) < 2 or not all(method.streamed_bytes for method in methods):
         return False
-    streaming_rate = sum(1 / _token_seconds(settings, task, method, TYPICAL_GPU_FLOPS) for method in methods)
-    resident_s = _token_seconds(settings, task, methods[0]._replace(streamed_bytes=0), TYPICAL_GPU_FLOPS)
-    link_s = 2 * 4 * settings.footprint["width"] / _LINK_BYTES_PER_S  # a hidden state, and its gradient
+    share = settings._replace(batch=math.ceil(settings.batch / len(methods)))  # each copies its weights for so few
+    streaming_rate = sum(share.batch / settings.batch / _step_seconds(share, task, method, TYPICAL_GPU_FLOPS)
+                         for method in methods)
+    resident_s = _step_seconds(settings, task, methods[0]._replace(streamed_bytes=0), TYPICAL_GPU_FLOPS)
+    tokens = settings.batch * (task.mean_len - settings.footprint["opening"])
+    link_s = tokens * 2 * 4 * settings.footprint["width"] / _LINK_BYTES_PER_S  # a hidden state, and its gradient
     busy_share = settings.batch / (settings.batch + len(methods) - 1)
     return busy_share / (resident_s / len(methods) + link_s) > streaming_rate
 
@@ -227,8 +241,7 @@ def _elastic_step_s(settings: Settings, task: Task) -> float:
         return math.nan
     flops = measure_flops(torch.device(local.kind), local_method.dtype)
     methods = [method for device in task.devices if device.kind == local.kind and (method := _method(settings, device))]
-    rate = sum(1 / _token_seconds(settings, task, method, flops) for method in methods)
-    return settings.batch * task.mean_len / rate
+    return 1 / sum(1 / _step_seconds(settings, task, method, flops) for method in methods)
 
 
 def _device_line(settings: Settings, device: Device) -> str:
@@ -247,7 +260,9 @@ def explain(choice: Choice, task: Task) -> str:
     trained = f"LoRA of rank {settings.rank}" if settings.rank else "all weights"
     parts = [f"{trained} ({settings.footprint['trainable']:,} values)",
              f"{counted(settings.steps, 'step')} of {counted(settings.batch, 'sample')}",
-             f"micro-batch {settings.pass_samples}"]
+             f"learning rate {settings.lr:.2g}"]
+    if settings.micro_batch_max:
+        parts.append(f"micro-batch {settings.micro_batch_max}")
     step_s = choice.step_s if settings.split else _elastic_step_s(settings, task)
     if math.isfinite(step_s):
         is_bound = not settings.split and len({device.kind for device in usable}) > 1
@@ -255,6 +270,8 @@ def explain(choice: Choice, task: Task) -> str:
         parts.append(f"{duration} at this machine's speed" if len(usable) > 1 else duration)
     lines = [f"{'Split' if settings.split else 'Elastic'} on {counted(len(usable), 'device')}: {choice.reason}",
              ", ".join(parts)]
+    if opening := settings.footprint["opening"]:
+        lines.append(f"about {opening:,} of a sample's {task.mean_len:,.0f} tokens are a common opening")
     if settings.precision == "nf4":
         name = "as in its files" if is_quantized(task.config) else "nf4"
         because = f", because {choice.why_4_bits}" if choice.why_4_bits else ""

@@ -21,7 +21,7 @@ _LR_LORA, _LR_FULL = 5e-4, 5e-5
 class Settings(NamedTuple):
     samples: int  # of the whole run
     batch: int
-    micro_batch: int  # the samples of a share of a step. Checkpoints depend on it, so it never changes
+    micro_batch: int  # of Split and of examples/finetune.py. Checkpoints depend on it, so it never changes
     lr: float
     rank: int  # of LoRA; 0 trains all weights
     precision: str = "auto"  # of the frozen weights; "auto" leaves their type to each device
@@ -39,8 +39,13 @@ class Settings(NamedTuple):
         return math.ceil(self.samples / self.batch)
 
     @property
-    def pass_samples(self) -> int:
+    def samples_max(self) -> int:
         """The most samples in a forward pass."""
+        return self.micro_batch_max or self.batch
+
+    @property
+    def pass_samples(self) -> int:
+        """Split plans for forward passes with the tokens of so many of the longest samples."""
         return min(self.micro_batch, self.micro_batch_max or self.micro_batch)
 
     @property

@@ -67,7 +67,7 @@ class TokenSamples:
 
     def _common_openings(self) -> set[tuple[int, ...]]:
         """Returns the words with which so many samples begin that these often meet in a row."""
-        chosen = self._spans[::math.ceil(len(self._spans) / _SURVEYED)]
+        chosen = self._spans[np.random.RandomState(0).permutation(len(self._spans))[:_SURVEYED]]
         words = (self._words[start:end - 1].tolist() for start, end in chosen)
         samples = sorted(list(itertools.takewhile(lambda word: word >= NO_TARGET, each)) for each in words)
         distance = math.ceil(len(samples) / _ROW_SAMPLES)

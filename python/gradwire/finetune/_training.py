@@ -22,6 +22,7 @@ from ..torch._lm._footprint import Footprint
 from ..torch._lm._language import LanguageModel
 from ..torch._lm._methods import Planner
 from ..torch._lm._whole import WholeModel
+from ..torch.split._language import LanguageChain
 from ._settings import Settings
 from ._tokens import TokenSamples, collate
 
@@ -53,8 +54,7 @@ def planner_of(settings: Settings, device: Device) -> Planner:
     sizes = settings.footprint
     if set(sizes) != set(Footprint._fields) or not (sizes["tokens"] and sizes["vocabulary"] and sizes["active"]):
         raise InputError("the run's footprint is incomplete; install the same version of Gradwire on all machines")
-    samples_max = settings.micro_batch_max or settings.batch
-    return Planner(Footprint(**sizes), settings.precision, samples_max, device, settings.process_bytes)
+    return Planner(Footprint(**sizes), settings.precision, settings.samples_max, device, settings.process_bytes)
 
 
 @torch.no_grad()
@@ -167,7 +167,13 @@ class MemberSplit(Split):
         super().__init__(name, device=device, checkpoint=state, progress=False, **split_options(settings, config))
         self._arithmetic = Arithmetic(dtype)
         self._options = self._options._replace(scratch=state.parent)
-        self._first_micro_batch = settings.micro_batch
+        self._first_micro_batch, self._samples_max = settings.micro_batch, settings.samples_max
+
+    def __enter__(self) -> Self:
+        super().__enter__()
+        assert isinstance(self._model, LanguageChain)
+        self._model.speed_up(self._samples_max)
+        return self
 
     def _describe(self, samples: Any, recipe: Any, loop: dict[str, Any]) -> str:
         """A run resumes with a different micro-batch too."""

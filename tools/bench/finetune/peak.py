@@ -21,6 +21,7 @@ from gradwire.torch._internals import fake_tensors, observe_operations, tensors_
 from gradwire.torch._lm import _whole
 from gradwire.torch._lm._architecture import build
 from gradwire.torch._lm._language import Checkpoint, LanguageModel
+from gradwire.torch._lm._rows import Pass
 from shapes import SHAPES, config_of
 
 _HELD_COPIES = 4  # of the adapter
@@ -47,13 +48,13 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> str:
 
     # A fake tensor has no values to select the targets by.
     all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
-    with fake_tensors(), observe_operations(observe), all_targets:
+    with fake_tensors(), observe_operations(observe), all_targets, mock.patch.object(_whole, "takes_rows"):
         whole = _whole.WholeModel(model, method, planner)
         held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
         for tensor in whole.parameters:  # as after an earlier pass
             tensor.grad = torch.empty_like(tensor)
         sample = torch.zeros(1, tokens, dtype=torch.long)
-        whole.loss_of_pass((sample, sample), 1).backward()
+        whole.loss_of_pass(Pass(sample, sample), 1).backward()
         held.clear()
     return (f"counted {allocations.peak / 2**30:.2f} GiB, estimated {planner.tensor_bytes(method) / 2**30:.2f} GiB: "
             f"{planner.precision}, {method.text()}")

@@ -18,6 +18,7 @@ from ._arithmetic import Arithmetic
 from ._attention import Row
 from ._forward import Forward, recomputed, wrapped
 from ._fused import fuse
+from ._kernels import Kernels
 from ._language import LanguageModel
 from ._loss import IGNORED, loss_in_pieces, with_targets
 from ._methods import Method, Planner
@@ -37,8 +38,11 @@ class WholeModel:
         self._vocabulary = model.config.get_text_config().vocab_size
         self._is_placed = self._has_moved = planner is None
         self._arrangement = Arrangement(False, 0, method.tokens)
+        self._kernels: Kernels | None = None
         if planner:
             fuse(model.base)
+            self._kernels = Kernels(model.base, model.config, model.device, method.dtype)
+            self._kernels.turn_on()
             # The footprint's answer is for the host's version of transformers.
             self._arrangement = Arrangement(takes_rows(model.config), planner.footprint.width, method.tokens,
                                             planner.micro_batch)
@@ -103,8 +107,10 @@ class WholeModel:
                 if not self._is_placed:
                     self._place()
                 return work()
-            except (RuntimeError, MemoryError) as error:
+            except Exception as error:
                 if not _devices.is_out_of_memory(error):
+                    if self._is_placed and self._kernels and self._kernels.give_up(error):
+                        continue
                     raise
                 reason = str(error)
             # Only here has the traceback let go of the failed pass's tensors.

@@ -18,8 +18,13 @@ from .._common._safetensors import Spec
 from .._lm._adapter import save_adapter
 from .._lm._architecture import build, is_quantized
 from .._lm._arithmetic import Arithmetic
+from .._lm._attention import Row
+from .._lm._fused import fuse
+from .._lm._kernels import Kernels
 from .._lm._language import Checkpoint, LanguageModel
 from .._lm._quantized import NF4, quantized_bytes
+from .._lm._row_check import takes_rows
+from .._lm._rows import Arrangement
 from .._lm._weights import Storage
 from ._model import Batch, Model, moved
 from ._saving import Saver
@@ -92,7 +97,7 @@ class LanguageChain(Model):
             _check_lora(lora)
         text = checkpoint.config.get_text_config()
         self.omits_router_loss = bool(getattr(text, "output_router_logits", False))
-        self._base = build(checkpoint.config, unties=unties)
+        self._config, self._base = checkpoint.config, build(checkpoint.config, unties=unties)
         self._skeleton, can_pack = try_model(self._base)
         self._limits = Limits(text.vocab_size, getattr(text, "max_position_embeddings", None), can_pack)
         self._base.name_or_path = name  # which the adapter's config records
@@ -102,6 +107,13 @@ class LanguageChain(Model):
         if is_quantized(checkpoint.config):
             weights.narrow(Storage(torch.bfloat16, has_4_bits=True, is_exact=True))
         super().__init__(weights, layers_of(self._base, self._skeleton, arithmetic), source, arithmetic)
+
+    def speed_up(self, samples_max: int) -> None:
+        """Turns on rows, fused products and kernels, which round differently. Samples must be pairs of tokens."""
+        fuse(self._base)
+        width = self._base.get_input_embeddings().weight.shape[1]
+        self.arrangement = Arrangement(takes_rows(self._config), width, 0, samples_max)
+        self.kernels = Kernels(self._base, self._config, self.weights.device, self.arithmetic.dtype)
 
     def _described_spec(self, name: str) -> Spec:
         """Checkpoints describe a weight that `frozen_dtype` may not round as float32, however it is stored."""
@@ -120,7 +132,11 @@ class LanguageChain(Model):
         return unpack_tokens(batch, self._limits)
 
     def context(self, batch: Batch, device: torch.device) -> tuple[Any, ...]:
-        return (moved(self._skeleton.context(batch.inputs, batch.options), device),)
+        if batch.row_positions is None:
+            return (moved(self._skeleton.context(batch.inputs, batch.options), device),)
+        row = Row(batch.row_positions, self.weights.device, self.arithmetic.dtype)
+        with row.entered(torch.device("cpu")) as options:
+            return (moved(self._skeleton.context(batch.inputs, options), device),)
 
     def _affected(self, directory: Path) -> list[Path]:
         """transformers applies an adapter that it finds beside a model."""

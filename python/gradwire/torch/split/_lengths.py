@@ -13,6 +13,7 @@ from ...errors import MismatchError
 from .._common._hashing import checksum
 from .._common._randomness import Generators, HostStates, host_states, set_host_states
 from .._common._samples import Samples
+from .._lm._rows import Arrangement, Pass, costly_positions
 from ._group import Group
 from ._model import Batch, Model
 from ._pipeline import MicroBatch
@@ -38,6 +39,23 @@ def largest_batch(group: Group, model: Model, samples: Samples, count: int) -> B
     mask = torch.ones_like(batch.inputs)  # these samples may need none, but others do, and it takes memory
     mask[:, -1] = 0
     return batch._replace(options={**batch.options, "attention_mask": mask})
+
+
+def as_costly_row(batch: Batch) -> Batch:
+    """Returns a row with as many tokens as this padded micro-batch, for the plan."""
+    positions = costly_positions(batch.inputs.numel(), batch.inputs.shape[1])
+    if positions is None:
+        return batch
+    return Batch(batch.inputs.reshape(1, -1), batch.targets.reshape(1, -1), {}, positions)
+
+
+def arranged(model: Model, arrangement: Arrangement, samples: Samples, numbers: range, stages: int) -> list[Pass]:
+    """Returns the micro-batches of these samples. All ranks get the same."""
+    passes = []
+    for first in range(0, len(numbers), _BLOCK):
+        batch = model.unpack(samples.fetch(list(numbers[first:first + _BLOCK])))
+        passes += arrangement.pipeline_passes((batch.inputs, batch.targets), stages)
+    return passes
 
 
 def _as_read(collated: Any, states: HostStates) -> Any:

@@ -16,6 +16,8 @@ from .._common._safetensors import Spec, spec_of
 from .._common._samples import has_batch_norm
 from .._internals import map_tensors
 from .._lm._arithmetic import Arithmetic
+from .._lm._kernels import Kernels
+from .._lm._rows import Arrangement
 from .._lm._weights import Weights, replace_tensors
 from ._losses import Loss, Tally, weighted_loss
 from ._saving import Saver
@@ -28,6 +30,7 @@ class Batch(NamedTuple):
     inputs: Tensor
     targets: Tensor
     options: dict[str, Tensor]  # a language model's attention mask and positions
+    row_positions: Tensor | None = None  # instead of those, for a row of several samples
 
 
 def unpack_pair(batch: Any) -> Batch:
@@ -82,6 +85,8 @@ class Model:
 
     has_equal_layers = False  # whether layers that print alike also cost the same
     takes_tokens = False  # whether inputs are (samples, tokens), and activations (samples, tokens, width)
+    arrangement: Arrangement | None = None  # if it has one, a step is divided by its tokens instead of its samples
+    kernels: Kernels | None = None
 
     def __init__(self, weights: Weights, layers: dict[str, nn.Module], source: Source | None,
                  arithmetic: Arithmetic | None = None) -> None:

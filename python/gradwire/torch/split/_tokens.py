@@ -8,6 +8,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from ...errors import InputError
+from .._lm._rows import Pass
 from ._losses import IGNORED
 from ._model import Batch, unpack_pair
 
@@ -64,7 +65,7 @@ def _from_dict(batch: Mapping[str, Any], can_pack: bool) -> Batch:
 
 def _from_tensors(batch: Any) -> Batch:
     is_windows = isinstance(batch, Tensor) and batch.dim() == 2
-    inputs, targets, _ = unpack_pair((batch[:, :-1], batch[:, 1:]) if is_windows else batch)
+    inputs, targets, *_ = unpack_pair((batch[:, :-1], batch[:, 1:]) if is_windows else batch)
     if inputs.dim() != 2 or inputs.shape != targets.shape or not inputs.numel() or inputs.is_floating_point():
         raise InputError(f"a micro-batch has inputs {list(inputs.shape)} of {inputs.dtype} and targets "
                          f"{list(targets.shape)}; expected integers, both of the shape (samples, tokens)")
@@ -73,6 +74,8 @@ def _from_tensors(batch: Any) -> Batch:
 
 def unpack_tokens(collated: Any, limits: Limits) -> Batch:
     """On the CPU. Each target is the token after its input."""
+    if isinstance(collated, Pass):  # of samples that have been checked here before
+        return Batch(collated.inputs, collated.targets, {}, collated.positions)
     batch = _from_dict(collated, limits.can_pack) if isinstance(collated, Mapping) else _from_tensors(collated)
     positions = batch.options.get("position_ids")
     length = batch.inputs.shape[1] if positions is None else int(positions.max()) + 1

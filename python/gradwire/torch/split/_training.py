@@ -18,10 +18,11 @@ from .._common._hashing import checksum
 from .._common._randomness import micro_batch_seed, task_seed
 from .._common._samples import Samples
 from .._common._settings import first_difference
+from .._lm._rows import Pass
 from ._batches import Loop
 from ._checkpoints import Checkpoints
 from ._group import Group
-from ._lengths import largest_batch, with_shapes
+from ._lengths import arranged, as_costly_row, largest_batch, with_shapes
 from ._links import measure_links
 from ._losses import Tally
 from ._member import Changed
@@ -39,7 +40,7 @@ _SLOWEST = 10  # times the longest step so far, after which a rank is overdue
 
 
 class RanOut(BaseException):
-    """Of memory, on some rank. All ranks raise it, and plan again."""
+    """Of memory, on some rank, or its optional kernels have failed. All ranks raise it, and plan again."""
 
 
 class Work(NamedTuple):
@@ -135,7 +136,13 @@ class Training:
             largest = largest_batch(group, model, work.samples, count) if may_vary else None
         with group.together(), seeded(work.device):
             if not self.is_admitted:
-                self._placement.profile(largest or model.unpack(work.samples.fetch(list(range(count)))))
+                largest = largest or model.unpack(work.samples.fetch(list(range(count))))
+                has_rows = model.arrangement and model.arrangement.has_rows
+                self._placement.profile(as_costly_row(largest) if has_rows else largest)
+        if model.arrangement:  # all ranks must be able to compute it, within the memory that each has planned for
+            has_rows = all(group.gather(model.arrangement.has_rows))
+            tokens_max = min(group.gather(self._placement.traces[0].inputs.numel()))
+            model.arrangement = model.arrangement._replace(has_rows=has_rows, tokens_max=tokens_max)
         self.is_admitted = True
 
     def _adopt(self, plan: Plan) -> None:
@@ -178,6 +185,8 @@ class Training:
         group, work, loop = self._group, self.work, self.work.loop
         self._part = self._pipeline = None
         self._token, self.steps = [0, 0], -1
+        if kernels := self._model.kernels:  # planning runs copies of the layers on the CPU
+            kernels.turn_off()
         find_files()
         run = max(group.gather(self._run))
         saved = self.checkpoints.find(run, is_quiet=bool(run)) if self.checkpoints else None
@@ -193,6 +202,8 @@ class Training:
                               f"{self.checkpoints.directory} as the checkpoint directory",)
             raise
         state = self._placement.load(group, plan, saved.read if saved else None)
+        if kernels:
+            kernels.turn_on()
         self.layers = self._placement.layers
         self._part = Part(work.recipe, {name: own for name, own in self.tensors().items() if own.requires_grad})
         self._part.restore(state, step)
@@ -268,6 +279,12 @@ class Training:
         work = [MicroBatch(functools.partial(samples.fetch, list(part)), len(part),
                            micro_batch_seed(task_seed(part[0]), self.work.seed), tally) for part in parts]
         try:
+            if self._model.arrangement and not predicts:
+                numbers = range(parts[0].start, parts[-1].stop)
+                passes = arranged(self._model, self._model.arrangement, samples, numbers, holders.size)
+                work = [MicroBatch(functools.partial(Pass, *each), each.samples,
+                                   micro_batch_seed(task_seed(number), self.work.seed), tally)
+                        for number, each in zip(numbers, passes, strict=False)]
             if where:
                 self._rows.compare(range(parts[0].start, parts[-1].stop), where, holders)
             if self._model.takes_tokens and holders.size > 1:
@@ -282,7 +299,9 @@ class Training:
         if has_run_out:
             log(f"out of memory in {where}; planning again with less")
             self._placement.ran_out()
-        if any(self._group.gather(has_run_out)):
+        kernels = self._model.kernels
+        repeats = has_run_out or bool(outcome.error and kernels and kernels.give_up(outcome.error))
+        if any(self._group.gather(repeats)):
             outcome.error = None  # its traceback holds the pass's tensors
             gc.collect()
             raise RanOut
