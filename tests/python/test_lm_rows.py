@@ -150,8 +150,9 @@ class Rows(Engines):
         for path in (*map(saved, ("gemma3", "gpt2", *EXTRA_FAMILIES)), saved("qwen3_moe", num_experts_per_tok=2)):
             with self.subTest(read_config(str(path)).model_type):
                 self.assertEqual(self.check_whole(path, recomputed_blocks=1), ROW_TOKENS)
-                self.assertEqual(self.check_split(path, GPU), ROW_TOKENS)
+                self.assertEqual(self.check_split(path), ROW_TOKENS)
         self.assertEqual(self.check_whole(saved("gemma3"), GPU, recomputed_blocks=2), ROW_TOKENS)
+        self.assertEqual(self.check_split(saved("gemma3"), GPU), ROW_TOKENS)
 
     def test_a_hybrid_is_grouped_by_length(self):
         self.assertGreater(self.check_whole(saved("lfm2")), ALL_TOKENS)

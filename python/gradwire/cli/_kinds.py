@@ -3,6 +3,7 @@
 import contextlib
 import json
 import posixpath
+import os
 import re
 import shutil
 import sys
@@ -13,7 +14,10 @@ from typing import Any, NamedTuple
 from ..errors import InputError
 
 FINETUNE, RUN = KINDS = "finetune", "run"
-OFFLINE = {"HF_HUB_OFFLINE": "1"}  # so that a config cannot make transformers fetch code from the hub
+_IS_USER_OFFLINE = any(os.environ.get(name, "").upper() in ("1", "ON", "YES", "TRUE")
+                       for name in ("HF_HUB_OFFLINE", "TRANSFORMERS_OFFLINE"))
+# Offline, a config cannot make transformers fetch code from the hub. A member goes online only for its default kernels.
+OFFLINE = {"HF_HUB_OFFLINE": "1", "GRADWIRE_FETCH_KERNELS": "0" if _IS_USER_OFFLINE else "1"}
 _ADAPTER_RESULT = r"report\.json|adapter/(adapter_config\.json|adapter_model\.safetensors)"
 _MODEL_RESULT = (r"report\.json|model/((generation_)?config\.json|model\.safetensors(\.index\.json)?"
                  r"|model-[0-9]+-of-[0-9]+\.safetensors)")
