@@ -331,7 +331,7 @@ class Host:
                 self.remember(is_done_here=True)
             has_ended_here = bool(members.all) or code == 0  # a host without members waits for the coordinator
             if own is not None and has_ended_here and not self._others_work():
-                return 0 if code == 0 else own
+                return 0 if code == 0 or self._has_result() else own  # a result can arrive before the coordinator exits
             self._note_first_step()
             time.sleep(POLL_S)
 
