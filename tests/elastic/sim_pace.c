@@ -298,9 +298,12 @@ static void require_speed(uint64_t extra_ns)
 
 static void require_short_pauses(void)
 {
+    /* A slow link may hold up a synchronous step for a while before its member falls silent. */
+    const bool awaits_link = story.has_rounds || story.has_lost_member;
+
     require_at_most("a healthy member's step", story.longest_pause_ns,
                     allowed_pause_ns() + story.further_pause_ns +
-                        (story.has_rounds ? story.exchange_ns : 0));
+                        (awaits_link ? story.exchange_ns : 0));
     require_at_most("the end of a pass", story.longest_end_pause_ns,
                     allowed_pause_ns() + last_rounds_ns());
 }
@@ -514,7 +517,8 @@ static void run_is_short_for_its_links(void)
         return;
     }
     require(story.largest_round <= two_steps, "a round has covered more than two steps");
-    require(story.largest_error <= two_steps, "a member's progress was off by more than a round");
+    /* The merged samples alone lag by two rounds: one that travels, and one that is computed. */
+    require(story.largest_error < 2 * two_steps, "a member's progress was off by two rounds");
     for (uint32_t i = 0; i < world.nodes; i++)
         require(machine_at(i)->script.computed > two_steps, "a member has had little work");
 }
