@@ -2,8 +2,8 @@
 """What each kind of job runs. A joiner takes the command from here, and only `run` lets the host choose it."""
 import contextlib
 import json
-import posixpath
 import os
+import posixpath
 import re
 import shutil
 import sys

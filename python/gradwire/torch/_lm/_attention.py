@@ -32,6 +32,12 @@ class _Span(NamedTuple):
 class _Spans(NamedTuple):
     spans: list[_Span]
 
+    def __getitem__(self, key: Any) -> Any:
+        """Gemma 4 selects the lines of its masks for which logits are wanted, which here are all."""
+        if isinstance(key, tuple) and all(part in (slice(None), slice(0, None)) for part in key):
+            return self
+        return tuple.__getitem__(self, key)
+
 
 class Row:
     """Knows which tokens of a row see each other."""

@@ -101,6 +101,13 @@ class Matrix(NamedTuple):
         parts = [x @ rows.T for rows in self._pieces(x)]
         return parts[0] if len(parts) == 1 else torch.cat(parts, -1)
 
+    def add_forward(self, x: Tensor, outputs: Tensor) -> None:
+        """Adds the result of `forward` to `outputs`."""
+        first = 0
+        for rows in self._pieces(x):
+            outputs[:, first:first + len(rows)].addmm_(x, rows.T)
+            first += len(rows)
+
     def backward(self, gradient: Tensor) -> Tensor:
         """Takes (tokens, outputs), and returns (tokens, inputs)."""
         total, first = None, 0

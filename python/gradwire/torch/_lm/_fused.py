@@ -2,7 +2,7 @@
 """Computes a frozen linear layer and its LoRA adapter as one operation, and a gated MLP with half its activations.
 
 PEFT scales and adds the adapter's result in separate passes over the output, and autograd does so again for the input's
-gradient. Here the adapter's products accumulate into those of the frozen weight. The tensors and their names are PEFT's.
+gradient. Here both products accumulate into the same tensor. The tensors and their names are PEFT's.
 """
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -20,7 +20,6 @@ Activation = Callable[[Tensor], Tensor]
 
 class _Layer(NamedTuple):
     matrix: Matrix
-    bias: Tensor | None
     scaling: float
     activation: Activation | None
 
@@ -31,37 +30,39 @@ class _Layer(NamedTuple):
 
 
 class _AdaptedProduct(torch.autograd.Function):
-    """With a gate, the layer's input is activation(gate) * x, which the backward pass computes again.
+    """The forward pass returns only the adapter's product, but the backward pass is that of the whole layer.
+
+    The caller adds the frozen product afterwards. Recomputing a block ends with the last tensor that is saved, so it
+    leaves out the block's last frozen product. With a gate, `inputs` are activation(gate) * x, and are not kept.
 
     The narrow products have the rank as their first dimension, which is three to five times as fast on a CPU.
     """
 
     @staticmethod
-    def forward(context: Any, x: Tensor, gate: Tensor | None, lora_a: Tensor, lora_b: Tensor, layer: _Layer) -> Tensor:
-        inputs = layer.input_of(x, gate)  # (tokens, inputs)
-        narrow = lora_a.to(x.dtype) @ inputs.T  # (rank, tokens)
-        outputs = layer.matrix.forward(inputs).addmm_(narrow.T, lora_b.to(x.dtype).T, alpha=layer.scaling)
+    def forward(context: Any, x: Tensor, gate: Tensor | None, lora_a: Tensor, lora_b: Tensor, layer: _Layer,
+                inputs: Tensor) -> Tensor:
+        narrow = (lora_a.to(x.dtype) @ inputs.T).mul_(layer.scaling)  # (rank, tokens)
         context.save_for_backward(x, gate, lora_a, lora_b, narrow)
         context.layer = layer
-        return outputs if layer.bias is None else outputs.add_(layer.bias)
+        return narrow.T @ lora_b.to(x.dtype).T
 
     @staticmethod
     def backward(context: Any, *gradients: Tensor) -> tuple[Tensor | None, ...]:
         x, gate, lora_a, lora_b, narrow = context.saved_tensors
         layer, gradient = context.layer, gradients[0]  # (tokens, outputs)
         narrow_gradient = (lora_b.to(x.dtype).T @ gradient.T).mul_(layer.scaling)  # (rank, tokens)
-        b_gradient = (narrow @ gradient).mul_(layer.scaling).T
+        b_gradient = (narrow @ gradient).T
         if not any(context.needs_input_grad[:2]):
-            return None, None, narrow_gradient @ layer.input_of(x, gate), b_gradient, None
+            return None, None, narrow_gradient @ layer.input_of(x, gate), b_gradient, None, None
         input_gradient = layer.matrix.backward(gradient).addmm_(narrow_gradient.T, lora_a.to(x.dtype))
         if gate is None:
-            return input_gradient, None, narrow_gradient @ x, b_gradient, None
+            return input_gradient, None, narrow_gradient @ x, b_gradient, None, None
         with torch.enable_grad():
             gate = gate.detach().requires_grad_()
             activated = layer.activation(gate)
         a_gradient = narrow_gradient @ (activated * x)
         gate_gradient, = torch.autograd.grad(activated, gate, input_gradient * x)
-        return input_gradient.mul_(activated), gate_gradient, a_gradient, b_gradient, None
+        return input_gradient.mul_(activated), gate_gradient, a_gradient, b_gradient, None, None
 
 
 def _flat(x: Tensor) -> Tensor:
@@ -70,11 +71,18 @@ def _flat(x: Tensor) -> Tensor:
 
 def _adapted(module: Any, x: Tensor, gate: Tensor | None = None, activation: Activation | None = None) -> Tensor:
     base = module.base_layer
-    layer = _Layer(Matrix.of(base), base.bias, module.scaling[_ADAPTER], activation)
+    layer = _Layer(Matrix.of(base), module.scaling[_ADAPTER], activation)
     if module.disable_adapters:
         return base(layer.input_of(x, gate))
-    outputs = _AdaptedProduct.apply(_flat(x), None if gate is None else _flat(gate), module.lora_A[_ADAPTER].weight,
-                                    module.lora_B[_ADAPTER].weight, layer)
+    flat_x, flat_gate = _flat(x), None if gate is None else _flat(gate)
+    with torch.no_grad():
+        inputs = layer.input_of(flat_x, flat_gate).detach()
+    lora_a, lora_b = module.lora_A[_ADAPTER].weight, module.lora_B[_ADAPTER].weight
+    outputs = _AdaptedProduct.apply(flat_x, flat_gate, lora_a, lora_b, layer, inputs)
+    with torch.no_grad():
+        layer.matrix.add_forward(inputs, outputs)
+        if base.bias is not None:
+            outputs += base.bias
     return outputs.view(*x.shape[:-1], outputs.shape[-1])
 
 
