@@ -456,26 +456,19 @@ static void judge_trial(struct elastic *job)
         send_start(job, START_AFTER_TRIAL);
 }
 
-static bool is_measured(struct elastic *job)
+static bool is_measured(struct elastic *job, uint32_t exchanges)
 {
     for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
-        if (at->role == ROLE_ACTIVE &&
-            (at->report.exchanges < TRIAL_EXCHANGES || at->report.is_finished))
+        if (at->role == ROLE_ACTIVE && (at->report.exchanges < exchanges || at->report.is_finished))
             return false;
     return true;
 }
 
-/* With costs, one step shows a member's speed, unless that was its first task. */
+/* With costs, one step shows the speeds.  If it included compiling, the next view is still planned
+ * from the step after it. */
 static bool has_speeds(struct elastic *job)
 {
-    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));) {
-        const bool is_warm = at->has_followed || !at->report.pace.is_starting;
-
-        if (at->role == ROLE_ACTIVE &&
-            (at->report.exchanges < (is_warm ? 1 : 2) || at->report.is_finished))
-            return false;
-    }
-    return job->running.has_costs && !job->running.is_local;
+    return job->running.has_costs && !job->running.is_local && is_measured(job, 1);
 }
 
 /* A member that has finished stays until it holds up another, or until all active ones have. */
@@ -501,7 +494,7 @@ static bool is_outdated(const struct elastic *job, const struct group_member *le
 static void review(struct elastic *job)
 {
     const uint64_t now = members_of(job)->now;
-    const bool is_early = !job->has_news && !is_measured(job);
+    const bool is_early = !job->has_news && !is_measured(job, TRIAL_EXCHANGES);
     struct roles roles;
 
     if (is_finishing(job) || (!job->has_news && now < job->review_ns) ||
