@@ -128,7 +128,7 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
     tokens = 0
     with _Elastic(whole, optimizer, settings, checkpoint, progress) as run:
         for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
-                                 shuffle=False, collate_fn=collate):
+                                 shuffle=False, collate_fn=collate, costs=samples.costs() if whole.planner else None):
             loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS))
             tokens += batch[0].numel()
             run.step(loss, count=count)
