@@ -104,7 +104,9 @@ static void set_up(void)
     world.nodes = story->members - (story->event == ARRIVAL);
     world.limit_ns = 2 * sample_ns * story->batch * STEPS;
     for (uint32_t i = 0; i < MACHINES; i++) {
-        const struct rdt_link_config link = {.delay_ns = 2 * millisecond, .seed = world.seed + i};
+        /* The coordinator notices acknowledgements by a change of the round trip. */
+        const struct rdt_link_config link = {
+            .delay_ns = 2 * millisecond, .jitter_ns = millisecond / 10, .seed = world.seed + i};
 
         rdt_link_set(world.machines[i].link, &link);
         if (i < world.nodes || i == HUB)
