@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: MIT
+"""Times the gradient of one batch on one thread: in TRL, and in Gradwire with one technique after the other.
+
+All share a process, and so the allocator's settings. The limit is the time of only the frozen matrix products of the
+last arrangement, at this core's rate for large matrices.
+"""
+import argparse
+import contextlib
+import functools
+import math
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+import chats
+import torch
+from gradwire import _devices
+from gradwire.finetune._tokens import collate
+from gradwire.torch._lm import _rows, _whole
+from gradwire.torch._lm._adapter import default_lora
+from gradwire.torch._lm._files import find_files, read_config
+from gradwire.torch._lm._footprint import measure_footprint
+from gradwire.torch._lm._loss import IGNORED
+from gradwire.torch._lm._methods import Planner
+from gradwire.torch._lm._opening import open_model
+from trl_peer import BATCH, trainer_for
+
+_CPU, _RANK, _SIDE = torch.device("cpu"), 8, 1536
+
+
+def _trl_step(trainer: Any, micro_batch: int) -> int:
+    """Returns the tokens that went through the model. The samples are sorted, as `group_by_length` would do."""
+    records, tokens = sorted(trainer.train_dataset, key=lambda record: len(record["input_ids"])), 0
+    for first in range(0, BATCH, micro_batch):
+        inputs = trainer.data_collator(records[first:first + micro_batch])
+        tokens += inputs["input_ids"].numel()
+        trainer.compute_loss(trainer.model.train(), inputs).backward()
+    return tokens
+
+
+def _own_step(whole: _whole.WholeModel, batch: _rows.Pair, *, shares: bool = False) -> int:
+    with contextlib.nullcontext() if shares else mock.patch.object(_rows, "_SCORES_PER_WIDTH", 0):
+        whole.loss(batch)
+    return whole.computed_tokens
+
+
+def _own_steps(planner: Planner, batch: _rows.Pair) -> dict[str, Callable[[], int]]:
+    def loaded(samples_max: int) -> _whole.WholeModel:
+        model = open_model(read_config(chats.MODEL), find_files(chats.MODEL), default_lora(_RANK), _CPU)
+        own = planner._replace(micro_batch=samples_max)
+        return _whole.WholeModel(model, own.methods()[0], own)
+
+    with mock.patch.object(_whole, "fuse"):
+        unfused = loaded(1)
+    in_rows = loaded(BATCH)
+    return {"one sample at a time": functools.partial(_own_step, unfused, batch),
+            "and fused products": functools.partial(_own_step, loaded(1), batch),
+            "and rows": functools.partial(_own_step, in_rows, batch),
+            "and the opening once": functools.partial(_own_step, in_rows, batch, shares=True)}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    chats.add_arguments(parser)
+    parser.add_argument("--rounds", type=int, default=2, help="of which the fastest counts")
+    parser.add_argument("--trl", type=int, nargs="+", default=[1, 4], help="its micro-batches")
+    args = parser.parse_args()
+    torch.set_num_threads(1)
+    records = chats.load(args)[:BATCH]
+    with tempfile.TemporaryDirectory() as out:
+        trainer = trainer_for(records, 1, out)
+    pairs = [chats.tokens(trainer.processing_class, chat) for chat in records]
+    batch = collate([(torch.tensor(context + answer[:-1]), torch.tensor([IGNORED] * (len(context) - 1) + answer))
+                     for context, answer in pairs])
+    sizes = measure_footprint(read_config(chats.MODEL), default_lora(_RANK), batch[0].shape[1])
+    steps: dict[str, Callable[[], int]] = {f"TRL, micro-batch {size}": functools.partial(_trl_step, trainer, size)
+                                           for size in args.trl}
+    steps |= _own_steps(Planner(sizes, "auto", BATCH, _devices.describe(_CPU)), batch)
+
+    seconds: dict[str, float] = defaultdict(lambda: math.inf)
+    square, flops, tokens = torch.randn(_SIDE, _SIDE), 0.0, {}
+    for name in args.rounds * list(steps):
+        start = time.process_time()
+        tokens[name] = steps[name]()
+        middle = time.process_time()
+        torch.mm(square, square)
+        flops = max(flops, 2 * _SIDE**3 / (time.process_time() - middle))
+        seconds[name] = min(seconds[name], middle - start)
+    limit, targets = f"limit at {flops / 1e9:.0f} GFLOP/s", sum(len(answer) for _, answer in pairs)
+    tokens[limit] = min(tokens.values())
+    seconds[limit] = 4 * (sizes.quantizable * tokens[limit] + sizes.head * targets) / flops
+    first = next(iter(seconds.values()))
+    for name, own in seconds.items():
+        print(f"{name:24} {own:5.1f} s {first / own:5.2f}x {tokens[name]:5} tokens")
+
+
+if __name__ == "__main__":
+    main()

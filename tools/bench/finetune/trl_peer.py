@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: MIT
+"""TRL's SFTTrainer with the defaults of `gradwire finetune`: trl_peer.py MICRO_BATCH trains on chats.jsonl."""
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import datasets
+import peft
+import trl
+from chats import MODEL, Chat
+
+BATCH = 8
+_TRAINED_SHARE = 0.95  # Gradwire holds the rest out
+
+
+def trainer_for(chats: list[Chat], micro_batch: int, out: str) -> Any:
+    """Recomputation is off, which is faster than TRL's default. Its packing needs flash attention, and so a GPU."""
+    config = trl.SFTConfig(out, per_device_train_batch_size=micro_batch, num_train_epochs=1, learning_rate=5e-4,
+                           gradient_accumulation_steps=BATCH // micro_batch, warmup_steps=0.05, bf16=False,
+                           gradient_checkpointing=False, use_cpu=True, model_init_kwargs={"dtype": "float32"},
+                           save_strategy="no", report_to=[])
+    lora = peft.LoraConfig(task_type="CAUSAL_LM", r=8, lora_alpha=16, target_modules="all-linear")
+    records = datasets.Dataset.from_list([{"prompt": chat[:-1], "completion": chat[-1:]} for chat in chats])
+    return trl.SFTTrainer(MODEL, config, peft_config=lora, train_dataset=records)
+
+
+def main() -> None:
+    with Path("chats.jsonl").open() as file:
+        chats = [json.loads(line)["messages"] for line in file]
+    trainer = trainer_for(chats[:round(_TRAINED_SHARE * len(chats))], int(sys.argv[1]), "out")
+    trainer.train()
+    trainer.save_model("out/adapter")
+
+
+if __name__ == "__main__":
+    main()
