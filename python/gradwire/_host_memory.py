@@ -17,6 +17,7 @@ _CGROUP_V1 = (("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_", "to
 _CGROUP_V2 = (("memory.max", "memory.high"), "memory.current", "", "file_mapped")
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of glibc's mallopt
 _MAPPED_MIN, _MAPPED_MAX = 128 << 10, 32 << 20  # the range over which glibc moves that threshold by itself
+_INT_MAX = 2**31 - 1
 _ROOMY = 2  # times the planned memory
 
 
@@ -108,7 +109,17 @@ def tune_allocator(needed: int, free: int) -> None:
     """glibc's heap is fast, but its gaps can double the memory of activations. If there is no room for that, each
     tensor gets a mapping of its own, which costs page faults."""
     threshold = _MAPPED_MAX if free >= _ROOMY * needed else _MAPPED_MIN
+    kept = min(needed, _INT_MAX) if threshold == _MAPPED_MAX else 0  # or each pass would fault its pages in again
     with contextlib.suppress(AttributeError):
         mallopt = ctypes.CDLL(None).mallopt
         mallopt(_M_MMAP_THRESHOLD, threshold)
-        mallopt(_M_TRIM_THRESHOLD, 2 * threshold)
+        mallopt(_M_TRIM_THRESHOLD, max(2 * threshold, kept))
+
+
+def allocator_variables() -> dict[str, str]:
+    """Returns the environment that turns off glibc's caches of small blocks in a new process. The user's settings win.
+
+    Aligning a tensor leaves small blocks on both sides. While those are cached, its gap is too small for an equal one.
+    """
+    tunables = ["glibc.malloc.tcache_count=0", "glibc.malloc.mxfast=0", os.environ.get("GLIBC_TUNABLES")]
+    return {"GLIBC_TUNABLES": ":".join(filter(None, tunables))}

@@ -198,6 +198,8 @@ TORCH_LIBRARY_IMPL(_, PrivateUse1, library)
 TORCH_LIBRARY_IMPL(aten, PrivateUse1, library)
 {
     at::native::_fused_sdp_choice_stub.set_privateuse1_dispatch_ptr(choose_attention);
+    /* PyTorch would compose it of six kernels, each with a result of its own. */
+    implement<run_on_cpu>(library, {"silu_backward"});
     implement<run_product>(library,
                            {"mm.out", "bmm.out", "addmm.out", "baddbmm.out", "convolution",
                             "convolution_backward", "_scaled_dot_product_flash_attention_for_cpu",

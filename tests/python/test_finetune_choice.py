@@ -85,7 +85,7 @@ class Plans(Case):
             choice, _, text = plan(LARGE, weak, gpu(23))
             self.assertEqual(choice.settings, alone)
             self.assertIn(f"{weak.name} cannot help: {why_unusable(alone, weak)}", text)
-        self.assertEqual(plan(LARGE, gpu(23), cpu(8), gpu(4))[0].settings._replace(micro_batch=4), alone)
+        self.assertEqual(plan(LARGE, gpu(23), cpu(8), gpu(4))[0].settings, alone)
 
     def test_what_does_not_fit_says_how_much_is_missing(self):
         choice, _, text = plan(LARGE, gpu(2))
@@ -102,7 +102,7 @@ class Plans(Case):
         with mock.patch.object(_choice, "estimate", return_value=Estimate(0, {}, "", 1, [1], math.nan, 0)):
             self.assertFalse(plan(LARGE, gpu(7), gpu(11))[0].settings.split)
             self.assertFalse(plan(LARGE, gpu(6), gpu(6))[0].settings.split)  # they stream little
-            self.assertTrue(plan(LARGE, gpu(3), gpu(3), gpu(3))[0].settings.split)
+            self.assertTrue(plan(LARGE, gpu(3), gpu(3), gpu(3), batch=3)[0].settings.split)  # few tokens for each copy
             self.assertTrue(plan(LARGE, gpu(2.5), gpu(2.5))[0].settings.split)
 
     def test_a_run_resumes_with_other_ways_to_compute_but_not_with_other_weights(self):
@@ -110,7 +110,7 @@ class Plans(Case):
         earlier = _choice.choose(WANTED, task).settings
         self.assertEqual(_choice.choose(WANTED, task, earlier).settings, earlier)
         now = _choice.choose(WANTED._replace(micro_batch=1, precision="float32", split=True), task, earlier).settings
-        self.assertEqual((now.micro_batch, now.pass_samples, now.precision, now.split), (4, 1, "float32", False))
+        self.assertEqual((now.shares_openings, now.samples_max, now.precision, now.split), (True, 1, "float32", False))
         in_4_bits = earlier._replace(precision="nf4")
         self.assertEqual(_choice.choose(WANTED, task, in_4_bits).settings.precision, "nf4")
         for precision, stored in (("nf4", earlier), ("bfloat16", in_4_bits)):

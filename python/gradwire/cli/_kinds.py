@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from .._host_memory import allocator_variables
 from ..errors import InputError
 
 FINETUNE, RUN = KINDS = "finetune", "run"
@@ -89,4 +90,5 @@ def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping
     if kind == RUN:
         return Launch([sys.executable, *script_command(settings, files)], root, {})
     (directory / "settings.json").write_text(json.dumps(settings))
-    return Launch([sys.executable, "-P", "-m", "gradwire.cli._member_program", str(directory)], directory, OFFLINE)
+    return Launch([sys.executable, "-P", "-m", "gradwire.cli._member_program", str(directory)], directory,
+                  {**OFFLINE, **allocator_variables()})

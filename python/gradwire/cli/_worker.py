@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection, Pipe
 from typing import Any, NoReturn
 
-from .._host_memory import resident_bytes, trim_heap
+from .._host_memory import allocator_variables, resident_bytes, trim_heap
 from ..errors import Error
 from ._processes import Process, ending_text
 
@@ -30,10 +30,11 @@ class Worker:
         self._is_owned = True
         self._calls, child_calls = Pipe()
         child_watch, self._watch = Pipe(duplex=False)  # the child ends if this closes without a message
+        variables = {**(environment or os.environ), **allocator_variables()}
         with child_calls, child_watch:
             descriptors = [child_calls.fileno(), child_watch.fileno()]
             self._process = subprocess.Popen([sys.executable, "-P", "-u", "-c", _CHILD, *map(str, descriptors)],
-                                             pass_fds=descriptors, start_new_session=True, env=environment)
+                                             pass_fds=descriptors, start_new_session=True, env=variables)
 
     def _request(self, verb: str, *arguments: object) -> Any:
         try:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Chooses what a run fixes for all its devices: the engine, whether the base has 4 bits, and the size of a share.
+"""Chooses what a run fixes for all its devices: the engine, and whether the base has 4 bits.
 
 The strongest device decides. Each device then chooses its own method from the footprint in the settings.
 """
@@ -25,7 +25,6 @@ from ._progress import duration_text
 from ._settings import Settings, device_class, why_unusable
 from ._training import lora_of, planner_of, split_dtype, split_options
 
-_CPU_TOKENS, _GPU_TOKENS = 256, 4096  # of a micro-batch, beyond which a larger one is hardly faster
 _LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
 _CLASSES = (Device("cpu", "", 0, False), Device("gpu", "", 0, True), Device("gpu", "", 0, False))
 
@@ -78,14 +77,6 @@ def _may_take_4_bits(settings: Settings) -> bool:
             and importlib.util.find_spec("bitsandbytes") is not None)
 
 
-def _micro_batch(settings: Settings, task: Task) -> int:
-    """Returns the size of the shares of a step. It leaves one for every member, and for one that joins later."""
-    devices = _usable(settings, task)
-    tokens = _CPU_TOKENS if all(device.kind == "cpu" for device in devices) else _GPU_TOKENS
-    most = max(1, min(settings.batch // (len(devices) + 1), int(tokens / task.mean_len)))
-    return next(count for count in range(most, 0, -1) if settings.batch % count == 0)
-
-
 def _elastic_choice(settings: Settings, task: Task) -> Choice:
     device = _strongest(settings, task.devices)
     planner = planner_of(settings, device)
@@ -116,7 +107,6 @@ def _as_elastic(settings: Settings, task: Task) -> Choice:
         settings = settings._replace(precision="nf4")
         why_4_bits = f"{device.name} would otherwise have to stream it; --frozen-bf16 keeps 16 bits"
     settings = _with_least_memory(settings)
-    settings = settings._replace(micro_batch=settings.micro_batch_max or _micro_batch(settings, task))
     return _elastic_choice(settings, task)._replace(why_4_bits=why_4_bits)
 
 
@@ -225,7 +215,8 @@ def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> S
     # This process has imported what a member will. A resumed run keeps the figure, so that its job stays the same.
     process_bytes = (earlier and earlier.process_bytes) or _devices.used_bytes(torch.device("cpu"))
     return wanted._replace(micro_batch=1, micro_batch_max=min(wanted.micro_batch, wanted.batch),
-                           footprint=footprint._asdict(), process_bytes=process_bytes)
+                           footprint=footprint._asdict(), process_bytes=process_bytes,
+                           shares_openings=bool(footprint.has_rows) and wanted.micro_batch != 1)
 
 
 def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Choice:

@@ -9,7 +9,8 @@ from ..errors import InputError
 _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12),
            "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40)}
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
-            "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True)}
+            "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
+            "shares_openings": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
@@ -33,6 +34,7 @@ class Settings(NamedTuple):
     footprint: dict[str, int] = {}  # the fields of a `Footprint`, from which each device chooses its method
     process_bytes: int = 0  # that Python and the libraries take
     least_memory: dict[str, int] = {}  # bytes without which a device cannot help, by `device_class`
+    shares_openings: bool = False  # for the samples' costs. Checkpoints depend on those, so it never changes
 
     @property
     def steps(self) -> int:
@@ -88,7 +90,7 @@ def checked(fields: Any) -> Settings:
 def from_record(fields: dict[str, Any]) -> Settings:
     """Reads the settings that an unfinished run has stored, also those of release 0.3.0."""
     added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "process_bytes": 0,
-                   "least_memory": {}}
+                   "least_memory": {}, "shares_openings": False}
     kept = {name: value for name, value in fields.items() if name not in ("recompute", "computes_in_bfloat16")}
     return checked({**added_since, **kept})
 

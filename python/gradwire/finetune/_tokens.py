@@ -86,7 +86,10 @@ class TokenSamples:
         return shared
 
     def costs(self, *, shares_openings: bool = True) -> NDArray[np.int64]:
-        """Returns about how many tokens each sample adds to a row, in the order of this data set."""
+        """Returns about how many tokens each sample adds to a row, in the order of this data set.
+
+        Checkpoints hold a hash of the result, so a different formula needs a setting of its own.
+        """
         costs = np.asarray(self._spans[:, 1] - self._spans[:, 0] - 1)
         if shares_openings:
             costs -= self.opening_lengths() * (_ROW_SAMPLES - 1) // _ROW_SAMPLES

@@ -125,12 +125,13 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
     optimizer = torch.optim.AdamW(whole.parameters, settings.lr)
     samples.shuffle(settings.samples)
     whole.model.module.train()
+    costs = samples.costs(shares_openings=settings.shares_openings) if whole.planner else None
     tokens = 0
     with _Elastic(whole, optimizer, settings, checkpoint, progress) as run:
         for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
-                                 shuffle=False, collate_fn=collate, costs=samples.costs() if whole.planner else None):
+                                 shuffle=False, collate_fn=collate, costs=costs):
             loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS))
-            tokens += batch[0].numel()
+            tokens += whole.computed_tokens
             run.step(loss, count=count)
         seconds = run.times.compute
         if run.role == "active" and run.members > 1:  # inside the block, where any of them can replace the main one

@@ -34,6 +34,7 @@ class WholeModel:
         """Loads the model. Without a planner, it must be on its device already, and keeps its method."""
         self.model, self.method, self.planner = model, method, planner
         self.arithmetic = Arithmetic(method.dtype)
+        self.computed_tokens = 0  # that went through the model for the latest batch
         self._forward = Forward(model, self.arithmetic)
         self._vocabulary = model.config.get_text_config().vocab_size
         self._is_placed = self._has_moved = planner is None
@@ -131,6 +132,7 @@ class WholeModel:
 
     def _mean_loss(self, batch: Pair, count: int, spare_copies: int) -> float:
         passes = self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
+        self.computed_tokens = sum(part.inputs.numel() for part in passes)
         while True:
             for parameter in self.parameters:
                 parameter.grad = None
