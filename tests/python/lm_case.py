@@ -72,7 +72,7 @@ HYBRIDS = ("qwen3_5", "lfm2", "falcon_h1", "nemotron_h", "granitemoehybrid")
 GEMMA_3N = {**FAMILIES["gemma4"]["text_config"], "activation_sparsity_pattern": [0.0] * 4, "laurel_rank": 8}
 _MODELS = tempfile.TemporaryDirectory()
 
-# Three samples of 12, 7 and 10 tokens, each with a prompt of three. Two have an opening of three tokens, and all of one.
+# Three samples of 12, 7 and 10 tokens, each with a prompt of three. Two share three tokens, and all share one.
 INPUTS = torch.randint(2, 96, (3, 12), generator=torch.Generator().manual_seed(1))
 INPUTS[1, :3], INPUTS[2, 0] = INPUTS[0, :3], INPUTS[0, 0]
 _positions = torch.arange(12)

@@ -73,7 +73,7 @@ class Methods(LoggedCase):
             whole.loss((tokens, tokens))
             state_bytes = 5 * 4 * planner.footprint.trainable  # that training adds to the weights and their gradient
             peaks.append(standin.peak() - before + state_bytes)
-            self.assertTrue(1 <= planner.tensor_bytes(method) / peaks[-1] < 1.7, (method, peaks, planner.tensor_bytes(method)))
+            self.assertTrue(1 <= planner.tensor_bytes(method) / peaks[-1] < 1.7, (method, peaks))
             self.addCleanup(id, whole)  # so that it is not freed during the next measurement
         self.assertEqual(len(peaks), 4)
         self.assertEqual(peaks, sorted(set(peaks), reverse=True))

@@ -182,7 +182,7 @@ class Rows(Engines):
 @unittest.skipUnless(hasattr(transformers.PreTrainedModel, "reset_kernels"), "this transformers has no default kernels")
 class OptionalKernels(Engines):
     def offer(self, change=lambda x: x, failure=None):
-        """Offers a kernel for the norms, on a platform for which transformers lists none. Returns the tokens it gets."""
+        """Offers a kernel for the norms, on a platform for which transformers lists none. Returns its lengths."""
         import kernels
 
         lengths = []

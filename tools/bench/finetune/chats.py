@@ -2,7 +2,7 @@
 """Two ordinary fine-tuning jobs, from public files that are not in this repository.
 
 `math` reads gsm8k.jsonl, the test part of GSM8K (Cobbe et al. 2021, MIT licence): short questions with worked answers.
-`intents` reads banking77.csv, the test part of BANKING77 (Casanueva et al. 2020, CC BY 4.0). It takes 12 of the classes,
+`intents` reads banking77.csv, the test part of BANKING77 (Casanueva et al. 2020, CC BY 4.0). It takes 12 classes,
 lists them in one instruction for all records, and has a label as the answer. `all-intents` has all 77 and no list.
 """
 import argparse

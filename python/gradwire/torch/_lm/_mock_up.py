@@ -74,7 +74,7 @@ class MockUp:
         return hidden if isinstance(like, Tensor) else (hidden, *like[1:])
 
     def run(self, tokens: Tensor, **options: Any) -> list[Tensor]:
-        """Returns (samples, tokens, width) from the blocks and their parts, where a fault shows best, and the logits."""
+        """Returns (samples, tokens, width) from the blocks and parts, where a fault shows best, and the logits."""
         self._results.clear()
         with FewInputs():
             logits = self.model(input_ids=tokens, use_cache=False, **options).logits

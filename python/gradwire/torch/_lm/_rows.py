@@ -68,7 +68,7 @@ class Arrangement(NamedTuple):
     samples_max: float = math.inf
 
     def _shared_len(self, previous: _Sample, sample: _Sample) -> int:
-        """An opening has no targets. Sharing it needs a mask, which excludes flash attention, so it must save enough."""
+        """An opening has no targets. Sharing needs a mask, which excludes flash attention, so it must save enough."""
         context_len = next((index for index, target in enumerate(sample.targets) if target != IGNORED), 0)
         shared = len(os.path.commonprefix([previous.inputs, sample.inputs[:context_len]]))
         masked_scores = (len(sample.inputs) - shared) * len(sample.inputs)
