@@ -5,6 +5,7 @@ import bz2
 import contextlib
 import csv
 import gzip
+import hashlib
 import importlib.util
 import io
 import itertools
@@ -35,7 +36,7 @@ from children import forked
 from gradwire import InputError, cli
 from gradwire.cli import _finetune, _kinds
 from gradwire._devices import Device
-from gradwire.finetune import _choice, _formats, _member, _result
+from gradwire.finetune import _choice, _formats, _member, _result, _script
 from gradwire.finetune._chat import Chat
 from gradwire.finetune._job_data import open_data
 from gradwire.finetune._prepare import Reading, prepare, text_tokens
@@ -111,6 +112,18 @@ CALLS = [{"name": name, "arguments": {name: "x"}} for name in "fg"]
 WITH_TOOLS = {"tools": [{"type": "function", "function": function} for function in FUNCTIONS], "messages": [
     *chat("q"), {"role": "assistant", "tool_calls": [{"type": "function", "function": call} for call in CALLS]},
     {"role": "tool", "content": "1"}, {"role": "tool", "content": "2"}, {"role": "assistant", "content": "a"}]}
+# Records whose tokens `gradwire finetune` corrects, in one template or another.
+CORRECTED = [
+    WITH_TOOLS, {**WITH_TOOLS, "tools": FUNCTIONS}, {"text": "<s>a</s>"}, {"messages": chat("<s>q", "a</s>", "r", "b")},
+    {"prompt": "q", "completion": "a", "label": False}, {"prompt": "q", "completion": ["a", "b"]},
+    {"prompt": "q", "completion": {"a": 1}}, {"prompt": "q", "completion": [{"text": "a", "label": "b"}]},
+    {"prompt": chat("q"), "completion": chat("q", "a")}, {"question": "", "context": "c", "answer": "a"},
+    {"prompt": chat("q", "a"), "input": "c", "completion": "b"}, chat("q", "<think>t</think>a", "r", "b"),
+    [*chat("q"), {"role": "assistant", "content": "a", "reasoning": "r", "thinking": "t", "train": False}],
+    [*chat("q"), {"role": "assistant", "content": "a", "function_call": CALLS[0]}],
+    [*chat("q"), {"role": "assistant", "tool_calls": CALLS}],
+    [*chat("q"), {"from": "function_call", "value": json.dumps(CALLS)}, {"from": "observation", "value": "1"},
+     {"from": "gpt", "value": "a", "weight": 0}]]
 TURNS = "{% for m in messages %}{{ m.role }}:TURN{% endfor %}{{ 'assistant:OPENING' if add_generation_prompt }}"
 
 
@@ -226,6 +239,18 @@ class Data(Case):
         assert_close(samples.dataset(), windows)
         assert_close(collate(list(samples.dataset())), (windows[:, :-1], windows[:, 1:]))
 
+    def test_the_example_keeps_the_tokens_of_its_released_checkpoints(self):
+        """The hashes are of the token files that release 0.3.0 wrote."""
+        Path("a.jsonl").write_text(lines(CORRECTED))
+        args = argparse.Namespace(text=Path("a.jsonl"), context=1024, validation=32)
+        everything = "{{ m.reasoning_content }}{{ m.content }}{{ m.tool_calls }}{{ m.name }}{{ tools }}</s>"
+        for turn, opening, released in (("{{ m.content }}</s>", "<think>", "9ef697c480431ed2"),
+                                        (everything, "", "e5cf1af1d7fc96e6")):
+            self.use_turns(turn, opening)
+            training, validation = _script._load_data(args, self.tokenizer, transformers.LlamaConfig())
+            stored = training._words.tobytes() + training._spans.tobytes() + validation._spans.tobytes()
+            self.assertEqual(hashlib.sha256(stored).hexdigest()[:16], released)
+
     def test_an_array_is_not_held_in_memory(self):
         Path("a.json").write_text(json.dumps([{"text": "a" * 4000}] * 4000))
         tracemalloc.start()
@@ -311,6 +336,17 @@ class Fields(Case):
         messages = chat("q", "poor", "q", "good")
         messages[1]["train"] = False
         self.assertEqual(self.read(messages)[1], "user:q</s>assistant:poor</s>user:q</s>assistant:[good</s>]")
+
+    def test_released_records_and_fields_keep_their_tokens(self):
+        for record, fields in (({"c++": "q", "a+b": "a", "a": "x"}, ("c++", "a+b")),
+                               ({"messages": chat("q", "a"), "summary": "s"}, ("messages", "summary")),
+                               ({"code": '[{"role": ROLE}]'}, ("code",)),
+                               ({"prompt": '[{"from": "human" is what?', "completion": "a"}, ()),
+                               ({"prompt": [{"role": "user", "Content": "q"}], "completion": "a"}, ()),
+                               ({**WITH_TOOLS, "tools": None, "functions": "f and g"}, ())):
+            self.assertEqual(self.read(record, fields=fields)[1], self.read(record, fields=fields, is_literal=True)[1])
+        record = {"messages": chat("q", "a"), "summary": "s"}
+        self.assertEqual(self.read(record, fields=tuple(record))[1], "user:q</s>assistant:a</s>assistant:[s</s>]")
 
     def test_an_answer_may_be_any_json_value(self):
         for answer in ({"town": "Tromsø", "n": None}, ["a", "b"], [], [{"text": "Oslo", "type": "city"}], False):
@@ -411,6 +447,10 @@ class Answers(Case):
             report, text = self.read(chat("q", "b", "q", answer))
             self.assertEqual(text, f"user:q</s>assistant:[b</s>]user:q</s>assistant:{opening}[{trained}</s>]")
             self.assertIn("opens earlier answers differently", report)
+
+    def test_a_template_may_demand_a_system_message(self):
+        self.use_turns("{{ raise_exception('no') if messages[0].role != 'system' }}{{ m.content }}</s>", "!")
+        self.assertEqual(self.read(chat("q", "a"), system="s")[1], "system:s</s>user:q</s>assistant:![a</s>]")
 
     def test_each_special_token_is_there_once_and_is_shown(self):
         self.assertEqual(self.read(chat("<s>q", "a</s>\n")), self.read(chat("q", "a")))

@@ -73,20 +73,24 @@ class AnswerFinder:
     def __init__(self, render: Render) -> None:
         self._render = render
 
+    def probe(self, messages: list[Message], *, prompts: bool = False) -> str:
+        """Renders a small conversation, with a system message if the template demands one."""
+        try:
+            return self._render(messages, None, prompts=prompts)
+        except BadRecord:
+            return self._render([{**QUESTION, "role": "system"}, *messages], None, prompts=prompts)
+
     @functools.cached_property
     def closing(self) -> str:
         """The text that follows the last answer, unless that is a tool call."""
-        try:
-            return self._render([QUESTION, ANSWER], None).partition(PLACEHOLDER)[2]
-        except BadRecord:  # the template may demand a system message
-            return self._render([{**QUESTION, "role": "system"}, QUESTION, ANSWER], None).partition(PLACEHOLDER)[2]
+        return self.probe([QUESTION, ANSWER]).partition(PLACEHOLDER)[2]
 
     def _after_call(self, message: Message, replaced: str) -> tuple[int, bool]:
         """Returns how many characters of the piece follow the call, and whether the call includes its end token.
 
         The call ends where a conversation would end that has no result for it yet.
         """
-        ending = self._render([QUESTION, _placeholder_for(message)], None).rpartition(_ARGUMENT)[2]
+        ending = self.probe([QUESTION, _placeholder_for(message)]).rpartition(_ARGUMENT)[2]
         following = replaced.rpartition(_ARGUMENT)[2]
         has_end_token = not ending.endswith(self.closing) and following.startswith(ending)
         return len(following) - shared_len(following, ending.removesuffix(self.closing)), has_end_token
@@ -132,6 +136,13 @@ class AnswerFinder:
             spans.append(span._replace(start=offset + span.start, end=offset + span.end))
             offset += len(piece)
         return spans
+
+    def find_literally(self, conversation: Conversation, index: int, text: str) -> Span:
+        """Treats a tool call as any other answer, and includes all that changes with the answer."""
+        messages, _, tools = conversation
+        replaced = self._render([*messages[:index], ANSWER, *messages[index + 1:]], tools)
+        span = self._span(ANSWER, text, replaced, self._render(messages[:index], tools, prompts=True))
+        return span._replace(start=min(span.start, shared_len(text, replaced)))
 
     def find(self, conversation: Conversation, text: str, prompt: str) -> list[Span]:
         """`text` is the whole conversation, and `prompt` is the generation prompt of its last answer."""

@@ -48,7 +48,7 @@ def add_plain_template(tokenizer: Any) -> None:
 
 
 class Chat:
-    def __init__(self, tokenizer: Any) -> None:
+    def __init__(self, tokenizer: Any, *, is_literal: bool = False) -> None:
         if not tokenizer.is_fast:
             raise InputError("the model's tokenizer does not report the positions of its tokens, which finding the "
                              "answers needs; use a model with a tokenizer.json, or plain text")
@@ -61,7 +61,8 @@ class Chat:
         names = sorted(special | {tokenizer.eos_token} - {None}, key=len, reverse=True)
         self._special = re.compile("|".join(map(re.escape, names)) or "(?!)")
         self._start_token, self._end_token = tokenizer.bos_token or "", tokenizer.eos_token or ""
-        self._gaps, self._finder = TemplateGaps(self._render), AnswerFinder(self._render)
+        self._is_literal = is_literal
+        self._gaps, self._finder = TemplateGaps(self._render, is_literal=is_literal), AnswerFinder(self._render)
         self.warnings: collections.Counter[str] = collections.Counter()  # with the number of records
         self._notes: set[str] = set()  # the warnings about the current record
 
@@ -81,8 +82,8 @@ class Chat:
     @functools.cached_property
     def _empty_reasoning(self) -> str:
         """The text that closes the reasoning, if the generation prompt opens one."""
-        prompt = self._render([QUESTION], None, prompts=True)
-        reasoned = self._render([QUESTION, {**ANSWER, **dict.fromkeys(REASONING, PLACEHOLDER)}], None)
+        prompt = self._finder.probe([QUESTION], prompts=True)
+        reasoned = self._finder.probe([QUESTION, {**ANSWER, **dict.fromkeys(REASONING, PLACEHOLDER)}])
         parts = reasoned.split(PLACEHOLDER)
         if len(parts) == 3 and parts[0].rstrip() == prompt.rstrip():
             return parts[1].lstrip()  # white space could form one token with that of the prompt
@@ -130,10 +131,13 @@ class Chat:
         messages, answers, tools = conversation
         text = self._render(messages, tools)
         prompt = self._render(messages[:answers[-1]], tools, prompts=True)
-        spans = self._finder.find(conversation, text, prompt)
+        if self._is_literal:
+            spans = [self._finder.find_literally(conversation, index, text) for index in answers]
+        else:
+            spans = self._finder.find(conversation, text, prompt)
         if not all(span.follows_prompt for span in spans[:-1]):
             self._notes.add(_EARLIER_DIFFER)
-        if not text.startswith(prompt):
+        if not (self._is_literal or text.startswith(prompt)):
             text, spans[-1] = self._after_prompt(text, spans, prompt, messages[answers[-1]])
         closing = self._finder.closing if spans[-1].has_end_token else text[spans[-1].end:]
         if not self._special.search(closing):
@@ -158,7 +162,8 @@ class Chat:
     def samples(self, conversation: Conversation) -> list[Encoded]:
         """Returns the samples of one record, and counts its warnings."""
         self._notes = set()
-        conversation = conversation._replace(messages=list(map(self._without_own_tokens, conversation.messages)))
+        if not self._is_literal:
+            conversation = conversation._replace(messages=list(map(self._without_own_tokens, conversation.messages)))
         samples = list(map(self.encode, self._gaps.samples(conversation, self._notes)))
         self.warnings.update(sorted(self._notes))
         return samples

@@ -141,7 +141,7 @@ def _table(file: TextIO, delimiter: str, header_line: int) -> Iterator[Placed]:
             yield f"line {line}", dict(itertools.zip_longest(names, row[:len(header)]))
 
 
-def _parquet(path: Path) -> Iterator[Placed]:
+def _parquet(path: Path, *, keeps_padding: bool) -> Iterator[Placed]:
     try:
         import pyarrow
         from pyarrow import parquet
@@ -150,7 +150,8 @@ def _parquet(path: Path) -> Iterator[Placed]:
     try:
         with parquet.ParquetFile(path, buffer_size=_HEAD_LEN, pre_buffer=False) as file:
             rows = (row for batch in file.iter_batches(_PARQUET_ROWS, use_threads=False) for row in batch.to_pylist())
-            yield from ((f"row {number}", without_padding(row)) for number, row in enumerate(rows, 1))
+            for number, row in enumerate(rows, 1):
+                yield f"row {number}", row if keeps_padding else without_padding(row)
     except (pyarrow.ArrowException, OSError) as error:
         raise InputError(f"it is not valid Parquet ({error})") from None
 
@@ -227,7 +228,7 @@ class DataFile:
     def records(self) -> Iterator[Placed]:
         with self._explaining():
             if self.format == "Parquet":
-                yield from _parquet(self.path)
+                yield from _parquet(self.path, keeps_padding=self._layouts.is_literal)
                 return
             with open_text(self.path, self._encoding) as file:
                 if self.format == "CSV":

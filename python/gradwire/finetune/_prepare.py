@@ -36,6 +36,9 @@ class Reading(NamedTuple):
     fields: tuple[str, ...] = ()
     encoding: str | None = None
     system: str | None = None
+    # Leaves out every correction that release 0.3.0 did not make. Checkpoints of examples/finetune.py hold a hash of
+    # the samples, so with this a file's tokens must never change.
+    is_literal: bool = False
 
 
 class Report(NamedTuple):
@@ -72,10 +75,11 @@ def _counted(count: int, noun: str) -> str:
 
 
 class _Writer:
-    def __init__(self, file: BinaryIO, tokenizer: Any, context: int, window: int) -> None:
+    def __init__(self, file: BinaryIO, tokenizer: Any, context: int, window: int, *, is_literal: bool) -> None:
         """Conversations are cut at `context` tokens, and texts are divided into windows of `window`."""
         self._file, self._tokenizer, self.context, self.window = file, tokenizer, context, window
         self._before, self._after = _added_tokens(tokenizer)
+        self._is_literal = is_literal
         self.chat: Chat | None = None
         self.spans = array.array("q")
         self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
@@ -96,22 +100,23 @@ class _Writer:
         """Windows overlap by a token, so that each is a target once. Only a record keeps its short last window."""
         start, end_token = self.tokens, self._tokenizer.eos_token_id
         after = [end_token] if is_record and end_token is not None else self._after
+        may_be_formatted = is_record and not self._is_literal
         ending: list[int] = []
         for tokens in filter(None, text_tokens(self._tokenizer, pieces)):
             # A record that is formatted already has these tokens in its text.
-            if not ending and not (is_record and tokens[:len(self._before)] == self._before):
+            if not ending and not (may_be_formatted and tokens[:len(self._before)] == self._before):
                 self._append(self._before)
             self._append(tokens)
             ending = (ending + tokens[-_ENDING_LEN:])[-_ENDING_LEN:]
         has_end = end_token in ending and self._tokenizer.decode(ending).rstrip().endswith(self._tokenizer.eos_token)
-        if not (is_record and has_end):
+        if not (may_be_formatted and has_end):
             self._append(after)
         for first in range(start, self.tokens - (1 if is_record else self.window), self.window):
             self.spans.extend((first, min(first + self.window + 1, self.tokens)))
         self.targets += max(0, self.tokens - start - 1)
 
     def add_conversation(self, conversation: Conversation) -> None:
-        self.chat = self.chat or Chat(self._tokenizer)
+        self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal)
         parts, first = self.chat.samples(conversation), len(self.spans) // 2
         for encoded in parts:
             self._add_encoded(encoded)
@@ -236,7 +241,7 @@ def _chat_lines(chat: Chat) -> list[str]:
 def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
                   directory: Path) -> Report:
     """Gives the tokenizer a chat template if the data needs one and it has none."""
-    layouts, name = Layouts(reading.fields, reading.system), _name_of(paths)
+    layouts, name = Layouts(reading.fields, reading.system, is_literal=reading.is_literal), _name_of(paths)
     files = [DataFile(path, layouts, reading.encoding) for path in paths]
     validation_files = [DataFile(path, layouts, reading.encoding) for path in validation_paths]
     formats = ", ".join(dict.fromkeys(data.format for data in files))
@@ -247,7 +252,7 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
         raise InputError(f"--fields needs records with {layouts.expected}, but {name} is plain text")
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / TOKENS).open("wb") as file:
-        writer = _Writer(file, tokenizer, context, window)
+        writer = _Writer(file, tokenizer, context, window, is_literal=reading.is_literal)
         warnings = _add_files(writer, files, layouts, is_one_text=is_one_text)
         count, tokens = len(writer.spans) // 2, writer.tokens
         usable = count - len(writer.further)

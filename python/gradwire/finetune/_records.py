@@ -1,17 +1,19 @@
 # SPDX-License-Identifier: MIT
 """Turns a record of any known layout into a conversation or a document."""
+import contextlib
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ._tools import link_results, read_calls, read_tools
-from ._unused import Selection, UnusedFields
+from ._tools import link_results, read_calls, read_literal_calls, read_tools
+from ._unused import Selection, UnusedFields, is_reasoning
 from ._values import (
     BadRecord,
     Conversation,
     Message,
     as_json,
     as_list,
+    as_literal_text,
     as_structure,
     as_text,
     first_of,
@@ -28,8 +30,9 @@ _SYSTEMS = ("system", "system_prompt")
 _SPEAKERS, _CONTENTS = ("role", "from", "speaker"), ("content", "value", "text", "parts")
 _ROLES = {"system": "system", "developer": "system", "user": "user", "human": "user", "assistant": "assistant",
           "gpt": "assistant", "chatgpt": "assistant", "model": "assistant", "bot": "assistant", "ai": "assistant",
-          "function_call": "assistant", "tool": "tool", "function": "tool", "observation": "tool",
-          "tool_call": "assistant", "tool_response": "tool", "function_response": "tool", "ipython": "tool"}
+          "function_call": "assistant", "tool": "tool", "function": "tool", "observation": "tool"}
+_ALL_ROLES = {**_ROLES, "tool_call": "assistant", "tool_response": "tool", "function_response": "tool",
+              "ipython": "tool"}
 _PASSED_ON = ("name", "tool_call_id", "reasoning_content", "thinking")  # to the chat template
 _FALSE, _TRUE = ("false", "no", "0", "0.0"), ("true", "yes", "1", "1.0")
 _BAD = ("false", "bad", "wrong", "incorrect", "rejected", "undesirable", "thumbs_down")  # a 0 may be a class
@@ -51,15 +54,20 @@ def _bad_mark(fields: dict[str, Any], marks: Mapping[str, tuple[str, ...]]) -> s
     return next((name for name, value in fields.items() if name in marks and key_of(value) in marks[name]), None)
 
 
-def _messages_in(name: str, value: Any) -> list[Any]:
+def _messages_in(name: str, value: Any, *, is_literal: bool = False) -> list[Any]:
     """Returns nothing unless the value is a list of messages, or a single one."""
-    if isinstance(value, str) and re.match(r"""\[\s*{\s*["'](role|content|from["']:\s*["'](human|gpt))["']""", value):
+    if isinstance(value, str) and re.match(r"""\[\s*{\s*["'](role|content)["']""", value):
         value = as_structure(name, value)
+    if is_literal:
+        return value if isinstance(value, list) and value and isinstance(value[0], dict) and "role" in value[0] else []
+    if isinstance(value, str) and re.match(r"""\[\s*{\s*["']from["']:\s*["'](human|gpt)["']""", value):
+        with contextlib.suppress(BadRecord):  # a text may merely begin like that
+            value = as_structure(name, value)
     if not isinstance(value, list | dict):
         return []
     items = value if isinstance(value, list) else [value]
-    first = items[0] if items and isinstance(items[0], dict) else {}
-    has_speaker = any(key_of(first[speaker]) in _ROLES for speaker in _SPEAKERS if speaker in first)
+    first = {key_of(key): item for key, item in items[0].items()} if items and isinstance(items[0], dict) else {}
+    has_speaker = any(key_of(first[speaker]) in _ALL_ROLES for speaker in _SPEAKERS if speaker in first)
     has_content = bool(first.keys() & {*_CONTENTS, "tool_calls"})
     return items if has_speaker and has_content or first.keys() >= {"role", "content"} else []
 
@@ -78,12 +86,15 @@ class Layouts:
     """`chosen` names the user's own fields: a prompt and an answer, or one text. Each may join several with `+`.
 
     `system` is an instruction for every conversation. In the methods, `rest` holds the fields of a record that are
-    still unused, and a method removes those that it uses.
+    still unused, and a method removes those that it uses. `Reading` explains `is_literal`.
     """
 
-    def __init__(self, chosen: Iterable[str] = (), system: str | None = None) -> None:
+    def __init__(self, chosen: Iterable[str] = (), system: str | None = None, *, is_literal: bool = False) -> None:
         self._chosen = [(key_of(side), tuple(map(key_of, side.split("+")))) for side in chosen]
-        self._system = system
+        self._system, self.is_literal = system, is_literal
+        self._roles = _ROLES if is_literal else _ALL_ROLES
+        self._text = as_literal_text if is_literal else as_text
+        self._calls = read_literal_calls if is_literal else read_calls
         self._found: set[str] = set()
         self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
         self.unused = UnusedFields()
@@ -101,7 +112,9 @@ class Layouts:
         if len(sides) == 2:
             return Selection(sides[0], sides[1])
         name = sides[0][0]
-        is_chat = name in _CHATS or isinstance(fields[name], list) or bool(_messages_in(name, fields[name]))
+        is_chat = name in _CHATS or isinstance(fields[name], list)
+        with contextlib.suppress(BadRecord):  # a document may merely begin like a list of messages
+            is_chat = is_chat or len(_messages_in(name, fields[name])) > 1
         return Selection(sides[0], is_chat=is_chat)
 
     def _select(self, fields: dict[str, Any]) -> Selection | None:
@@ -130,31 +143,33 @@ class Layouts:
 
     def _message(self, given: Any) -> Message:
         """An answer that is not to be trained on gets the entry `mark`."""
-        if isinstance(given, str) and given.startswith("{"):  # Parquet's type for JSON
+        if isinstance(given, str) and given.startswith("{") and not self.is_literal:  # Parquet's type for JSON
             given = as_structure("a message", given)
         fields = {key_of(name): value for name, value in given.items()} if isinstance(given, dict) else {}
         speaker, content = first_of(_SPEAKERS, fields), first_of(_CONTENTS, fields)
         listed = as_list("tool_calls", fields.get("tool_calls"))
-        given_calls = listed or fields.get("function_call")
-        calls = read_calls(given_calls) if given_calls else []
+        given_calls = listed if listed or self.is_literal else fields.get("function_call")
+        calls = self._calls(given_calls) if given_calls else []
         if not speaker or not (content or calls or listed):
             raise BadRecord(f"a message is {quoted(given)}; expected role and content, or from and value")
-        if not (role := _ROLES.get(key_of(fields[speaker]))):
+        if not (role := self._roles.get(key_of(fields[speaker]))):
             raise BadRecord(f"a message's {speaker} is {quoted(fields[speaker])}; expected system, user, assistant or "
                             "tool")
-        message: Message = {"role": role, "content": as_text(f"the {role}'s message", fields.get(content or ""))}
-        message.update({name: as_text(name, fields[name]) for name in _PASSED_ON if not is_empty(fields.get(name))})
-        if not is_empty(fields.get("reasoning")):
+        message: Message = {"role": role, "content": self._text(f"the {role}'s message", fields.get(content or ""))}
+        message.update({name: self._text(name, fields[name]) for name in _PASSED_ON if not is_empty(fields.get(name))})
+        if not (self.is_literal or is_empty(fields.get("reasoning"))):
             message.setdefault("reasoning_content", as_text("reasoning", fields["reasoning"]))
         is_call = key_of(fields[speaker]) in ("function_call", "tool_call")
-        if is_call and not calls and (calls := read_calls(message["content"])):
+        if is_call and not calls and (calls := self._calls(message["content"])):
             message["content"] = ""
         if calls:
             message["tool_calls"] = calls
         elif listed:  # no template could render them
             texts = [message["content"], *(as_json("tool_calls", call) for call in listed)]
             message["content"] = "\n".join(filter(None, texts))
-        if role == "assistant" and (mark := _bad_mark(fields, _MESSAGE_MARKS)):
+        if self.is_literal:
+            message["mark"] = "weight" if role == "assistant" and fields.get("weight") == 0 else None
+        elif role == "assistant" and (mark := _bad_mark(fields, _MESSAGE_MARKS)):
             message["mark"] = mark
         for name, value in fields.items():
             if name not in (speaker, content) and name not in _MESSAGE_FIELDS and not is_empty(value):
@@ -163,9 +178,10 @@ class Layouts:
 
     def _turns(self, role: str, name: str, value: Any) -> list[Message]:
         """A prompt or completion is text, or a list of messages."""
-        if messages := _messages_in(name, value):
+        if messages := _messages_in(name, value, is_literal=self.is_literal):
             return list(map(self._message, messages))
-        return [{"role": role, "content": (_answer_text if role == "assistant" else as_text)(name, value)}]
+        text_of = _answer_text if role == "assistant" and not self.is_literal else self._text
+        return [{"role": role, "content": text_of(name, value)}]
 
     def _history(self, given: Any) -> list[Message]:
         messages = []
@@ -180,11 +196,14 @@ class Layouts:
         """Joins the fields of a prompt or of an answer."""
         messages = self._turns(role, names[0], fields[names[0]])
         for name in names[1:]:
-            turns, last = self._turns(role, name, fields[name]), messages[-1]
-            text = turns[0]["content"]
+            turns = [] if self.is_literal else self._turns(role, name, fields[name])
+            text = turns[0]["content"] if turns else self._text(name, fields[name])
+            last = messages[-1]
             # A prepared `prompt` often includes the other fields already.
             is_included = not self._chosen and names[0] == "prompt" and text in last["content"]
-            if _messages_in(name, fields[name]) or text and last["role"] != role:
+            if self.is_literal:
+                last["content"] += f"\n\n{text}" if text and not is_included else ""
+            elif _messages_in(name, fields[name]) or text and last["role"] != role:
                 messages += turns
             elif not is_included:
                 last["content"] = _joined([last["content"], text])
@@ -194,12 +213,15 @@ class Layouts:
 
     def _pair(self, selection: Selection, fields: dict[str, Any], rest: dict[str, Any]) -> Conversation:
         prompt = self._side("user", selection.prompt, fields)
+        if self.is_literal and not prompt[-1]["content"]:
+            raise BadRecord(f"{selection.prompt[0]} is empty")
         answer = self._side("assistant", selection.answer, fields)
         if fields[selection.answer[0]] == [] and isinstance(fields[selection.prompt[0]], list):
             raise BadRecord(f"{selection.answer[0]} is empty")  # a list of messages, and not a JSON value
-        if prompt[-1]["role"] == answer[0]["role"] == "assistant" and selection.prompt[0] in _CHATS:
-            answer[0]["content"] = _joined([answer[0]["content"], prompt.pop()["content"]])  # a chat and its reasoning
-        if answer[:len(prompt)] == prompt:  # sets of preferences repeat the prompt in `chosen`
+        is_chat_and_reasoning = selection.prompt[0] in _CHATS and is_reasoning(selection.answer[0])
+        if is_chat_and_reasoning and prompt[-1]["role"] == answer[0]["role"] == "assistant":
+            answer[0]["content"] = _joined([answer[0]["content"], prompt.pop()["content"]])
+        if answer[:len(prompt)] == prompt and not self.is_literal:  # sets of preferences repeat the prompt in `chosen`
             answer = answer[len(prompt):]
         prompt = self._history(rest.pop("history", None)) + prompt
         return self._conversation(prompt + answer, len(answer), rest)
@@ -224,7 +246,7 @@ class Layouts:
 
     def _conversation(self, messages: list[Message], trained_count: int, rest: dict[str, Any]) -> Conversation:
         """Only the answers among the last `trained_count` messages are trained on."""
-        if mark := _bad_mark(rest, _MARKS):
+        if not self.is_literal and (mark := _bad_mark(rest, _MARKS)):
             raise MarkedBad(mark)
         for name in _MARKS.keys() & rest.keys():
             if key_of(rest[name]) in ("true", "good"):
@@ -241,10 +263,14 @@ class Layouts:
             raise BadRecord("it has no answer of the assistant to an earlier message")
         if any(message["role"] == "user" and not message["content"] for message in messages[:answers[-1]]):
             raise BadRecord("a message of the user is empty")
+        if self.is_literal:
+            return Conversation(messages, answers, as_list("tools", rest.pop("tools", None)) or None)
         link_results(messages)
         tools = read_tools(rest.pop("tools", None))
         if not tools and "functions" in rest and any("tool_calls" in message for message in messages):
-            tools = read_tools(rest.pop("functions"))
+            with contextlib.suppress(BadRecord):  # the field is then reported as unused
+                tools = read_tools(rest["functions"])
+                del rest["functions"]
         return Conversation(messages, answers, tools or None)
 
     def read(self, record: Any) -> Conversation | str:
@@ -263,7 +289,7 @@ class Layouts:
             sample = (self._chat if selection.is_chat else self._pair)(selection, fields, rest)
             texts = [message["content"] for message in sample.messages if message["role"] != "system"]
         else:
-            sample = _joined(as_text(name, fields[name]) for name in used)
+            sample = _joined(self._text(name, fields[name]) for name in used)
             texts = [sample]
         if not sample:
             raise BadRecord(f"{'+'.join(used)} is empty")

@@ -56,9 +56,9 @@ def _load_data(args: argparse.Namespace, tokenizer: Any, config: Any) -> tuple[T
         if path.is_fifo():
             with path.open("rb") as source, (path := Path(scratch, "input")).open("wb") as copy:
                 shutil.copyfileobj(source, copy)
-        reading = Reading(args.context, context_max(config), args.validation)
+        reading = Reading(args.context, context_max(config), args.validation, is_literal=True)
         for line in prepare(path, tokenizer, reading, Path(scratch)):
-            log(line)
+            log(line.replace(", give --fields ", ", run `gradwire finetune` with --fields "))
         return (Windows(Path(scratch), TRAINING, vocabulary(config)),
                 TokenSamples(Path(scratch), VALIDATION, vocabulary(config)))
 

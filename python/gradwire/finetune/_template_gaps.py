@@ -38,7 +38,8 @@ def _with_marked_reasoning(message: Message, mark: str) -> Message:
 
 
 def _with_calls_as_text(message: Message) -> Message:
-    texts = [message["content"], *(as_json("a tool call", call["function"]) for call in message["tool_calls"])]
+    functions = [call.get("function", call) if isinstance(call, dict) else call for call in message["tool_calls"]]
+    texts = [message["content"], *(as_json("a tool call", function) for function in functions)]
     return {**{name: value for name, value in message.items() if name != "tool_calls"},
             "content": "\n".join(filter(None, texts))}
 
@@ -90,7 +91,7 @@ def _with_results_as_questions(conversation: Conversation) -> Conversation:
 
 
 class TemplateGaps:
-    def __init__(self, render: Render) -> None:
+    def __init__(self, render: Render, *, is_literal: bool) -> None:
         self._render = render
         self._has_system = self._shows_mark([{"role": "system", "content": _MARK}, _USER, _ASSISTANT])
         self._reasoning_field = next((name for name in REASONING
@@ -105,6 +106,12 @@ class TemplateGaps:
         # Text that a template moves behind the result is not a part of the call's turn either.
         results = [{**result, "content": _STOP}] * self._has_results
         self._has_call_text = self._shows_mark([_USER, form({**_calling("a"), "content": _MARK}), *results])
+        if is_literal:
+            call = {"type": "function", "id": "call00000", "function": {"name": _MARK, "arguments": {}}}
+            has_calls = self._shows_mark([_USER, {**_calling(), "tool_calls": [call]}])
+            self._call_form = dict if has_calls else _with_calls_as_text
+            self._reasoning_field = None
+            self._has_several_calls = self._has_results = self._has_lone_results = True
 
     def _shows_mark(self, messages: list[Message]) -> bool:
         try:

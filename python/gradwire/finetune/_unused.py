@@ -33,12 +33,16 @@ class Selection(NamedTuple):
     is_chat: bool = False
 
 
+def is_reasoning(name: str) -> bool:
+    return not _REASONING.isdisjoint(re.findall("[a-z]+", name))
+
+
 def _probable_role(name: str, selection: Selection) -> Role:
     words = set(re.findall(r"[^\W\d_]+", name))
     is_document = not selection.answer and not selection.is_chat
     if words & _METADATA:
         return ""
-    if words & _REASONING:
+    if is_reasoning(name):
         return "the reasoning"
     if words & _ANSWER or is_document and words & _CLASS:
         return "the answer"

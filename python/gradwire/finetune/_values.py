@@ -93,7 +93,8 @@ def _list_text(name: str, parts: list[Any]) -> str:
     if all(isinstance(part, str) or _is_text_part(part) for part in parts):
         return "\n".join(part if isinstance(part, str) else part["text"] for part in parts)
     for part in parts:
-        if isinstance(part, dict) and (part.get("type") in _OTHER_TYPES or {"inline_data", "image"} & part.keys()):
+        lacks_text = isinstance(part, dict) and not isinstance(part.get("text"), str)
+        if lacks_text and (part.get("type") in _OTHER_TYPES or {"inline_data", "image"} & part.keys()):
             raise BadRecord(f"{name} has the part {quoted(part)}; expected only text")
     return as_json(name, parts)
 
@@ -111,3 +112,14 @@ def as_text(name: str, value: Any) -> str:
     if re.search("[\ud800-\udfff]", value):
         raise BadRecord(f"{name} has bytes that are not valid in the file's encoding, or half of a surrogate pair")
     return str(value).replace("\r\n", "\n")
+
+
+def as_literal_text(name: str, value: Any) -> str:
+    """Takes only the text of a list's parts, and refuses any other structure."""
+    if isinstance(value, list):
+        texts = [part.get("text") if isinstance(part, dict) else part for part in value]
+        if all(isinstance(text, str) for text in texts):
+            return as_text(name, texts)
+    elif isinstance(value, str | int | float | None):
+        return as_text(name, value)
+    raise BadRecord(f"{name} is {quoted(value)}; expected text")
