@@ -516,15 +516,21 @@ static void note_never_joined(struct members *members, const struct member *memb
     actions_event(members->out, EVENT_DROPPED, "peer=%s reason=never-joined", addr);
 }
 
+/* The acknowledgement of a control packet completes no message, and on a steady link it leaves the
+ * round trip unchanged.  It shows only in fewer bytes in flight, although none were lost. */
 static void watch_acks(struct member *member, const struct rdt_stats *stats, uint64_t passed_ns)
 {
     const uint64_t acks = stats->messages_sent + stats->rtt_smoothed_ns;
+    const bool has_delivered =
+        stats->in_flight_bytes < member->in_flight_bytes && stats->lost == member->lost_packets;
 
-    if (acks != member->acks)
+    if (acks != member->acks || has_delivered)
         member->unacked_ns = 0;
     else if (stats->in_flight_bytes > 0)
         member->unacked_ns += passed_ns < tick_max_ns ? passed_ns : tick_max_ns;
     member->acks = acks;
+    member->in_flight_bytes = stats->in_flight_bytes;
+    member->lost_packets = stats->lost;
 }
 
 /* The member that has moved is sent it too, since it must dial to open its new NAT. */

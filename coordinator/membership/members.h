@@ -100,7 +100,9 @@ struct member {
     uint64_t heard_ns; /* absent: when it was last heard */
     bool dropped;      /* its connection is being aborted, for this reason: */
     enum member_end end;
-    uint64_t acks;             /* changes with every acknowledgement from it */
+    uint64_t in_flight_bytes;  /* to it, at the last tick */
+    uint64_t lost_packets;     /* to it, until the last tick */
+    uint64_t acks;             /* changes only with an acknowledgement from it */
     uint64_t unacked_ns;       /* for how long packets to it have been in flight without one */
     uint64_t asked_ns;         /* of its last result or request */
     uint64_t moved_ns;         /* of its last sign of progress */

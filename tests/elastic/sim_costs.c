@@ -55,6 +55,7 @@ static void open_script(struct machine *machine, uint64_t instance)
 
 static void on_event(const struct event *event)
 {
+    require(!strstr(event->text, "reason=silent"), event->text);
     observed.misses += event->kind == EVENT_STANDBY && strstr(event->text, "held up");
 }
 
@@ -104,9 +105,8 @@ static void set_up(void)
     world.nodes = story->members - (story->event == ARRIVAL);
     world.limit_ns = 2 * sample_ns * story->batch * STEPS;
     for (uint32_t i = 0; i < MACHINES; i++) {
-        /* The coordinator notices acknowledgements by a change of the round trip. */
-        const struct rdt_link_config link = {
-            .delay_ns = 2 * millisecond, .jitter_ns = millisecond / 10, .seed = world.seed + i};
+        /* Without jitter the round trip never changes, which must not look like silence. */
+        const struct rdt_link_config link = {.delay_ns = 10 * millisecond};
 
         rdt_link_set(world.machines[i].link, &link);
         if (i < world.nodes || i == HUB)
