@@ -598,12 +598,16 @@ class Command(Case):
         assert_close(reports[0], reports[1], rtol=0, atol=1e-4)
 
     @forked
-    def test_pieces_that_were_abandoned_and_repeated_add_up_to_the_loss_of_transformers(self):
+    def test_pieces_that_were_abandoned_or_faulty_add_up_to_the_loss_of_transformers(self):
         def share(name, count, compute):
             self.assertGreater(count, 4)
             for index in range(count):
                 self.assertRaises(EOFError, compute, index, mock.Mock(side_effect=[None, EOFError]))
-            return _member.compute_alone(name, count, compute)
+            figures = _member.compute_alone(name, count, compute)
+            faults = [{"answer": [-1]}, {"answer": [1 << 40]}, {"loss": float("nan")}, {"loss": -1.0}]
+            for index, fault in enumerate(faults):
+                figures[index] = figures[index]._replace(**fault)
+            return figures
 
         chats = [chat(prompt, answer[:3 + 2 * index]) for index, (prompt, answer) in enumerate(PAIRS)] * 9
         words = torch.tensor(self.prepare("chats.jsonl", lines(chats))[1])
@@ -615,6 +619,7 @@ class Command(Case):
         for name, model in (("before", load("base")), ("after", adapted)):
             loss = model(input_ids=padded % NO_TARGET, labels=padded.where(padded < NO_TARGET, -100)).loss
             assert_close(report[name]["loss"], loss.item(), rtol=0, atol=1e-4)
+            self.assertIn(report[name]["answer"][0], range(model.config.vocab_size))
 
     @forked
     def test_a_member_that_is_stopped_in_its_last_evaluation_does_not_train_again(self):

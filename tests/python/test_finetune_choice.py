@@ -62,6 +62,12 @@ class Plans(Case):
         self.assertTrue(plan(LARGE, gpu(7), precision="bfloat16")[1].streamed_bytes)
         self.assertEqual(plan(LARGE, gpu(23))[0].settings.precision, "auto")
 
+    def test_the_expected_time_includes_loading_and_both_validations(self):
+        choice = plan(LARGE, gpu(23))[0]
+        task = _choice.Task(cards.config_of(LARGE), 400, 2048, [gpu(23)], measuring_samples=80)
+        with mock.patch.object(_choice, "_elastic_step_s", return_value=0.5):
+            self.assertIn("about 92 s", _choice.explain(choice, task))  # 100 + 2 x 10 steps, and 32 s for the weights
+
     def test_the_default_context_is_the_longest_that_needs_no_concession(self):
         def choose(card, tokens):
             """Scales one footprint, since measuring each takes a second."""

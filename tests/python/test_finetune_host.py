@@ -24,6 +24,7 @@ os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", H
 
 from gradwire import Error, InputError, cli
 from gradwire.cli import _finetune, _kinds
+from gradwire.cli._head_start import HeadStart
 from gradwire.cli._worker import Worker
 from gradwire.cli.host import Host
 from gradwire.finetune import _identity, _preparation
@@ -313,6 +314,18 @@ class Processes(Case):
             self.assertRaisesRegex(InputError, "has not started", worker.create, _kinds.finetune_result, None, {})
             self.assertRaisesRegex(OSError, "No such file", worker.create, os.stat, self.root / "absent")
             self.assertRaisesRegex(Error, "is tested failed with exit code 7", worker.create, os._exit, 7)
+
+    def test_a_child_that_becomes_a_member_gives_up_the_standard_input(self):
+        with contextlib.closing(Worker("is tested")) as worker:
+            worker.create(exec, "import os; os.dup2(os.open('/dev/zero', os.O_RDONLY), 0)")
+            member = worker.become(exec, "import os; os._exit(7 + len(os.read(0, 1)))")
+            self.assertEqual(member.wait(), 7)
+
+    def test_a_child_that_has_grown_much_does_not_become_a_member(self):
+        for kind, mib, is_kept in (("cpu", 50, True), ("cpu", 900, False), ("cuda", 900, True), ("cuda", 3000, False)):
+            head_start = HeadStart(mock.Mock(devices=[mock.Mock(kind=kind)]))
+            head_start.adopt(mock.Mock(drop=mock.Mock(return_value=mib << 20)))
+            self.assertEqual(head_start.take(0, self.root, {}) is not None, is_kept)
 
 
 if __name__ == "__main__":

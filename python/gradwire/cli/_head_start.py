@@ -13,7 +13,8 @@ from ._processes import Process, inherited_environment
 from ._worker import Worker
 
 _LIBRARY_BYTES = 1 << 30  # about the memory that the imports take
-_RESIDUE_MAX = 128 << 20  # bytes that preparing a job may leave in a process that then trains on the CPU
+# The host memory that preparing a job may leave in a member. For a GPU, that includes its driver and libraries.
+_CPU_RESIDUE_MAX, _GPU_RESIDUE_MAX = 128 << 20, 2 << 30
 
 
 class HeadStart:
@@ -39,7 +40,8 @@ class HeadStart:
     def adopt(self, worker: Worker) -> None:
         """Keeps the process that has prepared the job for the first device, unless a new one would be much smaller."""
         residue_bytes = worker.drop()
-        if self._machine.devices[0].kind == "cpu" and residue_bytes > _RESIDUE_MAX:
+        allowed_bytes = _CPU_RESIDUE_MAX if self._machine.devices[0].kind == "cpu" else _GPU_RESIDUE_MAX
+        if residue_bytes > allowed_bytes:
             worker.close()
         else:
             self._workers[0] = worker

@@ -106,6 +106,8 @@ class _Child:
         return resident_bytes() - self._loaded_bytes
 
     def become(self, main: Callable[..., NoReturn], *arguments: object) -> None:
+        with open(os.devnull) as nothing:  # a library's question must not wait at the user's terminal
+            os.dup2(nothing.fileno(), 0)
         main(*arguments)
 
 

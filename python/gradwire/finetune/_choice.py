@@ -26,6 +26,7 @@ from ._settings import Settings, device_class, why_unusable
 from ._training import lora_of, planner_of, split_dtype, split_options
 
 _LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
+_LOADED_VALUES_PER_S = 2.5e8  # which is 500 MB/s for files in 16 bits
 _CLASSES = (Device("cpu", "", 0, False), Device("gpu", "", 0, True), Device("gpu", "", 0, False))
 
 
@@ -35,6 +36,7 @@ class Task(NamedTuple):
     longest: int
     devices: Sequence[Device]  # the first is on this machine
     opening: int = 0  # the tokens that an average sample has in common with many others
+    measuring_samples: float = 0  # training on so many takes as long as one validation
 
 
 class Choice(NamedTuple):
@@ -235,6 +237,14 @@ def _elastic_step_s(settings: Settings, task: Task) -> float:
     return 1 / sum(1 / _step_seconds(settings, task, method, flops) for method in methods)
 
 
+def _run_seconds(settings: Settings, task: Task, step_s: float) -> float:
+    """Returns the time for loading the model, all steps, and the validations of the base and of the result."""
+    sizes = Footprint(**settings.footprint)
+    values = sizes.trainable + sizes.quantizable + sizes.unquantizable + sizes.tables + sizes.head
+    validation_steps = 2 * task.measuring_samples / settings.batch
+    return values / _LOADED_VALUES_PER_S + (settings.steps + validation_steps) * step_s
+
+
 def _device_line(settings: Settings, device: Device) -> str:
     if reason := why_unusable(settings, device):
         return f"{device.name} cannot help: {reason}"
@@ -257,7 +267,7 @@ def explain(choice: Choice, task: Task) -> str:
     step_s = choice.step_s if settings.split else _elastic_step_s(settings, task)
     if math.isfinite(step_s):
         is_bound = not settings.split and len({device.kind for device in usable}) > 1
-        duration = f"{'at most' if is_bound else 'about'} {duration_text(step_s * settings.steps)}"
+        duration = f"{'at most' if is_bound else 'about'} {duration_text(_run_seconds(settings, task, step_s))}"
         parts.append(f"{duration} at this machine's speed" if len(usable) > 1 else duration)
     lines = [f"{'Split' if settings.split else 'Elastic'} on {counted(len(usable), 'device')}: {choice.reason}",
              ", ".join(parts)]

@@ -19,6 +19,7 @@ from ._report import held_out
 from ._result import Prepared
 from ._settings import SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
+from ._validation import measuring_tokens
 
 
 class Preparation:
@@ -109,7 +110,9 @@ class Preparation:
             self._cut_at(context)
             choice_for.cache_clear()
         longest = max(self._training.longest, context)  # the longest conversation may be held out
-        choice, task = choice_for(longest), task_for(longest)
+        validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
+        measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
+        choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def gather_files(self, scratch: Path) -> Prepared:

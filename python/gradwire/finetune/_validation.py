@@ -4,6 +4,7 @@
 The pieces depend only on the data, so the figures do not depend on the number of members.
 """
 import contextlib
+import math
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
@@ -63,6 +64,9 @@ class Validation:
             question, answer_len = question_for(model.config, self._samples)
             return Figure(0.0, self._whole.generate(question, answer_len, self._ends))
 
+    def _is_plausible(self, figure: Figure) -> bool:
+        return 0 <= figure.loss < math.inf and all(0 <= token < self._samples.vocabulary for token in figure.answer)
+
     def measure(self, step: int, moments: Sequence[str]) -> dict[str, Measured]:
         """Call it between steps, with the group's weights of `step`. It waits for no other member.
 
@@ -72,6 +76,9 @@ class Validation:
         pieces = [(moment, part) for part in (None, *self._parts) for moment in moments]
         figures = self._share(f"{step} {' '.join(moments)}", len(pieces),
                               lambda index, check_needed: self._figure(*pieces[index], check_needed))
+        for index, figure in enumerate(figures):
+            if not self._is_plausible(figure):  # one faulty member must not make the host refuse the report
+                figures[index] = self._figure(*pieces[index], lambda: None)
         measured = {}
         for first, moment in enumerate(moments):
             answer, *losses = figures[first::len(moments)]
