@@ -112,7 +112,7 @@ class Plans(Case):
             self.assertTrue(plan(LARGE, gpu(2.5), gpu(2.5))[0].settings.split)
 
     def test_a_run_resumes_with_other_ways_to_compute_but_not_with_other_weights(self):
-        task = _choice.Task(read_config(str(saved("llama"))), 10, 12, [gpu(1)])
+        task = _choice.Task(read_config(str(saved("llama"))), 10, 12, [gpu(1)], opening=4)
         earlier = _choice.choose(WANTED, task).settings
         self.assertEqual(_choice.choose(WANTED, task, earlier).settings, earlier)
         now = _choice.choose(WANTED._replace(micro_batch=1, precision="float32", split=True), task, earlier).settings

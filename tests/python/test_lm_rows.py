@@ -38,8 +38,7 @@ CHATS = [sample([*FIRST, 40], [41, 42]), sample([*SECOND, 43, 44], [45]), sample
          sample([*FIRST, 46, 47], list(range(48, 58))), sample([*FIRST, 40], [41, 42]), sample(FIRST[:5], FIRST[5:]),
          sample([*SECOND, 60], list(range(61, 69)))]
 ALL_TOKENS, ROW_TOKENS = 87, 52
-EXTRA_FAMILIES = {"mistral": {**TEXT, "sliding_window": 3},
-                  "llama4_text": {**TEXT, "attention_chunk_size": 4, "no_rope_layers": [1, 0], "moe_layers": [],
+EXTRA_FAMILIES = {"llama4_text": {**TEXT, "attention_chunk_size": 4, "no_rope_layers": [1, 0], "moe_layers": [],
                                   "intermediate_size_mlp": 64}}
 
 
@@ -73,7 +72,7 @@ class Arranging(Case):
             chats = [sample(*(draw.choices((1, 2), k=draw.randint(1, 6)) for _ in range(2))) for _ in range(9)]
             expected = sorted((inputs[:index + 1].tolist(), target) for inputs, targets in chats
                               for index, target in enumerate(targets.tolist()) if target >= 0)
-            limits = Arrangement(seed % 4 > 0, draw.choice((2, 100)), draw.randint(1, 40), draw.randint(1, 9))
+            limits = Arrangement(seed % 4 * 15, draw.choice((2, 100)), draw.randint(1, 40), draw.randint(1, 9))
             passes = limits.pipeline_passes(collate(chats), draw.randint(1, 4))
             self.assertEqual(trained_pairs(passes), expected, seed)
             for each in passes:
@@ -82,10 +81,10 @@ class Arranging(Case):
 
     def test_long_samples_share_no_short_opening_and_pad_no_short_sample(self):
         batch = collate([sample([1, 2, 3], [4] * length) for length in (998, 988, 8)])
-        self.assertEqual([each.inputs.shape for each in Arrangement(True, 4096, 4096).passes(batch)], [(1, 2000)])
-        self.assertEqual([each.inputs.shape for each in Arrangement(False, 4096, 4096).passes(batch)],
+        self.assertEqual([each.inputs.shape for each in Arrangement(4096, 4096, 4096).passes(batch)], [(1, 2000)])
+        self.assertEqual([each.inputs.shape for each in Arrangement(0, 4096, 4096).passes(batch)],
                          [(2, 1000), (1, 10)])
-        self.assertEqual(len(Arrangement(True, 4096, 4096).pipeline_passes(batch, stages=2)), 2)
+        self.assertEqual(len(Arrangement(4096, 4096, 4096).pipeline_passes(batch, stages=2)), 2)
 
     def test_a_common_opening_adds_little_to_the_cost_of_a_sample(self):
         contexts = [[7] * 80 if number % 2 else [8] * 40 for number in range(99)] + [[9] * 80]
@@ -147,12 +146,18 @@ class Engines(Case):
 class Rows(Engines):
     def test_sliding_windows_chunks_experts_and_learned_positions(self):
         self.assertEqual(sum(len(inputs) for inputs, _ in CHATS), ALL_TOKENS)
-        for path in (*map(saved, ("gemma3", "gpt2", *EXTRA_FAMILIES)), saved("qwen3_moe", num_experts_per_tok=2)):
+        for path in (*map(saved, ("gemma3", "gpt2", "llama4_text")), saved("qwen3_moe", num_experts_per_tok=2)):
             with self.subTest(read_config(str(path)).model_type):
                 self.assertEqual(self.check_whole(path, recomputed_blocks=1), ROW_TOKENS)
                 self.assertEqual(self.check_split(path), ROW_TOKENS)
         self.assertEqual(self.check_whole(saved("gemma3"), GPU, recomputed_blocks=2), ROW_TOKENS)
         self.assertEqual(self.check_split(saved("gemma3"), GPU), ROW_TOKENS)
+
+    def test_rows_stay_below_the_length_at_which_a_model_rescales(self):
+        rotary = {"rope_type": "longrope", "rope_theta": 1e4, "short_factor": [1.0] * 8, "long_factor": [9.0] * 8}
+        FAMILIES["phi3"] = {**TEXT, "rope_parameters": rotary}
+        self.assertLess(self.check_whole(saved("phi3", original_max_position_embeddings=16)), ALL_TOKENS)
+        self.assertLess(self.check_whole(saved("llama4_text", floor_scale=16)), ALL_TOKENS)
 
     def test_a_hybrid_is_grouped_by_length(self):
         self.assertGreater(self.check_whole(saved("lfm2")), ALL_TOKENS)
@@ -183,8 +188,6 @@ class Rows(Engines):
 class OptionalKernels(Engines):
     def offer(self, change=lambda x: x, failure=None):
         """Offers a kernel for the norms, on a platform for which transformers lists none. Returns its lengths."""
-        import kernels
-
         lengths = []
 
         class Norm(torch.nn.Module):
@@ -194,23 +197,26 @@ class OptionalKernels(Engines):
 
         repository = mock.Mock(spec=["load"], **{"load.return_value": Norm, "load.side_effect": failure})
         self.enterContext(mock.patch.dict(_kernels._PLATFORMS, {GPU.type: "mps"}))
-        self.enterContext(kernels.use_kernel_mapping({"RMSNorm": {"mps": repository}}))
+        broken = mock.Mock(spec=["load"], **{"load.side_effect": ImportError("no compiler")})
+        mapping = {"RMSNorm": {"mps": repository}, "rotary_pos_emb": {"mps": broken}}
+        self.enterContext(mock.patch("transformers.integrations.hub_kernels.get_kernel_mapping_transformers",
+                                     return_value=mapping))
         return lengths
 
-    def test_a_good_kernel_is_used(self):
+    def test_a_good_kernel_is_used_beside_a_broken_one(self):
         for check in (self.check_whole, self.check_split):
             lengths = self.offer()
             check(saved("llama"), GPU)
             self.assertIn(ROW_TOKENS, lengths)
-        self.assertNotIn("kernels", self.log.getvalue())
+        self.assertEqual(self.log.getvalue().count("kernels for rotary_pos_emb: no compiler"), 2)
 
     def test_one_that_is_absent_or_has_a_wrong_gradient_is_not(self):
         for reason, fault in (("no route", {"failure": OSError("no route")}),
-                              ("their results differ", {"change": lambda x: 3 * x - 2 * x.detach()})):
+                              ("its results differ", {"change": lambda x: 3 * x - 2 * x.detach()})):
             lengths = self.offer(**fault)
             self.check_whole(saved("llama"), GPU)
             self.assertNotIn(ROW_TOKENS, lengths)
-            self.assertIn(f"computing without transformers' optional kernels: {reason}", self.log.getvalue())
+            self.assertIn(f"optional kernels for RMSNorm, rotary_pos_emb: {reason}", self.log.getvalue())
 
     def test_one_that_fails_later_is_dropped(self):
         self.offer(lambda x: x.view(1, _kernels._TOKENS, 32))

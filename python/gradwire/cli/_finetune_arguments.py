@@ -72,7 +72,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     training = parser.add_argument_group("training")
     training.add_argument("--batch", type=positive, metavar="N",
-                          help="samples in a step, over all machines (default 8, 16 or 32, by the size of DATA)")
+                          help="samples in a step, over all machines (default 8, 16 or 32, by the size of DATA; 8 "
+                          "with --steps or --lr)")
     training.add_argument("--lr", type=_rate, help="peak learning rate (default 5e-4, up to 1e-3 with the larger "
                           "default batches, and a tenth of that with --full)")
     training.add_argument("--rank", type=positive, metavar="N", default=8, help="LoRA's rank (default 8)")

@@ -218,7 +218,7 @@ def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> S
     process_bytes = (earlier and earlier.process_bytes) or _devices.used_bytes(torch.device("cpu"))
     return wanted._replace(micro_batch=1, micro_batch_max=min(wanted.micro_batch, wanted.batch),
                            footprint=footprint._asdict(), process_bytes=process_bytes,
-                           shares_openings=bool(footprint.has_rows) and wanted.micro_batch != 1)
+                           shares_openings=footprint.opening > 0 and wanted.micro_batch != 1)
 
 
 def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Choice:

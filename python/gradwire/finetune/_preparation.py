@@ -78,12 +78,14 @@ class Preparation:
         if earlier and args.batch not in (None, earlier.batch):
             raise InputError(f"the unfinished run's batch is {earlier.batch}, not {args.batch}; leave out --batch to "
                              "resume it, or change --out")
-        batch = earlier.batch if earlier else args.batch or default_batch(len(self._training))
+        # A command that gives its steps or its rate was written for a certain batch.
+        usual = SMALLEST_BATCH if args.batch or args.steps or args.lr else default_batch(len(self._training))
+        batch = earlier.batch if earlier else args.batch or usual
         wanted = Settings(
             samples=args.steps * batch if args.steps else args.epochs * len(self._training),
             batch=batch,
             micro_batch=args.micro_batch or 1,
-            lr=args.lr or default_rate(SMALLEST_BATCH if args.batch else batch, trains_all=args.full),
+            lr=args.lr or default_rate(usual, trains_all=args.full),
             rank=0 if args.full else args.rank,
             precision="float32" if args.full else args.precision or "auto",
             split=args.split)

@@ -48,7 +48,8 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> str:
 
     # A fake tensor has no values to select the targets by.
     all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
-    with fake_tensors(), observe_operations(observe), all_targets, mock.patch.object(_whole, "takes_rows"):
+    unchecked = mock.patch.object(_whole, "checked_row_tokens")
+    with fake_tensors(), observe_operations(observe), all_targets, unchecked:
         whole = _whole.WholeModel(model, method, planner)
         held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
         for tensor in whole.parameters:  # as after an earlier pass

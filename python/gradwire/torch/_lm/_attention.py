@@ -26,7 +26,7 @@ _MASK_ALIGNMENT = 16  # of a mask's lines, without which a GPU pads a copy in ev
 class _Span(NamedTuple):
     length: int
     opening: Tensor | None  # the indices of the earlier tokens of the row that it sees
-    mask: Tensor | None  # (1, 1, length, opening + length), which is added to the scores; None for causal attention
+    mask: Tensor | None  # (1, 1, length, keys and padding), which is added to the scores; None for causal attention
 
 
 class _Spans(NamedTuple):
@@ -45,6 +45,7 @@ class Row:
     def __init__(self, positions: Tensor, device: torch.device, dtype: torch.dtype) -> None:
         """`positions` are on the host. Attention will run on `device`, in `dtype`."""
         self._positions, self._dtype = positions[0].tolist(), dtype
+        self.is_used = False  # whether the model has asked for its spans
         length = len(self._positions)
         self._ends = [length] * length  # for each token, the first later one that does not see it
         openings: dict[int, list[int]] = {0: []}  # by the index at which a sample starts
@@ -60,8 +61,8 @@ class Row:
         span_tokens = _CPU_SPAN_TOKENS if device.type == "cpu" else _GPU_SPAN_TOKENS
         starts = [0]
         for start, stop in itertools.pairwise([*openings, length]):
-            # Each span copies the keys of its opening, so a long opening gets long spans.
-            if start and stop - starts[-1] > max(span_tokens, 2 * len(openings[start])):
+            # A span copies the keys of its opening, so one with a long opening is long too.
+            if start and stop - starts[-1] > max(span_tokens, len(openings[starts[-1]])):
                 starts.append(start)
         self._cuts = [(start, stop, openings[start]) for start, stop in itertools.pairwise([*starts, length])]
 
@@ -79,6 +80,7 @@ class Row:
     def spans(self, rule: Callable[..., Tensor], causal_len: float, device: torch.device) -> _Spans:
         """`rule` is a mask function of transformers. For fewer than `causal_len` tokens, it is merely causal."""
         positions, ends = torch.tensor([self._positions, self._ends]).to(device)
+        self.is_used = True
         zero, spans = positions.new_zeros(1, 1), []
         for start, stop, opening in self._cuts:
             length = stop - start
@@ -91,8 +93,9 @@ class Row:
             is_in_sample = (keys <= queries) & (queries < ends[keys])
             sees = is_in_sample & rule(zero, zero, positions[queries], positions[keys][None])
             line_len = math.ceil(len(keys) / _MASK_ALIGNMENT) * _MASK_ALIGNMENT
-            mask = torch.zeros(1, 1, length, line_len, dtype=self._dtype, device=device)[..., :len(keys)]
-            spans.append(_Span(length, keys[:len(opening)] if opening else None, mask.masked_fill_(~sees, -math.inf)))
+            mask = torch.zeros(1, 1, length, line_len, dtype=self._dtype, device=device)
+            mask[..., :len(keys)].masked_fill_(~sees, -math.inf)
+            spans.append(_Span(length, keys[:len(opening)] if opening else None, mask))
         return _Spans(spans)
 
 
@@ -134,13 +137,14 @@ def _attention(plain: Callable[..., Any], module: Any, query: Tensor, key: Tenso
     spans, outputs = attention_mask.spans, []
     queries = query.split([span.length for span in spans], 2)
     for span, *states in zip(spans, queries, _seen_by(spans, key), _seen_by(spans, value), strict=True):
-        if query.is_cpu and span.mask is not None:  # transformers would repeat the heads, which a CPU does not need
+        mask = None if span.mask is None else span.mask[..., :states[1].shape[2]]
+        if query.is_cpu and mask is not None:  # transformers would repeat the heads, which a CPU does not need
             output = functional.scaled_dot_product_attention(
-                *states, attn_mask=span.mask, dropout_p=options.get("dropout", 0.0), scale=options.get("scaling"),
+                *states, attn_mask=mask, dropout_p=options.get("dropout", 0.0), scale=options.get("scaling"),
                 enable_gqa=True)
             outputs.append(output.transpose(1, 2))
         else:
-            outputs.append(plain(module, *states, span.mask, *arguments, **options)[0])
+            outputs.append(plain(module, *states, mask, *arguments, **options)[0])
     return (torch.cat(outputs, 1) if len(outputs) > 1 else outputs[0].contiguous()), None
 
 

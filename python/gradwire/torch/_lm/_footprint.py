@@ -24,7 +24,7 @@ from ._attention import Row
 from ._forward import Forward, wrapped
 from ._fused import fuse
 from ._language import Checkpoint, LanguageModel
-from ._row_check import why_no_rows
+from ._row_check import longest_row, why_no_rows
 from ._rows import costly_positions
 from ._weights import Role, Storage, own_tensors, replace_tensors
 
@@ -184,4 +184,4 @@ def measure_footprint(config: Any, lora: Any, tokens: int, opening: int = 0) -> 
     return Footprint(**counts, active=_active_weights(model, text_config), file_itemsize=files_dtype(config).itemsize,
                      vocabulary=vocabulary, width=width, blocks=len(model.blocks), tokens=tokens,
                      kept_16=kept_16, peak_16=peak_16, kept_32=kept_32, peak_32=peak_32,
-                     has_rows=int(has_rows), opening=opening if has_rows else 0)
+                     has_rows=int(has_rows), opening=opening if has_rows and opening < longest_row(config) else 0)

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: MIT
 """The GPU kernels that transformers takes from the hub by default, as for norms, rotary positions and Mamba.
 
-transformers' own list names them, and never a model's config. They are first compared with PyTorch's operations on a
+transformers' own list names them, and never a model's config. Each is first compared with PyTorch's operations on a
 mock-up, so one that cannot be fetched, does not compile or is wrong costs only its speed.
 """
 import contextlib
+import copy
 import logging
 import os
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ import torch
 from torch import Tensor
 
 from .._common._console import log
+from .._common._randomness import Generators
 from ._arithmetic import Arithmetic
 from ._mock_up import MockUp, ordinary_tokens
 
@@ -46,62 +48,83 @@ def _results(mock_up: MockUp, device: torch.device, dtype: torch.dtype) -> list[
     embedded: list[Tensor] = []
     embedding = mock_up.model.get_input_embeddings()
     hook = embedding.register_forward_hook(lambda _module, _tokens, output: embedded.append(output.requires_grad_()))
-    with hook, torch.enable_grad():
+    generators = Generators([device])
+    with hook, torch.enable_grad(), contextlib.ExitStack() as cleanup:
+        generators.seed(0)  # for dropout
+        cleanup.callback(generators.restore)
         with Arithmetic(dtype).autocast(device):
             *outputs, _logits = mock_up.run(ordinary_tokens(mock_up.model.config, _TOKENS)[None].to(device))
         gradient, = torch.autograd.grad(outputs[-1].float().square().sum(), embedded[0])
     return [tensor.detach().float() for tensor in (*outputs, gradient)]
 
 
+def _reason(error: BaseException) -> str:
+    return " ".join(str(error).split())[:200] or type(error).__name__
+
+
+def _mock_up_of(config: Any, device: torch.device) -> MockUp:
+    """Mamba takes further kernels in training. Without them, it pads to whole chunks, which can take gigabytes."""
+    config = copy.deepcopy(config)
+    fields = vars(config.get_text_config())
+    fields.update({name: _TOKENS for name in ("chunk_size", "mamba_chunk_size") if name in fields})
+    mock_up = MockUp(config, device)
+    mock_up.model.train()
+    return mock_up
+
+
 class Kernels:
     def __init__(self, base: Any, config: Any, device: torch.device, dtype: torch.dtype) -> None:
         """Fetches and checks them. Only versions of transformers that use kernels by default can reset them."""
         self._base, self._platform = base, _PLATFORMS.get(device.type)
-        self.are_usable = False
+        self._usable: dict[str, Any] = {}  # by the name of the layer
         if not self._platform or not hasattr(base, "reset_kernels"):
             return
         try:
-            self._check(MockUp(config, device), device, dtype)
-            self.are_usable = True
-        except Exception as error:  # noqa: BLE001  (downloads, compilers and drivers fail in many ways)
-            log(f"computing without transformers' optional kernels: {' '.join(str(error).split()):.200}")
+            self._find_usable(_mock_up_of(config, device), device, dtype)
+        except Exception as error:  # noqa: BLE001
+            self._usable = {}
+            log(f"computing without transformers' optional kernels: {_reason(error)}")
 
-    def _kernelize(self, model: Any) -> None:
-        """The model's own method would fetch further kernels whenever it changes to evaluation."""
-        from kernels import KernelizeFallback, Mode, kernelize
+    def _kernelize(self, model: Any, mapping: dict[str, Any]) -> None:
+        """The model's own methods take the platform from its first weight, and fetch more kernels for evaluation."""
+        from kernels import KernelizeFallback, Mode, kernelize, use_kernel_mapping
 
         logging.getLogger("kernels").setLevel(logging.ERROR)  # it warns of each layer that has no kernel
-        kernelize(model, mode=Mode.TRAINING, device=self._platform, use_fallback=KernelizeFallback.ALL)
+        with use_kernel_mapping(mapping, inherit_mapping=False):
+            kernelize(model, mode=Mode.TRAINING, device=self._platform, use_fallback=KernelizeFallback.ALL)
 
-    def _check(self, mock_up: MockUp, device: torch.device, dtype: torch.dtype) -> None:
-        from transformers.integrations.hub_kernels import register_kernel_mapping_transformers
+    def _find_usable(self, mock_up: MockUp, device: torch.device, dtype: torch.dtype) -> None:
+        from transformers.integrations import hub_kernels
 
-        register_kernel_mapping_transformers()  # which refuses if USE_HUB_KERNELS is 0
-        plain = _results(mock_up, device, dtype)
+        hub_kernels.register_kernel_mapping_transformers()  # which refuses if USE_HUB_KERNELS is 0
+        plain, reasons = _results(mock_up, device, dtype), {}
         with _hub_access():
-            self._kernelize(mock_up.model)
-        for found, expected in zip(_results(mock_up, device, dtype), plain, strict=True):
-            if not (found - expected).norm() <= _TOLERANCE * expected.norm():
-                raise ValueError("their results differ from PyTorch's")
-        self._kernelize(mock_up.model)  # `turn_on` must work offline
+            for name, kernel in hub_kernels.get_kernel_mapping_transformers().items():
+                try:
+                    self._kernelize(mock_up.model, {**self._usable, name: kernel})
+                    pairs = zip(_results(mock_up, device, dtype), plain, strict=True)
+                    if not all((found - expected).norm() <= _TOLERANCE * expected.norm() for found, expected in pairs):
+                        raise ValueError("its results differ from PyTorch's")
+                    self._usable[name] = kernel
+                except Exception as error:  # noqa: BLE001  (downloads, compilers and drivers fail in many ways)
+                    reasons[name] = _reason(error)
+        self._kernelize(mock_up.model, self._usable)  # `turn_on` must work offline
+        if reasons:
+            log(f"computing without the optional kernels for {', '.join(reasons)}: {next(iter(reasons.values()))}")
 
     def turn_on(self) -> None:
-        if self.are_usable:
-            self._kernelize(self._base)
+        if self._usable:
+            self._kernelize(self._base, self._usable)
 
     def turn_off(self) -> None:
-        """The model's own method takes the platform from the first weight, which may not be on the device."""
-        if self.are_usable:
-            from kernels import use_kernel_mapping
-
-            with use_kernel_mapping({}, inherit_mapping=False):
-                self._kernelize(self._base)
+        if self._usable:
+            self._kernelize(self._base, {})
 
     def give_up(self, error: BaseException) -> bool:
         """Call it after a failed pass. Returns whether they were in use, so that repeating the pass may help."""
-        if not self.are_usable:
+        if not self._usable:
             return False
         self.turn_off()
-        self.are_usable = False
-        log(f"repeating the work without transformers' optional kernels, after {type(error).__name__}: {error!s:.200}")
+        self._usable = {}
+        log(f"repeating the work without transformers' optional kernels, after this error: {_reason(error)}")
         return True

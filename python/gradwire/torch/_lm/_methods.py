@@ -85,7 +85,7 @@ class Planner(NamedTuple):
         kept, peak = (sizes.kept_16, sizes.peak_16) if itemsize == 2 else (sizes.kept_32, sizes.peak_32)
         all_kept, in_block = samples * kept, samples * peak
         if sizes.has_rows and not self.is_cpu:  # under a mask, keys and values are repeated for each head
-            repeated = 2 * itemsize * method.tokens * sizes.width
+            repeated = 2 * itemsize * (method.tokens + sizes.opening) * sizes.width
             all_kept, in_block = all_kept + sizes.blocks * repeated, in_block + repeated
         in_head = 4 * _LOGIT_COPIES * sizes.vocabulary * min(method.tokens, piece_len(sizes.vocabulary))
         in_head += 4 * 4 * method.tokens * sizes.width  # the last norm's tensors, the targets' and their gradient
@@ -152,7 +152,9 @@ class Planner(NamedTuple):
         busy_tokens = next((tokens for tokens in lengths if tokens <= opening + _BUSY_TOKENS), lengths[-1])
         # Rows that are mostly their opening waste more time than recomputing does.
         useful = [tokens for tokens in lengths if tokens >= min(2 * opening, busy_tokens)]
-        methods = [Method(dtype, is_narrow, tokens) for is_narrow in self._storages(dtype) for tokens in useful]
+        # So do passes that leave a GPU mostly idle.
+        fast = [tokens for tokens in useful if self.is_cpu or tokens >= min(_BUSY_TOKENS // 2, busy_tokens)]
+        methods = [Method(dtype, is_narrow, tokens) for is_narrow in self._storages(dtype) for tokens in fast]
         methods.append(methods[-1]._replace(offloads_tables=self.footprint.tables > 0))
         if self.is_cpu:  # it reads a mapped file in place, so streaming costs less than recomputing
             methods += self._streaming(methods[-1])

@@ -15,7 +15,7 @@ from torch import Tensor
 
 from ._loss import IGNORED
 
-ROW_TOKENS_MAX = 8000  # beyond 8,191, Llama 4 scales attention by a token's index instead of its position
+ROW_TOKENS_MAX = 16384  # a mask grows with the square of that
 _PASS_TOKENS = 64  # take about as long as starting a further pass does
 _SCORES_PER_WIDTH = 4  # a token in the layers costs about as much as this many masked scores, times the model's width
 
@@ -62,7 +62,7 @@ def costly_positions(tokens: int, longest: int) -> Tensor | None:
 
 
 class Arrangement(NamedTuple):
-    has_rows: bool  # otherwise samples are grouped by length
+    row_tokens: int  # the most with which a row is exact for the model. If 0, samples are grouped by length
     width: int  # of the model's hidden state
     tokens_max: int  # of a pass, with padding. A longer sample goes alone
     samples_max: float = math.inf
@@ -82,7 +82,7 @@ class Arrangement(NamedTuple):
         for sample in others:
             shared = self._shared_len(row[-1], sample)
             tokens += len(sample.inputs) - shared
-            if tokens <= min(self.tokens_max, ROW_TOKENS_MAX) and len(row) < self.samples_max:
+            if tokens <= min(self.tokens_max, self.row_tokens) and len(row) < self.samples_max:
                 row.append(sample._replace(shared=shared))
             else:
                 yield _row(row)
@@ -101,7 +101,7 @@ class Arrangement(NamedTuple):
             yield Pass(inputs[chosen, :longest], targets[chosen, :longest], samples=len(chosen))
 
     def passes(self, batch: Pair) -> list[Pass]:
-        return list(self._rows(batch) if self.has_rows else self._groups(batch))
+        return list(self._rows(batch) if self.row_tokens else self._groups(batch))
 
     def pipeline_passes(self, batch: Pair, stages: int) -> list[Pass]:
         """Shorter passes fill a pipeline sooner, but repeat the opening more often."""

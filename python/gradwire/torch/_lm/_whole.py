@@ -22,7 +22,7 @@ from ._kernels import Kernels
 from ._language import LanguageModel
 from ._loss import IGNORED, loss_in_pieces, with_targets
 from ._methods import Method, Planner
-from ._row_check import takes_rows
+from ._row_check import checked_row_tokens
 from ._rows import Arrangement, Pair, Pass
 from ._weights import Role, Storage
 
@@ -38,14 +38,14 @@ class WholeModel:
         self._forward = Forward(model, self.arithmetic)
         self._vocabulary = model.config.get_text_config().vocab_size
         self._is_placed = self._has_moved = planner is None
-        self._arrangement = Arrangement(False, 0, method.tokens)
+        self._arrangement = Arrangement(0, 0, method.tokens)
         self._kernels: Kernels | None = None
         if planner:
             fuse(model.base)
             self._kernels = Kernels(model.base, model.config, model.device, method.dtype)
             self._kernels.turn_on()
             # The footprint's answer is for the host's version of transformers.
-            self._arrangement = Arrangement(takes_rows(model.config), planner.footprint.width, method.tokens,
+            self._arrangement = Arrangement(checked_row_tokens(model.config), planner.footprint.width, method.tokens,
                                             planner.micro_batch)
         self._attempt(lambda: None)
         self.parameters = [tensor for tensor in model.module.parameters() if tensor.requires_grad]

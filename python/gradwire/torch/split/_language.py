@@ -23,7 +23,7 @@ from .._lm._fused import fuse
 from .._lm._kernels import Kernels
 from .._lm._language import Checkpoint, LanguageModel
 from .._lm._quantized import NF4, quantized_bytes
-from .._lm._row_check import takes_rows
+from .._lm._row_check import checked_row_tokens
 from .._lm._rows import Arrangement
 from .._lm._weights import Storage
 from ._model import Batch, Model, moved
@@ -112,7 +112,7 @@ class LanguageChain(Model):
         """Turns on rows, fused products and kernels, which round differently. Samples must be pairs of tokens."""
         fuse(self._base)
         width = self._base.get_input_embeddings().weight.shape[1]
-        self.arrangement = Arrangement(takes_rows(self._config), width, 0, samples_max)
+        self.arrangement = Arrangement(checked_row_tokens(self._config), width, 0, samples_max)
         self.kernels = Kernels(self._base, self._config, self.weights.device, self.arithmetic.dtype)
 
     def _described_spec(self, name: str) -> Spec:

@@ -137,12 +137,12 @@ class Training:
         with group.together(), seeded(work.device):
             if not self.is_admitted:
                 largest = largest or model.unpack(work.samples.fetch(list(range(count))))
-                has_rows = model.arrangement and model.arrangement.has_rows
+                has_rows = model.arrangement and model.arrangement.row_tokens
                 self._placement.profile(as_costly_row(largest) if has_rows else largest)
         if model.arrangement:  # all ranks must be able to compute it, within the memory that each has planned for
-            has_rows = all(group.gather(model.arrangement.has_rows))
+            row_tokens = min(group.gather(model.arrangement.row_tokens))
             tokens_max = min(group.gather(self._placement.traces[0].inputs.numel()))
-            model.arrangement = model.arrangement._replace(has_rows=has_rows, tokens_max=tokens_max)
+            model.arrangement = model.arrangement._replace(row_tokens=row_tokens, tokens_max=tokens_max)
         self.is_admitted = True
 
     def _adopt(self, plan: Plan) -> None:
