@@ -157,7 +157,7 @@ class Rows(Engines):
         rotary = {"rope_type": "longrope", "rope_theta": 1e4, "short_factor": [1.0] * 8, "long_factor": [9.0] * 8}
         FAMILIES["phi3"] = {**TEXT, "rope_parameters": rotary}
         self.assertLess(self.check_whole(saved("phi3", original_max_position_embeddings=16)), ALL_TOKENS)
-        self.assertLess(self.check_whole(saved("llama4_text", floor_scale=16)), ALL_TOKENS)
+        self.assertLess(self.check_whole(saved("llama4_text", floor_scale=18)), ALL_TOKENS)
 
     def test_a_hybrid_is_grouped_by_length(self):
         self.assertGreater(self.check_whole(saved("lfm2")), ALL_TOKENS)

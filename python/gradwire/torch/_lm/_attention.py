@@ -136,15 +136,16 @@ def _attention(plain: Callable[..., Any], module: Any, query: Tensor, key: Tenso
         return plain(module, query, key, value, attention_mask, *arguments, **options)
     spans, outputs = attention_mask.spans, []
     queries = query.split([span.length for span in spans], 2)
-    for span, *states in zip(spans, queries, _seen_by(spans, key), _seen_by(spans, value), strict=True):
-        mask = None if span.mask is None else span.mask[..., :states[1].shape[2]]
+    keys, values = _seen_by(spans, key), _seen_by(spans, value)
+    for span, own_query, own_key, own_value in zip(spans, queries, keys, values, strict=True):
+        mask = None if span.mask is None else span.mask[..., :own_key.shape[2]]
         if query.is_cpu and mask is not None:  # transformers would repeat the heads, which a CPU does not need
             output = functional.scaled_dot_product_attention(
-                *states, attn_mask=mask, dropout_p=options.get("dropout", 0.0), scale=options.get("scaling"),
+                own_query, own_key, own_value, mask, options.get("dropout", 0.0), scale=options.get("scaling"),
                 enable_gqa=True)
             outputs.append(output.transpose(1, 2))
         else:
-            outputs.append(plain(module, *states, mask, *arguments, **options)[0])
+            outputs.append(plain(module, own_query, own_key, own_value, mask, *arguments, **options)[0])
     return (torch.cat(outputs, 1) if len(outputs) > 1 else outputs[0].contiguous()), None
 
 

@@ -114,6 +114,7 @@ def _is_plain_gated(module: Any) -> bool:
 
 def fuse(model: nn.Module) -> None:
     """Changes the modules that it recognizes, and leaves the others to PEFT."""
+    module: Any
     for module in model.modules():
         if _is_plain_gated(module):
             module.__class__ = with_forward(module.__class__, _gated)
