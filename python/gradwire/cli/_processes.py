@@ -159,7 +159,7 @@ class Members:
         if self._late_time and time.monotonic() > self._late_time:
             for index, process in enumerate(self.all):
                 if self._processes.poll(process) is None and not self._marker(index).exists():
-                    log("the run has finished before this member could take part")
+                    log("the run has finished while this member was not taking part")
                     self._processes.kill(process)
                     self._late.append(process)
         return [STOPPED if process in self._stopped else self._processes.poll(process)

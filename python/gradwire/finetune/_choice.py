@@ -259,8 +259,9 @@ def explain(choice: Choice, task: Task) -> str:
         return choice.reason
     usable = _usable(settings, task)
     trained = f"LoRA of rank {settings.rank}" if settings.rank else "all weights"
+    short_step = f" (the last has {rest})" if (rest := settings.samples % settings.batch) else ""
     parts = [f"{trained} ({settings.footprint['trainable']:,} values)",
-             f"{counted(settings.steps, 'step')} of {counted(settings.batch, 'sample')}",
+             f"{counted(settings.steps, 'step')} of {counted(settings.batch, 'sample')}{short_step}",
              f"learning rate {settings.lr:.2g}"]
     if settings.micro_batch_max:
         parts.append(f"micro-batch {settings.micro_batch_max}")
@@ -271,7 +272,7 @@ def explain(choice: Choice, task: Task) -> str:
         parts.append(f"{duration} at this machine's speed" if len(usable) > 1 else duration)
     lines = [f"{'Split' if settings.split else 'Elastic'} on {counted(len(usable), 'device')}: {choice.reason}",
              ", ".join(parts)]
-    if opening := settings.footprint["opening"]:
+    if (opening := settings.footprint["opening"]) >= task.mean_len / 10:
         lines.append(f"about {opening:,} of a sample's {task.mean_len:,.0f} tokens are a common opening")
     if settings.precision == "nf4":
         name = "as in its files" if is_quantized(task.config) else "nf4"

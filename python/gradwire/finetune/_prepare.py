@@ -276,7 +276,9 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
         held = f"{validation} held out"
     elif available := len(writer.spans) // 2 - count:
         training, validation = _use_own_validation(writer, directory, reading.validation, count)
-        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with (--validation)"
+        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with"
+        if validation < available:
+            held += " (--validation)"
     else:
         raise InputError("; ".join([f"{_name_of(validation_paths)} has no usable record to validate with", *warnings]))
 

@@ -11,7 +11,7 @@ from ._methods import Method
 
 TYPICAL_GPU_FLOPS = 2e13  # that a consumer card reaches in training, for plans about devices that are not here
 _COPY_BYTES_PER_S = 6e9  # from pageable memory to a GPU
-_PRODUCT_SHARE = 0.55  # of a step's time that goes to matrix products
+_PRODUCT_SHARE = 0.65  # of a step's time that goes to matrix products
 _SIDES = (256, 512, 1024, 2048)
 _LONG_ENOUGH_S = 0.003
 
