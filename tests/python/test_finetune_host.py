@@ -247,6 +247,21 @@ class Preparing(Case):
         self.assertIn("resuming", self.command("base chats.jsonl --micro-batch 1 --split --frozen-bf16 --memory 1G", 0))
         self.assertEqual(self.earlier.micro_batch, 4)
 
+    def test_the_batch_follows_the_data_unless_the_command_assumes_one_and_a_run_keeps_it(self):
+        def chosen():
+            settings = json.loads(Path("out/.gradwire/job/settings.json").read_text())
+            return settings["batch"], settings["lr"]
+
+        with mock.patch.object(_preparation, "default_batch", return_value=32):
+            for option, batch in (("--steps 5", 8), ("--lr 5e-4", 8), ("--batch 64", 64)):
+                self.command(f"base chats.jsonl {option}", 4, {})
+                self.assertEqual(chosen(), (batch, 5e-4))
+            self.stop_after_steps("base chats.jsonl")
+        self.assertEqual(chosen(), (32, 1e-3))
+        self.assertIn("batch is 32, not 8", self.command("base chats.jsonl --batch 8", 2))
+        self.assertIn("resuming", self.command("base chats.jsonl", 0))
+        self.assertEqual((self.earlier.batch, self.earlier.lr), (32, 1e-3))
+
     def test_a_killed_host_does_not_wait_for_its_machines_again(self):
         self.command("base chats.jsonl", 4, {"coordinator/group.id": "", "coordinator/events.log": "plan step=1\n"})
         with mock.patch("time.sleep", side_effect=AssertionError):
