@@ -104,7 +104,7 @@ class Arranging(Case):
         self.assertEqual(planner.methods()[-1].tokens, 2100)
 
     def test_the_default_batch_and_rate_grow_with_the_data(self):
-        self.assertEqual(list(map(default_batch, (1, 1439, 1440, 2880, 10**7))), [8, 8, 16, 32, 32])
+        self.assertEqual(list(map(default_batch, (1, 15999, 16000, 32000, 10**7))), [8, 8, 16, 32, 32])
         self.assertEqual([default_rate(batch, trains_all=False) for batch in (8, 32)], [5e-4, 1e-3])
 
 

@@ -15,7 +15,7 @@ _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
 _LARGEST_BATCH = 32  # which eight machines can divide evenly
-_EPOCH_STEPS_MIN = 90  # that a larger batch must leave
+_EPOCH_STEPS_MIN = 1000  # that a larger batch must leave. With about 100, it costs loss
 _LR_LORA, _LR_FULL = 5e-4, 5e-5
 
 
