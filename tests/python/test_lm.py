@@ -75,7 +75,7 @@ class Methods(LoggedCase):
             peaks.append(standin.peak() - before + state_bytes)
             self.assertTrue(1 <= planner.tensor_bytes(method) / peaks[-1] < 1.7, (method, peaks))
             self.addCleanup(id, whole)  # so that it is not freed during the next measurement
-        self.assertEqual(len(peaks), 4)
+        self.assertEqual(len(peaks), 5)
         self.assertEqual(peaks, sorted(set(peaks), reverse=True))
 
     @mock.patch.multiple(_loss, _LOGITS_MAX=1, _TOKENS_MIN=8)
