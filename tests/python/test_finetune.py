@@ -565,7 +565,7 @@ class Command(Case):
         self.check_report(report, load("base"), adapted, load("out/model"))
         self.assertEqual(load("out/model").generation_config.eos_token_id, [1, 0])
         self.assertEqual(adapted.peft_config["default"].base_model_name_or_path, os.path.abspath("base"))
-        self.assertRegex(Path(sys.stderr.name).read_text(), r"needs about .*\n.*micro-batch \d, about \d+ ")
+        self.assertRegex(Path(sys.stderr.name).read_text(), r"needs about .*\n.*learning rate 0.02, about \d+ ")
         self.assertIn(f"validation loss {report['after']['loss']:.4f} (before", Path("host.txt").read_text())
 
     def train_alone(self, model, memory="", **options):
