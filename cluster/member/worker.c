@@ -58,6 +58,7 @@ struct worker {
     uint64_t stop_at;              /* after a signal: when it exits at the latest; 0: no signal */
     uint64_t ended_run_id;         /* that it will not join again; 0: none */
     char refusal[ACTION_TEXT_MAX]; /* the last one since it was a member; "": none */
+    bool is_refused;               /* a refusal has ended its part in a run */
 
     struct dialer dialer;
     struct uplink uplink;
@@ -285,6 +286,7 @@ static void on_time(struct worker *worker)
                 (unsigned long long)(worker->config->wait_ns / second_ns));
     if (known->count == 0 && known->why[0])
         text_append(text, sizeof text, " (%s)", known->why);
+    worker->is_refused = worker->refusal[0] != '\0';
     worker_leave(worker, WORKER_NOT_STARTED, worker->refusal[0] ? worker->refusal : text);
 }
 
@@ -314,7 +316,8 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
 
     text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->dialer.addr_text,
                 problem ? problem : "it accepts no more connections");
-    if (problem && !worker->has_connected)
+    worker->is_refused = problem && !worker->has_connected;
+    if (worker->is_refused)
         worker_leave(worker, WORKER_NOT_STARTED, text);
     else if (strcmp(text, worker->refusal) != 0)
         actions_event(worker->uplink.out, EVENT_NOTE, "%s; retrying (Ctrl-C to quit)", text);
@@ -528,7 +531,8 @@ static void on_refuse(struct worker *worker, const struct input *input)
         return;
     text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
                 worker->dialer.addr_text, reason);
-    if (for_good && !holds_work)
+    worker->is_refused = for_good && !holds_work;
+    if (worker->is_refused)
         end_run(worker, input->head.run_id, WORKER_NOT_STARTED, worker->refusal);
     else
         worker_give_up(worker, worker->refusal);
@@ -783,4 +787,9 @@ struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns)
 struct peering *worker_peering(struct worker *worker)
 {
     return &worker->peering;
+}
+
+bool worker_is_refused(const struct worker *worker)
+{
+    return worker->is_refused;
 }

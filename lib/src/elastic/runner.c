@@ -155,8 +155,7 @@ void runner_deliver_lines(struct runner *runner)
 
 bool runner_is_refused(const struct runner *runner)
 {
-    return runner->exit_code == WORKER_NOT_STARTED &&
-           strncmp(runner->exit_text, "refused", strlen("refused")) == 0;
+    return runner->exit_code == WORKER_NOT_STARTED && worker_is_refused(runner->worker);
 }
 
 void runner_close(struct runner *runner)
