@@ -59,7 +59,7 @@ static void log_event(struct group_run *run, const struct event *event)
     rundir_event(&run->dir, event->text);
     monitor_event(run->monitor, event);
     if (event_types[event->kind].printed != PRINTED_NEVER)
-        progress_say(&run->progress, event->text);
+        progress_event(&run->progress, event_types[event->kind].name, event->text);
 }
 
 static void check_stored(struct group_run *run, bool is_stored)

@@ -27,12 +27,19 @@ static void end_line(struct progress *progress)
 
 void progress_say(struct progress *progress, const char *text)
 {
+    progress_event(progress, "", text);
+}
+
+void progress_event(struct progress *progress, const char *kind, const char *text)
+{
     end_line(progress);
     if (progress->json) {
         struct json_writer json;
 
         json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
         json_write_text(&json, "note", text);
+        if (kind[0])
+            json_write_text(&json, "event", kind);
         json_write_end(&json);
     } else {
         fprintf(stderr, "%s\n", text);

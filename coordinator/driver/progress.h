@@ -30,4 +30,7 @@ void progress_record(struct progress *progress, const struct record *record, uin
 /* A line of its own: warnings, losses, the end. */
 void progress_say(struct progress *progress, const char *text);
 
+/* The same.  JSON also gets the kind, so that a program can select notes without reading them. */
+void progress_event(struct progress *progress, const char *kind, const char *text);
+
 #endif

@@ -90,5 +90,5 @@ void dashboard_announce(const struct http *http, bool json)
 
     text_format(line, sizeof line, "dashboard at http://%s/", http_address(http));
     progress_init(&progress, json, 0, 0);
-    progress_say(&progress, line);
+    progress_event(&progress, "dashboard", line);
 }
