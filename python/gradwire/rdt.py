@@ -15,9 +15,14 @@ from ._native import library
 from ._waiting import slices
 from .errors import Error, InputError, PeerError, Timeout
 
+
+class _Refused(PeerError):
+    """The peer has answered, and does not accept the connection or the message."""
+
+
 _EMSGSIZE, _ETIMEDOUT, _ECLOSED = -5, -12, -13
 _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: InputError, -9: PeerError,
-                                   -10: PeerError, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError}
+                                   -10: _Refused, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError}
 _TEXT_MAX = 256
 _LINGER_S = 5
 _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips

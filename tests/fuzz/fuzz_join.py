@@ -23,6 +23,9 @@ MESSAGES = [
     {"type": "model", "files": FILES},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
     {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2]},
+    {"type": "declined", "reason": "no"},
+    {"type": "failed", "code": 1, "output": ["a", "b"]},
+    {"type": "saver", "text": "m"},
     {"type": "exited", "code": 0, "has_finished": True, "files": FILES},
 ]
 PARTS = ["", "/", "..", ".", "a", "d", "t.py", "\0", "\x1b", "\n", "\ud800", "\u202e", "\\", "x" * 300, "-c"]

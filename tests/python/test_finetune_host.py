@@ -263,16 +263,16 @@ class Preparing(Case):
         self.assertEqual((self.earlier.batch, self.earlier.lr), (32, 1e-3))
 
     def test_a_killed_host_does_not_wait_for_its_machines_again(self):
-        self.command("base chats.jsonl", 4, {"coordinator/group.id": "", "coordinator/events.log": "plan step=1\n"})
+        self.command("base chats.jsonl", 4, {"coordinator/group.id": "", "coordinator/group.step": "1 a 8 1 0 pc\n"})
         with mock.patch("time.sleep", side_effect=AssertionError):
             self.command("base chats.jsonl --nodes 2", 0)
 
     def test_only_a_run_with_steps_blocks_a_different_one(self):
-        without_steps = {"coordinator/events.log": "run id=1\nplan step=0\n", ".gradwire/job/state/before.json": ""}
+        without_steps = {"coordinator/status.json": '{"step": 0}', ".gradwire/job/state/before.json": ""}
         self.command("base chats.jsonl --lr 0.1", 4, without_steps)
         self.command("base chats.jsonl --lr 0.1", 4, {})
         self.assertIsNone(self.earlier)
-        for trace in ({"coordinator/events.log": without_steps["coordinator/events.log"] + "end code=4 step=3\n"},
+        for trace in ({"coordinator/status.json": '{"step": 3}'},
                       {"coordinator/group.step": "01 ab 08 01 00 name\n"},
                       {".gradwire/job/state/step-5-0123abcd/manifest.json": ""}):
             with self.subTest(trace):
@@ -303,7 +303,7 @@ class Processes(Case):
         peak_kib = int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{host.process.pid}/status").read_text())[1])
         print(f"the host's command has taken {peak_kib / 1024:.0f} MiB")
         self.assertLess(peak_kib, 100 << 10)
-        wait_until(lambda: len(self.processes("host")) == 3)  # with its keeper and the coordinator
+        wait_until(lambda: len(self.processes("host")) == 4)  # with its keeper, its relay and the coordinator
 
         small.expect(2, "cannot help", "Raise --memory")
         self.assertNotIn("the job has", small.log())

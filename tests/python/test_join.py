@@ -40,7 +40,7 @@ SAVING = """
 import os, pathlib, sys, time
 if "GRADWIRE_IS_HOST" in os.environ:
     root = pathlib.Path(os.environ["TEST_ROOT"])
-    pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).touch()
+    pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).write_text("main" if "SAVED" in os.environ else "other")
     if os.environ["GRADWIRE_IS_HOST"] == "1":
         with (root / "starts").open("a") as starts:
             starts.write("x")
@@ -237,7 +237,7 @@ class CommandTest(JoinCase):
         saved = {path.name: path.read_text() for path in self.root.glob("host/out/from-*/saved/*")}
         self.assertEqual(saved, {"by3": "--lr \x1b[31m", "by5": "--lr \x1b[31m"})
         self.write({"end": ""})
-        host.expect(0)
+        host.expect(0, "cannot take part. It says:\n  | nothing was run\n", "--max-size is 1.0 KiB")
         self.start("b", "join", "--wait", 0, ticket).expect(3, "no answer from", "The run has finished", "firewall")
         self.start("host", "join", ticket).expect(0, "has finished")
         (self.root / "host/end").unlink()
@@ -361,6 +361,7 @@ class ResultTest(JoinCase):
         (self.out / directory).symlink_to(self.root / "outside")
         self.assertRaisesRegex(PeerError, f"no result has arrived from {self.name};", self.attempt, kind, "first")
         self.joiner.expect(3, "symbolic link", "stays in")
+        self.assertNotIn("has stored", self.joiner.log())
         self.assertEqual(os.listdir(self.root / "outside"), ["kept"])
         (self.out / directory).unlink()
 
@@ -376,7 +377,7 @@ class ResultTest(JoinCase):
         self.fail_to_store("run", f"from-{self.name}")
         self.deliver_again("run", f"from-{self.name}")
         job = next(self.root.glob("a/.cache/**/job"))
-        self.joiner.expect(0, f"stays in {job}")
+        self.joiner.expect(0, f"stays in {job}", "the host has stored 2 files")
         self.assertEqual({str(path.relative_to(job)) for path in job.rglob("*") if path.is_file()},
                          {"out", "files/.hidden/x", "files/d/step-1.pt"})
 
@@ -388,7 +389,7 @@ class ResultTest(JoinCase):
     def test_a_joiner_delivers_before_it_trains_again(self):
         self.fail_to_store("finetune", "adapter")
         record = self.out / ".gradwire/run.json"
-        record.write_text(record.read_text().replace('"is_done_here": true', '"is_done_here": false'))
+        record.write_text(record.read_text().replace('"phase": "collecting"', '"phase": "saving"'))
         self.assertEqual(self.attempt("finetune", "second"), 0)
         self.joiner.expect(0)
         self.assertEqual((self.out / "adapter/adapter_config.json").read_text(), "first")

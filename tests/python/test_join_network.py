@@ -8,6 +8,7 @@ import sys
 import unittest
 from pathlib import Path
 
+from gradwire.cli._ticket import Ticket
 from join_case import JoinCase, wait_until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -126,7 +127,9 @@ class NetworkTest(JoinCase):
         hidden = self.start("hidden", *join[1:], environment=paced)
         host.wait_for("(?s)Elastic on 2 devices.*took step 3\n")
         hidden.wait_for("(?s)received .*took step 3\n")
-        wait_until(lambda: "has_steps" in json.loads((self.root / "host/tuned/.gradwire/run.json").read_text()))
+        wait_until(lambda: json.loads((self.root / "host/tuned/.gradwire/run.json").read_text())["phase"] == "training")
+        group_run = (self.root / "host/tuned/coordinator/group.id").read_text().split()[1]
+        self.assertEqual(group_run, Ticket.parse(ticket).run)
 
         host.kill()
         hidden.wait_for("lost the host")

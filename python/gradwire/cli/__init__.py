@@ -3,7 +3,7 @@
 import argparse
 import importlib
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from .._terminal import log
 from ..errors import Error, InputError, NumericError, PeerError
@@ -13,8 +13,12 @@ _COMMANDS = {
     "finetune": ("gradwire.cli._finetune", "fine-tune a language model, and print a ticket for other machines"),
     "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
     "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
+    "status": ("gradwire.cli._operate", "show the runs on this machine"),
+    "top": ("gradwire.cli._operate", "watch a run in the terminal"),
+    "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, or leave one that this machine has joined"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
 }
+_LASTING = ("finetune", "run", "join")  # these outlive their terminal
 _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
 STOPPED = 4
 
@@ -35,15 +39,9 @@ def _parse(words: Sequence[str]) -> argparse.Namespace:
     return args
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def _exit_code(action: Callable[[], int]) -> int:
     try:
-        args = _parse(sys.argv[1:] if words is None else words)
-        if args.version:
-            from ._machine import own_version
-
-            print(f"gradwire {own_version()}")
-            return 0
-        return int(importlib.import_module(_COMMANDS[args.command][0]).main(args))
+        return action()
     except Error as error:
         log(f"error: {error}")
         return next(code for kind, code in _EXIT_CODES if isinstance(error, kind))
@@ -53,3 +51,21 @@ def main(words: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         log("stopped")
         return STOPPED
+
+
+def _dispatch(args: argparse.Namespace) -> int:
+    if args.version:
+        from ._machine import own_version
+
+        print(f"gradwire {own_version()}")
+        return 0
+    module = importlib.import_module(_COMMANDS[args.command][0])
+    if args.command not in _LASTING:
+        return int(module.main(args))
+    from ._session import SESSION
+
+    return SESSION.run(args.command, lambda: _exit_code(lambda: module.main(args)))  # its error is kept as output too
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    return _exit_code(lambda: _dispatch(_parse(sys.argv[1:] if words is None else words)))

@@ -5,16 +5,18 @@ from pathlib import Path
 
 from .._terminal import log
 from ..errors import Error, PeerError, Timeout
+from ..rdt import _Refused
 from ._link import Link, dial_all
 from ._ticket import Address, Ticket
 
 _ATTEMPT_S, _PAUSE_S = 2, 0.3
+_REFUSALS_MAX = 3  # in a row; a host that is just closing or has too many connections also refuses
 
 
 def _explanation(ticket: Ticket, errors: dict[str, Error]) -> str:
-    if any("different keys" in str(error) for error in errors.values()):
-        return ("the host now has a different run, so this ticket's run has finished or was replaced; get the new "
-                "ticket")
+    if refusals := [error for error in errors.values() if isinstance(error, _Refused)]:
+        return (f"{refusals[0]}. The host probably now has a different run, so this ticket's run has finished or was "
+                "replaced; get the new ticket")
     port = ticket.addresses[0].port
     others = "".join(f"\n  - {error}" for error in errors.values() if not isinstance(error, Timeout))
     return (f"no answer from {' or '.join(errors)}. Possible causes:{others}\n"
@@ -27,17 +29,17 @@ def _explanation(ticket: Ticket, errors: dict[str, Error]) -> str:
 def reach(ticket: Ticket, key_file: Path, wait_s: float) -> tuple[Address, Link]:
     """The first of the ticket's addresses that answers."""
     addresses = {address.of_files(): address for address in ticket.addresses}
-    start, has_logged = time.monotonic(), False
+    start, has_logged, refusals = time.monotonic(), False, 0
     while True:
         errors = {}
         for text, outcome in dial_all(list(addresses), key_file, _ATTEMPT_S):
             if isinstance(outcome, Link):
                 return addresses[text], outcome
             errors[text] = outcome
-        is_replaced = all("different keys" in str(error) for error in errors.values())
-        if is_replaced or time.monotonic() - start >= wait_s:
+        refusals = refusals + 1 if all(isinstance(error, _Refused) for error in errors.values()) else 0
+        if refusals == _REFUSALS_MAX or time.monotonic() - start >= wait_s:
             raise PeerError(_explanation(ticket, errors))
-        if not has_logged:
+        if not has_logged and not refusals:
             log(f"no answer from the host yet; trying for up to {wait_s:.0f} s")
-        has_logged = True
+            has_logged = True
         time.sleep(_PAUSE_S)

@@ -28,6 +28,7 @@ from ._head_start import HeadStart
 from ._kinds import FINETUNE
 from ._machine import Machine, this_machine
 from ._member_program import import_libraries, lasting_objects
+from ._session import SESSION
 from ._stored_run import Record, StoredRun
 from ._usable import Usable, apply_memory_limit
 from ._worker import Worker
@@ -89,9 +90,10 @@ class _Command:
         self._stored = stored = StoredRun(self._out.absolute())
         if not args.plan:
             stored.wait_until_unused()
+            SESSION.note_directory(self._out)
         self._upgrade = functools.partial(upgraded, args.model, stored.job)
         record = stored.read(FINETUNE, self._upgrade)
-        self._begun = record if record and stored.has_taken_steps(record) else None
+        self._begun = record if record and record["phase"].is_binding else None
         # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
         self._machine = this_machine()
         self._head_start = HeadStart(self._machine)

@@ -5,7 +5,6 @@ import contextlib
 import functools
 import itertools
 import os
-import secrets
 import shutil
 import sys
 import time
@@ -14,6 +13,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from .._cache import cache_directory, cache_path
+from .._finished import MAIN
 from .._terminal import counted, log, parse_size, size_text, write
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
@@ -26,14 +26,19 @@ from ._kinds import FINETUNE, KINDS, RUN, prepare, script_command
 from ._link import Link, Server, dial, dial_all
 from ._machine import own_version, this_machine
 from ._manifest import Entry, Manifest, offer, offer_all, parse_manifest, total_size
-from ._messages import PROTOCOL, Disconnected, Message
-from ._processes import POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, try_lock, write_private
+from ._messages import PROTOCOL, Disconnected, Message, Outcome
+from ._phase import JoinerPhase
+from ._processes import (POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, member_endings, try_lock,
+                         write_private)
 from ._roster import PEERS_MAX
+from ._session import SESSION
+from ._slot import Slot
 from ._ticket import Ticket
 from ._usable import Usable, add_memory_argument, apply_memory_limit
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone
+_OUTCOME_S, _SAVER_S = 1, 30  # for the host to announce these, once the members have ended
 _TICKET_MAX = 8192
 _HEAD_START_MIN = 1 << 20  # bytes of a job; a smaller one arrives before a process has started
 _FINISHED = "the run of this ticket has finished"
@@ -54,6 +59,10 @@ class _Ended(Exception):
     """The host has ended the run."""
 
 
+class _Dismissed(PeerError):
+    """The host has refused this machine, and so knows why."""
+
+
 class _Joiner:
     """Outlives its connections to the host. Members keep running while there is none."""
 
@@ -61,9 +70,9 @@ class _Joiner:
         self._args, self._ticket, self._directory = args, ticket, directory
         self._key_file, self._offered = directory / "key", directory / "offered"
         self._job = JobDirectory(directory / "job")
-        if not (directory / "instance").exists():  # the host knows a repeated command by it
-            write_private(directory / "instance", secrets.token_hex(8))
-        self._machine, self._instance = this_machine(), (directory / "instance").read_text()
+        self._slot = Slot(directory)
+        SESSION.note_run(ticket.run, directory, lambda: self._slot.phase)
+        self._machine = this_machine()
         self.head_start = HeadStart(self._machine)
         self.members = Members(processes, directory, self.head_start.take)
         self._announced: Message | None = None  # the job, once it has arrived on this connection
@@ -73,6 +82,9 @@ class _Joiner:
         self._fetched: set[Entry] = set()  # for all jobs of this command
         self._delivered: Manifest = {}  # since the members started
         self._outcome: str | None = None
+        self._saver_text = ""  # from the host
+        self._reported: set[str] = set()  # the types of the messages about the members, on this connection
+        self._output_start = 0  # of the members
         self._kind = ""
         self._quantizer_version: str | None = None  # on the host
         write_private(self._key_file, ticket.key.hex())
@@ -91,25 +103,38 @@ class _Joiner:
                 self._address, self._link = reach(self._ticket, self._key_file, wait_s)
                 try:
                     with self._link:
-                        self._greet(server.port)
-                        return self._take_part()
+                        return self._converse(server.port)
                 except Disconnected:
-                    if self._outcome and not (self._outcome == "finished" and self._has_result()):
+                    if self._outcome and not (self._outcome == Outcome.FINISHED and self._has_result()):
                         return self._conclude(self._wait_for_members())
                     self.head_start.close()
                     log("lost the host; waiting for it to come back. Press Ctrl-C to leave")
                     self._outcome, wait_s = None, _RETURN_S
                     time.sleep(POLL_S)
 
+    def _converse(self, port: int) -> int:
+        self._reported, self._saver_text = set(), ""
+        try:
+            self._greet(port)
+            return self._take_part()
+        except (Disconnected, _Dismissed):
+            raise
+        except (Error, OSError) as error:
+            with contextlib.suppress(Error):
+                self._link.send("declined", reason=str(error))
+            raise
+
     def _next(self, timeout: float, *expected: str) -> Message | None:
         """Handles what the host may send at any time."""
-        message = self._link.poll(timeout, *expected, "refused", "ended", "waiting")
+        message = self._link.poll(timeout, *expected, "refused", "ended", "waiting", "saver")
         if not message or message["type"] in expected:
             return message
         if message["type"] == "refused":
-            raise PeerError(f"the host has refused this machine: {message['reason'][:500]}".replace("\n", " "))
+            raise _Dismissed(f"the host has refused this machine: {message['reason'][:500]}".replace("\n", " "))
         if message["type"] == "waiting":
             log(f"waiting: {message['text'][:200]}".replace("\n", " "))
+        elif message["type"] == "saver":
+            self._saver_text = message["text"][:1000].replace("\n", " ")
         else:
             self._outcome = message["outcome"]
         return None
@@ -138,7 +163,7 @@ class _Joiner:
         if welcome["kind"] not in KINDS or self._kind not in ("", welcome["kind"]):
             raise InputError(f"the host's job is of an unknown kind; expected {' or '.join(KINDS)}")
         self._kind = welcome["kind"]
-        self._link.send("ready", instance=self._instance, machine=self._machine, port=port)
+        self._link.send("ready", instance=self._slot.instance, machine=self._machine, port=port)
         log(f"connected to {self._address.host}")
 
     def _fetch_model(self, message: Message) -> None:
@@ -171,26 +196,51 @@ class _Joiner:
                 self._start(job)
         self.head_start.close()
         self._link.send("working")
-        code = self._wait_for_members(lambda: self._next(POLL_S))
+        code = self._wait_for_members(self._watch_members)
         self._report(code)
-        deadline = time.monotonic() + (1 if code in (0, STOPPED) else 0)
-        with contextlib.suppress(Disconnected):
-            while not self._outcome and time.monotonic() < deadline:  # the host learns of the end after the members
-                self._next(POLL_S)
+        if code in (0, STOPPED):  # the host learns of the end after the members
+            self._listen_until(lambda: self._outcome, _OUTCOME_S)
+        if code == 0 and self._started and any(member_endings(self._directory)):
+            self._listen_until(lambda: self._saver_text, _SAVER_S)
         return self._conclude(code)
 
+    def _listen_until(self, condition: Callable[[], object], limit_s: float) -> None:
+        deadline = time.monotonic() + limit_s
+        with contextlib.suppress(Disconnected):
+            while not condition() and time.monotonic() < deadline:
+                self._next(POLL_S)
+
+    def _watch_members(self) -> None:
+        self._send_news()
+        self._next(POLL_S)
+
+    def _send_news(self) -> None:
+        """The host hears of these at once, since other members on this machine may run for much longer."""
+        if "failed" not in self._reported and (code := self.members.failure()):
+            self._link.send("failed", code=code, output=SESSION.last_lines(self._output_start))
+            self._reported.add("failed")
+        if "saving" not in self._reported and self._is_main():
+            self._link.send("saving")
+            self._reported.add("saving")
+
+    def _is_main(self) -> bool:
+        is_current = bool(self._started) or self._slot.phase is JoinerPhase.HOLDING
+        return is_current and MAIN in member_endings(self._directory)
+
     def _report(self, code: int) -> None:
+        self._send_news()
         result = offer_all(self._offered, self._job.result(self._kind)) if self._has_result() else {}
-        self._link.send("exited", code=code, has_finished=any(self._directory.glob("finished-*")), files=result)
+        self._link.send("exited", code=code, has_finished=bool(member_endings(self._directory)), files=result)
         self._await("released")  # if the host has gone instead, that may be why the members have ended
         if result:
             self._deliver(result)
 
     def _wait_for_members(self, pause: Callable[[], object] = lambda: time.sleep(POLL_S)) -> int:
         while (code := self.members.exit_code()) is None:
-            if self._outcome == "finished":
+            if self._outcome == Outcome.FINISHED:
                 self.members.note_run_finished()
             elif self._outcome:
+                SESSION.note_stopping()
                 self.members.stop()
                 return STOPPED
             pause()
@@ -265,10 +315,11 @@ class _Joiner:
         for entry in manifest.values():
             offer(self._offered, entry, cache_path(entry.digest))
         self._check_running()
-        (self._directory / "complete").unlink(missing_ok=True)
+        self._slot.enter(self._slot.phase.after_start())
         self._job.set_shipped(manifest)
         launch = prepare(self._kind, self._job.path, job["settings"], files)
         log(usable.starting_text())
+        self._output_start, self._reported = SESSION.position(), set()
         self.members.start(launch.command, launch.folder, self._machine,
                            {**launch.environment, "GRADWIRE_JOIN": str(self._address),
                             "GRADWIRE_KEY_FILE": str(self._key_file), "GRADWIRE_IS_HOST": "0"}, usable.indices)
@@ -277,10 +328,10 @@ class _Joiner:
     def _has_result(self) -> bool:
         """Also one that an earlier command has left, or that a member may be writing."""
         if self.members.exit_code() is None:
-            return any(self._directory.glob("finished-*"))
-        if self.members.exit_code() == 0 and self._started and not self._delivered:
-            (self._directory / "complete").touch()
-        return (self._directory / "complete").exists() and bool(self._job.result(self._kind))
+            return bool(member_endings(self._directory))
+        if self.members.exit_code() == 0 and self._started:
+            self._slot.enter(self._slot.phase.after_success())
+        return self._slot.phase is JoinerPhase.HOLDING and bool(self._job.result(self._kind))
 
     def _deliver(self, result: Manifest) -> None:
         log(f"sending {counted(len(result), 'file')} ({size_text(total_size(result))}) to the host")
@@ -289,26 +340,44 @@ class _Joiner:
         except Error as error:
             raise Disconnected(str(error)) from None
         with link:
-            link.send("deliver", instance=self._instance)
+            link.send("deliver", instance=self._slot.instance)
             link.serve_in_background(self._offered)
             self._await("released")
         self._delivered = result
-        (self._directory / "complete").unlink()
+        self._slot.enter(self._slot.phase.after_receipt())
+
+    def _log_success(self, has_finished: bool) -> None:
+        """Claims only a delivery that the host has confirmed."""
+        if not (self._started or self._delivered):
+            log(_FINISHED)
+            return
+        if self._saver_text:
+            log(self._saver_text)
+        elif self._is_main():
+            log("the main member, which saves the result, is on this machine")
+        ending = "the run has finished" if has_finished else "the members on this machine have ended"
+        if not self._delivered:
+            log(f"{ending}; this machine has sent no files to the host")
+        elif self._kind == RUN:
+            log(f"{ending}; the host has stored {counted(len(self._delivered), 'file')} from this machine")
+        else:
+            log(f"{ending}; the host has stored its result")
 
     def _conclude(self, code: int) -> int:
         if code not in (0, STOPPED):
             log(f"a member on this machine {ending_text(code)}; the same command joins again")
             return code if code > 0 else 1
-        if self._outcome == "planned":
+        if self._outcome == Outcome.PLANNED:
             log("the host has only asked for a plan; the run itself will have a new ticket")
             return 0
-        if self._outcome == "finished" or (code == 0 and not self._outcome):
-            if self._outcome or any(self._directory.glob("finished-*")):
+        if self._outcome == Outcome.FINISHED or (code == 0 and not self._outcome):
+            has_finished = bool(self._outcome or member_endings(self._directory))
+            if has_finished:
                 _records.note_finished(self._ticket.run)
             self._job.clean(self._kind, self._delivered)
-            log("the run has finished; its result is on the host" if self._started else _FINISHED)
+            self._log_success(has_finished)
             return 0
-        if self._outcome == "failed" and not self._announced and not self._started:
+        if self._outcome == Outcome.FAILED and not self._announced and not self._started:
             log("the run has failed on the host before its job was ready; the host shows why. Once that is fixed, "
                 "join with the ticket that it prints")
             return 1
@@ -357,7 +426,7 @@ def main(args: argparse.Namespace) -> int:
             return joiner.run()
         except KeyboardInterrupt:
             if joiner.members.exit_code() is None:
-                log("leaving the run; press Ctrl-C again to exit without a checkpoint")
+                log("leaving the run; press Ctrl-C again to exit without a checkpoint. The same command joins again")
             raise
         finally:
             if (directory / "job").exists():

@@ -2,6 +2,7 @@
 """The JSON messages between a host and the machines that join it. docs/protocol.md gives their order."""
 import json
 import re
+from enum import StrEnum, auto
 from typing import Any
 
 from ..errors import InputError, PeerError
@@ -23,6 +24,10 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "model": {"files": dict},
     "job": {"settings": dict, "files": dict, "peers": [str]},
     "working": {},
+    "declined": {"reason": str},
+    "failed": {"code": int, "output": [str]},
+    "saving": {},
+    "saver": {"text": str},
     "exited": {"code": int, "has_finished": bool, "files": dict},
     "released": {},
     "ended": {"outcome": str},
@@ -32,6 +37,15 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "piece": {"index": int},
     "figure": {"index": int, "loss": float, "answer": [int]},
 }
+
+
+class Outcome(StrEnum):
+    """How the host's command has ended the run, in the message "ended"."""
+
+    FINISHED = auto()
+    STOPPED = auto()
+    FAILED = auto()
+    PLANNED = auto()
 
 
 def _fits(value: Any, shape: Any) -> bool:

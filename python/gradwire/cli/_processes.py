@@ -48,6 +48,11 @@ def write_private(path: Path, text: str) -> None:
     partial.replace(path)
 
 
+def member_endings(directory: Path) -> list[str]:
+    """Returns the role of each of a command's latest members that has reached the end of the run."""
+    return [path.read_text() for path in directory.glob("finished-*")]
+
+
 def inherited_environment() -> dict[str, str]:
     """Returns those of the command's variables that a member gets."""
     inherited = {name: value for name, value in os.environ.items() if name not in (*_LAUNCHER, TICKET_VARIABLE)}
@@ -65,8 +70,6 @@ class Processes:
                                         stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, bufsize=0,
                                         pass_fds=[lock.fileno()], start_new_session=True)
         self._running: list[Process] = []
-        self._handlers = {number: signal.signal(number, signal.default_int_handler)
-                          for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) == signal.SIG_DFL}
 
     def _tell_keeper(self, process: Process, number: int) -> None:
         assert self._keeper.stdin
@@ -118,8 +121,6 @@ class Processes:
         for process in list(self._running):
             self.kill(process)
         self._keeper.communicate()
-        for number, handler in self._handlers.items():
-            signal.signal(number, handler)
 
 
 class Members:
@@ -142,8 +143,9 @@ class Members:
         inherited = inherited_environment()
         self.all, self._late, self._late_time = [], [], None
         environments = device_environments(machine)
+        for marker in self._directory.glob("finished-*"):
+            marker.unlink()
         for index, device in enumerate(devices):
-            self._marker(index).unlink(missing_ok=True)
             own = {"GRADWIRE_LOCAL_MEMBER": str(index), _finished.VARIABLE: str(self._marker(index))}
             environment = {**inherited, **added, **environments[device], **own}
             if self._takeover and (process := self._takeover(device, folder, environment)):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .._terminal import counted, log, size_text
+from .._terminal import counted, log, plain, size_text
 from ..errors import Error, InputError
 from . import STOPPED
 from ._fetch import Fetch
@@ -16,7 +16,7 @@ from ._ledger import Ledger
 from ._link import Link
 from ._machine import Machine, devices_text, own_version
 from ._manifest import Manifest, parse_manifest, total_size
-from ._messages import PROTOCOL, Disconnected, Message, parse_machine
+from ._messages import PROTOCOL, Disconnected, Message, Outcome, parse_machine
 from ._processes import POLL_S, ending_text
 from ._shared_validation import Validations
 from ._ticket import Address
@@ -26,6 +26,7 @@ MACHINES_MAX = 64
 PEERS_MAX = 2  # offered to a machine as further sources
 _RESULT_MAX = 256 << 30
 _INSTANCE_MAX = 64
+_QUOTED_LINES_MAX, _QUOTED_LEN_MAX = 8, 1000
 
 
 class Welcome(NamedTuple):
@@ -40,7 +41,24 @@ class Joiner:
     link: Link
     files_address: str
     is_working: bool = False  # it has all files, and its members run or its result has not arrived
+    can_help: bool = True  # otherwise the host has already said why not
     result: Manifest | None = None  # that it is about to deliver
+
+
+def _log_quoting(headline: str, lines: list[str]) -> None:
+    """Marks a joiner's text, so that it cannot pass for a message of the host."""
+    quoted = [plain(line[:_QUOTED_LEN_MAX]) for line in lines[-_QUOTED_LINES_MAX:]]
+    log("\n  | ".join([headline, *quoted]))
+
+
+def _host_of(link: Link) -> str:
+    return link.peer.rpartition(":")[0].strip("[]")
+
+
+def _refuse(link: Link, cause: str, reason: str) -> None:
+    """The host's user reads the cause, and the joiner's user the reason."""
+    log(f"refused the machine at {_host_of(link)}: {cause}")
+    link.send("refused", reason=reason)
 
 
 class Roster:
@@ -54,9 +72,10 @@ class Roster:
         self.waiting_text = "the host is preparing the job"
         self.model: Manifest = {}  # the files that machines may fetch before the job is ready
         self.job: tuple[dict[str, Any], Manifest] | None = None
-        self.outcome: str | None = None  # "finished", "stopped", "failed" or "planned"
-        self.has_failure = False  # of a joiner's member
-        self.failed_at_end: list[str] = []  # machines with a member that failed after the run's last step
+        self.outcome: Outcome | None = None
+        self.saver: str | None = None  # the joiner whose member has ended as the main one
+        self.saver_text = ""  # tells every machine which one saves, and where
+        self.failures: dict[str, bool] = {}  # for each joiner whose member has failed: whether after the last step
         self.ledger = Ledger(directory / "joiners.json")
 
     def joiners(self) -> list[Joiner]:
@@ -69,7 +88,7 @@ class Roster:
             for joiner in self._joiners.values():
                 if joiner.is_working:
                     self.ledger.set_owing(joiner.machine.name, True)
-        self.outcome = "finished"
+        self.outcome = Outcome.FINISHED
 
     def handle(self, link: Link) -> None:
         first = link.receive("hello", "fetch", "deliver", "validate")
@@ -80,15 +99,20 @@ class Roster:
         elif first["type"] == "validate":
             self._validations.serve(link, first["name"], first["pieces"])
         elif first["protocol"] != PROTOCOL:
-            link.send("refused", reason=f"it has Gradwire {own_version()}; install the same version here")
+            _refuse(link, "it has a different version of Gradwire",
+                    f"it has Gradwire {own_version()}; install the same version here")
         elif first["run"] != self._welcome.run:
-            link.send("refused", reason="it has a different run; get its new ticket")
+            _refuse(link, "its ticket is for a different run", "it has a different run; get its new ticket")
         else:
             link.send("welcome", kind=self._welcome.kind, version=own_version(), packages=self._welcome.packages)
-            self._admit(link, link.receive("ready"))
+            answer = link.receive("ready", "declined")
+            if answer["type"] == "ready":
+                self._admit(link, answer)
+            else:
+                _log_quoting(f"the machine at {_host_of(link)} cannot take part. It says:", [answer["reason"]])
 
     def _admit(self, link: Link, ready: Message) -> None:
-        instance, host = ready["instance"], link.peer.rpartition(":")[0].strip("[]")
+        instance, host = ready["instance"], _host_of(link)
         if len(instance) > _INSTANCE_MAX:
             raise InputError(f"a peer sent an instance of {len(instance)} characters; the maximum is {_INSTANCE_MAX}")
         machine = parse_machine(ready["machine"])
@@ -99,7 +123,8 @@ class Roster:
             if not is_full:
                 self._joiners[instance] = joiner
         if is_full:
-            link.send("refused", reason=f"the run has {MACHINES_MAX} machines, which is the maximum")
+            reason = f"the run has {MACHINES_MAX} machines, which is the maximum"
+            _refuse(link, reason, reason)
             return
         log(f"{joiner.machine.name} has connected from {host}, with {devices_text(joiner.machine)}")
         try:
@@ -122,12 +147,16 @@ class Roster:
 
     def _converse(self, joiner: Joiner) -> None:
         link, text, has_job, outcome = joiner.link, "", False, None
-        has_model = False
+        has_model, saver_text = False, ""
         while True:
+            if saver_text != self.saver_text:
+                link.send("saver", text=(saver_text := self.saver_text))
             if outcome != self.outcome:
                 link.send("ended", outcome=(outcome := self.outcome))
             elif not outcome and not has_job and self.job:
-                for refusal in Usable(joiner.machine, self._welcome.kind, self.job[0]).refusals:
+                usable = Usable(joiner.machine, self._welcome.kind, self.job[0])
+                joiner.can_help = bool(usable.indices)
+                for refusal in usable.refusals:
                     log(refusal)
                 link.send("job", settings=self.job[0], files=self.job[1], peers=self._peers(joiner))
                 has_job = True
@@ -136,10 +165,22 @@ class Roster:
                 has_model = True
             elif not outcome and not has_job and text != self.waiting_text:
                 link.send("waiting", text=(text := self.waiting_text))
-            message = link.poll(POLL_S, "working", "exited")
-            if message and message["type"] == "working":
+            if message := link.poll(POLL_S, "working", "declined", "failed", "saving", "exited"):
+                self._on_message(joiner, message)
+
+    def _on_message(self, joiner: Joiner, message: Message) -> None:
+        name = joiner.machine.name
+        match message["type"]:
+            case "working":
                 joiner.is_working = True
-            elif message:
+            case "declined" if joiner.can_help:
+                _log_quoting(f"{name} cannot take part. It says:", [message["reason"]])
+            case "failed":
+                ending = ". The last output there:" if message["output"] else ", and printed nothing"
+                _log_quoting(f"a member on {name} {ending_text(message['code'])}{ending}", message["output"])
+            case "saving":
+                self.saver = name
+            case "exited":
                 self._on_exit(joiner, message)
 
     def _on_exit(self, joiner: Joiner, message: Message) -> None:
@@ -147,10 +188,8 @@ class Roster:
         if total_size(result) > _RESULT_MAX:
             raise InputError(f"the result has {size_text(total_size(result))}; the maximum is {size_text(_RESULT_MAX)}")
         if message["code"] not in (0, STOPPED):
-            log(f"a member on {joiner.machine.name} {ending_text(message['code'])}; that machine shows why")
-            self.has_failure = True
-            if message["has_finished"]:
-                self.failed_at_end.append(joiner.machine.name)
+            name = joiner.machine.name
+            self.failures[name] = message["has_finished"] or self.failures.get(name, False)
         self._expect(joiner, result)
         joiner.link.send("released")
 

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from .._finished import MAIN
 from .._native import library, program
 from .._terminal import counted, log
 from ..errors import Error, InputError, PeerError
@@ -26,9 +27,12 @@ from ._kinds import FINETUNE, RUN, Launch, finetune_result, prepare, script_comm
 from ._link import Server, own_hosts
 from ._machine import Machine, installed_version, this_machine
 from ._manifest import Manifest, check_names, offer_all
-from ._messages import encode
-from ._processes import POLL_S, Members, Process, Processes, Takeover, ending_text, write_private
+from ._messages import Outcome, encode
+from ._notes import Notes
+from ._phase import Event, Phase
+from ._processes import POLL_S, Members, Process, Processes, Takeover, ending_text, member_endings, write_private
 from ._roster import MACHINES_MAX, Roster, Welcome
+from ._session import SESSION
 from ._stored_run import StoredRun, Upgrade
 from ._ticket import ADDRESSES_MAX, Address, Ticket
 from ._usable import Usable
@@ -69,6 +73,15 @@ def add_host_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--address", action="append", default=[], metavar="HOST[:PORT]",
                         help="put this address into the ticket instead of this machine's own, as for forwarded "
                              "ports; repeatable")
+    parser.add_argument("--http", metavar="ADDR:PORT",
+                        help="serve the dashboard there while the run trains; :PORT is on loopback")
+    parser.add_argument("--http-token-file", metavar="FILE",
+                        help="the dashboard's bearer token; required unless ADDR is loopback")
+
+
+def _dashboard_options(args: argparse.Namespace) -> list[str]:
+    given = {"--http": vars(args).get("http"), "--http-token-file": vars(args).get("http_token_file")}
+    return [word for option, value in given.items() if value for word in (option, value)]
 
 
 def _reserve(host: str, port: int) -> socket.socket:
@@ -78,6 +91,13 @@ def _reserve(host: str, port: int) -> socket.socket:
         reserved.bind((host, port))
         stack.pop_all()
     return reserved
+
+
+def _link_or_copy(source: Path, target: Path) -> None:
+    try:
+        os.link(source, target)
+    except OSError:  # some file systems have no hard links
+        shutil.copyfile(source, target)
 
 
 class Host:
@@ -93,6 +113,7 @@ class Host:
         self.directory, self.scratch = self._stored.job, self._private / "scratch"
         self._key_file = self._private / "key"
         self._machines: list[Machine] = []
+        self._notes = Notes(self._private / "coordinator.log")
         self._next_step_poll = 0.0
         self._hashing: threading.Thread | None = None  # of the files that are offered before the job
         self._stack = contextlib.ExitStack()
@@ -107,21 +128,22 @@ class Host:
     def __enter__(self) -> Self:
         with self._stack as stack:
             lock = stack.enter_context(self._stored.lock())
-            self._record = self._read_record()
-            has_taken_steps = self._stored.has_taken_steps(self._record)  # until then, no setting is binding
-            self.earlier_settings: dict[str, Any] | None = self._record["settings"] if has_taken_steps else None
+            record = self._stored.record = self._read_record()
+            self.earlier_settings: dict[str, Any] | None = record["settings"] if record["phase"].is_binding else None
             shutil.rmtree(self._private / "offered", ignore_errors=True)
             for directory in (self.directory, self.scratch, self._private / "offered"):
                 directory.mkdir(exist_ok=True)
             self._open_ports()
             self._processes = stack.enter_context(contextlib.closing(Processes(lock)))
+            SESSION.note_run(self.ticket.run, self.out, lambda: self._stored.phase)
             self._print_ticket()
             self._stack = stack.pop_all()
         return self
 
     def __exit__(self, error_type: object, *_: object) -> None:
         with self._stack:
-            self._roster.outcome = self._roster.outcome or ("stopped" if error_type is KeyboardInterrupt else "failed")
+            outcome = Outcome.STOPPED if error_type is KeyboardInterrupt else Outcome.FAILED
+            self._roster.outcome = self._roster.outcome or outcome
             deadline = time.monotonic() + _FAREWELL_S
             while self._roster.joiners() and time.monotonic() < deadline:
                 time.sleep(POLL_S)
@@ -129,7 +151,7 @@ class Host:
     def _read_record(self) -> dict[str, Any]:
         record = self._stored.read(self._kind, self._upgrade)
         command = shlex.join(sys.argv[1:])
-        has_taken_steps = record is not None and self._stored.has_taken_steps(record)
+        has_taken_steps = record is not None and record["phase"].is_binding
         if record and record["identity"] == self._identity:
             log(f"resuming the run in {self.out}, with the same ticket")
             return record if has_taken_steps else {**record, "command": command}
@@ -137,31 +159,24 @@ class Host:
             earlier = f" (gradwire {record['command']})" if "command" in record else ""
             raise InputError(f"{self.out} holds an unfinished run with different arguments or files{earlier}; "
                              f"repeat those to resume it, change --out, or delete {self._private} to start anew")
-        self._forget()
+        self._stored.forget()
         self._stored.forget_group()
-        return {"identity": self._identity, "command": command, "events_start": len(self._stored.events())}
-
-    def _forget(self) -> None:
-        for path in self._private.iterdir():
-            if path.is_dir():
-                shutil.rmtree(path)
-            elif path.name != "lock":
-                path.unlink()
+        return {"identity": self._identity, "command": command, "phase": Phase.PREPARING}
 
     def remember(self, **fields: Any) -> None:
-        self._record.update(fields)
-        write_private(self._private / "run.json", json.dumps(self._record))
+        self._stored.remember(**fields)
 
     def _open_ports(self) -> None:
         """The coordinator's port is held until it starts."""
         host, chosen = Address.parse(self._args.listen, 0)
         if len(self._args.address) > ADDRESSES_MAX:
             raise InputError(f"--address is given {len(self._args.address)} times; the maximum is {ADDRESSES_MAX}")
-        ticket = Ticket.parse(self._record["ticket"]) if "ticket" in self._record else Ticket.fresh([])
+        word = self._stored.record.get("ticket")
+        ticket = Ticket.parse(word) if word else Ticket.fresh([])
         write_private(self._key_file, ticket.key.hex())
         self._roster = Roster(Welcome(ticket.run, self._kind, self._packages), self._private, self._accept_result)
         library("rdt")  # so that its failure is not taken for that of a port
-        chosen = chosen or self._record.get("port", 0)
+        chosen = chosen or self._stored.record.get("port", 0)
         for port in [chosen] if chosen else range(_PORT, _PORT + 2 * _PORTS_TRIED, 2):
             self._listen = Address(host, port)
             try:
@@ -241,45 +256,52 @@ class Host:
 
     def end_without_run(self) -> None:
         """Releases the machines that have connected only to be part of a plan."""
-        self._roster.outcome = "planned"
+        self._roster.outcome = Outcome.PLANNED
 
     def _accept_result(self, machine: str, files: Mapping[str, Path]) -> None:
         """The files of a script go to a directory for each machine, since every member may write the same names."""
         root = self.out / f"from-{machine}" if self._kind == RUN else self.out
         if self._kind == FINETUNE:
-            files = finetune_result(self._record.get("settings"), files)
+            files = finetune_result(self._stored.record.get("settings"), files)
         for parent in {(root / name).parent for name in files}:
             if not Path(os.path.realpath(parent)).is_relative_to(os.path.realpath(self.out)):
                 raise InputError(f"a symbolic link leads {parent} out of --out; replace it with a directory")
         self._store_result(root, files)
         if self._kind == RUN:
             log(f"the files that the script wrote on {machine} are in {root}")
+        else:
+            log(f"the result from {machine} is in {root}")
 
     def _store_result(self, root: Path, files: Mapping[str, Path]) -> None:
+        """The sources stay, so that a command that is killed meanwhile leaves the next one all of them."""
         last_uses = {source: name for name, source in files.items()}
         for name, source in files.items():
             (root / name).parent.mkdir(parents=True, exist_ok=True)
             (root / name).unlink(missing_ok=True)
-            (shutil.move if last_uses[source] == name else shutil.copyfile)(source, root / name)
+            (_link_or_copy if last_uses[source] == name else shutil.copyfile)(source, root / name)
             (root / name).chmod(self.out.stat().st_mode & 0o666)
-        (self._private / "has-result").touch()
+        if self._kind == FINETUNE:  # a script has a result on each machine
+            self._stored.advance(Event.RESULT_STORED)
 
     def _has_result(self) -> bool:
-        """Only `finetune` has a single result."""
-        return self._kind == FINETUNE and (self._private / "has-result").exists()
+        return self._stored.phase is Phase.COMPLETING
 
     def _start_coordinator(self, job: Job) -> Process:
         usable = sum(len(Usable(machine, self._kind, job.settings).indices) for machine in self._machines)
         members = min(max(usable, 1), _MEMBERS_MAX)
         if len(self._machines) < self._args.nodes:  # a run that resumes has not waited for them
-            members = self._record.get("members", members)
+            members = self._stored.record.get("members", members)
         self.remember(members=members)
+        # A script keeps its checkpoints where it likes, and may resume one that is older than the ticket.
+        has_own_group = self._kind == RUN or self._stored.record.get("has_own_group")
+        identity = [] if has_own_group else ["--run", self.ticket.run]
         self._reserved.close()
-        with (self._private / "coordinator.log").open("w") as errors:
+        with self._notes.path.open("w") as errors:
             # If it were stopped rather than killed with this process, it would stop the other machines' members.
             return self._processes.start(
                 [program("coordinator"), "group", "--listen", str(self._listen), "--token-file", self._key_file,
-                 "--out", self._stored.coordinator, "--nodes", str(members), *job.coordinator_options],
+                 "--out", self._stored.coordinator, "--nodes", str(members), "--json", *identity,
+                 *_dashboard_options(self._args), *job.coordinator_options],
                 signal.SIGKILL, stdout=subprocess.DEVNULL, stderr=errors)
 
     def _start_members(self, job: Job, members: Members) -> None:
@@ -300,35 +322,55 @@ class Host:
 
     def _note_first_step(self) -> None:
         """If this command is killed, a run of Split may leave no other trace of its steps on this machine."""
-        if self._record.get("has_steps") or time.monotonic() < self._next_step_poll:
+        if self._stored.phase is not Phase.STARTING or time.monotonic() < self._next_step_poll:
             return
         if self._stored.live_step():
-            self.remember(has_steps=True)
+            self._stored.advance(Event.STEP_SEEN)
         self._next_step_poll = time.monotonic() + _STEP_POLL_S
 
-    def _supervise(self, coordinator: Process, members: Members) -> int:
+    def _announce_saver(self) -> None:
+        """Says what is going to happen. Only `_accept_result` says that files have arrived."""
+        name = self._roster.saver
+        if name and self._kind == RUN:
+            text = (f"the main member is on {name}, so the script saves there. What it writes into its folder is to be "
+                    f"copied to {self.out / f'from-{name}'} on the host. Anything else stays on {name}; copy it before "
+                    "you give up that machine")
+        elif name:
+            text = f"the main member is on {name}, which saves the result and is to send it to {self.out} on the host"
+        elif MAIN in member_endings(self._private):
+            text = "the main member, which saves the result, is on the host"
+        else:
+            return
+        if name and text != self._roster.saver_text:
+            log(text)
+        self._roster.saver_text = text
+
+    def _supervise(self, coordinator: Process, members: Members, is_repeat: bool) -> int:
         """Until the members of all machines have ended, or the run cannot go on."""
         while True:
             code = self._processes.poll(coordinator)
+            self._notes.show_new()
+            if self._notes.has_begun:
+                SESSION.note_coordinator()
+            self._announce_saver()
             if failure := members.failure():
                 log(f"a member on this machine {ending_text(failure)}")
                 return failure if failure > 0 else 1
             if code == 0 and not self._roster.outcome:
-                self.remember(is_finished=True)
+                self._stored.advance(Event.GROUP_FINISHED)
                 self._roster.finish()
                 members.note_run_finished()
             elif code == STOPPED:
                 return code
             elif code:
-                lines = (self._private / "coordinator.log").read_text(errors="replace").strip()
-                log(f"the coordinator {ending_text(code)}: " + lines.rpartition("\n")[2])
+                log(f"the coordinator {ending_text(code)}: {self._notes.last}")
                 return code if code > 0 else 1
-            if self._record.get("is_finished") is False and self._has_result():  # of an earlier attempt
+            if is_repeat and code is None and self._has_result():  # of an earlier attempt
                 self._roster.finish()
                 return 0
             own = members.exit_code()
-            if code == 0 and own == 0 and not self._record.get("is_done_here"):
-                self.remember(is_done_here=True)
+            if code == 0 and own == 0:
+                self._stored.advance(Event.MEMBERS_ENDED)
             has_ended_here = bool(members.all) or code == 0  # a host without members waits for the coordinator
             if own is not None and has_ended_here and not self._others_work():
                 return 0 if code == 0 or self._has_result() else own  # a result can arrive before the coordinator exits
@@ -336,8 +378,7 @@ class Host:
             time.sleep(POLL_S)
 
     def _train(self, job: Job) -> int:
-        if self._record.get("is_finished"):
-            self.remember(is_finished=False, is_done_here=False)
+        is_repeat = self._stored.phase in (Phase.REPEATING, Phase.COMPLETING)
         for name in self._roster.ledger.owing():  # the others may not take part this time
             self._roster.ledger.set_owing(name, False)
         members = Members(self._processes, self._private, job.takeover)
@@ -347,64 +388,71 @@ class Host:
             manifest = self._offer_job(job)
             encode("job", settings=job.settings, files=manifest, peers=[])  # raises here if it is too long
             self._roster.job = job.settings, manifest
-            code = self._supervise(coordinator, members)
+            code = self._supervise(coordinator, members, is_repeat)
         except KeyboardInterrupt:
             log("stopping; press Ctrl-C again to exit without a checkpoint")
             code = STOPPED
         finally:
+            if code:
+                SESSION.note_stopping()
             if code and not (code == STOPPED and self._roster.outcome):  # else the others go on saving
-                self._roster.outcome = "stopped" if code == STOPPED else "failed"
+                self._roster.outcome = Outcome.STOPPED if code == STOPPED else Outcome.FAILED
             self._processes.stop([coordinator, *members.all])
         return code
 
     def _collect(self, job: Job) -> None:
         """Raises unless all results are here."""
         roster = self._roster
-        self.remember(is_finished=True, is_done_here=True)
+        self._stored.advance(Event.MEMBERS_ENDED)
         roster.finish()
         if self._kind == FINETUNE and not self._has_result() and (files := regular_files(self.directory / "result")):
             self._store_result(self.out, files)
         deadline = time.monotonic() + _RESULT_S
         while True:
             is_busy, owing = self._others_work(), roster.ledger.owing()
-            has_failure = roster.has_failure if job.has_result else bool(roster.failed_at_end)
+            self._announce_saver()
+            failed_at_end = [name for name, is_at_end in roster.failures.copy().items() if is_at_end]
+            has_failure = bool(roster.failures if job.has_result else failed_at_end)
             if is_busy:
                 deadline = time.monotonic() + _RESULT_S
             elif self._has_result() if job.has_result else not (owing or has_failure):
+                self._stored.advance(Event.RESULT_STORED)
                 return
             elif (has_failure and not owing) or time.monotonic() > deadline:
                 break
             time.sleep(POLL_S)
         if has_failure and not owing:  # no machine has it, so the members must run again
-            self.remember(is_finished=False, is_done_here=False)
-        source = ", ".join(owing or roster.failed_at_end) or "any machine"
+            self._stored.advance(Event.RESULT_LOST)
+        source = ", ".join(owing or failed_at_end) or "any machine"
         raise PeerError(f"the run has finished, but no result has arrived from {source}; run the same command here "
                         f"and on the other machines, or delete {self._private} to start anew")
 
     def has_trained(self) -> bool:
         """Whether an earlier command has left nothing to do but to collect and complete the result."""
-        is_done_here = self._record.get("is_done_here") or not any(self._private.glob("finished-*"))
-        return self._has_result() or bool(self._record.get("is_finished") and is_done_here)
+        return not self._stored.phase.needs_members
 
     def run(self, job: Job) -> int:
         """Returns the command's exit code. After 0, the result is in `out`, and the ticket is void."""
         check_names(job.files, allows_code=self._kind == RUN)
         if not self._machines:
             self.wait_for_machines(1)
-        if not self.earlier_settings and job.settings != self._record.get("settings"):
+        if not self.earlier_settings and job.settings != self._stored.record.get("settings"):
             self._stored.forget_group()
             shutil.rmtree(self.directory / "state", ignore_errors=True)
-        self.remember(settings=job.settings)
+        self._stored.advance(Event.JOB_PREPARED, settings=job.settings)
         if self.has_trained():
             log("the run has finished; collecting its result")
         elif code := self._train(job):
-            if not self._stored.has_taken_steps(self._record):
-                del self._record["settings"]
-                self.remember()
+            if self._stored.has_traces_of_steps():
+                self._stored.advance(Event.STEP_SEEN)
+            self._stored.advance(Event.ATTEMPT_FAILED)
             log("run the same command to resume, with the same ticket")
             return code
         self._collect(job)
+        if self._kind == RUN and (saver := self._roster.saver) and not (self.out / f"from-{saver}").exists():
+            log(f"warning: no file has arrived from {saver}, so whatever the main member has saved is only there")
         job.complete()
+        self._stored.advance(Event.RESULT_COMPLETED)
         _records.note_finished(self.ticket.run)
-        self._forget()
+        self._stored.forget()
         return 0

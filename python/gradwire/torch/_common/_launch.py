@@ -109,8 +109,8 @@ class Placement:
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._errors, start_new_session=True)
         log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
 
-    def note_finish(self) -> None:
-        note_finish()
+    def note_finish(self, is_main: bool) -> None:
+        note_finish(is_main)
         if self.address:
             _finished.add(self.address)
 

@@ -5,6 +5,8 @@ import threading
 import time
 from typing import Any
 
+from ..._finished import is_supervised
+
 _EXIT_STOPPED = 4  # as for the programs
 _GRACE_S = 1.0
 _DEFAULTS = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
@@ -47,7 +49,8 @@ class Signals:
 
     def _on_signal(self, number: int, _: Any) -> None:
         is_repeated = self._pending is not None
-        self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped("stopped by SIGTERM")
+        reason = "this member is leaving" if is_supervised() else "stopped by SIGTERM"
+        self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped(reason)
         self._number = number
         if is_repeated:
             self.check()

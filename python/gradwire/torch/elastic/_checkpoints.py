@@ -18,6 +18,7 @@ from typing import Any, BinaryIO
 
 import torch
 
+from ..._finished import resume_advice
 from ...errors import InputError
 from .._common._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
 from .._common._console import log
@@ -203,7 +204,7 @@ class Checkpoints:
                 os.link(final, path)
             except OSError:  # some file systems have no links
                 final.rename(path)
-            log(f"kept {path}; run the same command to resume")
+            log(f"kept {path}{resume_advice()}")
 
     def _reopen_after_crash(self, earlier_error: object, pid: int) -> None:
         is_interactive = hasattr(sys, "ps1")

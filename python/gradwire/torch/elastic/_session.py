@@ -7,6 +7,7 @@ from typing import Any
 
 import torch
 
+from ..._finished import resume_advice
 from ...errors import Error, InputError, MismatchError, NumericError
 from .._common._console import Position, Progress, log
 from .._common._hashing import checksum
@@ -105,7 +106,7 @@ class Session:
         loops.note_position(is_ending=True)
         self.member.finish(bool(self.checkpoints and (keeps_result or self.checkpoints.exists())))
         self.advance()
-        self._placement.note_finish()
+        self._placement.note_finish(self.is_main())
         self.progress.show(self.position())
         self._check_finite()
         with self._signals:
@@ -147,7 +148,7 @@ class Session:
         if not hands_over:
             self.close()
         if self.checkpoints and state and (path := self.checkpoints.save(state, self.replica.state.namer())):
-            log(f"saved {path}; run the same command to resume")
+            log(f"saved {path}{resume_advice()}")
         if hands_over:
             with contextlib.suppress(Error, Stopped):  # the library's tasks end with one
                 self.advance()

@@ -128,7 +128,7 @@ class Membership:
         if self._member:
             self.update(is_finished=True, has_saved=has_result)
             self._wait(self._member, _NO_VIEW)
-        self._placement.note_finish()
+        self._placement.note_finish(has_result)
         return bool(self.status().is_saved) if self._member else has_result
 
     def close(self) -> None:

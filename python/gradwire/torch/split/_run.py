@@ -13,6 +13,7 @@ import torch
 from torch import Tensor, nn
 from torch.utils.data import TensorDataset
 
+from ..._finished import resume_advice
 from ..._host_memory import parse_limit
 from ..._keys import KeyFile, key_path
 from ...errors import Error, InputError, PeerError
@@ -407,7 +408,7 @@ class Split:
         if not is_leaving and not self._membership.is_launched:
             return
         if checkpoints and checkpoints.step == self.steps and self.is_main:
-            log(f"saved step {self.steps} in {checkpoints.directory}; run the same command to resume")
+            log(f"saved step {self.steps} in {checkpoints.directory}{resume_advice()}")
         self._membership.stop()
         raise Stopped("another rank was stopped")
 

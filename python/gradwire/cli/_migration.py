@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: MIT
+"""Turns the flags and marker files of release 0.3.0 into phases."""
+from pathlib import Path
+from typing import Any
+
+from ._phase import JoinerPhase, Phase
+
+_FLAGS = ("is_finished", "is_done_here")
+_HOST_MARKER, _JOINER_MARKER = "has-result", "complete"
+
+
+def _host_phase(record: dict[str, Any], has_marker: bool) -> Phase:
+    if "settings" not in record:
+        return Phase.PREPARING
+    if has_marker and record["identity"][0] == "finetune":  # for a script, it stood for the files of any one machine
+        return Phase.COMPLETING
+    if "is_finished" not in record:
+        return Phase.TRAINING  # that release took stored settings for binding
+    if not record["is_finished"]:
+        return Phase.REPEATING
+    return Phase.COLLECTING if record.get("is_done_here") else Phase.SAVING
+
+
+def host_record(record: dict[str, Any], directory: Path) -> dict[str, Any]:
+    """The group of such a run has drawn its own identity, which its checkpoints hold."""
+    kept = {name: value for name, value in record.items() if name not in _FLAGS}
+    return {**kept, "has_own_group": True, "phase": _host_phase(record, (directory / _HOST_MARKER).exists())}
+
+
+def joiner_phase(directory: Path) -> JoinerPhase:
+    return JoinerPhase.HOLDING if (directory / _JOINER_MARKER).exists() else JoinerPhase.WAITING
+
+
+def remove_markers(directory: Path) -> None:
+    """Call it only once the phase is stored."""
+    for name in (_HOST_MARKER, _JOINER_MARKER):
+        (directory / name).unlink(missing_ok=True)

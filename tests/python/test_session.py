@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: MIT
+"""Commands outlive their terminals, `status` and `stop` find them, and the host learns what happens on a joiner."""
+import contextlib
+import http.client
+import io
+import os
+import re
+import signal
+import subprocess
+import sys
+import unittest
+from unittest import mock
+
+from gradwire import cli
+from gradwire.cli._machine import this_machine
+from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
+
+PRINTING = """
+import os, sys, time
+print("on a terminal:", sys.stdout.isatty(), flush=True)
+while not os.path.exists(sys.argv[1]):
+    time.sleep(0.05)
+print("x" * 5_000_000, "later output", sep="\\n", flush=True)
+time.sleep(600)
+"""
+# A joiner's member fails, or ends as the main one and writes nothing into its folder.
+ENDING = """
+import os, pathlib, sys, time
+while os.environ["GRADWIRE_IS_HOST"] == "1" and not os.path.exists("end"):
+    time.sleep(0.05)
+if "FAILS" in os.environ:
+    sys.exit("no module \\x1b[2J fancyops")
+pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).write_text(os.environ.get("ROLE", "other"))
+"""
+
+
+def read_until(file, pattern):
+    text = ""
+    while not (found := re.search(pattern, text)):
+        chunk = file.read(4096)
+        assert chunk, text
+        text += chunk.decode()
+    return found
+
+
+class SessionTest(JoinCase):
+    def attach(self, channel, *words):
+        """Starts a command that prints to the channel. Returns it and the other end."""
+        reading, writing = channel
+        process = self.enterContext(subprocess.Popen([sys.executable, "-m", "gradwire", *words], cwd=self.root / "host",
+                                                     stdin=subprocess.DEVNULL, stdout=writing, stderr=writing))
+        self.addCleanup(process.kill)
+        os.close(writing)
+        return process, self.enterContext(io.FileIO(reading))
+
+    def operate(self, code, *words):
+        with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.redirect_stderr(output):
+            self.assertEqual(cli.main(list(map(str, words))), code, output.getvalue())
+        return output.getvalue()
+
+    def test_a_run_outlives_a_closed_terminal_a_broken_pipe_and_a_stalled_one(self):
+        cache, out = self.root / ("long" * 30), self.root / "host/out"
+        self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=str(cache)))
+        self.assertIn("no finetune, run or join is running", self.operate(2, "status"))
+        self.write({"t.py": PRINTING})
+        host, terminal = self.attach(os.openpty(), "run", *LOOPBACK, "--out", "out", "t.py", self.root / "go")
+        ticket = read_until(terminal, r"(?s)join (gw1\w+).*on a terminal: True")[1]
+        (broken, pipe), (stalled, unread) = (self.attach(os.pipe(), "join", "--yes", ticket) for _ in range(2))
+        for file in (pipe, unread):
+            read_until(file, "on a terminal: False")
+
+        for process, file in ((host, terminal), (broken, pipe)):
+            file.close()
+            process.send_signal(signal.SIGHUP)
+        (self.root / "go").touch()
+        wait_until(lambda: sum(b"later output" in path.read_bytes() for path in self.root.rglob("output.log")) == 3)
+        unread.close()
+        self.assertEqual((out / "output.log").stat().st_mode & 0o077, 0)
+        self.assertIn("x" * 1000, (out / "output.log").read_text())
+        self.assertRegex(self.operate(0, "status", broken.pid), r"(?s)gradwire join .*: working.*later output.*\.log")
+        self.assertIn("3 commands are running", self.operate(2, "stop"))
+        self.assertIn("is not a run", self.operate(2, "stop", "other"))
+
+        self.assertIn("ended with exit code 4", self.operate(0, "stop", broken.pid))
+        self.assertIsNone(host.poll())
+        self.operate(0, "stop", out)
+        self.assertEqual([process.wait(LIMIT_S) for process in (host, broken, stalled)], [4, 4, 4])
+        self.assertEqual((out / "output.log").read_text().count("to resume"), 1)
+        self.assertIn("is unfinished", self.operate(0, "status", out))
+        self.assertIn("ended with exit code 4", self.operate(0, "status"))
+
+    def test_the_host_serves_the_dashboard_and_says_who_failed_and_who_saved(self):
+        self.write({"t.py": ENDING})
+        host = self.start("host", "run", *LOOPBACK, "--http", "127.0.0.1:0", "t.py")
+        address = host.wait_for(r"dashboard at http://(\S+)/\n")[1]
+        with contextlib.closing(http.client.HTTPConnection(address)) as connection:
+            connection.request("GET", "/")
+            self.assertIn(b"<html", connection.getresponse().read())
+
+        self.start("a", "join", "--yes", host.ticket(), environment={"FAILS": "1"}).expect(1)
+        name = this_machine().name
+        for machine, role in (("a", "main"), ("b", "other")):
+            joiner = self.start(machine, "join", "--yes", host.ticket(), environment={"ROLE": role})
+            joiner.expect(0, f"the main member is on {name},", "has sent no files")
+        self.write({"end": ""})
+        host.expect(0, "exit code 1. The last output there:\n  | no module \\x1b[2J fancyops\n",
+                    f"the main member is on {name},", f"no file has arrived from {name},")
+
+
+if __name__ == "__main__":
+    unittest.main()
