@@ -330,6 +330,19 @@ static bool passes_window(const struct conn *c)
            outbox_is_urgent(&c->outbox, c->full_channel, CONN_SMALL_BYTES - conn_prefix(c));
 }
 
+/* On a long path, flow-control updates for a peer that keeps sending are in flight at all times. */
+static bool has_data_in_flight(const struct sent *sent)
+{
+    const struct sent_record *record = sent_oldest(sent);
+
+    while (record && record->span_count == 0) {
+        if (record->seq + 1 == sent->next_seq)
+            return false;
+        record = sent_next_in_flight(sent, record->seq + 1, sent->next_seq - 1);
+    }
+    return record != NULL;
+}
+
 /* The share keeps data back.  One packet is on its way in any share, but in one of nothing only
  * now and then: the peer will say when it is our turn, and this is in case it does not. */
 static bool is_held(struct conn *c, uint32_t full, uint64_t now_ns)
@@ -337,7 +350,7 @@ static bool is_held(struct conn *c, uint32_t full, uint64_t now_ns)
     c->hold_blocked = false;
     if (share_room(c) >= full)
         return false;
-    if (c->sent.in_flight_count > 0)
+    if (has_data_in_flight(&c->sent))
         return true;
     c->hold_blocked = c->share == 0 && now_ns < c->hold_end_ns;
     return c->hold_blocked;
