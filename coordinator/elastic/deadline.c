@@ -13,6 +13,7 @@ static const double starting_ns = 10e9;
 static const double own_data_ns = 10e9;
 static const double noticed_ns = 0.5e9; /* no deadline is shorter */
 static const double shown_ns = 5e9, shown_steps = 3;
+static const double uplink_noise_ns = 10e6;
 static const double uplink_memory = 0.97;    /* of a delay, from one check to the next */
 static const double report_every_ns = 0.3e9; /* at most */
 
@@ -277,6 +278,19 @@ static void note_uplink_delays(const struct roles_config *config)
                                    (double)at->report.pace.queue_ns + silence_ns(config, at));
 }
 
+/* A slow link from a member delays its reports.  A slow link towards it may not show there, because
+ * it gets no acknowledgement to measure.  It is then the one that has received less. */
+static bool is_likelier_cause(const struct group_member *who, const struct group_member *other)
+{
+    const uint64_t position = who->report.history.position;
+    const uint64_t other_position = other->report.history.position;
+    const double further_delay_ns = who->uplink_delay_ns - other->uplink_delay_ns;
+
+    if (fabs(further_delay_ns) < uplink_noise_ns && position != other_position)
+        return position < other_position;
+    return further_delay_ns >= 0;
+}
+
 static struct slow_link find_slow_link(const struct roles_config *config, uint64_t view)
 {
     const uint32_t size = config->running->size;
@@ -300,8 +314,7 @@ static struct slow_link find_slow_link(const struct roles_config *config, uint64
     }
     for (uint32_t rank = 0; common != UINT64_MAX && rank < size; rank++) {
         if ((common & bit_of(rank)) &&
-            (found.sending_ns == 0 ||
-             ranks[rank].who->uplink_delay_ns >= ranks[found.rank].who->uplink_delay_ns))
+            (found.sending_ns == 0 || is_likelier_cause(ranks[rank].who, ranks[found.rank].who)))
             found = (struct slow_link){(double)longest_ns, rank};
     }
     return found;
@@ -336,14 +349,25 @@ static bool is_unusual(const struct roles_config *config, struct slow_link link)
 static bool check_link(const struct roles_config *config, const struct punctual *punctual,
                        struct slow_link link)
 {
-    if (!is_unusual(config, link) || fmax(link.sending_ns, punctual->idle_ns) <=
-                                         deadline_ns(config, punctual, bit_of(link.rank)))
+    /* A wait that is far longer than the sending has a different cause, such as a long sample. */
+    const double idle_ns = fmin(punctual->idle_ns, link.sending_ns + pause_ns);
+
+    if (!is_unusual(config, link) ||
+        fmax(link.sending_ns, idle_ns) <= deadline_ns(config, punctual, bit_of(link.rank)))
         return false;
     backoff_on_miss(config, config->running->ranks[link.rank].who, MISS_LINK);
     return true;
 }
 
 /* ---------- stalls ---------- */
+
+static bool are_all_waiting(const struct shares *running)
+{
+    for (uint32_t rank = 0; rank < running->size; rank++)
+        if (!running->ranks[rank].who->report.pace.is_waiting)
+            return false;
+    return true;
+}
 
 static enum miss present_stall(const struct roles_config *config, uint32_t rank, double step_ns,
                                struct slow_link link)
@@ -353,6 +377,9 @@ static enum miss present_stall(const struct roles_config *config, uint32_t rank,
     if (!report->pace.is_waiting && !report->pace.is_moving_state && report->times.sample_ns > 0 &&
         (double)report->pace.busy_ns > sync_stall_factor * step_ns)
         return MISS_SCRIPT;
+    /* The sending time is reported until the next exchange ends, also while members compute. */
+    if (!are_all_waiting(config->running))
+        return MISS_NONE;
     return link.rank == rank && is_unusual(config, link) ? MISS_LINK : MISS_NONE;
 }
 

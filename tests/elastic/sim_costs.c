@@ -17,15 +17,18 @@ static const struct story {
     double slowness, fixed; /* of the last member */
     double speed_up_min;    /* over the first member alone, from SETTLED_STEP on */
     enum { NOTHING, ARRIVAL, LONG_SAMPLE, HANG } event;
-} stories[] = {{"two members", 8, 2, 1, 0, 1.9, NOTHING},
-               {"four members", 32, 4, 1, 0, 3.8, NOTHING},
-               {"a slow member", 32, 2, 3, 0, 1.28, NOTHING},
+    uint32_t one_way_ms;
+} stories[] = {{"two members", 8, 2, 1, 0, 1.9, NOTHING, 10},
+               {"four members", 32, 4, 1, 0, 3.8, NOTHING, 10},
+               {"a slow member", 32, 2, 3, 0, 1.28, NOTHING, 10},
                /* The best shares are 28 and 4. */
-               {"a large fixed cost", 32, 2, 1, 24, 1.08, NOTHING},
-               {"a newcomer", 8, 2, 1, 0, 1.9, ARRIVAL},
-               {"more members than samples", 2, 4, 1, 0, 1.3, NOTHING},
-               {"a long sample", 8, 2, 1, 0, 1.3, LONG_SAMPLE},
-               {"a hung member", 8, 2, 1, 0, 1.3, HANG}};
+               {"a large fixed cost", 32, 2, 1, 24, 1.08, NOTHING, 10},
+               {"a newcomer", 8, 2, 1, 0, 1.9, ARRIVAL, 10},
+               {"more members than samples", 2, 4, 1, 0, 1.3, NOTHING, 10},
+               {"a long sample", 8, 2, 1, 0, 1.3, LONG_SAMPLE, 10},
+               {"a hung member", 8, 2, 1, 0, 1.3, HANG, 10},
+               {"four distant members", 32, 4, 1, 0, 3.7, NOTHING, 400},
+               {"a long sample far away", 8, 2, 1, 0, 1.3, LONG_SAMPLE, 400}};
 
 static const uint64_t sample_ns = 1875000000;
 
@@ -106,7 +109,7 @@ static void set_up(void)
     world.limit_ns = 2 * sample_ns * story->batch * STEPS;
     for (uint32_t i = 0; i < MACHINES; i++) {
         /* Without jitter the round trip never changes, which must not look like silence. */
-        const struct rdt_link_config link = {.delay_ns = 10 * millisecond};
+        const struct rdt_link_config link = {.delay_ns = story->one_way_ms * millisecond};
 
         rdt_link_set(world.machines[i].link, &link);
         if (i < world.nodes || i == HUB)

@@ -298,12 +298,9 @@ static void require_speed(uint64_t extra_ns)
 
 static void require_short_pauses(void)
 {
-    /* A slow link may hold up a synchronous step for a while before its member falls silent. */
-    const bool awaits_link = story.has_rounds || story.has_lost_member;
-
     require_at_most("a healthy member's step", story.longest_pause_ns,
                     allowed_pause_ns() + story.further_pause_ns +
-                        (awaits_link ? story.exchange_ns : 0));
+                        (story.has_rounds ? story.exchange_ns : 0));
     require_at_most("the end of a pass", story.longest_end_pause_ns,
                     allowed_pause_ns() + last_rounds_ns());
 }
