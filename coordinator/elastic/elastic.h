@@ -16,6 +16,7 @@
 #include <coordinator/elastic/identity.h>
 #include <coordinator/elastic/lost_work.h>
 #include <coordinator/elastic/roles.h>
+#include <coordinator/elastic/slowdown.h>
 #include <coordinator/elastic/stages.h>
 
 /* What a restarted coordinator cannot learn from the members that are still there. */
@@ -48,6 +49,7 @@ struct elastic {
     struct ending ending;
     struct lost_work lost_work;
     struct deadlines deadlines;
+    struct slowdown slowdown;
     bool is_split; /* by the latest members that were present */
     struct stages stages;
 

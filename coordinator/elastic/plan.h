@@ -17,6 +17,7 @@ struct shares {
     uint32_t codec;        /* of local rounds */
     enum route_schedule schedule;
     double step_ns;     /* for the progress that one synchronous step makes */
+    double loss_ns;     /* what rounds would save of it, while that may be due to a stall */
     double period_ns;   /* the shortest round; one lasts longer if its exchange does */
     double exchange_ns; /* of a round */
     double round_steps; /* of the run that a round covers, before its length limits that */
@@ -35,7 +36,7 @@ struct shares {
 struct shares_problem {
     const struct elastic_model *model;
     struct elastic_totals totals;
-    bool use_all, must_be_local, may_end_rounds;
+    bool use_all, must_be_local, may_end_rounds, is_slowdown_lasting;
     struct shares running; /* size 0: none */
     uint32_t count;
     struct group_member *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */

@@ -57,6 +57,7 @@ static struct shares_problem new_problem(const struct roles_config *config)
                                      .totals = roles_totals(config->table),
                                      .use_all = config->use_all,
                                      .may_end_rounds = config->may_end_rounds,
+                                     .is_slowdown_lasting = config->is_slowdown_lasting,
                                      .running = *config->running};
 
     /* Only a last round ends local mode, since members may have steps that nobody else knows of. */

@@ -20,7 +20,7 @@ struct roles_config {
     struct group_table *table;
     const struct group_member *leader;
     const struct shares *running;
-    bool use_all, may_end_rounds;
+    bool use_all, may_end_rounds, is_slowdown_lasting;
     uint64_t now_ns;
 };
 

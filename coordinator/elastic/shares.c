@@ -12,7 +12,7 @@
 static const double long_exchange_ns = 1e8;
 
 /* What synchronous steps may cost for a return to them.  Leaving them needs a gain of a quarter. */
-static const double affordable = 0.1;
+static const double affordable = 0.1, unaffordable = 0.25;
 
 /* Left in the pass, since a return costs a snapshot for each member. */
 enum { RETURN_STEPS_MIN = 32 };
@@ -235,6 +235,52 @@ static bool is_exchange_long(const struct shares_problem *problem)
     return false;
 }
 
+/* By the rates alone, because a stall can lengthen the reported round trips. */
+static bool has_slow_link(const struct shares_problem *problem, const struct shares *rounds)
+{
+    const double bytes = estimate_bytes(problem, CODEC_F32, rounds->size);
+    const double limit_ns = fmax(unaffordable * rounds->step_ns, long_exchange_ns);
+
+    for (uint32_t rank = 0; rank < rounds->size; rank++) {
+        const double rate_bps = (double)rounds->ranks[rank].who->report.times.rate_bps;
+
+        if (rate_bps > 0 && 1e9 * bytes / rate_bps > limit_ns)
+            return true;
+    }
+    return false;
+}
+
+/* Whether the gain of `rounds` rests only on the times of the latest steps.  A stall hardly changes
+ * the links' rates, and further steps would say nothing about a member that has no share. */
+static bool may_be_stall(const struct shares_problem *problem, const struct shares *rounds)
+{
+    if (problem->is_slowdown_lasting || !runs_steps(problem))
+        return false;
+    for (uint32_t rank = 0; rank < rounds->size; rank++)
+        if (!shares_find(&problem->running, rounds->ranks[rank].who))
+            return false;
+    bool has_exchanged = false;
+
+    for (uint32_t rank = 0; rank < rounds->size; rank++)
+        has_exchanged |= rounds->ranks[rank].who->report.times.wait_ns > 0;
+    const bool is_by_probe = rounds->is_exchange_long && !has_exchanged;
+
+    return !is_by_probe && !has_slow_link(problem, rounds);
+}
+
+/* Plans synchronous steps for all members of `rounds`, so that they are measured further. */
+static void postpone_rounds(const struct shares_problem *problem, const struct shares *rounds,
+                            struct shares *out)
+{
+    struct shares_problem kept = *problem;
+
+    kept.use_all = true;
+    for (kept.count = 0; kept.count < rounds->size; kept.count++)
+        kept.candidates[kept.count] = rounds->ranks[kept.count].who;
+    share_leaves(&kept, out);
+    out->loss_ns = out->step_ns - rounds->step_ns;
+}
+
 /* For shares whose order costs nothing. */
 static void keep_main(struct shares *shares)
 {
@@ -275,7 +321,11 @@ void shares_choose(const struct shares_problem *problem, struct shares *out)
         share_leaves(problem, out);
     rounds.ends_rounds = mode == ELASTIC_AUTO && is_local && problem->may_end_rounds &&
                          has_recovered(problem, out, &rounds);
-    if (is_local || (mode == ELASTIC_AUTO && rounds_pay(problem, out, &rounds)))
+    const bool would_gain = mode == ELASTIC_AUTO && !is_local && rounds_pay(problem, out, &rounds);
+
+    if (would_gain && may_be_stall(problem, &rounds))
+        postpone_rounds(problem, &rounds, out);
+    else if (would_gain || is_local)
         *out = rounds;
     assert(out->size >= 1 && out->size <= problem->count);
 }

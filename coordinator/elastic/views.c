@@ -33,6 +33,7 @@ static struct roles_config roles_config(struct elastic *job)
                                  .running = &job->running,
                                  .use_all = job->use_all,
                                  .may_end_rounds = now >= job->stay_ns && !job->running.ends_rounds,
+                                 .is_slowdown_lasting = job->slowdown.is_lasting,
                                  .now_ns = now};
 }
 
@@ -347,6 +348,8 @@ static void begin_installing(struct elastic *job, const struct shares *shares, b
         job->stay_ns = members_of(job)->now + (first_stay_ns << job->stays);
         job->stays += job->stays < STAY_DOUBLINGS;
     }
+    if (shares->is_local || job->slowdown.is_lasting)
+        job->slowdown = (struct slowdown){.is_lasting = false};
     shares->ranks[0].who->is_first = true;
     job->running = *shares;
     job->is_trial = is_trial;
@@ -510,7 +513,9 @@ static void review(struct elastic *job)
      */
     if (is_early && (roles.shares.is_local || roles.shares.size != job->running.size))
         return;
-    if (roles.is_better)
+    if (is_measured(job, TRIAL_EXCHANGES))
+        slowdown_observe(&job->slowdown, &roles.shares, config.leader->report.totals.steps, now);
+    if (roles.is_better || job->slowdown.is_lasting)
         views_want(job, is_outdated(job, config.leader) ? CHANGE_NOW : CHANGE_PLANNED);
 }
 

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 #include "probe.h"
 
-static const uint64_t duration_ns = 500000000;
+static const uint64_t duration_ns = 500000000, stall_min_ns = 50000000;
 
 enum {
     MESSAGE_LEN = 32000,
     MESSAGES_MIN = 4,
     MESSAGES_MAX = 512,
     IN_FLIGHT_MAX = 64,
+    REPEATS_MAX = 2,
     MARKED_MIN = 8 /* fewer may all be acknowledged at once, after a loss */
 };
 
@@ -31,20 +32,41 @@ static bool has_more_to_send(const struct probe *probe, uint64_t now_ns)
     return probe->sent < MESSAGES_MIN || (probe->sent < probe->limit && now_ns < probe->end_ns);
 }
 
-uint64_t probe_advance(struct probe *probe, struct peering *peering)
+static void note_pause(struct probe *probe, uint64_t acknowledged, uint64_t now_ns)
+{
+    if (now_ns - probe->latest.at_ns > probe->longest_pause_ns)
+        probe->longest_pause_ns = now_ns - probe->latest.at_ns;
+    if (acknowledged > probe->latest.acknowledged)
+        probe->latest = (struct probe_mark){acknowledged, now_ns};
+}
+
+static bool has_stalled(const struct probe *probe, uint64_t now_ns)
+{
+    const uint64_t began_ns = probe->end_ns - duration_ns;
+
+    return probe->longest_pause_ns > stall_min_ns &&
+           4 * probe->longest_pause_ns > 3 * (now_ns - began_ns);
+}
+
+/* Returns the attempt's rate when it ends, and otherwise 0. */
+static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
 {
     const uint64_t now = peering->uplink->now;
     const struct peer *peer = peers_by_rank(&peering->peers, probe->rank);
 
     if (!probe_is_running(probe) || !peer || (probe->sent == 0 && !peering_is_settled(peering)))
         return 0;
+    /* The rest of an earlier attempt would count against this one. */
+    if (probe->sent == 0 && probe->repeats > 0 && peer->traffic.unacknowledged > 0)
+        return 0;
     if (probe->sent == 0) {
         probe->end_ns = now + duration_ns;
-        probe->older.at_ns = probe->newer.at_ns = now;
+        probe->older.at_ns = probe->newer.at_ns = probe->latest.at_ns = now;
     }
     const uint64_t in_flight = peer->traffic.unacknowledged;
     const uint64_t acknowledged = probe->sent > in_flight ? probe->sent - in_flight : 0;
 
+    note_pause(probe, acknowledged, now);
     if (acknowledged >= MARKED_MIN && acknowledged > 2 * probe->newer.acknowledged &&
         now > probe->newer.at_ns) {
         probe->older = probe->newer;
@@ -53,7 +75,6 @@ uint64_t probe_advance(struct probe *probe, struct peering *peering)
     /* It ends while the link is still busy, since a lost last packet takes long to notice. */
     if (!has_more_to_send(probe, now) && acknowledged >= MESSAGES_MIN &&
         2 * acknowledged >= probe->sent && acknowledged > probe->older.acknowledged) {
-        probe->limit = 0;
         return 1 +
                (uint64_t)(1e9 * MESSAGE_LEN * (double)(acknowledged - probe->older.acknowledged) /
                           (double)(now - probe->older.at_ns + 1));
@@ -65,6 +86,23 @@ uint64_t probe_advance(struct probe *probe, struct peering *peering)
 
         if (bytes)
             memset(bytes, 0, MESSAGE_LEN);
+    }
+    return 0;
+}
+
+uint64_t probe_advance(struct probe *probe, struct peering *peering)
+{
+    for (uint64_t rate_bps; (rate_bps = advance_attempt(probe, peering)) > 0;) {
+        const uint64_t best_bps = rate_bps > probe->best_bps ? rate_bps : probe->best_bps;
+
+        if (probe->repeats == REPEATS_MAX || !has_stalled(probe, peering->uplink->now)) {
+            probe->limit = 0;
+            return best_bps;
+        }
+        *probe = (struct probe){.rank = probe->rank,
+                                .limit = probe->limit,
+                                .repeats = probe->repeats + 1,
+                                .best_bps = best_bps};
     }
     return 0;
 }

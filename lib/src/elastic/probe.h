@@ -6,7 +6,8 @@
  * Measures the rate to one peer before the first exchange, by sending it padding for half a second
  * at most.  The number of messages in flight doubles with each round trip, so a slow link is not
  * left with a long queue.  The rate is that of the later acknowledgements, after the transport has
- * found its own.
+ * found its own.  If a single pause took most of the time, a machine has stalled, and the probe is
+ * repeated.
  */
 
 #include "peer_message.h"
@@ -21,6 +22,10 @@ struct probe {
     struct probe_mark {
         uint64_t acknowledged, at_ns;
     } older, newer;
+    struct probe_mark latest; /* of any acknowledgement */
+    uint64_t longest_pause_ns;
+    uint32_t repeats;
+    uint64_t best_bps; /* of the earlier attempts */
 };
 
 /* It sends no more than `len` bytes, unless those are too few to measure. */
