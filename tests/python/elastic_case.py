@@ -20,6 +20,23 @@ def wait_for(name):
         time.sleep(0.01)
 
 
+def wait_for_members(count):
+    """Waits until so many members have joined the test's only coordinator."""
+    deadline = time.monotonic() + LIMIT_S
+    while next(Path().glob("*/run/events.log")).read_text().count(" joined ") < count:
+        assert time.monotonic() < deadline, f"fewer than {count} members have joined"
+        time.sleep(0.01)
+
+
+def pause_for_newcomer(marker):
+    """Creates the file and sleeps. The pauses grow with its age, so that a run lasts longer on a slower machine."""
+    path = Path(marker)
+    if not path.exists():
+        path.touch()
+    age_s = time.time() - path.stat().st_mtime
+    time.sleep(min(0.05 + abs(age_s) / 8, 1))
+
+
 def local_address():
     """For manual.commands: replaces the coordinator's address."""
     return {r"\w*:7171": f"127.0.0.1:{free_port()}"}

@@ -15,7 +15,7 @@ from unittest import mock
 
 import torch
 from children import Child, forked
-from elastic_case import GroupCase, wait_for
+from elastic_case import GroupCase, pause_for_newcomer, wait_for
 from gradwire import InputError, MismatchError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic import _stream
@@ -297,8 +297,7 @@ class BatchSamplers(Case):
     def test_a_newcomer_draws_the_same_order(self):
         def first(run):
             if run.steps >= 12 and run.members == 1:
-                Path("started").touch()
-                time.sleep(0.05)
+                pause_for_newcomer("started")
 
         options = {"join": self.coordinator(1), "mode": "sync"}
         loop = {"batch_sampler": Budget(), "micro_batch": 3, "loops": 20, "options": options}
@@ -406,8 +405,8 @@ class Streams(Case):
 
     def test_a_member_that_joined_resumes_alone_in_its_own_stream(self):
         def slowly(run):
-            Path("started").touch()
-            time.sleep(0 if Path("joined").exists() else 0.2)
+            if not Path("joined").exists():
+                pause_for_newcomer("started")
 
         def stop_soon(run, calls=itertools.count()):  # noqa: B008
             Path("joined").touch()

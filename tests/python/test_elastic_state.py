@@ -18,7 +18,7 @@ import numpy as np
 import standin
 import torch
 from children import LIMIT_S, Child, forked
-from elastic_case import GroupCase, wait_for
+from elastic_case import GroupCase, pause_for_newcomer, wait_for, wait_for_members
 from gradwire import InputError, MismatchError
 from gradwire.torch import Elastic, Stopped
 from torch import nn
@@ -403,8 +403,7 @@ class Together(GroupCase):
     def test_a_kill_and_a_join(self):
         def wait_for_newcomer(run, _):
             if run.steps >= 7 and not Path("joined").exists():
-                Path("waiting").touch()
-                time.sleep(0.05)
+                pause_for_newcomer("waiting")
 
         def fall_behind_and_join(_, place):
             if place == "epoch" and not Path("late").exists():
@@ -444,13 +443,12 @@ class Together(GroupCase):
     def test_a_member_that_joins_at_the_barrier_sees_the_stop(self):
         def stop_after_the_join(run):
             Path("validating").touch()
-            wait_for("joining")
-            time.sleep(1)
+            wait_for_members(3)
+            time.sleep(1)  # usually enough for it to reach the barrier; the result is the same if not
             run.stop()
 
         def late(**options):
             wait_for("validating")
-            Path("joining").touch()
             return elastic(**options)
 
         address, expected = self.coordinator(2), Child(self, plain, 6).result()
