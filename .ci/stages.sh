@@ -10,7 +10,7 @@ exec </dev/null
 export PATH=/usr/bin:/bin:$PATH:$test_env/bin GRADWIRE_PYTHON=$test_env/bin/python
 
 durations=$(mktemp)
-trap 'cat "$durations" >&2; rm "$durations"' EXIT
+trap 'cat "$durations" >&2; rm "$durations"; kill $(jobs -pr) 2>/dev/null || true' EXIT
 failed_stages=()
 
 check_stages() {

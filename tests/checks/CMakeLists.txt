@@ -15,7 +15,7 @@ gradwire_script_test(NAME check_readme LABELS checks
 gradwire_script_test(NAME check_links LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)
-gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks
+gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py ${PROJECT_BINARY_DIR}
     ${CMAKE_C_COMPILER})
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)

@@ -215,3 +215,14 @@ gradwire_script_test(NAME e2e_warns_of_a_shared_key LABELS e2e
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_of_a_shared_key)
 gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_beyond_loopback)
+
+# The longest cases of the built-in trainer and the matrix service.  Shorter ones of each stay in the gate.
+set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any_order e2e_frozen_node_comes_back
+    e2e_no_node_left e2e_exit_6_is_resumed e2e_early_signals e2e_user_files_limits e2e_user_files_spellings
+    e2e_doctor_federated e2e_doctor_matrices_and_keys e2e_doctor_blocked e2e_monitoring_bottlenecks
+    e2e_strategies_worker_state_survives e2e_scheduling_straggler_between_steps e2e_federated_example
+    e2e_matmul_small_shapes e2e_matmul_a_frozen_node e2e_matmul_no_node_left
+  APPEND PROPERTY LABELS long)
+if(TEST e2e_mixed_cpus_matmul)
+  set_property(TEST e2e_mixed_cpus_matmul APPEND PROPERTY LABELS long)
+endif()

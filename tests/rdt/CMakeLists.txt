@@ -26,7 +26,9 @@ gradwire_test(NAME test_rdt_grid SOURCES test_grid.c LIBS rdt_harness rdt_core L
 # Two whole endpoints in virtual time.
 set(GRADWIRE_PAIR_SEEDS 1000 CACHE STRING "Seeds that ctest runs two endpoints with")
 gradwire_test(NAME test_rdt_pair SOURCES test_pair.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 600
-  ARGS --seeds ${GRADWIRE_PAIR_SEEDS})
+  ARGS --seeds 50)
+gradwire_script_test(NAME test_rdt_pair_seeds COMMAND test_rdt_pair --seeds ${GRADWIRE_PAIR_SEEDS}
+  LABELS rdt long TIMEOUT 600)
 gradwire_test(NAME test_rdt_throughput SOURCES test_throughput.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 300)
 
@@ -150,3 +152,10 @@ endforeach()
 # Four gibibytes through both sides, hashed and copied.
 gradwire_test(NAME test_rdt_huge SOURCES test_huge.c LIBS rdt_core LABELS rdt slow TIMEOUT 120)
 target_compile_definitions(test_rdt_huge PRIVATE _GNU_SOURCE)
+
+# Long simulations of congestion control, and the largest cases.
+set_property(TEST test_rdt_algorithms test_rdt_paths test_rdt_fair test_rdt_bounded_time test_rdt_huge
+  APPEND PROPERTY LABELS long)
+foreach(cc fixed bbr cubic lan)
+  set_property(TEST test_rdt_case_idle_${cc} test_rdt_case_busy_${cc} APPEND PROPERTY LABELS long)
+endforeach()

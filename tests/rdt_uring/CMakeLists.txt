@@ -68,7 +68,9 @@ set_target_properties(without_io_uring PROPERTIES
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 gradwire_script_test(NAME rdt_readme LABELS checks COMMAND ${here}/readme.py ${PROJECT_SOURCE_DIR})
 gradwire_script_test(NAME rdt_programs LABELS e2e TIMEOUT 120
-  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Bench Failing Hello Core)
+  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Failing Hello Core)
+gradwire_script_test(NAME rdt_programs_bench LABELS e2e long TIMEOUT 120
+  COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Bench)
 gradwire_script_test(NAME rdt_programs_timed LABELS e2e serial TIMEOUT 120
   COMMAND ${here}/programs.py ${PROJECT_BINARY_DIR} Timed)
 # The benchmark gives each transfer a deadline, and reports one that misses it as failed.

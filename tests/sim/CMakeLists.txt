@@ -10,10 +10,12 @@ target_link_libraries(sim PRIVATE coordinator_core node_core cluster nn rdt fing
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
 set(GRADWIRE_SIM_SEEDS 2000 CACHE STRING "Seeds of the simulator that ctest runs")
+math(EXPR first_seeds "(${GRADWIRE_SIM_SEEDS} + 9) / 10")
 gradwire_script_test(NAME sim
-  COMMAND sim --seeds ${GRADWIRE_SIM_SEEDS} --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
+  COMMAND sim --seeds ${first_seeds} --jobs 1 --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt
   LABELS sim TIMEOUT 600)
-set_tests_properties(sim PROPERTIES PROCESSORS 4 COST 200) # it takes two processors, and long
+gradwire_script_test(NAME sim_seeds COMMAND sim --seeds ${GRADWIRE_SIM_SEEDS} LABELS sim long TIMEOUT 600)
+set_tests_properties(sim_seeds PROPERTIES PROCESSORS 4 COST 200) # it takes two processors, and long
 gradwire_script_test(NAME sim_strategies COMMAND sim --seeds 200 --from 1000000000 --jobs 1
   LABELS sim TIMEOUT 300)
 # A sanitizer looks at memory, not at how late a run is over: the beginning is enough for it.
@@ -24,6 +26,6 @@ if(GRADWIRE_SANITIZE)
   set(nodes 16)
 endif()
 gradwire_script_test(NAME sim_sweep COMMAND sim --sweep ${sweep} LABELS sim long TIMEOUT 600)
-gradwire_script_test(NAME sim_scenarios COMMAND sim --scenarios LABELS sim TIMEOUT 120)
+gradwire_script_test(NAME sim_scenarios COMMAND sim --scenarios LABELS sim long TIMEOUT 120)
 gradwire_script_test(NAME sim_joins COMMAND sim --joins LABELS sim TIMEOUT 300)
-gradwire_script_test(NAME sim_scale COMMAND sim --scale ${nodes} LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_scale COMMAND sim --scale ${nodes} LABELS sim long TIMEOUT 300)
