@@ -269,6 +269,9 @@ class Alone(TrainerCase):
             setattr(trainer.args, name, value)
             self.assertRaisesRegex(InputError, text, make_elastic, trainer)
         self.assertRaisesRegex(InputError, "expected a transformers.Trainer", make_elastic, llama())
+        lightning = type("Trainer", (), {"__module__": "lightning.pytorch.trainer.trainer"})
+        self.assertRaisesRegex(InputError, "a lightning.pytorch.trainer.trainer.Trainer;.*DDPStrategy", make_elastic,
+                               lightning())
         self.assertRaisesRegex(InputError, "hyperparameter_search", make_elastic(causal()).train, trial={})
         for text, options in (("GRPOTrainer", {"kind": GRPOTrainer}), ("replaced the training", {"kind": Rewritten}),
                               ("set max_grad_norm", {"elastic": {"clip": 1}}), ("any of mode", {"elastic": {"x": 1}}),

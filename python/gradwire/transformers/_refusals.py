@@ -38,7 +38,13 @@ def _reasons(trainer: Any) -> Iterator[tuple[str, str]]:
 
 def check_trainer(trainer: Any) -> None:
     if not isinstance(trainer, transformers.Trainer):
-        raise InputError(f"make_elastic was given a {type(trainer).__name__}; expected a transformers.Trainer. For "
-                         "your own loop, use gradwire.torch.Elastic")
+        kind = type(trainer)
+        packages = {base.__module__.partition(".")[0] for base in kind.__mro__}
+        advice = "For your own loop, use gradwire.torch.Elastic"
+        if packages & {"lightning", "pytorch_lightning"}:
+            advice = ('Lightning trains only on fixed ranks, with DDPStrategy(process_group_backend="gradwire"). '
+                      + advice)
+        raise InputError(f"make_elastic was given a {kind.__module__}.{kind.__qualname__}; expected a "
+                         f"transformers.Trainer. {advice}")
     for what, reason in _reasons(trainer):
         raise InputError(f"make_elastic does not support {what}: {reason}")
