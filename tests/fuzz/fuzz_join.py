@@ -11,7 +11,7 @@ import zlib
 
 from gradwire import InputError
 from gradwire import _terminal
-from gradwire.cli import _kinds, _manifest, _messages, _shared_validation
+from gradwire.cli import _kinds, _manifest, _messages, _references, _shared_validation, _variables
 from gradwire.cli._ticket import Address, Ticket
 
 TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])
@@ -22,6 +22,8 @@ MESSAGES = [
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
     {"type": "model", "files": FILES},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
+    {"type": "job", "files": FILES, "peers": [],
+     "settings": {"module": "a.b", "arguments": [], "environment": {"A": "1"}, "variables": {"B": True}}},
     {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2]},
     {"type": "declined", "reason": "no"},
     {"type": "failed", "code": 1, "output": ["a", "b"]},
@@ -89,7 +91,19 @@ def message(rng):
         assert index in (0, 1) and type(figure.loss) is float and all(type(token) is int for token in figure.answer)
     if parsed["type"] == "job":
         command = _kinds.script_command(parsed["settings"], check_manifest(parsed["files"]))
-        assert not command[0].startswith("-") and _terminal.plain(" ".join(command)).isprintable()
+        target = command[1] if command[0] == "-m" else command[0]
+        assert not target.startswith("-") and _terminal.plain(" ".join(command)).isprintable()
+        check_variables(_variables.Variables.of_job(parsed["settings"]).passed)
+
+
+def check_variables(passed):
+    assert all(name.isidentifier() and b"\0" not in os.fsencode(value) for name, value in passed.items())
+
+
+def command_line(rng):
+    words = [rng.choice("=,@").join([text(rng), text(rng)]) for _ in range(3)]
+    assert all(any(found.word in word for word in words) for found in _references.in_arguments(words))
+    check_variables(_variables.parse_env_options(filter(_variables.is_passable, words)))
 
 
 def main():
@@ -97,7 +111,7 @@ def main():
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--runs", type=int, default=5000, help="inputs for each target")
     args = parser.parse_args()
-    for target in (ticket, manifest, message):
+    for target in (ticket, manifest, message, command_line):
         rng, accepted = random.Random(args.seed), 0
         for _ in range(args.runs):
             with contextlib.suppress(InputError):

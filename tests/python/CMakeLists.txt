@@ -6,7 +6,7 @@ if(GRADWIRE_SANITIZE)
 endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
-foreach(part group join keys model phases rdt session)
+foreach(part group join keys model phases project rdt session)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
@@ -38,7 +38,8 @@ gradwire_script_test(NAME python_join_network LABELS python integration long e2e
 gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/conformance.py --short)
 gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 400
-  COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate)
+  COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate
+    ElasticRecipeTest)
 # One process, which imports pandas, scikit-learn and ONNX once.
 gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} -m unittest tests/python/test_frames.py tests/python/test_onnx.py tests/python/test_sklearn.py)

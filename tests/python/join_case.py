@@ -89,6 +89,7 @@ class JoinCase(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
         self.addCleanup(self.check_no_strays)
+        self.addCleanup(os.umask, os.umask(0o022))  # files that only their owner may read would not be shipped
 
     def write(self, files, below="host"):
         for name, content in files.items():

@@ -7,6 +7,7 @@ CI runs the commands, and the recipes of Trainer and Accelerate. A recipe whose 
 and -v shows why. The exit code is then 77, which fails CI.
 """
 import importlib.util
+import json
 import os
 import re
 import subprocess
@@ -17,6 +18,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
 import manual  # noqa: E402
+from join_case import LOOPBACK, JoinCase  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT_S, SKIPPED = 400, 77
@@ -50,9 +52,9 @@ QUIET_RAY = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
 START_RAY = 'import ray; ray.init(num_cpus=4, include_dashboard=False, object_store_memory=100 << 20)\n'
 
 
-def recipe(heading):
-    guide = (ROOT / "docs/guide/pytorch.md").read_text()
-    return re.search(rf"^### {heading}\n[^#]*?```python\n(.*?)```", guide, re.M | re.S)[1]
+def recipe(heading, page="pytorch"):
+    guide = (ROOT / f"docs/guide/{page}.md").read_text()
+    return re.search(rf"^###? {heading}\n[^#]*?```python\n(.*?)```", guide, re.M | re.S)[1]
 
 
 def needs(*packages):
@@ -109,6 +111,49 @@ class RecipeTest(unittest.TestCase):
     @needs("ray")
     def test_ray(self):
         self.check(START_RAY + recipe("Ray Train"))
+
+
+class ElasticRecipeTest(JoinCase):
+    """The recipe of docs/guide/run.md. Every step has all the data, so the order of the samples does not matter."""
+
+    BEFORE = """
+import copy, json, torch
+torch.manual_seed(0)
+inputs = torch.randn(64, 4)
+targets = 5 * inputs.sum(1, keepdim=True)
+dataset = torch.utils.data.TensorDataset(inputs, targets)
+model, criterion = torch.nn.Linear(4, 1), torch.nn.MSELoss()
+
+def optimizing(module):
+    optimizer = torch.optim.SGD(module.parameters(), lr=0.5, momentum=0.5)
+    return optimizer, torch.optim.lr_scheduler.ExponentialLR(optimizer, 0.5)
+
+plain = copy.deepcopy(model)
+optimizer, scheduler = optimizing(plain)
+for _ in range(3):
+    criterion(plain(inputs), targets).backward()
+    torch.nn.utils.clip_grad_norm_(plain.parameters(), 1.0)
+    optimizer.step(), scheduler.step(), optimizer.zero_grad()
+optimizer, scheduler = optimizing(model)
+"""
+    AFTER = """
+if run.is_main:
+    saved = torch.load("model.pt")
+    print("weights", json.dumps([saved["weight"][0].tolist(), plain.weight[0].tolist()]))
+"""
+
+    @needs("accelerate")
+    def test_an_accelerate_loop_on_two_machines_gives_the_weights_of_a_plain_loop(self):
+        self.write({"train.py": self.BEFORE + recipe("An Accelerate loop", "run") + self.AFTER})
+        environment = {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path)), "CUDA_VISIBLE_DEVICES": ""}
+        host = self.start("host", "run", *LOOPBACK, "--nodes", 2, "train.py", environment=environment)
+        joiner = self.start("a", "join", "--yes", host.ticket(), environment=environment)
+        host.expect(0)
+        joiner.expect(0)
+        self.assertNotIn("repeats the same work", host.log())
+        saved, expected = json.loads(re.search(r"weights (\[.*\])", host.log() + joiner.log())[1])
+        for own, plain in zip(saved, expected, strict=True):
+            self.assertAlmostEqual(own, plain, delta=1e-5)
 
 
 if __name__ == "__main__":

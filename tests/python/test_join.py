@@ -144,7 +144,7 @@ class RuleTest(JoinCase):
     def test_a_worktree_has_the_excludes_of_its_repository(self):
         self.write({"a": "", "secret": "", ".git": "gitdir: ../git/worktrees/w\n"})
         self.write({"worktrees/w/commondir": "../..\n", "info/exclude": "secret\n"}, "git")
-        self.assertEqual(list(_folder.select(self.root / "host", []).files), ["a"])
+        self.assertEqual(list(_folder.select(self.root / "host", _folder.Choices()).files), ["a"])
 
     def test_links_stay_inside_the_folder(self):
         self.write({"a.py": "", "d/b": "", ".env": "", "out/c": "", "env/pyvenv.cfg": "", "../secret": ""})
@@ -152,7 +152,8 @@ class RuleTest(JoinCase):
         for link, target in (("in", "a.py"), ("dir", "d"), ("leaves", "../secret"), ("hidden", ".env"), ("up", ".."),
                              ("broken", "none")):
             (folder / link).symlink_to(target)
-        files, skipped = _folder.select(folder, [folder / "out"])
+        files, left_out = _folder.select(folder, _folder.Choices(outputs=[folder / "out"]))
+        skipped = [name for name, reason in left_out.items() if reason is _folder.Reason.LINK]
         self.assertEqual((list(files), skipped), (["a.py", "d/b", "dir/b", "in"], ["broken", "hidden", "leaves", "up"]))
 
     @unittest.skipUnless(shutil.which("git"), "needs git")
@@ -166,8 +167,10 @@ class RuleTest(JoinCase):
         own = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
         subprocess.run([*git, self.root, "init", "-q"], check=True, env=own)
         listed = subprocess.check_output([*git, self.root / "host", "ls-files", "-oz", "--exclude-standard"], env=own)
-        self.assertEqual(set(_folder.select(self.root / "host", []).files),
-                         {name for name in listed.decode().split("\0") if name and ".git" not in name})
+        for search in (os.environ["PATH"], str(self.root / "without-git")):
+            with mock.patch.dict(os.environ, PATH=search, HOME=str(self.root), XDG_CONFIG_HOME=str(self.root)):
+                self.assertEqual(set(_folder.select(self.root / "host", _folder.Choices()).files),
+                                 {name for name in listed.decode().split("\0") if name and ".git" not in name})
 
 
 class FetchTest(JoinCase):

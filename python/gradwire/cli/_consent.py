@@ -10,6 +10,7 @@ from .._terminal import counted, log, plain, size_text, write
 from ..errors import Error, InputError
 from ._machine import installed_version, own_version
 from ._messages import Message
+from ._variables import Variables
 
 QUANTIZER = "bitsandbytes"  # `finetune` needs it only for a base model in 4 bits
 # Those of them that a job imports are compared between the machines.
@@ -85,11 +86,18 @@ def _answer(uses_stdin: bool) -> str:
     return line.strip()
 
 
-def confirm(command: list[str], files: Mapping[str, Path], *, is_accepted: bool, uses_stdin: bool) -> None:
+def confirm(command: list[str], variables: Variables, files: Mapping[str, Path], *, is_accepted: bool,
+            uses_stdin: bool) -> None:
     """Raises unless the user accepts."""
     log("the host asks to run this command, which can do all that your account can:")
-    write(f"    python {plain(shlex.join(command))}\nin a folder with {counted(len(files), 'file')}:\n")
+    write(f"    python {plain(shlex.join(command))}\n")
+    if variables.passed:
+        write("with these environment variables:\n")
+    for name, value in variables.passed.items():
+        write(f"    {name}={plain(shlex.quote(value))}\n")
+    write(f"in a folder with {counted(len(files), 'file')}:\n")
     _list(files, len(files) if is_accepted else _LISTED_MAX)
+    variables.warn_on_joiner()
     while not is_accepted:
         answer = _answer(uses_stdin)
         if answer.lower() in ("y", "yes"):

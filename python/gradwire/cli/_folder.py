@@ -1,118 +1,132 @@
 # SPDX-License-Identifier: MIT
-"""Which files of a script's folder travel."""
+"""Selects the files of a project that travel, and records why each of the others stays."""
+import dataclasses
 import os
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
+from ._credentials import is_credential, is_owner_only
+from ._ignore import Ignored, Rule, matches
 from ._manifest import name_problem
-
-_GLOB = re.compile(r"(?:^|(?<=/))\*\*/|(?<=/)\*\*$|\*+|\?|\[[!^]?\]?[^\]]*\]|\\.|.", re.DOTALL)
-_WILDCARDS = {"**/": "(?:.*/)?", "?": "[^/]"}
+from ._outputs import looks_like_output
 
 
-class _Rule(NamedTuple):
-    """A line of a .gitignore."""
-
-    directory: Path
-    pattern: re.Pattern[str]
-    is_negated: bool
-    needs_directory: bool
-
-
-def _translate(found: re.Match[str]) -> str:
-    token = found[0]
-    if token in _WILDCARDS:
-        return _WILDCARDS[token]
-    if token[0] == "*":
-        is_rest = token == "**" and found.string.endswith("/**") and found.end() == len(found.string)
-        return ".+" if is_rest else "[^/]*"
-    if token[0] == "[" and len(token) > 2:
-        is_negated = token[1] in "!^"
-        members = "".join(char if char == "-" else re.escape(char) for char in token[1 + is_negated:-1])
-        return f"(?!/)[{'^' * is_negated}{members}]"
-    return re.escape(token.removeprefix("\\") or token)
+class Reason(StrEnum):
+    CREDENTIAL = "keys and credentials"
+    OWNER_ONLY = "files that only their owner may read"
+    OUTPUT = "outputs of runs"
+    IGNORED = "files that Git ignores"
+    LINK = "links to files that are not shipped"
+    EXCLUDED = "files that --exclude names"
+    UNUSABLE = "unreadable files and invalid names"
+    HIDDEN = "hidden files, bytecode and virtual environments"
 
 
-def _rules(file: Path, directory: Path) -> Iterator[_Rule]:
-    for line in file.read_text("utf-8-sig", errors="replace").splitlines() if file.is_file() else ():
-        line = re.sub(r"(?<!\\) +$", "", line)
-        if not line or line.startswith("#"):
-            continue
-        glob = line.removeprefix("!").removesuffix("/")
-        anywhere = "" if "/" in glob else "(?:.*/)?"
-        try:
-            pattern = re.compile(anywhere + _GLOB.sub(_translate, glob.removeprefix("/")))
-        except re.error:  # as in Git, an invalid pattern matches nothing
-            continue
-        yield _Rule(directory, pattern, line.startswith("!"), line.endswith("/"))
+@dataclasses.dataclass(frozen=True)
+class Choices:
+    """What the command adds to the fixed rules. All paths are absolute."""
 
-
-def _git_directory(root: Path) -> Path:
-    """In a worktree or submodule, .git is a file that names it."""
-    directory = root / ".git"
-    if directory.is_file():
-        directory = root / os.fsdecode(directory.read_bytes()).removeprefix("gitdir:").strip()
-    if (common := directory / "commondir").is_file():
-        directory /= os.fsdecode(common.read_bytes()).strip()
-    return directory
-
-
-def _outer_rules(folder: Path) -> list[_Rule]:
-    """Those of the Git repository that the folder is in."""
-    chain = [folder, *folder.parents]
-    root = next((directory for directory in chain if (directory / ".git").exists()), None)
-    if not root:
-        return []
-    rules = list(_rules(_git_directory(root) / "info/exclude", root))
-    for directory in reversed(chain[1:chain.index(root) + 1]):
-        rules += _rules(directory / ".gitignore", directory)
-    return rules
-
-
-def _is_ignored(path: Path, rules: Sequence[_Rule]) -> bool:
-    for rule in reversed(rules):
-        name = str(path.relative_to(rule.directory))
-        if rule.pattern.fullmatch(name) and (path.is_dir() or not rule.needs_directory):
-            return not rule.is_negated
-    return False
-
-
-def _walk(directory: Path, rules: list[_Rule], excluded: Sequence[Path]) -> Iterator[Path]:
-    rules = [*rules, *_rules(directory / ".gitignore", directory)]
-    for path in sorted(directory.iterdir()):
-        if path.name.startswith(".") or path.name == "__pycache__" or path in excluded or _is_ignored(path, rules):
-            continue
-        if path.is_symlink() or path.is_file():
-            yield path
-        elif path.is_dir() and not any((path / mark).exists() for mark in ("pyvenv.cfg", "conda-meta", ".gradwire")):
-            yield from _walk(path, rules, excluded)
+    excluded: Sequence[Rule] = ()
+    included: Collection[Path] = ()  # the matches of --include
+    exact: Collection[Path] = ()  # those of them that were named without a wildcard
+    outputs: Collection[Path] = ()  # known to be outputs, whatever they look like
+    inputs: Collection[Path] = ()  # the script reads these, even if an earlier run wrote them
 
 
 class Selection(NamedTuple):
     files: dict[str, Path]
-    skipped: list[str]  # links and names that cannot travel
+    left_out: dict[str, Reason]  # a directory stands for all that is in it
 
 
-def select(folder: Path, excluded: Sequence[Path]) -> Selection:
-    """`folder` and `excluded` are real paths. A link counts only for files that travel anyway."""
-    paths = list(_walk(folder, _outer_rules(folder), excluded))
-    regular = [path for path in paths if not path.is_symlink()]
-    selection = Selection({}, [])
-    for path in paths:
-        name, found = str(path.relative_to(folder)), {}
-        if not path.is_symlink():
-            found = {name: path}
-        else:
-            target = Path(os.path.realpath(path))
-            if target.is_relative_to(folder):
-                found = {str(name / file.relative_to(target)): file for file in regular if file.is_relative_to(target)}
-        if found and not any(name_problem(own, allows_code=True) for own in found):
-            selection.files.update(found)
-        else:
-            selection.skipped.append(name)
-    return selection
+def _with_parents(paths: Iterable[Path]) -> set[Path]:
+    return {part for path in paths for part in (path, *path.parents)}
+
+
+class _Walk:
+    def __init__(self, folder: Path, choices: Choices) -> None:
+        self._folder, self._choices = folder, choices
+        self._towards_included = _with_parents(choices.included)
+        self._towards_inputs = _with_parents(choices.inputs)
+        self.selection = Selection({}, {})
+
+    def _firm_reason(self, path: Path, name: str) -> Reason | None:
+        """Returns a reason that no option overrides."""
+        is_environment = any(os.path.exists(path / mark) for mark in ("pyvenv.cfg", "conda-meta"))
+        if path.name.startswith(".") or path.name == "__pycache__" or is_environment:
+            return Reason.HIDDEN
+        if matches(path, self._choices.excluded):
+            return Reason.EXCLUDED
+        if path.is_symlink():
+            target = os.path.realpath(path)
+            is_loop = any(os.path.realpath(parent) == target for parent in path.parents)
+            if is_loop or not os.path.exists(path):
+                return Reason.LINK
+        is_readable = os.access(path, os.R_OK | os.X_OK if path.is_dir() else os.R_OK)
+        if not (is_readable and (path.is_file() or path.is_dir())) or name_problem(name, allows_code=True):
+            return Reason.UNUSABLE
+        return None
+
+    def _default_reason(self, path: Path, ignored: Ignored, inherited: Reason | None) -> Reason | None:
+        """Returns a reason that --include overrides, also through a parent directory."""
+        if any(part in self._choices.included for part in (path, *path.parents)):
+            return None
+        if inherited not in (None, Reason.OUTPUT):
+            return inherited
+        if ignored.covers(path):
+            return Reason.IGNORED
+        if path.is_symlink():
+            return Reason.LINK
+        if path.is_dir() and is_owner_only(path):
+            return Reason.OWNER_ONLY
+        is_input = path in self._choices.inputs or (path.is_file() and path.parent in self._choices.inputs)
+        is_output = inherited or path in self._choices.outputs or looks_like_output(path)
+        return Reason.OUTPUT if is_output and not is_input else None
+
+    def _private_reason(self, file: Path) -> Reason | None:
+        """Returns a reason that --include overrides only if it matches the file itself."""
+        if file not in self._choices.exact and is_credential(file):
+            return Reason.CREDENTIAL
+        if file not in self._choices.included and is_owner_only(file):
+            return Reason.OWNER_ONLY
+        return None
+
+    def visit(self, directory: Path, ignored: Ignored, inherited: Reason | None) -> None:
+        for path in sorted(directory.iterdir()):
+            name = str(path.relative_to(self._folder))
+            if reason := self._firm_reason(path, name):
+                self.selection.left_out[name] = reason
+                continue
+            reason = self._default_reason(path, ignored, inherited)
+            has_exception = path in self._towards_included or (reason is Reason.OUTPUT and path in self._towards_inputs)
+            if path.is_dir() and (not reason or has_exception):
+                self.visit(path, ignored.below(path), reason)
+            elif reason := reason or self._private_reason(path):
+                self.selection.left_out[name] = reason
+            else:
+                self.selection.files[name] = path
+
+    def add_inner_links(self) -> None:
+        """A link stands for those files of its target that travel anyway."""
+        files, left_out = self.selection
+        regular = list(files.values())
+        for name in [name for name, reason in left_out.items() if reason is Reason.LINK]:
+            target = Path(os.path.realpath(self._folder / name))
+            if not target.is_relative_to(self._folder):
+                continue
+            found = {str(name / file.relative_to(target)): file for file in regular if file.is_relative_to(target)}
+            if found and not any(name_problem(own, allows_code=True) for own in found):
+                files.update(found)
+                del left_out[name]
+
+
+def select(folder: Path, choices: Choices) -> Selection:
+    """`folder` is a real path."""
+    walk = _Walk(folder, choices)
+    walk.visit(folder, Ignored.at(folder), None)
+    walk.add_inner_links()
+    return walk.selection
 
 
 def regular_files(directory: Path) -> dict[str, Path]:

@@ -35,6 +35,7 @@ from ._session import SESSION
 from ._slot import Slot
 from ._ticket import Ticket
 from ._usable import Usable, add_memory_argument, apply_memory_limit
+from ._variables import Variables
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone
@@ -310,7 +311,8 @@ class _Joiner:
         files = {name: cache_path(entry.digest) for name, entry in manifest.items()}
         if command and identity != self._accepted:
             uses_stdin = self._args.ticket != "-" or sys.stdin.isatty()
-            confirm(command, files, is_accepted=self._args.yes, uses_stdin=uses_stdin)
+            variables = Variables.of_job(job["settings"])
+            confirm(command, variables, files, is_accepted=self._args.yes, uses_stdin=uses_stdin)
         self._accepted = identity
         for entry in manifest.values():
             offer(self._offered, entry, cache_path(entry.digest))

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from .._host_memory import allocator_variables
 from ..errors import InputError
+from ._variables import Variables, is_passable
 
 FINETUNE, RUN = KINDS = "finetune", "run"
 _IS_USER_OFFLINE = any(os.environ.get(name, "").upper() in ("1", "ON", "YES", "TRUE")
@@ -30,13 +31,24 @@ class Launch(NamedTuple):
     environment: dict[str, str]
 
 
+def is_module_name(name: str) -> bool:
+    return bool(re.fullmatch(r"\w[\w-]*(\.[\w-]+)*", name))
+
+
 def script_command(settings: dict[str, Any], files: Mapping[str, object]) -> list[str]:
     """The words after `python`."""
-    script, arguments = settings.get("script"), settings.get("arguments")
-    if not (isinstance(script, str) and script in files and isinstance(arguments, list)
-            and all(isinstance(word, str) and "\0" not in word for word in arguments)):
-        raise InputError("the host's command is invalid; expected one of the job's files, and a list of arguments")
-    return [f"./{script}" if script.startswith("-") else script, *arguments]
+    script, module, arguments = settings.get("script"), settings.get("module"), settings.get("arguments")
+    if isinstance(arguments, list) and all(map(is_passable, arguments)):
+        if isinstance(module, str) and is_module_name(module):
+            return ["-m", module, *arguments]
+        if isinstance(script, str) and script in files:
+            return [f"./{script}" if script.startswith("-") else script, *arguments]
+    raise InputError("the host's command is invalid; expected a module or one of the job's files, and a list of "
+                     "arguments")
+
+
+def script_launch(settings: dict[str, Any], files: Mapping[str, object], folder: Path) -> Launch:
+    return Launch([sys.executable, *script_command(settings, files)], folder, Variables.of_job(settings).passed)
 
 
 def _json_object(path: Path) -> dict[str, Any]:
@@ -88,7 +100,7 @@ def prepare(kind: str, directory: Path, settings: dict[str, Any], files: Mapping
         else:
             (root / name).symlink_to(source.absolute())
     if kind == RUN:
-        return Launch([sys.executable, *script_command(settings, files)], root, {})
+        return script_launch(settings, files, root)
     (directory / "settings.json").write_text(json.dumps(settings))
     return Launch([sys.executable, "-P", "-m", "gradwire.cli._member_program", str(directory)], directory,
                   {**OFFLINE, **allocator_variables()})

@@ -12,6 +12,7 @@ class Notes:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.has_begun = False
+        self.has_had_member = False
         self.last = ""  # after a failure, this is the coordinator's error message
         self._offset = 0
 
@@ -25,5 +26,6 @@ class Notes:
             text = line.decode(errors="replace").strip()
             fields = parse_event(text) or {"note": text}
             self.last = fields.get("note") or self.last
+            self.has_had_member = self.has_had_member or fields.get("event") == "joined"
             if fields.get("event") in _PREFIXES:
                 log(_PREFIXES[fields["event"]] + fields["note"])

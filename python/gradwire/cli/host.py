@@ -23,7 +23,7 @@ from .._terminal import counted, log
 from ..errors import Error, InputError, PeerError
 from . import STOPPED, _records
 from ._folder import regular_files
-from ._kinds import FINETUNE, RUN, Launch, finetune_result, prepare, script_command
+from ._kinds import FINETUNE, RUN, finetune_result, prepare, script_launch
 from ._link import Server, own_hosts
 from ._machine import Machine, installed_version, this_machine
 from ._manifest import Manifest, check_names, offer_all
@@ -41,6 +41,7 @@ _PORT, _PORTS_TRIED = 7171, 64
 _FAREWELL_S = 2  # for connected machines to learn the outcome
 _RESULT_S = 60  # for the machine that has the result to connect again
 _STEP_POLL_S = 2  # between questions to the coordinator, until the first step
+_JOIN_S = 300  # for a script to join the group, before a warning
 _MEMBERS_MAX = 64
 
 
@@ -117,13 +118,6 @@ class Host:
         self._next_step_poll = 0.0
         self._hashing: threading.Thread | None = None  # of the files that are offered before the job
         self._stack = contextlib.ExitStack()
-
-    @staticmethod
-    def settings_in(out: Path) -> dict[str, Any]:
-        """Those of an unfinished run there, if any."""
-        with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-            return dict(json.loads((out / ".gradwire/run.json").read_text())["settings"])
-        return {}
 
     def __enter__(self) -> Self:
         with self._stack as stack:
@@ -306,7 +300,7 @@ class Host:
 
     def _start_members(self, job: Job, members: Members) -> None:
         if job.folder:
-            launch = Launch([sys.executable, *script_command(job.settings, job.files)], job.folder, {})
+            launch = script_launch(job.settings, job.files, job.folder)
         else:
             launch = prepare(self._kind, self.directory, job.settings, job.files)
         host, port = self._listen
@@ -345,14 +339,22 @@ class Host:
             log(text)
         self._roster.saver_text = text
 
+    def _warn_if_none_joined(self, finding: str) -> None:
+        if self._kind == RUN and not self._notes.has_had_member:
+            log(f"warning: {finding}. Without Elastic or make_elastic, every machine only repeats the same work")
+
     def _supervise(self, coordinator: Process, members: Members, is_repeat: bool) -> int:
         """Until the members of all machines have ended, or the run cannot go on."""
+        join_deadline: float | None = time.monotonic() + _JOIN_S
         while True:
             code = self._processes.poll(coordinator)
             self._notes.show_new()
             if self._notes.has_begun:
                 SESSION.note_coordinator()
             self._announce_saver()
+            if join_deadline and time.monotonic() > join_deadline:
+                self._warn_if_none_joined(f"the script has not joined the group after {_JOIN_S} s")
+                join_deadline = None
             if failure := members.failure():
                 log(f"a member on this machine {ending_text(failure)}")
                 return failure if failure > 0 else 1
@@ -389,6 +391,9 @@ class Host:
             encode("job", settings=job.settings, files=manifest, peers=[])  # raises here if it is too long
             self._roster.job = job.settings, manifest
             code = self._supervise(coordinator, members, is_repeat)
+            if code == 0:
+                self._notes.show_new()
+                self._warn_if_none_joined("the script never joined the group, so nothing was trained together")
         except KeyboardInterrupt:
             log("stopping; press Ctrl-C again to exit without a checkpoint")
             code = STOPPED

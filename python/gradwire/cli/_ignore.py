@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: MIT
+"""Decides which files Git ignores. In a repository Git itself answers; elsewhere this module reads the ignore files."""
+import os
+import re
+import subprocess
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+_GLOB = re.compile(r"(?:^|(?<=/))\*\*/|(?<=/)\*\*$|\*+|\?|\[[!^]?\]?[^\]]*\]|\\.|.", re.DOTALL)
+_WILDCARDS = {"**/": "(?:.*/)?", "?": "[^/]"}
+
+
+class Rule(NamedTuple):
+    """A line of a .gitignore."""
+
+    directory: Path
+    pattern: re.Pattern[str]
+    is_negated: bool
+    needs_directory: bool
+
+
+def _translate(found: re.Match[str]) -> str:
+    token = found[0]
+    if token in _WILDCARDS:
+        return _WILDCARDS[token]
+    if token[0] == "*":
+        is_rest = token == "**" and found.string.endswith("/**") and found.end() == len(found.string)
+        return ".+" if is_rest else "[^/]*"
+    if token[0] == "[" and len(token) > 2:
+        is_negated = token[1] in "!^"
+        members = "".join(char if char == "-" else re.escape(char) for char in token[1 + is_negated:-1])
+        return f"(?!/)[{'^' * is_negated}{members}]"
+    return re.escape(token.removeprefix("\\") or token)
+
+
+def parse_rules(lines: Iterable[str], directory: Path) -> Iterator[Rule]:
+    for line in lines:
+        line = re.sub(r"(?<!\\) +$", "", line)
+        if not line or line.startswith("#"):
+            continue
+        glob = line.removeprefix("!").removesuffix("/")
+        anywhere = "" if "/" in glob else "(?:.*/)?"
+        try:
+            pattern = re.compile(anywhere + _GLOB.sub(_translate, glob.removeprefix("/")))
+        except re.error:  # as in Git, an invalid pattern matches nothing
+            continue
+        yield Rule(directory, pattern, line.startswith("!"), line.endswith("/"))
+
+
+def _rules(file: Path, directory: Path) -> Iterator[Rule]:
+    text = file.read_text("utf-8-sig", errors="replace") if file.is_file() else ""
+    return parse_rules(text.splitlines(), directory)
+
+
+def _git_directory(root: Path) -> Path:
+    """In a worktree or submodule, .git is a file that names it."""
+    directory = root / ".git"
+    if directory.is_file():
+        directory = root / os.fsdecode(directory.read_bytes()).removeprefix("gitdir:").strip()
+    if (common := directory / "commondir").is_file():
+        directory /= os.fsdecode(common.read_bytes()).strip()
+    return directory
+
+
+def _outer_rules(folder: Path) -> list[Rule]:
+    """Those of the Git repository that the folder is in."""
+    chain = [folder, *folder.parents]
+    root = next((directory for directory in chain if (directory / ".git").exists()), None)
+    if not root:
+        return []
+    rules = list(_rules(_git_directory(root) / "info/exclude", root))
+    for directory in reversed(chain[1:chain.index(root) + 1]):
+        rules += _rules(directory / ".gitignore", directory)
+    return rules
+
+
+def matches(path: Path, rules: Sequence[Rule]) -> bool:
+    for rule in reversed(rules):
+        name = str(path.relative_to(rule.directory))
+        if rule.pattern.fullmatch(name) and (path.is_dir() or not rule.needs_directory):
+            return not rule.is_negated
+    return False
+
+
+def _git(directory: Path, *words: str) -> bytes | None:
+    """Returns the command's output, or None if it fails or Git is not installed."""
+    of_hooks = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")  # these would select a different repository
+    environment = {name: value for name, value in os.environ.items() if name not in of_hooks}
+    try:
+        return subprocess.check_output(["git", "-c", "core.fsmonitor=", *words], cwd=directory, env=environment,
+                                       stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    except (OSError, subprocess.CalledProcessError):
+        return None
+
+
+def _kept_by_git(directory: Path) -> set[Path] | None:
+    """Returns the files that Git does not ignore, and their parents. A folder that it ignores whole gives None."""
+    listed = _git(directory, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    if not listed:
+        return None
+    names = [Path(os.fsdecode(name)) for name in listed.split(b"\0") if name]
+    return {directory / part for name in names for part in (name, *name.parents)}
+
+
+class Ignored(NamedTuple):
+    """Answers for the entries of one directory."""
+
+    kept: set[Path] | None  # from Git, if it has answered
+    rules: list[Rule]
+
+    @classmethod
+    def at(cls, folder: Path) -> "Ignored":
+        return cls(_kept_by_git(folder), [*_outer_rules(folder), *_rules(folder / ".gitignore", folder)])
+
+    def below(self, directory: Path) -> "Ignored":
+        """A submodule or a nested repository has its own answers."""
+        kept = _kept_by_git(directory) if (directory / ".git").exists() else self.kept
+        return Ignored(kept, [*self.rules, *_rules(directory / ".gitignore", directory)])
+
+    def covers(self, path: Path) -> bool:
+        return matches(path, self.rules) if self.kept is None else path not in self.kept
