@@ -59,6 +59,7 @@ struct worker {
     uint64_t ended_run_id;         /* that it will not join again; 0: none */
     char refusal[ACTION_TEXT_MAX]; /* the last one since it was a member; "": none */
     bool is_refused;               /* a refusal has ended its part in a run */
+    bool has_bad_launch;
 
     struct dialer dialer;
     struct uplink uplink;
@@ -531,6 +532,7 @@ static void on_refuse(struct worker *worker, const struct input *input)
         return;
     text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
                 worker->dialer.addr_text, reason);
+    worker->has_bad_launch = input->head.aux == REFUSAL_BAD_LAUNCH;
     worker->is_refused = for_good && !holds_work;
     if (worker->is_refused)
         end_run(worker, input->head.run_id, WORKER_NOT_STARTED, worker->refusal);
@@ -792,4 +794,9 @@ struct peering *worker_peering(struct worker *worker)
 bool worker_is_refused(const struct worker *worker)
 {
     return worker->is_refused;
+}
+
+bool worker_has_bad_launch(const struct worker *worker)
+{
+    return worker->has_bad_launch;
 }

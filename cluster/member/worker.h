@@ -49,4 +49,7 @@ struct peering *worker_peering(struct worker *worker);
 /* After WORKER_NOT_STARTED: whether the cause was that the coordinator does not admit it. */
 bool worker_is_refused(const struct worker *worker);
 
+/* Whether that refusal was REFUSAL_BAD_LAUNCH. */
+bool worker_has_bad_launch(const struct worker *worker);
+
 #endif

@@ -101,6 +101,13 @@ enum message_purpose {
     PURPOSE_GROUP = 4
 };
 
+/* `aux` of REFUSE.  Any value but 0 is permanent. */
+enum message_refusal {
+    REFUSAL_TEMPORARY = 0,
+    REFUSAL_PERMANENT = 1,
+    REFUSAL_BAD_LAUNCH = 2 /* the ranks disagree on their launcher's variables */
+};
+
 /* Why a node leaves: `aux` of LEAVE. */
 enum message_leave {
     LEAVE_SIGNAL = 0,

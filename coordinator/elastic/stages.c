@@ -183,7 +183,7 @@ static bool may_begin(struct stages *stages, const struct stages_config *config)
 
     if (find_mistake(config->table, view.reason)) {
         for (struct group_member *at = NULL; (at = table_next(config->table, at));)
-            member_refuse(members, at->member, view.reason, true);
+            member_refuse_as(members, at->member, view.reason, REFUSAL_BAD_LAUNCH);
         return false;
     }
     if (name_absent(config->table, view.reason) == 0)

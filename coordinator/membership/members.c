@@ -154,7 +154,13 @@ static void close_member(struct members *members, struct member *member, uint64_
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good)
 {
-    const struct message head = {.kind = MSG_REFUSE, .aux = for_good};
+    member_refuse_as(members, member, reason, for_good ? REFUSAL_PERMANENT : REFUSAL_TEMPORARY);
+}
+
+void member_refuse_as(struct members *members, struct member *member, const char *reason,
+                      enum message_refusal kind)
+{
+    const struct message head = {.kind = MSG_REFUSE, .aux = kind};
     uint8_t body[BODY_REFUSE_MAX];
 
     actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);

@@ -184,6 +184,8 @@ enum member_news member_heard(struct members *members, struct member *member,
 void member_accept(struct members *members, struct member *member);
 void member_refuse(struct members *members, struct member *member, const char *reason,
                    bool for_good);
+void member_refuse_as(struct members *members, struct member *member, const char *reason,
+                      enum message_refusal kind);
 
 /* Of a ready member.  A change raises the view and restarts its progress timeout. */
 void member_set_absent(struct members *members, struct member *member, bool absent);

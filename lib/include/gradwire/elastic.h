@@ -301,6 +301,8 @@ struct gradwire_elastic_status {
     /* In local mode, an estimate of what the group has computed beyond `steps` and `samples`, which
      * advance only when a round is merged.  It is for display, and differs between members. */
     uint64_t unmerged_steps, unmerged_samples;
+    /* GRADWIRE_EMISMATCH came from the coordinator's refusal, so the caller's state is intact. */
+    uint64_t is_refused;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

@@ -31,6 +31,7 @@ struct gradwire_elastic {
     uint64_t wait_ns;
     struct runner runner;           /* not started if it is alone */
     struct participant participant; /* under the runner's lock */
+    bool is_refused;                /* that is the trainer's failure */
 };
 
 /* ---------- the background thread ---------- */
@@ -226,6 +227,7 @@ static void note_end(struct gradwire_elastic *member)
     if (member->runner.exit_code == WORKER_DONE && member->trainer.saving == SAVING_FAILED)
         failure_set(&member->trainer.failure, GRADWIRE_ESYS,
                     "the run has ended, but this member could not write its result");
+    member->is_refused |= is_refusal && member->trainer.failure.code == 0;
     failure_set(&member->trainer.failure,
                 is_stop      ? GRADWIRE_ESTOPPED
                 : is_refusal ? GRADWIRE_EMISMATCH
@@ -430,6 +432,7 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     status.unmerged_samples = local_unmerged(trainer);
     status.unmerged_steps =
         progress_steps(&trainer->progress, status.unmerged_samples) - totals.steps;
+    status.is_refused = member->is_refused;
     status.is_complete = member->participant.is_released;
     status.is_saved = member->participant.result.is_saved;
     pthread_mutex_unlock(&member->runner.mutex);

@@ -201,6 +201,8 @@ static int wait_until(struct gradwire_split *member, uint64_t until_ns)
 {
     const bool is_refusal = runner_is_refused(&member->runner);
 
+    if (is_refusal && worker_has_bad_launch(member->runner.worker))
+        return error_set(GRADWIRE_EINVAL, "%s", member->runner.exit_text);
     if (member->runner.has_ended) {
         return error_set(member->runner.exit_code == WORKER_DONE ? GRADWIRE_ESTOPPED
                          : is_refusal                            ? GRADWIRE_EMISMATCH

@@ -29,9 +29,10 @@ class _ElasticTrainer(LoopHooks):
             with self.elastic_training:
                 return super().train(**options)  # type: ignore[misc]
         except MismatchError as error:
-            if "frozen parameters" in str(error):
-                error.args = (f"{error}. If some of them are newly initialized, call transformers.set_seed before "
-                              "loading the model",)
+            parameters = self.model.parameters()  # type: ignore[attr-defined]
+            if not all(parameter.requires_grad for parameter in parameters):
+                error.args = (f"{error}. If the difference is in frozen weights that are newly initialized, call "
+                              "transformers.set_seed before loading the model",)
             raise
         finally:
             del self.elastic_training

@@ -60,7 +60,8 @@ class Status(ctypes.Structure):
                 ("steps", c_uint64), ("steps_total", c_uint64), ("samples", c_uint64), ("loss", c_double),
                 ("is_stopped", c_uint32), ("realignments", c_uint32), ("compute_seconds", c_double),
                 ("overhead_seconds", c_double), ("wait_seconds", c_double), ("is_complete", c_uint32),
-                ("is_saved", c_uint32), ("unmerged_steps", c_uint64), ("unmerged_samples", c_uint64)]
+                ("is_saved", c_uint32), ("unmerged_steps", c_uint64), ("unmerged_samples", c_uint64),
+                ("is_refused", c_uint64)]
 
 
 @functools.cache
@@ -91,7 +92,6 @@ class Member:
 
     def __init__(self, options: Options, log: Callable[[str], None]) -> None:
         self.task = Task(size=ctypes.sizeof(Task))
-        self.is_refused = False  # by a coordinator, which does nothing to its state
         self._handle = c_void_p()
         self._log = options.log = Log(lambda _, line: log(line.decode(errors="replace")))
         options.size = ctypes.sizeof(Options)
@@ -119,7 +119,6 @@ class Member:
         if code >= 0:
             return
         message = api().gradwire_last_error().decode(errors="replace")
-        self.is_refused = message.startswith("refused")
         if code == _ESTOPPED:
             stop = Stopped(message)
             if self.status().is_complete:  # a launcher would end the main member too, perhaps while it saves

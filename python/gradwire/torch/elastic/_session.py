@@ -127,7 +127,7 @@ class Session:
             reason = f"{part} after its loop"
         if reason and self.checkpoints:
             log(f"no checkpoint is written, since the script has changed {reason}")
-        is_foreign = isinstance(error, MismatchError) and not self.member.is_refused
+        is_foreign = isinstance(error, MismatchError) and not self.status().is_refused
         return not (reason or self._is_torn or self.has_dry_run or is_foreign or isinstance(error, NumericError))
 
     def leave(self, error: BaseException) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import torch
 from torch import distributed as dist
 
-from ...errors import Error, InputError, MismatchError, PeerError
+from ...errors import Error, InputError, PeerError
 from .._common._console import log
 from .._common._launch import Placement
 from .._common._options import Options
@@ -99,16 +99,11 @@ class Membership:
 
     def _wait(self, member: Member, after: int) -> None:
         deadline = time.monotonic() + (self._placement.wait_s or math.inf)
-        try:
-            while not member.wait(after):
-                self._placement.report_failure()
-                self.stop()
-                if time.monotonic() >= deadline:
-                    raise PeerError(self._absence())
-        except MismatchError as error:
-            if "RANK=" in str(error) or "WORLD_SIZE=" in str(error):
-                raise InputError(str(error)) from None
-            raise
+        while not member.wait(after):
+            self._placement.report_failure()
+            self.stop()
+            if time.monotonic() >= deadline:
+                raise PeerError(self._absence())
 
     def take_view(self) -> None:
         """Waits for one that is later than the group's."""
