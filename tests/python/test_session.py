@@ -13,6 +13,7 @@ from unittest import mock
 
 from gradwire import cli
 from gradwire.cli._machine import this_machine
+from gradwire.cli._notes import Notes
 from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
 
 PRINTING = """
@@ -105,6 +106,15 @@ class SessionTest(JoinCase):
         self.write({"end": ""})
         host.expect(0, "exit code 1. The last output there:\n  | no module \\x1b[2J fancyops\n",
                     f"the main member is on {name},", f"no file has arrived from {name},")
+
+    def test_notes_are_chosen_by_their_kind_and_shown_once_when_complete(self):
+        text = '{"note": "refused"}\n{"note": "a", "event": "refused"}\n{"note": "b", "event": "standby"}\n'
+        notes = Notes(self.root / "notes")
+        with contextlib.redirect_stderr(io.StringIO()) as shown:
+            for length in range(len(text) + 1):
+                notes.path.write_text(text[:length])
+                notes.show_new()
+        self.assertEqual(shown.getvalue(), "gradwire: a\ngradwire: b\n")
 
 
 if __name__ == "__main__":

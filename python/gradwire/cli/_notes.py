@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: MIT
-"""Shows the host's user those of the coordinator's JSON notes that no member on the host prints."""
+"""Shows the host's user those of the coordinator's JSON notes that concern them."""
 from pathlib import Path
 
 from .._coordinator import parse_event
 from .._terminal import log
 
-_PREFIXES = {"dashboard": "", "refused": "a member was not admitted: ", "standby": "a member stands by: "}
+_SHOWN = ("dashboard", "refused", "standby")
 
 
 class Notes:
@@ -27,5 +27,5 @@ class Notes:
             fields = parse_event(text) or {"note": text}
             self.last = fields.get("note") or self.last
             self.has_had_member = self.has_had_member or fields.get("event") == "joined"
-            if fields.get("event") in _PREFIXES:
-                log(_PREFIXES[fields["event"]] + fields["note"])
+            if fields.get("event") in _SHOWN:
+                log(fields["note"])

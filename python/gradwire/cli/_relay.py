@@ -11,6 +11,7 @@ import json
 import os
 import queue
 import select
+import signal
 import sys
 import termios
 import threading
@@ -140,7 +141,7 @@ class Relay:
                 self._copy(source)
             if sys.stdin.fileno() not in ready:
                 continue
-            if line := sys.stdin.buffer.raw.readline():  # type: ignore[attr-defined]  # a buffer would defeat select
+            if line := sys.stdin.buffer.raw.readline():  # type: ignore[union-attr]  # a buffer would defeat select
                 number, verb, argument = json.loads(line)
                 answer = json.dumps([number, self._answer(verb, argument)])
                 with contextlib.suppress(BrokenPipeError):
@@ -150,4 +151,6 @@ class Relay:
 
 
 if __name__ == "__main__":
+    for ignored in (signal.SIGINT, signal.SIGTERM):  # systemd and Slurm signal every process, which then prints
+        signal.signal(ignored, signal.SIG_IGN)
     Relay([word.split(":") for word in sys.argv[1:]]).run()

@@ -115,6 +115,7 @@ class Host:
         self._key_file = self._private / "key"
         self._machines: list[Machine] = []
         self._notes = Notes(self._private / "coordinator.log")
+        self._senders: set[str] = set()  # the machines whose files this command has stored
         self._next_step_poll = 0.0
         self._hashing: threading.Thread | None = None  # of the files that are offered before the job
         self._stack = contextlib.ExitStack()
@@ -261,6 +262,7 @@ class Host:
             if not Path(os.path.realpath(parent)).is_relative_to(os.path.realpath(self.out)):
                 raise InputError(f"a symbolic link leads {parent} out of --out; replace it with a directory")
         self._store_result(root, files)
+        self._senders.add(machine)
         if self._kind == RUN:
             log(f"the files that the script wrote on {machine} are in {root}")
         else:
@@ -454,7 +456,7 @@ class Host:
             log("run the same command to resume, with the same ticket")
             return code
         self._collect(job)
-        if self._kind == RUN and (saver := self._roster.saver) and not (self.out / f"from-{saver}").exists():
+        if self._kind == RUN and (saver := self._roster.saver) and saver not in self._senders:
             log(f"warning: no file has arrived from {saver}, so whatever the main member has saved is only there")
         job.complete()
         self._stored.advance(Event.RESULT_COMPLETED)
