@@ -3,6 +3,7 @@
 import contextlib
 import math
 import time
+from collections.abc import Callable
 from typing import Any
 
 import torch
@@ -33,6 +34,7 @@ class Session:
         self._placement, self.checkpoints, self._signals = placement, checkpoints, signals
         self.is_open, self.is_in_group = False, placement.address is not None
         self.updates = 0  # optimizer steps of this process
+        self.after_step: Callable[[], None] = lambda: None  # also for steps that only other members have computed
         self.has_dry_run = False  # the task is a step, before which the loop's body is to run
         self._checked_updates = 0  # when a checkpoint was last considered
         self._needs_barrier = False
@@ -345,6 +347,8 @@ class Session:
                 self._is_torn = False
                 if self.progress.is_shown and not self.has_dry_run:
                     self.progress.update(self.position())
+                if is_step and not self.has_dry_run:
+                    self.after_step()
                 if is_over:
                     return
                 self._signals.check()
