@@ -18,6 +18,7 @@ from .._terminal import log, plain
 from ..errors import InputError
 from ..finetune import PACKAGES
 from ..finetune._identity import commit_in, upgraded
+from ..finetune._metrics import closing_notes, write_metrics
 from ..finetune._result import Prepared, complete
 from ..finetune._settings import Settings, from_record
 from ..finetune._sources import sources_of
@@ -52,6 +53,8 @@ def _check_arguments(args: argparse.Namespace) -> None:
         raise InputError(f"finetune needs {', '.join(missing)}; run `pip install {' '.join(missing)}`")
     if args.full and args.precision in ("bfloat16", "nf4"):
         raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
+    if args.full and (args.alpha or args.targets):
+        raise InputError("--alpha and --targets are for an adapter, and --full trains none")
     if args.revision and os.path.isdir(args.model):
         raise InputError(f"--revision is for a model on the Hugging Face Hub, and {args.model} is a directory")
     sources_of(args)
@@ -67,7 +70,7 @@ def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
     return pinned or args.revision
 
 
-def _open_preparation(args: argparse.Namespace, revision: str | None) -> object:
+def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
     """Runs in the child process."""
     with lasting_objects():
         from ..torch._internals import require_torch, require_transformers
@@ -76,7 +79,13 @@ def _open_preparation(args: argparse.Namespace, revision: str | None) -> object:
         require_transformers("gradwire finetune", peft=True)
         from ..finetune._preparation import Preparation
 
-    return Preparation(args, revision)
+    kind, identity = begun["identity"] if begun else (None, None)
+    return Preparation(args, _revision(args, begun), identity if kind == FINETUNE else None)
+
+
+def _complete(args: argparse.Namespace, out: Path, prepared: Prepared) -> None:
+    complete(args, out, prepared)
+    write_metrics(out, has_adapter=not args.full)
 
 
 def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
@@ -105,7 +114,7 @@ class _Command:
 
     def _open_model(self) -> list[Any]:
         """Returns the run's identity."""
-        self._preparation.create(_open_preparation, self._args, _revision(self._args, self._begun))
+        self._preparation.create(_open_preparation, self._args, self._begun)
         self._preparation.call("check_out", self._out)
         identity = self._preparation.call("identify")
         if commit := commit_in(identity, self._args.model):
@@ -182,19 +191,21 @@ class _Command:
             self._tokenize(host.scratch)
             settings = self._settle(host)
             prepared: Prepared = self._preparation.call("gather_files", host.scratch)
+            base_name, adapter_files = self._preparation.call("starting_point")
+            args = argparse.Namespace(**{**vars(args), "model": base_name})
             self._head_start.adopt(self._preparation)
             usable = Usable(self._machine, FINETUNE, settings._asdict())
             self._head_start.keep_only([] if host.has_trained() else usable.indices)
 
-            files = _below("model", prepared.model_files) | _below("data", prepared.data_files)
-            job = Job(settings._asdict(), files, complete=lambda: complete(args, out, prepared),
+            files = _below("model", prepared.model_files) | _below("data", prepared.data_files) | adapter_files
+            job = Job(settings._asdict(), files, complete=lambda: _complete(args, out, prepared),
                       takeover=self._head_start.take)
             if code := host.run(job):
                 return code
         if args.merge and settings.precision == "nf4":
             log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
-        for warning in prepared.reminders:
+        for warning in (*closing_notes(out, has_adapter=not args.full), *prepared.reminders):
             log(warning)
         return 0
 

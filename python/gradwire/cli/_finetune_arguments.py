@@ -3,9 +3,12 @@
 import argparse
 import codecs
 import math
+import re
 from pathlib import Path
 
 from ..finetune import positive
+from ..finetune._lora_options import ALPHA_MAX
+from ..finetune._settings import DEFAULT_RANK, SEED_MAX
 from ._usable import add_memory_argument
 from .host import add_host_arguments
 
@@ -18,6 +21,31 @@ def _rate(text: str) -> float:
     if not 0 < rate <= 1:
         raise argparse.ArgumentTypeError(f"expected a number above 0 and up to 1, such as 2e-4, not {text!r}")
     return rate
+
+
+def _alpha(text: str) -> float:
+    try:
+        alpha = float(text)
+    except ValueError:
+        alpha = math.nan
+    if not 0 < alpha <= ALPHA_MAX:
+        raise argparse.ArgumentTypeError(f"expected a number above 0 and up to {ALPHA_MAX}, not {text!r}")
+    return int(alpha) if alpha.is_integer() else alpha
+
+
+def _seed(text: str) -> int:
+    if not text.isdecimal() or int(text) > SEED_MAX:
+        raise argparse.ArgumentTypeError(f"expected an integer from 0 to {SEED_MAX}, not {text!r}")
+    return int(text)
+
+
+def _targets(text: str) -> list[str] | None:
+    if text == "all-linear":
+        return None
+    names = sorted({name.strip() for name in text.split(",")})
+    if not all(re.fullmatch(r"[\w.]+", name) for name in names):
+        raise argparse.ArgumentTypeError(f"expected names such as q_proj,v_proj, or all-linear, not {text!r}")
+    return names
 
 
 def _fields(text: str) -> tuple[str, ...]:
@@ -36,8 +64,8 @@ def _encoding(text: str) -> str:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("model", metavar="MODEL", help="a causal language model: a name on the Hugging Face Hub, or a "
-                        "directory")
+    parser.add_argument("model", metavar="MODEL", help="a causal language model, or an earlier LoRA adapter to "
+                        "continue: a name on the Hugging Face Hub, or a directory")
     parser.add_argument("data", metavar="DATA", type=Path, help="text, or chat, ShareGPT, Alpaca or prompt-completion "
                         "records as JSON, JSON Lines, CSV or Parquet: a file, a folder, or a data set on the hub as "
                         "OWNER/NAME[:SUBSET][:SPLIT]")
@@ -76,7 +104,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
                           "with --steps or --lr)")
     training.add_argument("--lr", type=_rate, help="peak learning rate (default 5e-4, up to 1e-3 with the larger "
                           "default batches, and a tenth of that with --full)")
-    training.add_argument("--rank", type=positive, metavar="N", default=8, help="LoRA's rank (default 8)")
+    training.add_argument("--rank", type=positive, metavar="N", help=f"LoRA's rank (default {DEFAULT_RANK})")
+    training.add_argument("--alpha", type=_alpha, metavar="X",
+                          help="LoRA's alpha; the adapter is scaled by alpha / rank (default: twice the rank)")
+    training.add_argument("--targets", type=_targets, metavar="NAMES",
+                          help="the linear layers to adapt, such as q_proj,v_proj (default all-linear)")
+    training.add_argument("--seed", type=_seed, metavar="N", default=0,
+                          help="for the adapter's first values, the order of the samples and dropout (default 0)")
 
     chosen = parser.add_argument_group("chosen from the machines by default")
     chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")

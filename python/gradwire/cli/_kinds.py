@@ -20,7 +20,7 @@ _IS_USER_OFFLINE = any(os.environ.get(name, "").upper() in ("1", "ON", "YES", "T
                        for name in ("HF_HUB_OFFLINE", "TRANSFORMERS_OFFLINE"))
 # Offline, a config cannot make transformers fetch code from the hub. A member goes online only for its default kernels.
 OFFLINE = {"HF_HUB_OFFLINE": "1", "GRADWIRE_FETCH_KERNELS": "0" if _IS_USER_OFFLINE else "1"}
-_ADAPTER_RESULT = r"report\.json|adapter/(adapter_config\.json|adapter_model\.safetensors)"
+_ADAPTER_RESULT = r"report\.json|adapter/adapter_config\.json|(adapter|best)/adapter_model\.safetensors"
 _MODEL_RESULT = (r"report\.json|model/((generation_)?config\.json|model\.safetensors(\.index\.json)?"
                  r"|model-[0-9]+-of-[0-9]+\.safetensors)")
 

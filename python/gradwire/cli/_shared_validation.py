@@ -19,7 +19,7 @@ from ._messages import Disconnected, Message
 from ._ticket import Address
 
 _NAME_MAX = 64
-_KEPT_MAX = 16  # validations whose figures a late member can still get
+_KEPT_MAX = 64  # validations whose figures a late member can still get
 _POLL_S, _DIAL_S = 0.02, 3
 
 

@@ -2,7 +2,7 @@
 """What a command must share with an unfinished run to resume it: the list [model, data, options].
 
 A model in a directory is the list of its files. One on the hub is an object with its name and commit. Data in
-one file is that file's hash.
+one file is that file's hash. An earlier adapter is an object that has its base model under "base".
 """
 import argparse
 import json
@@ -13,12 +13,12 @@ from typing import Any
 
 from ._sources import file_hash, sources_of
 
-from ._settings import SMALLEST_BATCH
+from ._settings import DEFAULT_RANK, SMALLEST_BATCH
 
 # The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
 # so the planner compares it.
 _OPTIONS = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank")
-_ADDED_OPTIONS = ("system", "template")  # since release 0.3.0
+_ADDED_OPTIONS = ("system", "template", "seed", "alpha", "targets")  # since release 0.3.0
 
 
 def local_model(files: Iterable[Path]) -> list[Any]:
@@ -36,6 +36,7 @@ def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
     if args.template and os.path.isfile(args.template):
         options["template"] = file_hash(Path(args.template))
     options["batch"] = args.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
+    options.update(rank=args.rank or DEFAULT_RANK, seed=args.seed or None)
     return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
 
 
@@ -53,6 +54,12 @@ def upgraded(name: str, job_directory: Path, identity: Any) -> list[Any]:
             model = hub_model(name, snapshot.name)
     added = {option: options.get(option) for option in _ADDED_OPTIONS}
     return [model, data, {option: options[option] for option in _OPTIONS} | added]
+
+
+def base_commit_in(identity: list[Any], name: str) -> str | None:
+    """Returns the commit if the run continues an adapter whose base has this name on the hub."""
+    model = identity[0]
+    return commit_in([model.get("base")], name) if isinstance(model, dict) else None
 
 
 def commit_in(identity: list[Any], name: str) -> str | None:

@@ -20,6 +20,7 @@ from .. import _devices
 from .._host_memory import free_host_bytes
 from .._terminal import log, size_text
 from ..errors import Error, InputError
+from ..torch._lm._adapter import load_adapter, save_adapter
 from ..torch._lm._attention import register_attention
 from ..torch._lm._files import GENERATION, find_files, read_config, read_object, vocabulary
 from ..torch._lm._opening import open_model
@@ -27,13 +28,16 @@ from ..torch._lm._speed import measure_flops, seconds_per_token
 from ..torch._lm._whole import WholeModel
 from ..torch.elastic._checkpoints import reopen_finished
 from ._ending import end_tokens
+from ._history import History
+from ._metrics import ADAPTER_WEIGHTS, BEST
+from ._monitor import MonitoredSplit, monitor_elastic
 from ._pieces import Share, compute_alone
 from ._progress import Bar
 from ._report import Measured, measure, write_report
 from ._settings import Settings, checked
 from ._tokens import TRAINING, VALIDATION, TokenSamples
-from ._training import MemberSplit, lora_of, planner_of, save, split_dtype, train_split, train_whole
-from ._validation import AFTER, BEFORE, Validation, measuring_tokens
+from ._training import Monitor, lora_of, planner_of, save, split_dtype, train_split, train_whole
+from ._validation import AFTER, BEFORE, Validation, measuring_tokens, plan_tracking
 
 _CPU = torch.device("cpu")
 
@@ -58,10 +62,13 @@ class _Member:
             importlib.import_module("bitsandbytes")
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
         self._progress = Bar(self._is_first_here, self._closing_steps())
+        self._earlier_adapter = directory / "files" / ADAPTER_WEIGHTS if self.settings.continues_adapter else None
+        self._tracking = plan_tracking(self.settings, self._training, self._validation)
+        self._history = History(self.settings.steps, self._tracking.steps, self._is_first_here)
 
     def _closing_steps(self) -> float:
         """Returns about how many steps take as long as the measurements after the last one."""
-        moments = 2 if self.settings.rank and not self.settings.split else 1
+        moments = 2 if self.settings.rank and not (self.settings.split or self.settings.continues_adapter) else 1
         step_tokens = self.settings.batch * float(self._training.costs().mean())
         return moments * measuring_tokens(self._validation, self._device.type) / step_tokens
 
@@ -69,7 +76,10 @@ class _Member:
         return measure(loss_of, functools.partial(generate, ends=self._ends), self._config, self._validation)
 
     def _load_whole(self) -> WholeModel:
-        model = open_model(self._config, self._files, lora_of(self.settings, self._config), self._device)
+        model = open_model(self._config, self._files, lora_of(self.settings, self._config), self._device,
+                           self.settings.seed)
+        if self._earlier_adapter:
+            load_adapter(model.module, self._earlier_adapter)
         model.scratch = self._directory
         adapter_bytes = sum(tensor.nbytes for tensor in model.trainable().values() if not tensor.is_meta)
         device, host_used = _devices.describe(self._device), _devices.used_bytes(_CPU)
@@ -99,12 +109,21 @@ class _Member:
         if not self.settings.rank and GENERATION in self._files:
             shutil.copyfile(self._files[GENERATION], out / GENERATION)
 
+    def _close_history(self, before: float | None, after: float, save_best: Callable[[Path], None]) -> dict[str, Any]:
+        """Takes the losses of the tracked samples, and returns the history for the report."""
+        samples = sum(map(len, self._tracking.parts))
+        report = self._history.report(before, after, samples, is_subset=samples < len(self._validation))
+        if self.settings.rank and report["best_step"] != report["last_step"]:
+            save_best(self._result / BEST)
+            (self._result / BEST / "README.md").unlink(missing_ok=True)  # PEFT's names the job's directory
+        return report
+
     def train_whole(self) -> None:
         reopen_finished(self._state)  # the directory goes once the host has the result
-        settings, whole = self.settings, self._load_whole()
-        validation = Validation(whole, self._validation, self._ends, self._share)
-        # Without its adapter the model is the base again, so that can wait until all members are there to help.
-        at_start = {} if settings.rank else validation.measure(0, [BEFORE])
+        settings, whole, history = self.settings, self._load_whole(), self._history
+        validation = Validation(whole, self._validation, self._ends, self._share, self._tracking)
+        # Without a new adapter the model is the base again, so that can wait until all members are there to help.
+        at_start = {} if settings.rank and not settings.continues_adapter else validation.measure(0, [BEFORE])
 
         @functools.cache
         def measure_result(step: int) -> dict[str, Measured]:
@@ -112,19 +131,31 @@ class _Member:
                 log("evaluating")
             return at_start | validation.measure(step, [AFTER] if at_start else [BEFORE, AFTER])
 
+        monitor = Monitor(history, functools.partial(monitor_elastic, history, validation, whole.model), measure_result)
         with self._progress.open():
             outcome = train_whole(whole, self._training, settings, self._state, self._progress,
-                                  lambda: self._save_whole(whole), measure_result)
+                                  lambda: self._save_whole(whole), monitor)
         if outcome.has_saved:
             measured = measure_result(outcome.steps)
-            write_report(self._result, measured[BEFORE], measured[AFTER],
+            if outcome.steps > history.step:  # no step follows the last round of mode local
+                history.record_step(outcome.steps, outcome.loss)
+            losses = self._close_history(validation.tracked_losses[BEFORE], validation.tracked_losses[AFTER],
+                                         functools.partial(save_adapter, whole.model.module, history.best))
+            write_report(self._result, measured[BEFORE], measured[AFTER], history=losses,
                          member=self._figures(whole, outcome.tokens_per_second))
 
     def train_split(self) -> None:
         before, device = self._state / "before.json", _devices.describe(self._device)
         dtype = split_dtype(self.settings, device)
         log(f"training on {device.name} in {str(dtype).removeprefix('torch.')}")
-        with MemberSplit(self._model, self._config, self.settings, self._device, dtype, self._state) as run:
+        with MonitoredSplit(self._model, self._config, self.settings, self._device, dtype, self._state) as run:
+            run.monitor(self._history, self._validation, self._state / "history.safetensors")
+            if self._earlier_adapter:
+                run.start_from(self._earlier_adapter)
+
+            def report() -> None:
+                losses = self._close_history(earlier["loss"] if earlier else None, after["loss"], run.save_best)
+                write_report(self._result, earlier, after, history=losses)
 
             def measure_before() -> None:
                 measured = self._measure(run.evaluate, run.generate)
@@ -133,14 +164,15 @@ class _Member:
                     before.write_text(json.dumps(measured))
 
             with self._progress.open():
-                train_split(run, self._training, self.settings, self._progress, measure_before)
+                train_split(run, self._training, self.settings, self._progress, measure_before, run.validate_if_due)
+            run.gather_history()
             after = self._measure(run.evaluate, run.generate)
             earlier = read_object(before) if before.exists() else None
             run.save(self._result / self.settings.result)
             if run.is_main:
-                write_report(self._result, earlier, after)
+                report()
         if (self._result / self.settings.result).exists():  # this rank may have replaced the main one since `save`
-            write_report(self._result, earlier, after)
+            report()
 
 
 def main(directory: Path, share: Share = compute_alone) -> int:

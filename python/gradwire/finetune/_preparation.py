@@ -9,69 +9,107 @@ from typing import Any
 
 from .._terminal import log
 from ..errors import InputError
+from ..torch._lm._adapter import add_adapter, check_targets, match_adapter
+from ..torch._lm._architecture import build
 from ..torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
 from ._choice import Task, choose, explain
 from ._context import fitting_context
+from ._earlier_adapter import find_adapter
 from ._ending import adopt_end_token, end_tokens
-from ._identity import hub_model, identity_of, local_model
-from ._job_data import cut_data, open_data
+from ._identity import base_commit_in, hub_model, identity_of, local_model
+from ._job_data import open_data, rewrite_data
+from ._metrics import ADAPTER_WEIGHTS, BEST
+from ._own_end import OwnEnd
 from ._report import held_out
 from ._result import Prepared
-from ._settings import SMALLEST_BATCH, Settings, checked, default_batch, default_rate
+from ._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ._tokens import FILES, TRAINING, VALIDATION, TokenSamples
+from ._training import lora_of
 from ._validation import measuring_tokens
 
 
 class Preparation:
-    """Call the public methods in their order. Only the last one downloads weights.
+    """Call the public methods in their order. Only `gather_files` downloads the base model's weights.
 
     The ticket waits for those before `tokenize`, so they must not import transformers. All results go to a process
     without PyTorch, so they must hold no type from a module that imports it.
     """
 
-    def __init__(self, args: argparse.Namespace, revision: str | None) -> None:
-        self._args = args
-        self._model = ModelFiles(args.model, revision)
+    def __init__(self, args: argparse.Namespace, revision: str | None, begun: list[Any] | None = None) -> None:
+        """`begun` is the identity of an unfinished run in --out."""
+        self._args, self._is_resumed = args, begun is not None
+        self._base_name, self._model = args.model, ModelFiles(args.model, revision)
+        self._adapter = find_adapter(args.model, self._model)
+        if self._adapter:
+            self._adapter.check_arguments(args)
+            self._base_name = self._adapter.base_name
+            self._model = self._adapter.open_base(base_commit_in(begun, self._base_name) if begun else None)
+            log(f"continuing the adapter {args.model} on the base model {self._base_name}")
         self._directory = self._model.find_config().parent
 
     def check_out(self, out: Path) -> None:
+        if self._adapter:
+            self._adapter.check_out(out)
         base = {str(self._directory)}
         check_save(base, False, out)
         if not self._args.full:
             check_save(base, False, out / "adapter")
+            check_save(base, False, out / BEST)
         if self._args.full or self._args.merge:
             check_save(base, True, out / "model")
 
-    def identify(self) -> list[Any]:
+    def _identify_base(self) -> Any:
         if self._model.commit:
-            return identity_of(self._args, hub_model(self._args.model, self._model.commit))
+            return hub_model(self._base_name, self._model.commit)
         try:
             files = self._model.find_all()
         except InputError:
             if not self._args.plan:
                 raise
             files = {}  # a plan needs no weights
-        return identity_of(self._args, local_model(files.values()))
+        return local_model(files.values())
+
+    def identify(self) -> list[Any]:
+        base = self._identify_base()
+        return identity_of(self._args, self._adapter.identity(base) if self._adapter else base)
 
     def files_at_hand(self) -> dict[str, Path]:
         """Returns the model's files for the job if none has to be downloaded, and otherwise nothing."""
         try:
-            return ModelFiles(self._args.model, self._model.commit, downloads=False).find_all()
+            return ModelFiles(self._base_name, self._model.commit, downloads=False).find_all()
         except InputError:
             return {}
+
+    def _load_tokenizer(self) -> Any:
+        """An earlier adapter's has the chat template that it was trained with."""
+        files = self._adapter.files if self._adapter and self._adapter.has_tokenizer() else self._model
+        return files.load_tokenizer()
 
     def tokenize(self, scratch: Path) -> None:
         """A run that resumes keeps its tokens, since some chat templates write the date."""
         self._config = self._model.read_config()
-        self._tokenizer = self._model.load_tokenizer()
+        self._tokenizer = self._load_tokenizer()
+        self._own_end = OwnEnd(self._config, end_tokens(self._directory, self._config))
         self._data = scratch / "data"
-        self._report = open_data(self._args, self._tokenizer, context_max(self._config), self._data)
+        self._report = open_data(self._args, self._tokenizer, context_max(self._config), self._data,
+                                 self._own_end.adapt_template)
         for line in self._report.lines:
             log(line)
         self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
-        self._end_tokens = []
-        if self._training.has_conversations():
-            self._end_tokens = adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
+
+    def _with_adapter(self, settings: Settings) -> Settings:
+        if self._adapter:
+            return settings._replace(rank=self._adapter.rank, lora_options=self._adapter.options,
+                                     continues_adapter=True, adapts_text_only=False)
+        given = {"lora_alpha": self._args.alpha, "target_modules": self._args.targets}
+        return settings._replace(lora_options={name: value for name, value in given.items() if value})
+
+    def _check_adapter(self, settings: Settings) -> None:
+        if self._adapter:
+            adapted = add_adapter(build(self._config), lora_of(settings, self._config), None)
+            match_adapter(adapted, self._adapter.weights())
+        elif self._args.targets:
+            check_targets(build(self._config), self._args.targets)
 
     def _wanted(self, earlier: Settings | None) -> Settings:
         args = self._args
@@ -86,15 +124,17 @@ class Preparation:
             batch=batch,
             micro_batch=args.micro_batch or 1,
             lr=args.lr or default_rate(usual, trains_all=args.full),
-            rank=0 if args.full else args.rank,
+            rank=0 if args.full else args.rank or DEFAULT_RANK,
+            seed=args.seed,
             precision="float32" if args.full else args.precision or "auto",
             split=args.split)
+        wanted = self._with_adapter(wanted)
         return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner
 
-    def _cut_at(self, context: int) -> None:
-        log(f"using --context {context} for these devices; a longer one may need 4 bits, streaming or more memory")
-        shown = self._report.lines
-        self._report = cut_data(self._args, self._model.load_tokenizer(), self._report, context, self._data)
+    def _tokenize_again(self, context: int) -> None:
+        shown, self._tokenizer = self._report.lines, self._load_tokenizer()
+        self._report = rewrite_data(self._args, self._tokenizer, self._report._replace(context=context),
+                                    context_max(self._config), self._data, self._own_end.adapt_template)
         for line in self._report.lines:
             if line not in shown:
                 log(line)
@@ -106,10 +146,12 @@ class Preparation:
             opening = min(int(self._training.opening_lengths().mean()), longest - 1)
             return Task(self._config, min(self._training.mean_len, longest), longest, devices, opening)
 
+        self._check_adapter(self._wanted(earlier))
         choice_for = functools.cache(lambda longest: choose(self._wanted(earlier), task_for(longest), earlier))
         context = self._report.context if earlier else fitting_context(self._report.longest, choice_for, devices)
         if context != self._report.context:
-            self._cut_at(context)
+            log(f"using --context {context} for these devices; a longer one may need 4 bits, streaming or more memory")
+            self._tokenize_again(context)
             choice_for.cache_clear()
         longest = max(self._training.longest, context)  # the longest conversation may be held out
         validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
@@ -117,8 +159,20 @@ class Preparation:
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
         return choice.settings, bool(choice.fits), explain(choice, task)
 
+    def starting_point(self) -> tuple[str, dict[str, Path]]:
+        """Returns the name of the base model, and the job's files of an earlier adapter."""
+        return self._base_name, {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}
+
+    def _settle_end_tokens(self) -> list[int]:
+        if not self._training.has_conversations():
+            return []
+        if not self._is_resumed and self._own_end.check_weights(self._tokenizer, self._model.find_all()):
+            self._tokenize_again(self._report.context)
+        return adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
+
     def gather_files(self, scratch: Path) -> Prepared:
         """Downloads the weights, and saves the tokenizer for the result."""
+        self._end_tokens = self._settle_end_tokens()
         tokenizer = scratch / "tokenizer"
         shutil.rmtree(tokenizer, ignore_errors=True)
         self._tokenizer.save_pretrained(tokenizer)

@@ -5,12 +5,14 @@ from typing import Any, NamedTuple
 
 from .._terminal import size_text
 from ..errors import InputError
+from ._lora_options import RANK_MAX, check_options
 
-_RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, 1 << 12),
-           "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40)}
+DEFAULT_RANK, SEED_MAX = 8, (1 << 32) - 1
+_RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, RANK_MAX),
+           "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40), "seed": (0, SEED_MAX)}
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
-            "shares_openings": (False, True)}
+            "shares_openings": (False, True), "continues_adapter": (False, True), "shares_history": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
@@ -35,6 +37,10 @@ class Settings(NamedTuple):
     process_bytes: int = 0  # that Python and the libraries take
     least_memory: dict[str, int] = {}  # bytes without which a device cannot help, by `device_class`
     shares_openings: bool = False  # for the samples' costs. Checkpoints depend on those, so it never changes
+    seed: int = 0  # of the adapter's first values, the order of the samples, and dropout
+    lora_options: dict[str, Any] = {}  # that replace the defaults
+    continues_adapter: bool = False  # whether the job's files have the adapter's first values
+    shares_history: bool = True  # whether Elastic's state has the history, which checkpoints of release 0.3.0 lack
 
     @property
     def steps(self) -> int:
@@ -84,13 +90,15 @@ def checked(fields: Any) -> Settings:
             raise InputError(f"the run's {name} is {table!r:.40}; expected sizes by name")
     if type(fields["lr"]) is not float or not 0 < fields["lr"] <= 1:
         raise InputError(f"the run's lr is {fields['lr']!r:.40}; expected a number above 0 and up to 1")
+    check_options(fields["lora_options"], "the run")
     return Settings(**fields)
 
 
 def from_record(fields: dict[str, Any]) -> Settings:
     """Reads the settings that an unfinished run has stored, also those of release 0.3.0."""
     added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "process_bytes": 0,
-                   "least_memory": {}, "shares_openings": False}
+                   "least_memory": {}, "shares_openings": False, "seed": 0, "lora_options": {},
+                   "continues_adapter": False, "shares_history": False}
     kept = {name: value for name, value in fields.items() if name not in ("recompute", "computes_in_bfloat16")}
     return checked({**added_since, **kept})
 

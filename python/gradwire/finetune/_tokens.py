@@ -57,9 +57,9 @@ class TokenSamples:
         """In any part. Only they have tokens that are no targets."""
         return bool(self._words.max() >= NO_TARGET)
 
-    def shuffle(self, count: int) -> None:
+    def shuffle(self, count: int, seed: int = 0) -> None:
         """Makes it `count` samples long: shuffled epochs, of which the last is cut off."""
-        generator, epoch_len = torch.Generator().manual_seed(0), len(self._spans)
+        generator, epoch_len = torch.Generator().manual_seed(seed), len(self._spans)
         self._order = torch.empty(math.ceil(count / epoch_len), epoch_len, dtype=torch.int64)
         for epoch in range(len(self._order)):
             torch.randperm(epoch_len, generator=generator, out=self._order[epoch])

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: MIT
 """The training of one process, with the whole model under Elastic or some of its layers under Split."""
+import contextlib
 import functools
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -15,14 +16,19 @@ from .._devices import Device
 from ..errors import InputError
 from ..torch import Elastic, Split
 from ..torch._common._console import Position, Progress
-from ..torch._lm._adapter import default_lora, save_adapter
+from ..torch._common._launch import Placement
+from ..torch._lm._adapter import default_lora, load_adapter, save_adapter
 from ..torch._lm._architecture import build
 from ..torch._lm._arithmetic import Arithmetic, fastest_dtype
 from ..torch._lm._footprint import Footprint
 from ..torch._lm._language import LanguageModel
 from ..torch._lm._methods import Planner
 from ..torch._lm._whole import WholeModel
+from ..torch.elastic._held import set_aside
+from ..torch.elastic._loading import copy_into
+from ..torch.elastic._session import Session
 from ..torch.split._language import LanguageChain
+from ._history import History
 from ._settings import Settings
 from ._tokens import TokenSamples, collate
 
@@ -34,7 +40,7 @@ _FROZEN_DTYPES: dict[str, Any] = {"bfloat16": torch.bfloat16, "nf4": "nf4"}
 def lora_of(settings: Settings, config: Any) -> Any:
     if not settings.rank:
         return None
-    return default_lora(settings.rank, build(config) if settings.adapts_text_only else None)
+    return default_lora(settings.rank, build(config) if settings.adapts_text_only else None, **settings.lora_options)
 
 
 def _schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
@@ -48,6 +54,7 @@ class Outcome(NamedTuple):
     has_saved: bool  # whether this member has saved the result
     tokens_per_second: float  # while it computed
     steps: int
+    loss: float  # of the last step or round
 
 
 def planner_of(settings: Settings, device: Device) -> Planner:
@@ -99,43 +106,76 @@ def _without_frozen(model: LanguageModel) -> nn.Module:
     return root
 
 
-class _Elastic(Elastic):
+class MemberElastic(Elastic):
     def __init__(self, whole: WholeModel, optimizer: torch.optim.Optimizer, settings: Settings,
-                 checkpoint: Path | bool, progress: Progress) -> None:
+                 checkpoint: Path | bool, progress: Progress, monitor: "Monitor | None") -> None:
         is_job = whole.planner is not None  # whose host vouches for the model's files
         shared = _without_frozen(whole.model) if is_job and settings.rank else whole.model.module
+        state = {"history": monitor.history} if monitor and settings.shares_history else None
         super().__init__(shared, optimizer, scheduler=_schedule(optimizer, settings.steps), mode=settings.mode,
-                         clip=_CLIP, checkpoint=checkpoint)
+                         clip=_CLIP, checkpoint=checkpoint, seed=settings.seed, state=state)
+        self._monitor = monitor
         self._progress = progress  # unlike the loop's body, it is also called while this member waits
         if is_job:
             self._writes_copies = False
             # In the checkpoints of release 0.3.0, these describe how that member stored the base model.
             self._uncompared_lines = ("model:", "buffers:", "frozen parameters:")
 
+    def _prepare(self, placement: Placement) -> Session:
+        session = super()._prepare(placement)
+        if self._monitor:
+            session.after_step = functools.partial(self._monitor.after_step, self)
+            session.replica.drift.follows_steps = False  # the loop's body does not change the history
+        return session
+
     def __enter__(self) -> Self:
         super().__enter__()
         self._joined().replica.leftovers.allow_rescaling()  # for float16
         return self
 
+    def check_signals(self) -> None:
+        self._signals.check()
+
+    @contextlib.contextmanager
+    def agreed_weights(self) -> Iterator[None]:
+        """Meanwhile the model has the group's weights of `steps`. In mode local, a member's own are ahead of those."""
+        session = self._joined()
+        if not (address := session.member.progress()[1]):
+            yield
+            return
+        parameters = {id(tensor): tensor.detach() for tensor in session.replica.weights.parameters}
+        own, agreed = set_aside(parameters), session.replica.state.agreed(address, is_lasting=False)
+        try:
+            for key, tensor in parameters.items():
+                copy_into(tensor, agreed[key])
+            yield
+        finally:
+            for key, tensor in parameters.items():
+                copy_into(tensor, own[key])
+
+
+class Monitor(NamedTuple):
+    history: History
+    after_step: Callable[[MemberElastic], None]
+    validate_result: Callable[[int], object]  # gets the last step, if several members are active after it
+
 
 def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, checkpoint: Path | bool,
-                progress: Progress, save_result: Callable[[], None],
-                validate: Callable[[int], object] = lambda _: None) -> Outcome:
-    """If several members are active after the last step, each calls `validate` with that step."""
+                progress: Progress, save_result: Callable[[], None], monitor: Monitor | None = None) -> Outcome:
     optimizer = torch.optim.AdamW(whole.parameters, settings.lr)
-    samples.shuffle(settings.samples)
+    samples.shuffle(settings.samples, settings.seed)
     whole.model.module.train()
     costs = samples.costs(shares_openings=settings.shares_openings) if whole.planner else None
     tokens = 0
-    with _Elastic(whole, optimizer, settings, checkpoint, progress) as run:
+    with MemberElastic(whole, optimizer, settings, checkpoint, progress, monitor) as run:
         for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
                                  shuffle=False, collate_fn=collate, costs=costs):
             loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS))
             tokens += whole.computed_tokens
             run.step(loss, count=count)
         seconds = run.times.compute
-        if run.role == "active" and run.members > 1:  # inside the block, where any of them can replace the main one
-            validate(run.steps)
+        if monitor and run.role == "active" and run.members > 1:
+            monitor.validate_result(run.steps)  # inside the block, where any of them can replace the main one
         saved_step = run.steps if run.is_main else None
         if saved_step is not None:
             save_result()  # inside the block, where a failure writes a checkpoint
@@ -145,7 +185,7 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
         except OSError:
             run.keep_checkpoint()
             raise
-    return Outcome(run.is_main or saved_step is not None, tokens / seconds if seconds else 0.0, run.steps)
+    return Outcome(run.is_main or saved_step is not None, tokens / seconds if seconds else 0.0, run.steps, run.loss)
 
 
 # ---------- some of its layers ----------
@@ -165,7 +205,8 @@ class MemberSplit(Split):
 
     def __init__(self, name: str, config: Any, settings: Settings, device: torch.device, dtype: torch.dtype,
                  state: Path) -> None:
-        super().__init__(name, device=device, checkpoint=state, progress=False, **split_options(settings, config))
+        super().__init__(name, device=device, checkpoint=state, progress=False, seed=settings.seed,
+                         **split_options(settings, config))
         self._arithmetic = Arithmetic(dtype)
         self._options = self._options._replace(scratch=state.parent)
         self._first_micro_batch, self._samples_max = settings.micro_batch, settings.samples_max
@@ -176,15 +217,19 @@ class MemberSplit(Split):
         self._model.speed_up(self._samples_max)
         return self
 
+    def start_from(self, adapter: Path) -> None:
+        """Call it before training. A checkpoint takes precedence."""
+        load_adapter(self._model.module, adapter)
+
     def _describe(self, samples: Any, recipe: Any, loop: dict[str, Any]) -> str:
         """A run resumes with a different micro-batch too."""
         return super()._describe(samples, recipe, {**loop, "micro_batch": self._first_micro_batch})
 
 
 def train_split(run: Split, samples: TokenSamples, settings: Settings, progress: Progress,
-                before: Callable[[], None] = lambda: None) -> None:
+                before: Callable[[], None] = lambda: None, after_step: Callable[[], None] = lambda: None) -> None:
     """Calls `before` once the model is loaded, unless the run resumes."""
-    samples.shuffle(settings.samples)
+    samples.shuffle(settings.samples, settings.seed)
     steps = run.train(samples.dataset(), batch=settings.batch, micro_batch=settings.pass_samples, shuffle=False,
                       clip=_CLIP, optimizer=functools.partial(torch.optim.AdamW, lr=settings.lr), collate_fn=collate,
                       scheduler=functools.partial(_schedule, steps=settings.steps))
@@ -196,3 +241,4 @@ def train_split(run: Split, samples: TokenSamples, settings: Settings, progress:
             progress.restart(Position(run.steps, settings.steps, run.steps * settings.batch, math.nan))
         if progress.is_due() or run.steps == settings.steps:
             progress.show(Position(run.steps, settings.steps, min(run.steps * settings.batch, settings.samples), loss))
+        after_step()

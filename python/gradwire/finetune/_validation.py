@@ -6,13 +6,14 @@ The pieces depend only on the data, so the figures do not depend on the number o
 import contextlib
 import math
 from collections.abc import Callable, Collection, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from ..torch._lm._whole import WholeModel
 from ._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share
 from ._report import Measured, question_for
+from ._settings import Settings
 from ._tokens import IGNORED, TokenSamples
 from ._training import evaluate
 
@@ -22,6 +23,9 @@ _PARTS_MAX = PIECES_MAX // 2 - 1  # of the samples; each of two moments has thes
 _BATCH = 64  # samples that the model arranges into rows at a time
 # The rough time of a token that is only evaluated, and of one that is generated, in tokens that are trained on.
 _EVALUATED_COST, _GENERATED_COST_ON_CPU, _GENERATED_COST_ON_GPU = 0.45, 16, 64
+# The work of validations during training, relative to that of the steps. A single epoch hardly overfits.
+_SHARE_WITH_REPEATS, _SHARE_OF_ONE_EPOCH, _SHARE_MAX = 0.03, 0.01, 0.04
+_VALIDATIONS_MAX = 19  # which is one after every 5% of the steps
 
 
 def measuring_tokens(samples: TokenSamples, device_kind: str) -> float:
@@ -42,10 +46,38 @@ def _parts(samples: TokenSamples) -> list[list[int]]:
     return [part.tolist() for part in np.array_split(np.arange(len(samples)), count)]
 
 
+class Tracking(NamedTuple):
+    """The validations during training."""
+
+    steps: list[int]
+    parts: list[list[int]]  # the first of the held-out samples, or all of them
+
+
+def plan_tracking(settings: Settings, training: TokenSamples, held_out: TokenSamples) -> Tracking:
+    """Call it before `training` is shuffled. A run that is too short for all held-out samples tracks only some.
+
+    Split always takes all, because its losses before and after training do not come in parts.
+    """
+    run_cost = settings.samples * float(training.costs().mean())
+    has_repeats = settings.samples > len(training)
+    budget = run_cost * (_SHARE_WITH_REPEATS if has_repeats else _SHARE_OF_ONE_EPOCH)
+    parts, sample_costs = _parts(held_out), held_out.costs()
+    costs = _EVALUATED_COST * np.cumsum([sample_costs[part].sum() for part in parts])  # of the first 1, 2, ... parts
+    wanted_count = 2 if has_repeats else 1
+    part_count = len(parts) if settings.split else max(1, int((wanted_count * costs <= budget).sum()))
+    cost = costs[part_count - 1]
+    if cost > _SHARE_MAX * run_cost:
+        return Tracking([], parts)
+    count = min(max(1, int(budget / cost)), _VALIDATIONS_MAX, settings.steps - 1)
+    return Tracking([settings.steps * number // (count + 1) for number in range(1, count + 1)], parts[:part_count])
+
+
 class Validation:
-    def __init__(self, whole: WholeModel, samples: TokenSamples, ends: Collection[int], share: Share) -> None:
+    def __init__(self, whole: WholeModel, samples: TokenSamples, ends: Collection[int], share: Share,
+                 tracking: Tracking) -> None:
         self._whole, self._samples, self._ends, self._share = whole, samples, ends, share
-        self._parts = _parts(samples)
+        self._parts, self._tracked = _parts(samples), tracking.parts
+        self.tracked_losses: dict[str, float] = {}  # by moment, from `measure`
         self._weights = [_targets(samples, part) for part in self._parts]
 
     def _figure(self, moment: str, part: list[int] | None, check_needed: Callable[[], None]) -> Figure:
@@ -67,21 +99,39 @@ class Validation:
     def _is_plausible(self, figure: Figure) -> bool:
         return 0 <= figure.loss < math.inf and all(0 <= token < self._samples.vocabulary for token in figure.answer)
 
+    def _figures(self, name: str, pieces: Sequence[tuple[str, list[int] | None]],
+                 check_signals: Callable[[], None] = lambda: None) -> list[Figure]:
+        def compute(index: int, check_needed: Callable[[], None]) -> Figure:
+            check_signals()
+            return self._figure(*pieces[index], check_needed)
+
+        # One faulty member must not make the host refuse the report.
+        return [figure if self._is_plausible(figure) else compute(index, lambda: None)
+                for index, figure in enumerate(self._share(name, len(pieces), compute))]
+
+    def _mean(self, figures: Sequence[Figure]) -> float:
+        """The figures are those of the first parts."""
+        return float(np.average([figure.loss for figure in figures], weights=self._weights[:len(figures)]))
+
     def measure(self, step: int, moments: Sequence[str]) -> dict[str, Measured]:
         """Call it between steps, with the group's weights of `step`. It waits for no other member.
 
-        The moment BEFORE is the model without its adapter. If all weights train, that needs step 0.
+        The moment BEFORE is the model as it is at step 0, and at a later step the model without its adapter.
         """
         # The answers cannot be divided, so they are started first.
-        pieces = [(moment, part) for part in (None, *self._parts) for moment in moments]
-        figures = self._share(f"{step} {' '.join(moments)}", len(pieces),
-                              lambda index, check_needed: self._figure(*pieces[index], check_needed))
-        for index, figure in enumerate(figures):
-            if not self._is_plausible(figure):  # one faulty member must not make the host refuse the report
-                figures[index] = self._figure(*pieces[index], lambda: None)
+        pieces = [(moment if step else AFTER, part) for part in (None, *self._parts) for moment in moments]
+        figures = self._figures(f"{step} {' '.join(moments)}", pieces)
         measured = {}
         for first, moment in enumerate(moments):
             answer, *losses = figures[first::len(moments)]
-            loss = np.average([figure.loss for figure in losses], weights=self._weights)
-            measured[moment] = {"loss": float(loss), "answer": answer.answer}
+            measured[moment] = {"loss": self._mean(losses), "answer": answer.answer}
+            self.tracked_losses[moment] = self._mean(losses[:len(self._tracked)])
         return measured
+
+    def measure_tracked(self, step: int, check_signals: Callable[[], None]) -> float:
+        """Is like `measure`, but returns only the loss of the tracked samples."""
+        return self._mean(self._figures(f"{step} tracked", [(AFTER, part) for part in self._tracked], check_signals))
+
+    def agree(self, step: int, has_time: bool) -> bool:
+        """Returns the opinion of the first member that has reached this step."""
+        return bool(self._share(f"{step} has time", 1, lambda *_: Figure(float(has_time), []))[0].loss)

@@ -12,21 +12,39 @@ from torch import Tensor, nn
 
 from ...errors import InputError
 from .._common._randomness import Generators
+from .._common._safetensors import Stored, assemble, read_header
 from ._architecture import non_text_parts, uncalled_layers
 from ._frozen import is_transposed
 from ._weights import replace_tensors
 
 
-def default_lora(rank: int, base: Any = None) -> Any:
-    """Returns the config for all linear layers. Given the model, it leaves out those that text would not train."""
+def default_lora(rank: int, base: Any = None, **options: Any) -> Any:
+    """Returns the config for all linear layers. Given the model, it leaves out those that text would not train.
+
+    `options` replace those of that config.
+    """
     from peft import LoraConfig
 
     patterns = []
     if base is not None:
         patterns += [rf"{re.escape(name)}(\..*)?" for name in non_text_parts(base)]
         patterns += sorted({re.sub(r"\d+", r"\\d+", re.escape(name)) for name in uncalled_layers(base)})
-    return LoraConfig(task_type="CAUSAL_LM", r=rank, lora_alpha=2 * rank, target_modules="all-linear",
-                      exclude_modules="|".join(patterns) or None)
+    defaults = {"lora_alpha": 2 * rank, "target_modules": "all-linear", "exclude_modules": "|".join(patterns) or None}
+    try:
+        return LoraConfig(task_type="CAUSAL_LM", r=rank, **defaults | options)
+    except (ValueError, TypeError) as error:
+        raise InputError(f"PEFT refuses the adapter's options: {error}") from None
+
+
+def check_targets(base: Any, targets: list[str]) -> None:
+    """PEFT ignores a misspelled name as long as a different one matches."""
+    left_out = tuple(f"{name}." for name in (*non_text_parts(base), *uncalled_layers(base)))
+    layers = [name for name, part in base.named_modules() if (isinstance(part, nn.Linear) or is_transposed(part))
+              and part is not base.get_output_embeddings() and not f"{name}.".startswith(left_out)]
+    for target in targets:
+        if not any(f".{name}".endswith(f".{target}") for name in layers):
+            known = dict.fromkeys(name.rpartition(".")[2] for name in layers)
+            raise InputError(f"--targets names {target}; expected inner linear layers of the model: {', '.join(known)}")
 
 
 @contextlib.contextmanager
@@ -56,6 +74,34 @@ def add_adapter(base: Any, lora: Any, seed: int | None) -> Any:
         raise InputError(f"PEFT cannot adapt the model of the type {base.config.model_type}: {error}") from None
     finally:
         generators.restore()
+
+
+def _short_name(name: str) -> str:
+    """Is the same in a file and in a model, and whether or not the model's class also takes images."""
+    return ".".join(part for part in name.split(".") if part not in ("default", "model", "language_model"))
+
+
+def match_adapter(module: nn.Module, path: Path) -> list[tuple[Tensor, Stored]]:
+    """Pairs the model's adapter with the tensors of a file. PEFT would only warn of those without a partner."""
+    own = {_short_name(name): tensor for name, tensor in module.named_parameters() if tensor.requires_grad}
+    pairs = []
+    for name, stored in read_header(path).items():
+        tensor = own.pop(_short_name(name), None)
+        if tensor is None:
+            raise InputError(f"{path} has {name}, which is not a LoRA matrix of this model; merge the adapter with "
+                             "PEFT's merge_and_unload, and give that model")
+        if stored.spec.shape != list(tensor.shape):
+            raise InputError(f"{name} has the shape {stored.spec.shape} in {path}; expected {list(tensor.shape)} for "
+                             "this base model and rank")
+        pairs.append((tensor, stored))
+    if own:
+        raise InputError(f"{path} lacks {min(own)}, which the adapter's config gives this base model")
+    return pairs
+
+
+def load_adapter(module: nn.Module, path: Path) -> None:
+    for tensor, stored in match_adapter(module, path):
+        tensor.detach().copy_(assemble(stored.pieces(), stored.spec))
 
 
 def published_name(name: str) -> str:

@@ -22,12 +22,12 @@ def read_checkpoint(config: Any, files: Mapping[str, Path]) -> Checkpoint:
     return Checkpoint(config, Catalog(tensors), find_renamed(config, tensors))
 
 
-def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.device) -> LanguageModel:
+def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.device, seed: int = 0) -> LanguageModel:
     """`files` are from `find_files`."""
     def opened(checkpoint: Checkpoint) -> LanguageModel:
-        model = LanguageModel(build(config), checkpoint, lora, device)
+        model = LanguageModel(build(config), checkpoint, lora, device, seed)
         if model.conflict():  # then transformers does not tie them either
-            model = LanguageModel(build(config, unties=True), checkpoint, lora, device)
+            model = LanguageModel(build(config, unties=True), checkpoint, lora, device, seed)
         return model
 
     try:
