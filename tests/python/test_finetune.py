@@ -600,12 +600,12 @@ class Command(Case):
     @forked
     def test_pieces_that_were_abandoned_or_faulty_add_up_to_the_loss_of_transformers(self):
         def share(name, count, compute):
-            self.assertGreater(count, 4)
+            self.assertGreater(count, 0 if name.endswith("tracked") else 4)
             for index in range(count):
                 self.assertRaises(EOFError, compute, index, mock.Mock(side_effect=[None, EOFError]))
             figures = _member.compute_alone(name, count, compute)
             faults = [{"answer": [-1]}, {"answer": [1 << 40]}, {"loss": float("nan")}, {"loss": -1.0}]
-            for index, fault in enumerate(faults):
+            for index, fault in enumerate(faults[:count]):
                 figures[index] = figures[index]._replace(**fault)
             return figures
 
@@ -620,6 +620,11 @@ class Command(Case):
             loss = model(input_ids=padded % NO_TARGET, labels=padded.where(padded < NO_TARGET, -100)).loss
             assert_close(report[name]["loss"], loss.item(), rtol=0, atol=1e-4)
             self.assertIn(report[name]["answer"][0], range(model.config.vocab_size))
+            tracked = padded[:report["history"]["samples"]]  # this run is too short to track all of them
+            self.assertLess(len(tracked), len(padded))
+            loss = model(input_ids=tracked % NO_TARGET, labels=tracked.where(tracked < NO_TARGET, -100)).loss
+            assert_close(report["history"]["validation"][0 if name == "before" else -1][1], loss.item(), rtol=0,
+                         atol=1e-4)
 
     @forked
     def test_a_member_that_is_stopped_in_its_last_evaluation_does_not_train_again(self):

@@ -64,6 +64,7 @@ class Case(common.Case):
 
     def train(self, host, job):
         _kinds.prepare("finetune", host.directory, job.settings, job.files)
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # as in a member's own process
         try:
             return _member.main(host.directory)
         except SystemExit as stop:

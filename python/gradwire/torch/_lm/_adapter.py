@@ -84,7 +84,7 @@ def _short_name(name: str) -> str:
 def match_adapter(module: nn.Module, path: Path) -> list[tuple[Tensor, Stored]]:
     """Pairs the model's adapter with the tensors of a file. PEFT would only warn of those without a partner."""
     own = {_short_name(name): tensor for name, tensor in module.named_parameters() if tensor.requires_grad}
-    pairs = []
+    pairs: list[tuple[Tensor, Stored]] = []
     for name, stored in read_header(path).items():
         tensor = own.pop(_short_name(name), None)
         if tensor is None:
