@@ -134,6 +134,26 @@ class Preparing(Case):
         self.assertIn("different unfinished run", self.command("base chats.jsonl --plan", 0))
         self.assertEqual({path: path.lstat().st_mtime_ns for path in Path("out").rglob("*")}, before)
 
+    def test_an_earlier_adapter_or_its_base_may_be_on_the_hub_and_keeps_its_commit(self):
+        import peft
+        import transformers
+
+        base = transformers.AutoModelForCausalLM.from_pretrained("base")
+        peft.get_peft_model(base, peft.LoraConfig(target_modules=["q_proj"])).save_pretrained("earlier")
+        files = {path.name: path.read_bytes() for path in Path("earlier").iterdir()}
+        config = json.loads(files["adapter_config.json"]) | {"base_model_name_or_path": "some/model"}
+        self.write({"earlier/adapter_config.json": json.dumps(config)})
+        self.stop_after_steps("earlier chats.jsonl")
+        HUB.push(SECOND, files)
+        self.assertIn("different arguments", self.command("earlier chats.jsonl --seed 1", 2))
+        self.assertIn("resuming", self.command("earlier chats.jsonl", 0))
+        self.assertEqual(self.adapter_revision(), FIRST)
+
+        self.stop_after_steps("some/adapter chats.jsonl")
+        HUB.push(FIRST, tiny_llama())
+        self.assertIn("resuming", self.command("some/adapter chats.jsonl", 0))
+        self.assertIn(os.path.abspath("base"), Path("out/adapter/adapter_config.json").read_text())
+
     def test_a_plan_for_two_machines_releases_the_joiner(self):
         joiners = []
         with mock.patch.object(Host, "_print_ticket",

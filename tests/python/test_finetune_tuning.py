@@ -169,14 +169,14 @@ class Basics(Case):
     def test_the_losses_and_the_best_adapter_outlast_an_interruption(self):
         self.check_overfitting("")
 
+
+class Variants(Case):
     @forked
     def test_a_base_model_stops(self):
         self.use_untrained_end()
         self.save_base()
         self.check_stopping()
 
-
-class Variants(Case):
     @forked
     def test_split_keeps_the_losses_and_the_best_adapter_too(self):
         self.check_overfitting("--split")
@@ -239,6 +239,15 @@ class Variants(Case):
 
 
 class Groups(Case):
+    def setUp(self):
+        def plan_in_a_child(*arguments, plan=_finetune._Command._plan):
+            """Planning runs a backward pass, after which this process could not fork."""
+            return Child(self, plan, *arguments).result()
+
+        super().setUp()
+        self.mode = "auto"
+        self.enterContext(mock.patch.object(_finetune._Command, "_plan", plan_in_a_child))
+
     def train(self, host, job):
         """Two members train, each in a directory of its own."""
         address = f"127.0.0.1:{free_port()}"
@@ -258,17 +267,11 @@ class Groups(Case):
 
     def check_group(self, mode, options):
         self.mode = mode
-        with mock.patch.object(_finetune._Command, "_plan", self.plan_in_a_child()):
-            self.finetune(f"base --batch 4 --lr 0.02 {options}")
+        self.finetune(f"base --batch 4 --lr 0.02 {options}")
         self.check_best("out")
         lines = set.union(*self.validated)
         self.assertTrue(lines)
         self.assertEqual(len({line.partition(": loss")[0] for line in lines}), len(lines), "the members disagree")
-
-    def plan_in_a_child(self):
-        """Planning runs a backward pass, after which this process could not fork."""
-        plan = _finetune._Command._plan
-        return lambda *arguments: Child(self, plan, *arguments).result()
 
     def test_sync(self):
         self.check_group("sync", "--steps 30")
@@ -278,6 +281,18 @@ class Groups(Case):
 
     def test_split(self):
         self.check_group("auto", "--steps 30 --split")
+
+    def test_split_takes_the_best_adapter_from_a_rank_that_is_no_longer_the_main_one(self):
+        def gather_history(run, gather=_member.MonitoredSplit.gather_history):
+            if not run.is_main:
+                shapes = {name: own.shape for name, own in run._model.tensors().items() if own.requires_grad}
+                run._history.keep_best(1, 0.0, {name: torch.ones(shape) for name, shape in shapes.items()})
+            gather(run)
+
+        with mock.patch.object(_member.MonitoredSplit, "gather_history", gather_history):
+            self.finetune("base --steps 2 --split")
+        ones = {name: torch.ones_like(tensor) for name, tensor in load_file(f"out/adapter/{WEIGHTS}").items()}
+        assert_close(load_file(f"out/best/{WEIGHTS}"), ones)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,8 @@ from ._values import BadRecord, Conversation
 _TEXTS = ("QUESTION1", "ANSWER1", "QUESTION2", "ANSWER2")
 _MESSAGES = [{"role": role, "content": text} for role, text in zip(["user", "assistant"] * 2, _TEXTS, strict=True)]
 _LAST_ROWS, _ADDED_ROWS_MAX = 64, 512  # that are compared; a vocabulary often ends with unused rows
-_SAME_DISTANCE = 0.1  # relative to a row's length
+# Relative to a row's length. Instruction tuning may move a row only a little, so a config's word needs more to refute.
+_SAME_DISTANCE, _SAME_DISTANCE_IF_DECLARED = 0.1, 0.01
 
 
 def _answer_end(tokenizer: Any) -> int | None:
@@ -71,7 +72,7 @@ def _stored_head(config: Any, files: Mapping[str, Path]) -> Stored | None:
     return None
 
 
-def _untrained_among(tokens: list[int], head: Stored, added: list[int]) -> set[int]:
+def _untrained_among(tokens: list[int], head: Stored, added: list[int], distance: float) -> set[int]:
     """Returns those whose output row is almost that of a different token. It reads a few hundred rows."""
     count, width = head.spec.shape
     candidates = {*tokens, *added[:_ADDED_ROWS_MAX], *range(count - _LAST_ROWS, count)}
@@ -80,7 +81,7 @@ def _untrained_among(tokens: list[int], head: Stored, added: list[int]) -> set[i
     stored_rows = [Stored(spec, head.path, head.offset + token * spec.nbytes) for token in compared]
     rows = torch.stack([assemble(row.pieces(), spec, torch.float32) for row in stored_rows])
     return {token for token, row in zip(compared, rows, strict=True)
-            if token in tokens and ((rows - row).norm(dim=1) <= _SAME_DISTANCE * row.norm()).sum() > 1}
+            if token in tokens and ((rows - row).norm(dim=1) <= distance * row.norm()).sum() > 1}
 
 
 class OwnEnd:
@@ -112,5 +113,6 @@ class OwnEnd:
         token, usable = _answer_end(tokenizer), self._usable(tokenizer)
         if token not in usable or len(set(usable)) < 2 or not (head := _stored_head(self._config, files)):
             return False
-        self._untrained = _untrained_among(usable, head, sorted(tokenizer.added_tokens_decoder))
+        distance = _SAME_DISTANCE_IF_DECLARED if token in self._declared else _SAME_DISTANCE
+        self._untrained = _untrained_among(usable, head, sorted(tokenizer.added_tokens_decoder), distance)
         return token in self._untrained and bool(self._usable(tokenizer))
