@@ -600,12 +600,12 @@ class Command(Case):
     @forked
     def test_pieces_that_were_abandoned_or_faulty_add_up_to_the_loss_of_transformers(self):
         def share(name, count, compute):
-            self.assertGreater(count, 0 if name.endswith("tracked") else 4)
+            self.assertGreater(count, 4)
             for index in range(count):
                 self.assertRaises(EOFError, compute, index, mock.Mock(side_effect=[None, EOFError]))
             figures = _member.compute_alone(name, count, compute)
             faults = [{"answer": [-1]}, {"answer": [1 << 40]}, {"loss": float("nan")}, {"loss": -1.0}]
-            for index, fault in enumerate(faults[:count]):
+            for index, fault in enumerate(faults):
                 figures[index] = figures[index]._replace(**fault)
             return figures
 

@@ -22,7 +22,7 @@ from ._validation import Validation
 def monitor_elastic(history: History, validation: Validation, model: LanguageModel, run: MemberElastic) -> None:
     """All members validate at the same step and finish together, so none is late for the next.
 
-    One that is catching up finds the figures at the host.
+    One that is catching up with several others finds the figures at the host.
     """
     previous_step, step = history.step, run.steps
     if step <= previous_step:  # within a round of mode local
@@ -30,6 +30,8 @@ def monitor_elastic(history: History, validation: Validation, model: LanguageMod
     history.record_step(step, run.loss)
     if not history.is_planned(previous_step, step):
         return
+    if run.members == 1:
+        validation = validation.alone()
     with history.timing():
         is_first = not history.is_planned(0, previous_step)
         if not (is_first or validation.agree(step, history.has_time())):

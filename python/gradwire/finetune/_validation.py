@@ -4,14 +4,15 @@
 The pieces depend only on the data, so the figures do not depend on the number of members.
 """
 import contextlib
+import copy
 import math
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 
 from ..torch._lm._whole import WholeModel
-from ._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share
+from ._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share, compute_alone
 from ._report import Measured, question_for
 from ._settings import Settings
 from ._tokens import IGNORED, TokenSamples
@@ -79,6 +80,12 @@ class Validation:
         self._parts, self._tracked = _parts(samples), tracking.parts
         self.tracked_losses: dict[str, float] = {}  # by moment, from `measure`
         self._weights = [_targets(samples, part) for part in self._parts]
+
+    def alone(self) -> Self:
+        """Returns one that saves the time of contacting the host."""
+        unshared = copy.copy(self)
+        unshared._share = compute_alone
+        return unshared
 
     def _figure(self, moment: str, part: list[int] | None, check_needed: Callable[[], None]) -> Figure:
         """Generates the answer if `part` is None."""
