@@ -39,7 +39,7 @@ from gradwire._devices import Device
 from gradwire.finetune import _choice, _formats, _member, _result, _script
 from gradwire.finetune._chat import Chat
 from gradwire.finetune._job_data import open_data
-from gradwire.finetune._prepare import Reading, prepare, text_tokens
+from gradwire.finetune._prepare import Reading, prepare, prepare_files, text_tokens
 from gradwire.finetune._records import Layouts
 from gradwire.finetune._settings import Settings, checked
 from gradwire.finetune._splits import divide
@@ -483,6 +483,22 @@ class Answers(Case):
         shared = {"tools": json.dumps(FUNCTIONS), "conversations": [{"from": by, "value": text} for by, text in turns]}
         for record in (row, shared):
             self.assertEqual(json.dumps(Layouts().read(record)), json.dumps(Layouts().read(WITH_TOOLS)))
+
+    def test_the_instruction_of_the_result_is_one_that_all_conversations_have(self):
+        for systems, option, wanted in (("aa", None, "a"), ("ab", None, ""), ("aa", "o", "o\n\na"), ("ab", "o", "o")):
+            Path("a.jsonl").write_text(lines({"system": system, **CHATS[0]} for system in systems))
+            reading = Reading(None, None, 1, system=option)
+            self.assertEqual(prepare_files([Path("a.jsonl")], [], self.tokenizer, reading, Path("data")).system, wanted)
+
+    def test_damaged_calls_that_release_0_3_0_took_still_train_unless_they_are_marked_bad(self):
+        for damage in ({"tool_calls": [{"function": {"arguments": "{}"}}]},
+                       {"tool_calls": [{"function": {"name": "f", "parameters": "{cut"}}]},
+                       {"function_call": {"function": {"name": None}}}):
+            record = {"messages": [*chat("q"), {"role": "assistant", "content": "a", **damage}]}
+            released = self.prepare("a.jsonl", lines([record] * 3), is_literal=True)[1]
+            report, words = self.prepare("a.jsonl", lines([record] * 3 + [{**record, "label": False}]))
+            self.assertEqual(words, released)
+            self.assertRegex(report, "(?s)left out 1 record.*3 damaged records.*line 1")
 
     def test_a_long_chat_is_whole_and_takes_linear_work(self):
         messages = chat(*itertools.chain(*PAIRS * 5))

@@ -45,6 +45,7 @@ class Report(NamedTuple):
     lines: list[str]
     reminders: list[str]  # the warnings among the lines that are repeated after the training
     longest: int  # the context that would cut no conversation, as far as `Reading` allows it
+    system: str  # the instruction that all conversations begin with
 
 
 def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
@@ -81,6 +82,8 @@ class _Writer:
         self._before, self._after = _added_tokens(tokenizer)
         self._is_literal = is_literal
         self.chat: Chat | None = None
+        self._literal_chat: Chat | None = None
+        self.systems: set[str] = set()  # up to two different instructions of conversations
         self.spans = array.array("q")
         self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
         self.tokens = self.targets = self.records = self.truncated = self.emptied = self.longest = 0
@@ -115,9 +118,23 @@ class _Writer:
             self.spans.extend((first, min(first + self.window + 1, self.tokens)))
         self.targets += max(0, self.tokens - start - 1)
 
-    def add_conversation(self, conversation: Conversation) -> None:
-        self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal)
-        parts, first = self.chat.samples(conversation), len(self.spans) // 2
+    def add_record(self, record: Any, layouts: Layouts) -> None:
+        if isinstance(sample := layouts.read(record), str):
+            pieces = (sample[start:start + _PIECE_LEN] for start in range(0, len(sample), _PIECE_LEN))
+            self.add_text(pieces, is_record=True)
+            return
+        chat = self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal)
+        if layouts.is_literal and not self._is_literal:
+            self._literal_chat = self._literal_chat or Chat(self._tokenizer, is_literal=True)
+            self._literal_chat.warnings = chat.warnings
+            chat = self._literal_chat
+        self._add_conversation(sample, chat)
+
+    def _add_conversation(self, conversation: Conversation, chat: Chat) -> None:
+        parts, first = chat.samples(conversation), len(self.spans) // 2
+        if len(self.systems) < 2:
+            opening = conversation.messages[0]
+            self.systems.add(opening["content"] if opening["role"] == "system" else "")
         for encoded in parts:
             self._add_encoded(encoded)
         self.further.extend(range(first + 1, len(self.spans) // 2))
@@ -138,19 +155,33 @@ class _Writer:
         self.targets += len(targets)
 
 
+def _add_record(writer: _Writer, record: Any, layouts: Layouts) -> BadRecord | None:
+    """Returns the fault of a record that could be added only without corrections, as release 0.3.0 read it."""
+    try:
+        writer.add_record(record, layouts)
+    except BadRecord as fault:
+        if layouts.is_literal or isinstance(fault, MarkedBad):
+            raise
+        try:
+            writer.add_record(record, layouts.literal())
+        except BadRecord as error:
+            raise (error if isinstance(error, MarkedBad) else fault) from None
+        return fault
+    return None
+
+
 def _add_records(writer: _Writer, data: DataFile, layouts: Layouts) -> list[str]:
-    """Returns warnings about the records that it has skipped."""
+    """Returns warnings about the records that are damaged or skipped."""
     named, good, bad = [], 0, 0
+    damaged, first_damage = 0, ""
     marked: collections.Counter[str] = collections.Counter()
     for place, record in tqdm(data.records(), "tokenizing", unit=" records", delay=2, leave=False, disable=None):
         try:
             if isinstance(record, BadRecord):
                 raise record
-            if isinstance(sample := layouts.read(record), str):
-                pieces = (sample[start:start + _PIECE_LEN] for start in range(0, len(sample), _PIECE_LEN))
-                writer.add_text(pieces, is_record=True)
-            else:
-                writer.add_conversation(sample)
+            if fault := _add_record(writer, record, layouts):
+                damaged += 1
+                first_damage = first_damage or f"{place}: {fault}"
             good += 1
         except MarkedBad as mark:
             marked[str(mark)] += 1
@@ -170,6 +201,9 @@ def _add_records(writer: _Writer, data: DataFile, layouts: Layouts) -> list[str]
     more = [f"warning: skipped {_counted(bad - len(named), 'further bad record')}"] * (bad > len(named))
     more += [f"warning: left out {_counted(count, 'record')} of {data.path}, because `{name}` marks the answer as bad"
              for name, count in marked.items()]
+    if damaged:
+        more.append(f"warning: training on {_counted(damaged, 'damaged record')} of {data.path}, in which the damaged "
+                    f"part is taken literally or left out; the first is {first_damage}")
     return [f"warning: skipped {line}" for line in named] + more
 
 
@@ -255,6 +289,7 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
         writer = _Writer(file, tokenizer, context, window, is_literal=reading.is_literal)
         warnings = _add_files(writer, files, layouts, is_one_text=is_one_text)
         count, tokens = len(writer.spans) // 2, writer.tokens
+        system = next(iter(writer.systems)) if len(writer.systems) == 1 else reading.system or ""
         usable = count - len(writer.further)
         contents = f"in windows of {window}" if is_text else f"in {_counted(writer.records, 'record')}"
         answers = f", {writer.targets:,} of them in answers" if writer.chat else ""
@@ -288,7 +323,7 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
     first_sample = np.load(directory / TOKENS, "r")[writer.spans[0]:writer.spans[1]].tolist()
     lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
              preview(tokenizer, first_sample)]
-    return Report(lines, reminders, min(writer.longest, context))
+    return Report(lines, reminders, min(writer.longest, context), system)
 
 
 def prepare(path: Path, tokenizer: Any, reading: Reading, directory: Path) -> list[str]:

@@ -92,12 +92,19 @@ class Layouts:
     def __init__(self, chosen: Iterable[str] = (), system: str | None = None, *, is_literal: bool = False) -> None:
         self._chosen = [(key_of(side), tuple(map(key_of, side.split("+")))) for side in chosen]
         self._system, self.is_literal = system, is_literal
+        self._obeys_marks = not is_literal
         self._roles = _ROLES if is_literal else _ALL_ROLES
         self._text = as_literal_text if is_literal else as_text
         self._calls = read_literal_calls if is_literal else read_calls
         self._found: set[str] = set()
         self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
         self.unused = UnusedFields()
+
+    def literal(self) -> "Layouts":
+        """Returns a reader that corrects nothing, but still leaves out bad answers and reports unused fields here."""
+        other = Layouts((), self._system, is_literal=True)
+        other._chosen, other._found, other.unused, other._obeys_marks = self._chosen, self._found, self.unused, True
+        return other
 
     def never_found(self) -> list[str]:
         """Returns the chosen fields that no record has had."""
@@ -167,7 +174,7 @@ class Layouts:
         elif listed:  # no template could render them
             texts = [message["content"], *(as_json("tool_calls", call) for call in listed)]
             message["content"] = "\n".join(filter(None, texts))
-        if self.is_literal:
+        if not self._obeys_marks:
             message["mark"] = "weight" if role == "assistant" and fields.get("weight") == 0 else None
         elif role == "assistant" and (mark := _bad_mark(fields, _MESSAGE_MARKS)):
             message["mark"] = mark
@@ -246,7 +253,7 @@ class Layouts:
 
     def _conversation(self, messages: list[Message], trained_count: int, rest: dict[str, Any]) -> Conversation:
         """Only the answers among the last `trained_count` messages are trained on."""
-        if not self.is_literal and (mark := _bad_mark(rest, _MARKS)):
+        if self._obeys_marks and (mark := _bad_mark(rest, _MARKS)):
             raise MarkedBad(mark)
         for name in _MARKS.keys() & rest.keys():
             if key_of(rest[name]) in ("true", "good"):
