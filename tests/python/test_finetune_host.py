@@ -203,6 +203,14 @@ class Preparing(Case):
         self.assertIn("context  pong </s> ping </s>", output)
         self.assertRegex(output, r"(?s)in 40 records.*(--fields prompt\+choices,completion).*validation loss.*\1")
         self.assertEqual(Path("out/adapter/chat_template.jinja").read_text(), template)
+        self.assertEqual(json.loads(Path("out/adapter/gradwire.json").read_text())["system"], "pong")
+        self.assertRegex(output, r"(?s)gradwire chat out\n.*gradwire merge out\n.*ollama run out\n$")
+
+    def test_side_files_are_fetched_but_no_other_weights(self):
+        HUB.push(FIRST, {**tiny_llama(), "LICENSE.txt": "a", "tekken.json": "{}", "original/tokenizer.model": "a",
+                         "pytorch_model.bin": "a"})
+        found = ModelFiles("some/model").find_side_files()
+        self.assertEqual(found.keys() - tiny_llama().keys(), {"LICENSE.txt", "tekken.json"})
 
     def test_the_context_follows_the_data_and_the_devices_until_a_run_has_begun(self):
         config = json.loads(Path("base/config.json").read_text())

@@ -11,6 +11,8 @@ from ..errors import Error, InputError, NumericError, PeerError
 # Each module has add_arguments(parser) and main(args), which returns the exit code.
 _COMMANDS = {
     "finetune": ("gradwire.cli._finetune", "fine-tune a language model, and print a ticket for other machines"),
+    "chat": ("gradwire.cli._chat", "talk to a fine-tuned model"),
+    "merge": ("gradwire.cli._merge", "make a whole model of a fine-tuned adapter"),
     "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
     "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
     "status": ("gradwire.cli._operate", "show the runs on this machine"),

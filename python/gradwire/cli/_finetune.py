@@ -18,11 +18,12 @@ from .._terminal import log, plain
 from ..errors import InputError
 from ..finetune import PACKAGES
 from ..finetune._identity import commit_in, upgraded
-from ..finetune._metrics import closing_notes, write_metrics
+from ..finetune._metrics import BEST, closing_notes, write_metrics
 from ..finetune._result import Prepared, complete
 from ..finetune._settings import Settings, from_record
 from ..finetune._sources import sources_of
 from ..finetune._summary import summary_lines
+from ..finetune._usage import usage_text
 from ._consent import QUANTIZER, require_quantizer
 from ._finetune_arguments import add_arguments as add_arguments
 from ._head_start import HeadStart
@@ -83,8 +84,8 @@ def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
     return Preparation(args, _revision(args, begun), identity if kind == FINETUNE else None)
 
 
-def _complete(args: argparse.Namespace, out: Path, prepared: Prepared) -> None:
-    complete(args, out, prepared)
+def _complete(args: argparse.Namespace, out: Path, prepared: Prepared, settings: Settings) -> None:
+    complete(args, out, prepared, has_4_bits=settings.precision == "nf4")
     write_metrics(out, has_adapter=not args.full)
 
 
@@ -198,7 +199,7 @@ class _Command:
             self._head_start.keep_only([] if host.has_trained() else usable.indices)
 
             files = _below("model", prepared.model_files) | _below("data", prepared.data_files) | adapter_files
-            job = Job(settings._asdict(), files, complete=lambda: _complete(args, out, prepared),
+            job = Job(settings._asdict(), files, complete=lambda: _complete(args, out, prepared, settings),
                       takeover=self._head_start.take)
             if code := host.run(job):
                 return code
@@ -207,6 +208,8 @@ class _Command:
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
         for warning in (*closing_notes(out, has_adapter=not args.full), *prepared.reminders):
             log(warning)
+        best = out / BEST if (out / BEST).exists() and not args.full else None
+        log(usage_text(out, out / "model", is_merged=args.merge or args.full, best=best))
         return 0
 
 

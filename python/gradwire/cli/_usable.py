@@ -21,7 +21,7 @@ def _limit(text: str) -> str:
 
 def add_memory_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--memory", type=_limit, metavar="SIZE",
-                        help="the most memory that fine-tuning takes on each of this machine's devices, such as 6GiB "
+                        help="the most memory that the model takes on each of this machine's devices, such as 6GiB "
                              "(default: what is free)")
 
 

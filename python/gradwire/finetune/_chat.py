@@ -159,6 +159,13 @@ class Chat:
         count = np.flatnonzero(is_target)[-1] + 1
         return Encoded(np.array(encoding["input_ids"][:count], np.uint32), is_target[:count])
 
+    def prompt(self, system: str, turns: list[str]) -> str:
+        """Returns the text after which an answer is trained. `turns` alternate, and begin and end with a question."""
+        messages = [{"role": "system", "content": system}] if system else []
+        messages += [{"role": ("user", "assistant")[index % 2], "content": text} for index, text in enumerate(turns)]
+        usable = self._gaps.samples(Conversation([*messages, ANSWER], [len(messages)], None), set())[0]
+        return self._render(usable.messages[:-1], None, prompts=True)
+
     def samples(self, conversation: Conversation) -> list[Encoded]:
         """Returns the samples of one record, and counts its warnings."""
         self._notes = set()

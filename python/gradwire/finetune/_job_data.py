@@ -27,6 +27,7 @@ class JobData(NamedTuple):
     reminders: list[str] = []
     longest: int = 0  # the context that would cut no conversation; 0 if the user has chosen one
     context: int = 0  # at which the conversations are cut, if `longest` is set
+    system: str = ""  # the instruction that all conversations begin with
 
 
 def _write(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
@@ -44,7 +45,7 @@ def _write(args: argparse.Namespace, tokenizer: Any, context_max: int | None, di
     return JobData(lines=[*files.notes, *warnings, *changes, *report.lines],
                    is_plain=bool(tokenizer.chat_template) != bool(given_template),
                    template=tokenizer.chat_template if args.template or changes else None,
-                   reminders=report.reminders, longest=longest, context=longest)
+                   reminders=report.reminders, longest=longest, context=longest, system=report.system)
 
 
 def open_data(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path,

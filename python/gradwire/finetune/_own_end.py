@@ -19,25 +19,13 @@ from ..torch._common._safetensors import Spec, Stored, assemble
 from ..torch._lm._architecture import build
 from ..torch._lm._language import LanguageModel
 from ..torch._lm._opening import read_checkpoint
-from ._chat import Chat
-from ._values import BadRecord, Conversation
+from ._ending import answer_end
 
 _TEXTS = ("QUESTION1", "ANSWER1", "QUESTION2", "ANSWER2")
 _MESSAGES = [{"role": role, "content": text} for role, text in zip(["user", "assistant"] * 2, _TEXTS, strict=True)]
 _LAST_ROWS, _ADDED_ROWS_MAX = 64, 512  # that are compared; a vocabulary often ends with unused rows
 # Relative to a row's length. Instruction tuning may move a row only a little, so a config's word needs more to refute.
 _SAME_DISTANCE, _SAME_DISTANCE_IF_DECLARED = 0.1, 0.01
-
-
-def _answer_end(tokenizer: Any) -> int | None:
-    """Returns the special token with which the chat template ends an answer."""
-    if not (tokenizer.chat_template and tokenizer.is_fast):
-        return None
-    try:
-        token = int(Chat(tokenizer).encode(Conversation(_MESSAGES[:2], [1], None)).tokens[-1])
-    except BadRecord:
-        return None
-    return token if token in tokenizer.added_tokens_decoder else None
 
 
 def _with_replaced_end(tokenizer: Any, old: str, new: str) -> str | None:
@@ -98,7 +86,7 @@ class OwnEnd:
 
     def adapt_template(self, tokenizer: Any) -> list[str]:
         """Changes it unless the model's files name its end token as one. Returns the lines for the user."""
-        token, usable = _answer_end(tokenizer), self._usable(tokenizer)
+        token, usable = answer_end(tokenizer), self._usable(tokenizer)
         if token is None or token in usable or not usable:
             return []
         old, new = tokenizer.convert_ids_to_tokens([token, usable[0]])
@@ -110,7 +98,7 @@ class OwnEnd:
 
     def check_weights(self, tokenizer: Any, files: Mapping[str, Path]) -> bool:
         """Files may name an end token that was never trained. Returns whether `adapt_template` is needed again."""
-        token, usable = _answer_end(tokenizer), self._usable(tokenizer)
+        token, usable = answer_end(tokenizer), self._usable(tokenizer)
         if token not in usable or len(set(usable)) < 2 or not (head := _stored_head(self._config, files)):
             return False
         distance = _SAME_DISTANCE_IF_DECLARED if token in self._declared else _SAME_DISTANCE

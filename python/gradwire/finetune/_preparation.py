@@ -163,16 +163,16 @@ class Preparation:
         """Returns the name of the base model, and the job's files of an earlier adapter."""
         return self._base_name, {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}
 
-    def _settle_end_tokens(self) -> list[int]:
+    def _settle_end_tokens(self) -> None:
         if not self._training.has_conversations():
-            return []
+            return
         if not self._is_resumed and self._own_end.check_weights(self._tokenizer, self._model.find_all()):
             self._tokenize_again(self._report.context)
-        return adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
+        adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
 
     def gather_files(self, scratch: Path) -> Prepared:
         """Downloads the weights, and saves the tokenizer for the result."""
-        self._end_tokens = self._settle_end_tokens()
+        self._settle_end_tokens()
         tokenizer = scratch / "tokenizer"
         shutil.rmtree(tokenizer, ignore_errors=True)
         self._tokenizer.save_pretrained(tokenizer)
@@ -185,6 +185,6 @@ class Preparation:
             data_files={name: self._data / name for name in FILES},
             commit=self._model.commit,
             tokenizer=tokenizer,
-            end_tokens=self._end_tokens,
+            system=self._report.system,
             held_out=held_out(validation, self._tokenizer),
             reminders=self._report.reminders)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Completes the result that a member has saved. PyTorch is imported only to merge."""
+"""Completes the result that a member has saved. PyTorch is imported only to write a whole model."""
 import argparse
 import os
 import shutil
@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from .._json_files import read_object, write_object
 from .._terminal import log
+from ._origin import Origin
 from ._summary import HeldOut
 
 _IMPORTING = ("auto_mapping", "megatron_config", "megatron_core")  # keys by which PEFT imports a module
@@ -20,28 +21,24 @@ class Prepared(NamedTuple):
     data_files: dict[str, Path]
     commit: str | None  # of a model on the hub
     tokenizer: Path  # a directory with the files that the result gets
-    end_tokens: list[int]  # at which a saved model must stop; empty if those of the base model will do
+    system: str  # the instruction that the conversations begin with
     held_out: HeldOut
     reminders: list[str]  # warnings about the data that are repeated at the end
+
+
+def _lasting_name(model: str) -> str:
+    return os.path.abspath(model) if os.path.isdir(model) else model
 
 
 def complete_adapter(directory: Path, model: str, commit: str | None = None) -> None:
     """Names the base model, which a member knows only by its place in the job's directory."""
     path = directory / "adapter_config.json"
     config = {key: value for key, value in read_object(path).items() if key not in _IMPORTING}
-    config["base_model_name_or_path"] = os.path.abspath(model) if os.path.isdir(model) else model
+    config["base_model_name_or_path"] = _lasting_name(model)
     if commit:
         config["revision"] = commit
     write_object(path, config)
     (directory / "README.md").unlink(missing_ok=True)
-
-
-def _save_end_tokens(directory: Path, end_tokens: list[int]) -> None:
-    path = directory / "generation_config.json"
-    config = read_object(path) if path.exists() else {}
-    config["eos_token_id"] = end_tokens
-    config.pop("_from_model_config", None)  # with it, transformers may take the values of config.json again
-    write_object(path, config)
 
 
 def _remove_older_layout(directory: Path) -> None:
@@ -61,25 +58,37 @@ def _copy_contents(source: Path, target: Path) -> None:
             shutil.copyfile(path, target / path.name)
 
 
-def complete(args: argparse.Namespace, out: Path, prepared: Prepared) -> None:
+def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
+    from ..torch._lm._export import merge, restore_layout
+    from ..torch._lm._files import ModelFiles, load_tokenizer
+    from ._side_files import write_side_files
+
+    model = out / "model"
+    if origin.is_full:
+        marker = prepared.tokenizer.with_name("model-written")  # it is removed with the run's state
+        if not marker.exists():
+            _remove_older_layout(model)
+        restore_layout(prepared.model_files, model, marker)
+    else:
+        merge(prepared.model_files, out / "adapter", model)
+    origin.write(model)
+    write_side_files(ModelFiles(origin.base, prepared.commit), load_tokenizer(prepared.tokenizer), origin.system, model)
+
+
+def complete(args: argparse.Namespace, out: Path, prepared: Prepared, *, has_4_bits: bool) -> None:
     """It can be repeated after an interruption."""
     adapter, model = out / "adapter", out / "model"
-    if args.full:
-        _remove_older_layout(model)
-    else:
+    origin = Origin(_lasting_name(args.model), prepared.commit or "", prepared.system, has_4_bits, args.full)
+    origin.write(out)
+    if not args.full:
         complete_adapter(adapter, args.model, prepared.commit)
         _copy_contents(prepared.tokenizer, adapter)
+        origin.write(adapter)
         print(f"saved the adapter in {adapter}", flush=True)
-    if args.merge:
-        log("merging; if that is interrupted, the same command completes it")
-        from ..torch._lm._export import merge
-
-        merge(prepared.model_files, adapter, model)
     if args.merge or args.full:
-        _copy_contents(prepared.tokenizer, model)
-        if prepared.end_tokens:
-            _save_end_tokens(model, prepared.end_tokens)
-        print(f"saved the model in {model}")
+        log(f"{'merging' if args.merge else 'saving'}; if that is interrupted, the same command completes it")
+        _write_model(out, prepared, origin)
+        print(f"saved the model in {model}", flush=True)
     other = adapter if args.full else model
     if not args.merge and other.exists():
         log(f"warning: {other} is not from this run")

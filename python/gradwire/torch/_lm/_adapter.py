@@ -15,6 +15,7 @@ from .._common._randomness import Generators
 from .._common._safetensors import Stored, assemble, read_header
 from ._architecture import non_text_parts, uncalled_layers
 from ._frozen import is_transposed
+from ._outer_names import add_outer_names
 from ._weights import replace_tensors
 
 
@@ -76,17 +77,19 @@ def add_adapter(base: Any, lora: Any, seed: int | None) -> Any:
         generators.restore()
 
 
-def _short_name(name: str) -> str:
+def short_name(name: str) -> str:
     """Is the same in a file and in a model, and whether or not the model's class also takes images."""
     return ".".join(part for part in name.split(".") if part not in ("default", "model", "language_model"))
 
 
 def match_adapter(module: nn.Module, path: Path) -> list[tuple[Tensor, Stored]]:
     """Pairs the model's adapter with the tensors of a file. PEFT would only warn of those without a partner."""
-    own = {_short_name(name): tensor for name, tensor in module.named_parameters() if tensor.requires_grad}
+    own = {short_name(name): tensor for name, tensor in module.named_parameters() if tensor.requires_grad}
     pairs: list[tuple[Tensor, Stored]] = []
-    for name, stored in read_header(path).items():
-        tensor = own.pop(_short_name(name), None)
+    # A file may have each matrix twice; see `add_outer_names`.
+    distinct = {short_name(name): (name, stored) for name, stored in read_header(path).items()}
+    for name, stored in distinct.values():
+        tensor = own.pop(short_name(name), None)
         if tensor is None:
             raise InputError(f"{path} has {name}, which is not a LoRA matrix of this model; merge the adapter with "
                              "PEFT's merge_and_unload, and give that model")
@@ -117,3 +120,4 @@ def save_adapter(model: Any, tensors: dict[str, Tensor], directory: Path) -> Non
         model.save_pretrained(directory, state_dict=on_host, save_embedding_layers=False)
     except SafetensorError as error:  # also for a full disk
         raise OSError(f"cannot write the adapter to {directory}: {error}") from None
+    add_outer_names(model.get_base_model(), directory)

@@ -88,7 +88,9 @@ def build(given: Any, *, unties: bool = False) -> Any:
     text_config = config.get_text_config()
     model_class = MODEL_FOR_CAUSAL_LM_MAPPING[type(config)] if auto_class is AutoModelForCausalLM else None
     is_text_only = model_class is not None and model_class.config_class is type(text_config)
+    outer_config = None
     if is_text_only and type(text_config) in MODEL_FOR_CAUSAL_LM_MAPPING:
+        outer_config = None if config is text_config else config
         config = text_config  # transformers 5.3 does that only in from_pretrained
     try:
         with torch.device("meta"):
@@ -96,6 +98,7 @@ def build(given: Any, *, unties: bool = False) -> Any:
     except ImportError as error:  # a part for images may need a further package
         raise InputError(f"cannot build the model of the type {config.model_type}: "
                          f"{' '.join(str(error).split())}") from None
+    base.outer_config = outer_config
     persistent = base.state_dict()
     replace_tensors(base, {id(buffer): torch.zeros_like(buffer, device="cpu") for name, buffer in base.named_buffers()
                            if name not in persistent})
@@ -104,6 +107,20 @@ def build(given: Any, *, unties: bool = False) -> Any:
         if type(part).__name__ == "NewGELUActivation":  # the same function, without four intermediate results to keep
             base.set_submodule(name, nn.GELU("tanh"))
     return base
+
+
+def build_outer(base: Any) -> Any:
+    """Returns the published model on the meta device if `build` has made only its text model, and otherwise None."""
+    from transformers import MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING, AutoModelForImageTextToText
+
+    config = getattr(base, "outer_config", None)
+    if config is None or type(config) not in MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING:
+        return None
+    try:
+        with torch.device("meta"):
+            return AutoModelForImageTextToText.from_config(copy.deepcopy(config), **_NO_FETCHED_CODE)
+    except ImportError:  # a part for images may need a further package
+        return None
 
 
 def load_with_transformers(name: str | Path, config: Any, *, may_lack: bool = False, **options: Any) -> Any:

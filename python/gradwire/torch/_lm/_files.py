@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The base model's files: finding them, reading them without running their code, and never writing over them."""
 import os
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,10 +14,15 @@ from ._hub import Repository
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
 GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"
+ADAPTER_WEIGHTS = "adapter_model.safetensors"
 VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
 COMPANIONS = (*VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
               "chat_template.jinja", GENERATION)
 PROCESSORS = ("preprocessor_config.json", "processor_config.json", "video_preprocessor_config.json")
+# A model's directory may also hold its weights in other formats, or the user's data.
+_SIDE_FILE = re.compile(r"(tokenizer|vocab|chat_template|licen[cs]e|notice|use_policy|usage_policy|system_prompt)[^/]*"
+                        r"|[^/]+(_config\.json|\.model|\.tiktoken)|(tekken|params)\.json"
+                        r"|(configuration|modeling|tokenization|\w*processing)_\w+\.py", re.IGNORECASE)
 
 Check = Callable[[dict[str, Any]], None]  # raises if a config is not acceptable
 
@@ -60,6 +66,12 @@ class ModelFiles:
     def find_companions(self) -> dict[str, Path]:
         """Returns those of the tokenizer's files and the generation config that the model has."""
         return {name: path for name in COMPANIONS if (path := self.find(name, is_optional=True))}
+
+    def find_side_files(self) -> dict[str, Path]:
+        """Returns the files of the tokenizer, the processors, generation, the model's own code and its licence."""
+        listed = os.listdir(self.find_config().parent) + (self._hub.names() if self._hub else [])
+        names = {*COMPANIONS, *PROCESSORS, *filter(_SIDE_FILE.fullmatch, listed)} - {ADAPTER_CONFIG}
+        return {name: path for name in sorted(names) if (path := self.find(name, is_optional=True))}
 
     def find_weights(self) -> dict[str, Path]:
         """Returns the single safetensors file, or the index and its shards."""

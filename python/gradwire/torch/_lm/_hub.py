@@ -8,6 +8,7 @@ from ...errors import InputError
 
 _COMMIT = re.compile(r"[0-9a-f]{40}")
 _REASON_MAX = 400  # characters
+_LISTING_TIMEOUT_S = 10
 _ADVICE = {
     401: "check the name; a private or gated {0} needs `hf auth login` or HF_TOKEN",
     403: "accept the {0}'s terms on its page, and check that your token may read gated {0}s",
@@ -67,6 +68,16 @@ class Repository:
 
     def is_cached(self, file: str) -> bool:
         return isinstance(self._cache_entry(file), str)
+
+    def names(self) -> list[str]:
+        """Returns those of the commit's files. Offline, or at a mirror that lists none, it returns nothing."""
+        from huggingface_hub import model_info
+
+        try:
+            files = model_info(self._name, revision=self._revision, timeout=_LISTING_TIMEOUT_S).siblings
+        except Exception:  # as in `find`
+            return []
+        return [file.rfilename for file in files or ()]
 
     def _fetch(self, file: str, *, is_optional: bool) -> Path | None:
         from huggingface_hub import hf_hub_download

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Opens a language model whose files are all on this machine. No weight is loaded yet."""
+import functools
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -22,14 +23,21 @@ def read_checkpoint(config: Any, files: Mapping[str, Path]) -> Checkpoint:
     return Checkpoint(config, Catalog(tensors), find_renamed(config, tensors))
 
 
-def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.device, seed: int = 0) -> LanguageModel:
-    """`files` are from `find_files`."""
-    def opened(checkpoint: Checkpoint) -> LanguageModel:
-        model = LanguageModel(build(config), checkpoint, lora, device, seed)
-        if model.conflict():  # then transformers does not tie them either
-            model = LanguageModel(build(config, unties=True), checkpoint, lora, device, seed)
-        return model
+def open_checkpoint(checkpoint: Checkpoint, lora: Any, device: torch.device, seed: int = 0, *,
+                    is_frozen: bool = False) -> LanguageModel:
+    def opened(*, unties: bool) -> LanguageModel:
+        base = build(checkpoint.config, unties=unties)
+        return LanguageModel(base.requires_grad_(False) if is_frozen else base, checkpoint, lora, device, seed)
 
+    model = opened(unties=False)
+    return opened(unties=True) if model.conflict() else model  # then transformers does not tie them either
+
+
+def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.device, seed: int = 0, *,
+               is_frozen: bool = False) -> LanguageModel:
+    """`files` are from `find_files`. Without `lora`, all weights are trained unless the model `is_frozen`."""
+    opened = functools.partial(open_checkpoint, lora=lora, device=device, seed=seed, is_frozen=is_frozen)
+    trains_all = lora is None and not is_frozen
     try:
         return opened(read_checkpoint(config, files))
     except InputError as error:
@@ -37,7 +45,7 @@ def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.
             raise
         # For a few families, transformers transposes or cuts the stored tensors.
         try:
-            loaded = load_with_transformers(files[CONFIG].parent, config, may_lack=lora is None, dtype="auto",
+            loaded = load_with_transformers(files[CONFIG].parent, config, may_lack=trains_all, dtype="auto",
                                             use_safetensors=True)
         except RuntimeError:
             raise error from None

@@ -115,7 +115,7 @@ class Weights:
     def _spelled(self, name: str) -> str | None:
         return next((spelling for spelling in self._spellings(name) if spelling in self._specs()), None)
 
-    def _stored_as(self, name: str) -> list[str]:
+    def stored_as(self, name: str) -> list[str]:
         """Returns the files' names of a tensor: at most one for each module that shares it."""
         return list(filter(None, map(self._spelled, self._all_names[name])))
 
@@ -127,7 +127,7 @@ class Weights:
         if not self.catalog:
             raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
         specs = self.catalog.specs
-        parts = self._stored_as(name)[:1] or self._stored_parts(name) or self._spellings(name)[:1]
+        parts = self.stored_as(name)[:1] or self._stored_parts(name) or self._spellings(name)[:1]
         if lacking := [part for part in parts if part not in specs]:
             raise InputError(f"the model's files lack the tensor {lacking[0]}")
         if stored_code(parts[0], specs):
@@ -155,14 +155,14 @@ class Weights:
 
     def conflict(self) -> list[str]:
         """Returns the names of a tensor that the model shares, but the files hold with different values."""
-        for names in map(self._stored_as, self.stored_names):
+        for names in map(self.stored_as, self.stored_names):
             if self.catalog and not self.catalog.are_equal(names):
                 return names
         return []
 
     def unused(self) -> list[str]:
         """Returns the files' tensors that the model has no place for."""
-        used = {stored for name, parts in self.stored_names.items() for stored in parts + self._stored_as(name)}
+        used = {stored for name, parts in self.stored_names.items() for stored in parts + self.stored_as(name)}
         used |= {state for stored in used for state in state_names(stored, self._specs())}
         return sorted(set(self._specs()) - used)
 

@@ -3,7 +3,7 @@
 import functools
 import gc
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, TypeVar
 
 import torch
@@ -163,13 +163,15 @@ class WholeModel:
         count = int((batch[1] != IGNORED).sum())
         return self._attempt(lambda: self._mean_loss(batch, count, spare_copies)), count
 
+    def _last_logits(self, tokens: list[int], cache: dict[str, Any] | None) -> Tensor:
+        inputs = torch.tensor([tokens[-1:] if cache else tokens]).to(self.model.device)
+        return self._forward.head(self._forward.body(inputs, cache)[0, -1:])
+
     def _continuation(self, tokens: list[int], limit: int, ends: Collection[int], keeps_cache: bool) -> list[int]:
         cache: dict[str, Any] | None = {} if keeps_cache else None
         answer: list[int] = []
         while len(answer) < limit and not (answer and answer[-1] in ends):
-            inputs = torch.tensor([answer[-1:] if cache else tokens + answer]).to(self.model.device)
-            hidden = self._forward.body(inputs, cache)
-            answer.append(int(self._forward.head(hidden[0, -1:]).argmax()))
+            answer.append(int(self._last_logits(tokens + answer, cache).argmax()))
         return answer
 
     @torch.no_grad()
@@ -179,3 +181,23 @@ class WholeModel:
             with _devices.unless_out_of_memory():
                 return self._continuation(tokens, limit, ends, keeps_cache=True)
         return self._attempt(lambda: self._continuation(tokens, limit, ends, keeps_cache=False))
+
+    def next_tokens(self, prompt: list[int]) -> Iterator[int]:
+        """Is like `generate` without an end. It keeps its cache, and takes a cheaper method if that does not fit."""
+        tokens = list(prompt)
+        caches: list[dict[str, Any]] = []  # empty during a pass, since one that fails leaves its cache half updated
+
+        @torch.no_grad()
+        def next_logits() -> Tensor:
+            cache = caches.pop() if caches else {}
+            logits = self._last_logits(tokens, cache)
+            caches.append(cache)
+            return logits
+
+        while True:
+            logits = self._attempt(next_logits)
+            if not math.isfinite(float(logits.max())) and self.arithmetic.back_off(is_loss_finite=False):
+                caches.clear()
+                continue
+            tokens.append(int(logits.argmax()))
+            yield tokens[-1]
