@@ -288,7 +288,7 @@ class Preparing(Case):
         self.assertEqual(chosen(), (32, 1e-3))
         self.assertIn("batch is 32, not 8", self.command("base chats.jsonl --batch 8", 2))
         self.assertIn("resuming", self.command("base chats.jsonl", 0))
-        self.assertEqual((self.earlier.batch, self.earlier.lr), (32, 1e-3))
+        self.assertEqual((self.earlier.batch, self.earlier.lr, self.earlier.holds_rate), (32, 1e-3, True))
 
     def test_a_killed_host_does_not_wait_for_its_machines_again(self):
         self.command("base chats.jsonl", 4, {"coordinator/group.id": "", "coordinator/group.step": "1 a 8 1 0 pc\n"})

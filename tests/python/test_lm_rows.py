@@ -19,7 +19,7 @@ import transformers
 from gradwire.finetune import _tokens
 from gradwire.finetune._settings import Settings, default_batch, default_rate
 from gradwire.finetune._tokens import collate
-from gradwire.finetune._training import MemberSplit
+from gradwire.finetune._training import MemberSplit, _adamw, _schedule
 from gradwire.torch._lm import _attention, _kernels
 from gradwire.torch._lm._files import read_config
 from gradwire.torch._lm._row_check import why_no_rows
@@ -104,8 +104,16 @@ class Arranging(Case):
         self.assertEqual(planner.methods()[-1].tokens, 2100)
 
     def test_the_default_batch_and_rate_grow_with_the_data(self):
-        self.assertEqual(list(map(default_batch, (1, 15999, 16000, 32000, 10**7))), [8, 8, 16, 32, 32])
+        self.assertEqual(list(map(default_batch, (1, 1439, 1440, 2880, 10**7))), [8, 8, 16, 32, 32])
         self.assertEqual([default_rate(batch, trains_all=False) for batch in (8, 32)], [5e-4, 1e-3])
+
+    def test_only_a_larger_default_batch_holds_its_rate(self):
+        for holds_rate, beta, factors in ((False, 0.9, [0.2, 0.9, 0.3, 0.15]), (True, 0.8, [0.2, 1, 1, 0.5])):
+            settings = Settings(800, 8, 1, 0.01, 2, holds_rate=holds_rate)
+            optimizer = _adamw(settings)([torch.zeros(1)])
+            factor_at, = _schedule(optimizer, settings).lr_lambdas
+            self.assertEqual([round(factor_at(step), 6) for step in (0, 10, 70, 85)], factors)
+            self.assertEqual(optimizer.defaults["betas"], (beta, 0.999))
 
 
 class Engines(Case):

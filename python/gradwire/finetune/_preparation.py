@@ -124,6 +124,7 @@ class Preparation:
             batch=batch,
             micro_batch=args.micro_batch or 1,
             lr=args.lr or default_rate(usual, trains_all=args.full),
+            holds_rate=usual > SMALLEST_BATCH,
             rank=0 if args.full else args.rank or DEFAULT_RANK,
             seed=args.seed,
             precision="float32" if args.full else args.precision or "auto",

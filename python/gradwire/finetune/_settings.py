@@ -12,12 +12,13 @@ _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 
            "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40), "seed": (0, SEED_MAX)}
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
-            "shares_openings": (False, True), "continues_adapter": (False, True), "shares_history": (False, True)}
+            "shares_openings": (False, True), "continues_adapter": (False, True), "shares_history": (False, True),
+            "holds_rate": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
 _LARGEST_BATCH = 32  # which eight machines can divide evenly
-_EPOCH_STEPS_MIN = 1000  # that a larger batch must leave. With about 100, it costs loss
+_EPOCH_STEPS_MIN = 90  # that a larger batch must leave; fewer have not been measured
 _LR_LORA, _LR_FULL = 5e-4, 5e-5
 
 
@@ -41,6 +42,7 @@ class Settings(NamedTuple):
     lora_options: dict[str, Any] = {}  # that replace the defaults
     continues_adapter: bool = False  # whether the job's files have the adapter's first values
     shares_history: bool = True  # whether Elastic's state has the history, which checkpoints of release 0.3.0 lack
+    holds_rate: bool = False  # a later decay and less momentum, which make up for the fewer steps of a larger batch
 
     @property
     def steps(self) -> int:
@@ -98,7 +100,7 @@ def from_record(fields: dict[str, Any]) -> Settings:
     """Reads the settings that an unfinished run has stored, also those of release 0.3.0."""
     added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "process_bytes": 0,
                    "least_memory": {}, "shares_openings": False, "seed": 0, "lora_options": {},
-                   "continues_adapter": False, "shares_history": False}
+                   "continues_adapter": False, "shares_history": False, "holds_rate": False}
     kept = {name: value for name, value in fields.items() if name not in ("recompute", "computes_in_bfloat16")}
     return checked({**added_since, **kept})
 

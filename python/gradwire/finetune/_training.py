@@ -34,6 +34,7 @@ from ._tokens import TokenSamples, collate
 
 _STEP_COPIES, _MOMENTS = 2, 2  # of the trainable parameters: for Elastic's sum and AdamW's update; AdamW's state
 _CLIP = 1.0
+_LATE_DECAY_SHARE, _SHORT_BETAS = 0.3, (0.8, 0.999)  # with `Settings.holds_rate`
 _FROZEN_DTYPES: dict[str, Any] = {"bfloat16": torch.bfloat16, "nf4": "nf4"}
 
 
@@ -43,9 +44,15 @@ def lora_of(settings: Settings, config: Any) -> Any:
     return default_lora(settings.rank, build(config) if settings.adapts_text_only else None, **settings.lora_options)
 
 
-def _schedule(optimizer: torch.optim.Optimizer, steps: int) -> LambdaLR:
-    warm_up = math.ceil(steps / 20)
-    return LambdaLR(optimizer, lambda step: min((step + 1) / warm_up, 1 - step / steps))
+def _adamw(settings: Settings) -> Callable[..., torch.optim.Optimizer]:
+    usual = functools.partial(torch.optim.AdamW, lr=settings.lr)
+    return functools.partial(usual, betas=_SHORT_BETAS) if settings.holds_rate else usual
+
+
+def _schedule(optimizer: torch.optim.Optimizer, settings: Settings) -> LambdaLR:
+    steps, warm_up = settings.steps, math.ceil(settings.steps / 20)
+    decay_share = _LATE_DECAY_SHARE if settings.holds_rate else 1
+    return LambdaLR(optimizer, lambda step: min((step + 1) / warm_up, 1.0, (1 - step / steps) / decay_share))
 
 
 # ---------- the whole model ----------
@@ -112,7 +119,7 @@ class MemberElastic(Elastic):
         is_job = whole.planner is not None  # whose host vouches for the model's files
         shared = _without_frozen(whole.model) if is_job and settings.rank else whole.model.module
         state = {"history": monitor.history} if monitor and settings.shares_history else None
-        super().__init__(shared, optimizer, scheduler=_schedule(optimizer, settings.steps), mode=settings.mode,
+        super().__init__(shared, optimizer, scheduler=_schedule(optimizer, settings), mode=settings.mode,
                          clip=_CLIP, checkpoint=checkpoint, seed=settings.seed, state=state)
         self._monitor = monitor
         self._progress = progress  # unlike the loop's body, it is also called while this member waits
@@ -162,7 +169,7 @@ class Monitor(NamedTuple):
 
 def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, checkpoint: Path | bool,
                 progress: Progress, save_result: Callable[[], None], monitor: Monitor | None = None) -> Outcome:
-    optimizer = torch.optim.AdamW(whole.parameters, settings.lr)
+    optimizer = _adamw(settings)(whole.parameters)
     samples.shuffle(settings.samples, settings.seed)
     whole.model.module.train()
     costs = samples.costs(shares_openings=settings.shares_openings) if whole.planner else None
@@ -231,8 +238,8 @@ def train_split(run: Split, samples: TokenSamples, settings: Settings, progress:
     """Calls `before` once the model is loaded, unless the run resumes."""
     samples.shuffle(settings.samples, settings.seed)
     steps = run.train(samples.dataset(), batch=settings.batch, micro_batch=settings.pass_samples, shuffle=False,
-                      clip=_CLIP, optimizer=functools.partial(torch.optim.AdamW, lr=settings.lr), collate_fn=collate,
-                      scheduler=functools.partial(_schedule, steps=settings.steps))
+                      clip=_CLIP, optimizer=_adamw(settings), collate_fn=collate,
+                      scheduler=functools.partial(_schedule, settings=settings))
     if not (first := run.steps):
         before()
     progress.restart(Position(run.steps, settings.steps, run.steps * settings.batch, math.nan))
