@@ -22,6 +22,7 @@ import tokenizers
 import torch
 import transformers
 from gradwire import InputError, _devices, cli
+from gradwire.finetune._metrics import keep_foreign_best
 from gradwire.finetune._origin import ORIGIN, Origin, read_origin
 from gradwire.finetune._result import Prepared, complete
 from gradwire.finetune._training import save
@@ -110,13 +111,14 @@ class ResultCase(Case):
     def chat(self, words, text=None):
         return self.command(f"chat {words} --max-tokens 4", text or "\n".join(QUESTIONS))
 
-    def assert_replaces_base(self, model=Path("out/model")):
+    def assert_replaces_base(self, model=Path("out/model"), full=False):
+        rewritten = ("config.json", "model.safetensors.index.json") if full else ()
         self.assertFalse((model / "private.jsonl").exists() or (model / "model.safetensors").exists())
         for path in Path("base").iterdir():
             if path.suffix == ".safetensors":
-                self.assertEqual(*({name: (tensor.dtype, tensor.shape) for name, tensor in load_file(file).items()}
+                self.assertEqual(*({name: (full or each.dtype, each.shape) for name, each in load_file(file).items()}
                                    for file in (path, model / path.name)))
-            elif path.name != "private.jsonl":
+            elif path.name not in ("private.jsonl", *rewritten):
                 self.assertEqual((model / path.name).read_bytes(), path.read_bytes(), path)
 
 
@@ -133,6 +135,7 @@ class Quick(ResultCase):
         self.assertIn('"<s> system w7 </s> <s> user "', Path("out/model/Modelfile").read_text())
         for words, message in (("merge out --out base", "would change the base"), ("merge out/model", "whole model"),
                                ("merge out --out scratch", "is not empty"), ("chat scratch", "holds no result"),
+                               ("merge out --out out", "is not empty"),
                                ("chat absent", "not a directory"), ("chat base --base", "does not name its base")):
             self.command(words, code=2)
             self.assertIn(message, self.log.getvalue().splitlines()[-1])
@@ -147,6 +150,16 @@ class Quick(ResultCase):
                 warnings.filterwarnings("error", ".*missing adapter keys")
                 adapted = peft.PeftModel.from_pretrained(base, "out/adapter", torch_device="cpu")
             assert_close(adapted(input_ids=INPUTS).logits, logits)
+
+    def test_only_the_users_own_best_adapter_is_moved_away(self):
+        for text in ("first", "second", "of a run"):
+            Path("out/best").mkdir(parents=True)
+            Path("out/best/adapter_model.safetensors").write_text(text)
+            if text == "of a run":
+                Origin().write(Path("out/best"))
+            keep_foreign_best(Path("out"))
+        self.assertEqual({path.parent.name: path.read_text() for path in Path("out").glob("*/*.safetensors")},
+                         {"best-1": "first", "best-2": "second", "best": "of a run"})
 
     def test_the_commands_are_quoted(self):
         out = Path("-Bob's $run")
@@ -198,14 +211,15 @@ class Layout(ResultCase):
                 model = _opening.open_model(read_config("base"), find_files("base"), None, CPU)
                 model.load(list(model.stored_names))
                 for tensor in model.base.parameters():
-                    tensor.detach().mul_(2)
+                    tensor.detach().mul_(1.001)  # which 16 bits would round away
                 save(model, Path("out/model"))
                 with mock.patch.object(_export, "_rename_partials", rename_one):
                     self.assertRaises(KeyboardInterrupt, finish, full=True)
                 finish(full=True)
-                self.assert_replaces_base()
+                self.assert_replaces_base(full=True)
+                self.assertEqual(read_config("out/model").get_text_config().dtype, torch.float32)
                 assert_close(dict(pretrained("out/model").named_parameters()),
-                             {name: 2 * tensor for name, tensor in pretrained("base").named_parameters()})
+                             {name: 1.001 * tensor for name, tensor in pretrained("base").named_parameters()})
 
     def test_a_different_template_and_end_token_reach_every_file_that_has_them(self):
         publish("llama")

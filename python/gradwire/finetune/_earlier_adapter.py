@@ -12,6 +12,7 @@ from ..torch._lm._files import ADAPTER_CONFIG, CONFIG, VOCABULARIES, ModelFiles
 from ._identity import hub_model, local_model
 from ._lora_options import OPTIONS, RANK_MAX, check_options, is_rank
 from ._metrics import ADAPTER_WEIGHTS, BEST
+from ._origin import read_origin
 
 _VARIANTS = ("use_dora", "use_qalora", "use_bdlora", "lora_bias", "modules_to_save", "trainable_token_indices",
              "layer_replication", "alora_invocation_tokens", "arrow_config", "kasa_config", "monteclora_config")
@@ -103,5 +104,7 @@ def find_adapter(name: str, files: ModelFiles) -> EarlierAdapter | None:
             raise
     if path := files.find(ADAPTER_CONFIG, is_optional=True):
         return EarlierAdapter(name, files, path)
+    if read_origin(Path(name)).is_full:  # an adapter there would be from an earlier run
+        raise InputError(f"{name} holds a fully trained model; give {os.path.join(name, 'model')}")
     inner = os.path.join(name, "adapter")
     return find_adapter(inner, ModelFiles(inner)) if os.path.isdir(inner) else None

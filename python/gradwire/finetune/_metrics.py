@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .._json_files import read_object
+from .._terminal import log
 from ..errors import InputError
 from ._chart import loss_chart
+from ._origin import ORIGIN
 from ._summary import REPORT
 
 BEST, ADAPTER_WEIGHTS = "best", "adapter_model.safetensors"
@@ -53,6 +55,17 @@ def _read(out: Path) -> Metrics | None:
     """A run that release 0.3.0 has trained to its end has no history."""
     report = read_object(out / REPORT)
     return parse_history(report["history"]) if "history" in report else None
+
+
+def keep_foreign_best(out: Path) -> None:
+    """Moves an adapter that the user has put where the run will write its best one."""
+    best = out / BEST
+    if (best / ADAPTER_WEIGHTS).exists() and not (best / ORIGIN).exists():
+        number = 1
+        while (kept := out / f"{BEST}-{number}").exists():
+            number += 1
+        best.rename(kept)
+        log(f"warning: the adapter in {best} is now in {kept}, because this run saves its best one there")
 
 
 def _complete_best(out: Path, is_last: bool) -> None:

@@ -68,10 +68,11 @@ def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
         marker = prepared.tokenizer.with_name("model-written")  # it is removed with the run's state
         if not marker.exists():
             _remove_older_layout(model)
-        restore_layout(prepared.model_files, model, marker)
+        origin.write(model)  # first, so that `gradwire merge` never takes these weights for an earlier merge
+        restore_layout(prepared.model_files, model, marker, keeps_float32=True)
     else:
         merge(prepared.model_files, out / "adapter", model)
-    origin.write(model)
+        origin.write(model)
     write_side_files(ModelFiles(origin.base, prepared.commit), load_tokenizer(prepared.tokenizer), origin.system, model)
 
 

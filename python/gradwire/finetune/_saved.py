@@ -49,7 +49,8 @@ class SavedResult:
             raise InputError(f"{self.directory} is a whole model already; expected an adapter")
         base = self.open_base()
         check_save({str(base.find_config().parent)}, True, out)
-        is_merged = (out / ORIGIN).exists() and not read_origin(out).is_full
+        is_of_a_run = any((out / name).exists() for name in ("adapter", "report.json"))
+        is_merged = (out / ORIGIN).exists() and not read_origin(out).is_full and not is_of_a_run
         if not is_merged and out.exists() and any(out.iterdir()):
             raise InputError(f"{out} is not empty, and is not known to be a merged model; remove it, or choose a "
                              "different --out")

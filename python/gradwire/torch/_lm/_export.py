@@ -135,16 +135,24 @@ def _trained_pieces(parts: list[Stored], first: int, like: Stored) -> Iterator[T
         first, end = first - count, end - count
 
 
-def _replaced_tensors(sources: _Sources, path: Path) -> dict[str, Deferred]:
+def _replaced_tensors(sources: _Sources, path: Path, *, keeps_float32: bool) -> dict[str, Deferred]:
     tensors = {}
     for name, stored in read_header(path).items():
         parts, first = sources.get(name, ([stored], 0))
-        pieces, shape = functools.partial(_trained_pieces, parts, first, stored), torch.Size(stored.spec.shape)
-        tensors[name] = Deferred(DTYPES[stored.spec.dtype], shape, tuple(range(len(shape))), pieces)
+        dtype = (parts[0] if keeps_float32 else stored).spec.dtype
+        like = Stored(stored.spec._replace(dtype=dtype), stored.path, stored.offset)
+        pieces, shape = functools.partial(_trained_pieces, parts, first, like), torch.Size(stored.spec.shape)
+        tensors[name] = Deferred(DTYPES[dtype], shape, tuple(range(len(shape))), pieces)
     return tensors
 
 
-def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path) -> None:
+def _in_float32(config: dict[str, Any]) -> dict[str, Any]:
+    """Otherwise transformers would round the weights as it loads them."""
+    parts = {key: _in_float32(value) for key, value in config.items() if isinstance(value, dict)}
+    return config | parts | {key: "float32" for key in ("dtype", "torch_dtype") if key in config}
+
+
+def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path, *, keeps_float32: bool = False) -> None:
     partials = {name: out / f"{name}.partial" for name in files}
     weight_map, total_size = {}, 0
     for name, path in files.items():
@@ -156,8 +164,10 @@ def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path) -
             write_from_start(file.fileno(), contents(tensors)[1])
         weight_map.update(dict.fromkeys(tensors, name))
         total_size += sum(tensor.nbytes for tensor in tensors.values())
-    if read_object(files[CONFIG]).get("quantization_config"):
+    if keeps_float32 or read_object(files[CONFIG]).get("quantization_config"):
         config = {key: value for key, value in read_object(files[CONFIG]).items() if key != "quantization_config"}
+        if keeps_float32:
+            config = _in_float32(config) | {"dtype": "float32"}
         partials[CONFIG].write_text(json.dumps(config, indent=2) + "\n")
         if INDEX in files:
             index = {"metadata": {"total_size": total_size}, "weight_map": weight_map}
@@ -179,7 +189,7 @@ def _rename_partials(files: dict[str, Path], out: Path) -> None:
             partial.replace(out / name)
 
 
-def restore_layout(files: dict[str, Path], out: Path, marker: Path) -> None:
+def restore_layout(files: dict[str, Path], out: Path, marker: Path, *, keeps_float32: bool = False) -> None:
     """Gives the model in `out` the config, names, types and shards of its base, and the tensors that it lacks.
 
     It can be repeated after an interruption: it creates `marker` before it replaces the first trained file.
@@ -192,7 +202,8 @@ def restore_layout(files: dict[str, Path], out: Path, marker: Path) -> None:
             sources = _sources_by_name(files, trained_files)
         if not sources:
             return
-        _write_partials(functools.partial(_replaced_tensors, sources), files, out)
+        tensors_of = functools.partial(_replaced_tensors, sources, keeps_float32=keeps_float32)
+        _write_partials(tensors_of, files, out, keeps_float32=keeps_float32)
         marker.touch()
     _rename_partials(files, out)
 
