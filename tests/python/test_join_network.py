@@ -3,6 +3,7 @@
 import importlib.util
 import json
 import os
+import re
 import subprocess
 import sys
 import unittest
@@ -137,7 +138,12 @@ class NetworkTest(JoinCase):
         host = self.start("host", *words, environment=paced)
         self.assertEqual(host.ticket(), ticket)
         self.assertGreater(resumed := int(host.wait_for(r"took step (\d+)\n")[1]), 3)
-        hidden.wait_for(f"took step {resumed + 1}\n")
+
+        def latest():
+            return max(map(int, re.findall(r"took step (\d+)\n", hidden.log())))
+
+        reached = max(resumed, latest())  # the host may take steps alone before the joiner is back
+        wait_until(lambda: latest() > reached, hidden.log)
         self.assertEqual(hidden.log().count("starting 1 member"), 1)
 
         hidden.kill()
