@@ -120,14 +120,16 @@ class FileTest(ProjectCase):
         self.write(dict.fromkeys(["private", "written", "new.py", "added"], ""))
         (self.folder / "private").chmod(0o600)
         self.assertEqual(self.shipped(earlier=["private", "gone"], include=["added"]), {"private", "new.py", "added"})
+        self.write({"kaggle.json": ""})
+        self.assertEqual(self.shipped(earlier=["kaggle.json"]), {"new.py"})
 
     @unittest.skipUnless(shutil.which("git"), "needs git")
-    def test_git_decides_in_a_repository(self):
+    def test_what_git_or_a_rule_ignores_stays(self):
         self.write({".gitignore": "*.csv", "../.config/git/ignore": "personal", "inner/.gitignore": "b",
-                    **dict.fromkeys(["tracked.csv", "other.csv", "personal", "inner/a.csv", "inner/b"], "")})
+                    **dict.fromkeys(["tracked.csv", "other.csv", "personal", "inner/a", "inner/b"], "")})
         for words in (["init", "-q"], ["add", "-f", "tracked.csv"], ["init", "-q", "inner"]):
             subprocess.run(["git", *words], cwd=self.folder, check=True)
-        self.assertEqual(self.shipped(), {"tracked.csv", "inner/a.csv"})
+        self.assertEqual(self.shipped(), {"inner/a"})
 
 
 class VariableTest(ProjectCase):

@@ -119,4 +119,5 @@ class Ignored(NamedTuple):
         return Ignored(kept, [*self.rules, *_rules(directory / ".gitignore", directory)])
 
     def covers(self, path: Path) -> bool:
-        return matches(path, self.rules) if self.kept is None else path not in self.kept
+        """Unlike for Git, a rule also covers a tracked file, since released commands rely on that."""
+        return matches(path, self.rules) or (self.kept is not None and path not in self.kept)

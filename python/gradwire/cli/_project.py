@@ -63,7 +63,9 @@ def _needs(current: Path, script: Path, arguments: list[str]) -> bool:
     for references in (in_arguments(arguments), [found for file in files for found in in_source(file)]):
         if _names_something(references, script.parent, script):
             return False
-        if _names_something(references, current, script):
+        # A bare word, such as "test" or "wandb", may be the name of a directory by chance.
+        paths = [found for found in references if "/" in found.word or os.path.isfile(current / found.word)]
+        if _names_something(paths, current, script):
             return True
     return any(not file.is_relative_to(script.parent) for file in files)
 

@@ -62,7 +62,7 @@ class Shipment:
         exact = {Path(os.path.normpath(folder / pattern)) for pattern in include}
         run_directories = {out, folder / "runs", (script.parent if script else folder) / "runs"}
         self._choices = Choices(excluded=[_exclusion(pattern, folder) for pattern in exclude],
-                                included=self._included | kept, exact=exact | kept,
+                                included=self._included | kept, exact=exact,
                                 outputs=run_directories | recorded_outputs(folder, out),
                                 inputs=self._inputs - run_directories)
         self.files, self.left_out = select(folder, self._choices)
