@@ -217,7 +217,8 @@ class Layout(ResultCase):
                     self.assertRaises(KeyboardInterrupt, finish, full=True)
                 finish(full=True)
                 self.assert_replaces_base(full=True)
-                self.assertEqual(read_config("out/model").get_text_config().dtype, torch.float32)
+                config = read_config("out/model")
+                self.assertEqual(config.get_text_config().dtype or config.dtype, torch.float32)
                 assert_close(dict(pretrained("out/model").named_parameters()),
                              {name: 1.001 * tensor for name, tensor in pretrained("base").named_parameters()})
 

@@ -57,12 +57,14 @@ class FolderTest(ProjectCase):
             return script_project(self.folder / "s/t.py", list(arguments), chosen, earlier).folder.name
 
     def test_a_command_that_uses_the_current_directory_runs_there(self):
-        for command in (["", "--config=top.json"], ["", "*.json"], ["from lib import m"], ["open('top.json')"],
-                        ["add_argument('--data', default='lib')"], ["open(f'lib/{name}')"]):
+        for command in (["", "--config=top.json"], ["", "./*.json"], ["from lib import m"], ["open('top.json')"],
+                        ["add_argument('--data', default='lib/')"], ["open(f'lib/{name}')"]):
             self.assertEqual(self.folder_of(*command), "host", command)
         self.assertEqual(self.folder_of("", "both", chosen=self.folder), "host")
 
     def test_a_released_command_keeps_the_directory_of_its_script(self):
+        for by_chance in (["", "--report_to", "lib"], ["load(split='lib')"], ["data.glob('*.json')"]):
+            self.assertEqual(self.folder_of(*by_chance), "s", by_chance)
         for command in ([""], ["", "own"], ["", "both"], ["", "s"], ["", "--output_dir", "lib"], ["x['lib']"], ["("],
                         ["import lib.m; open('own')"], ["open('top.json', 'w')"], ["", "x" * 5000]):
             self.assertEqual(self.folder_of(*command), "s", command)
