@@ -51,7 +51,8 @@ def _nodes(file: Path) -> list[ast.AST]:
 def _text(node: ast.AST | None) -> str:
     """Returns a string constant, or the fixed directory at the start of a formatted string."""
     if isinstance(node, ast.JoinedStr) and node.values:
-        return _text(node.values[0]).rpartition("/")[0]
+        directory = _text(node.values[0]).rpartition("/")[0]
+        return f"{directory}/" if directory else ""
     return node.value if isinstance(node, ast.Constant) and isinstance(node.value, str) else ""
 
 
