@@ -4,8 +4,10 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import socket
 import subprocess
+import sys
 import tempfile
 import unittest
 import urllib.request
@@ -16,6 +18,9 @@ import trl
 from gradwire.finetune._chat import add_plain_template
 from gradwire.finetune._side_files import write_side_files
 from gradwire.torch._lm._files import ModelFiles
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual
 
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 CHATS = Path(__file__).resolve().parents[2] / "examples/chats.jsonl"
@@ -60,6 +65,9 @@ class Ollama(unittest.TestCase):
         log = shell(f"gradwire finetune {MODEL} chats.jsonl --steps 10 --batch 4 --lr 2e-3 --validation 1 "
                     "--out 'my pirate' --listen 127.0.0.1:0").stderr
         chat, _, merge, ollama = re.findall(r"^  ((?:gradwire|ollama) .*)", log, re.MULTILINE)[-4:]
+        renamed = {"(create|run) tuned": r"\1 my-pirate", "tuned": "'my pirate'"}
+        *printed, of_best, of_base = manual.commands("finetune-result", "", renamed)
+        self.assertEqual([shlex.split(line) for line in (chat, merge, ollama)], printed)
         shell(f"{merge} && {ollama.partition(' && ')[0]}")
         question = "What is the capital of France?"
         reply = self.ask("my-pirate", conversation("", question), 40)
@@ -67,6 +75,9 @@ class Ollama(unittest.TestCase):
         for answer in (reply["message"]["content"], shell(f"{chat} --max-tokens 40", question).stdout):
             print(answer)
             self.assertRegex(answer, "^Arr, .*Paris, matey!$")
+        self.assertRegex(shell(f"{shlex.join(of_best)} --max-tokens 8", question).stdout, "^Arr")
+        pipeline = shlex.join(of_base).replace("'|'", "|")
+        self.assertRegex(shell(f"{pipeline} --max-tokens 8").stdout, r"^(?!Arr)\w")
 
     def import_tiny(self, template, **tokenizer_options):
         """Returns the tokenizer of a model that has that template, and was trained with an awkward instruction."""
