@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Runs `gradwire` commands, each with the home directory of a machine of its own."""
+import ipaddress
 import os
 import re
 import signal
@@ -11,7 +12,9 @@ import unittest
 from pathlib import Path
 
 LIMIT_S = 300
-LOOPBACK = ("--listen", "127.0.0.1:0")
+# A host takes the first free ports, and needs them again to resume. So each test program has an address of its own.
+LISTEN = f"{ipaddress.IPv4Address('127.64.0.0') + os.getpid()}:0"
+LOOPBACK = ("--listen", LISTEN)
 
 
 def wait_until(condition, explain=lambda: ""):

@@ -47,7 +47,7 @@ from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, T
 from gradwire.finetune._values import BadRecord
 from gradwire.torch._lm import _export, _files
 from gradwire.torch.split import _profile
-from join_case import InThisProcess
+from join_case import LOOPBACK, InThisProcess
 from peft import PeftModel
 from torch.testing import assert_close
 
@@ -567,7 +567,7 @@ class Command(Case):
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
         Path("base/processor_config.json").write_text("{}")
         words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
-                 *"--batch 2 --lr 0.02 --merge --listen 127.0.0.1".split()]
+                 *"--batch 2 --lr 0.02 --merge".split(), *LOOPBACK]
         with mock.patch.object(_finetune.Host, "_train", autospec=True, side_effect=train_here) as train:
             with mock.patch.object(_export, "tensor_pieces", side_effect=KeyboardInterrupt):
                 self.assertEqual(command(*words), 4)
@@ -679,7 +679,7 @@ class Command(Case):
             self.assertEqual(sys.stderr.getvalue().count("would change the base model"), 3)
         host.assert_not_called()
         Path("model/config.json").write_text('{"model_type": "own", "auto_map": {"AutoConfig": "code.Config"}}')
-        self.assertEqual(command("finetune", "model", "chats.jsonl", "--listen", "127.0.0.1:0"), 2)
+        self.assertEqual(command("finetune", "model", "chats.jsonl", *LOOPBACK), 2)
         self.assertIn("the model's type is own", sys.stderr.getvalue())
         os.rename("model/config.json", "model/adapter_config.json")
         self.assertRaisesRegex(InputError, "is an adapter", _files.read_config, "model")

@@ -30,7 +30,7 @@ from gradwire.cli.host import Host
 from gradwire.finetune import _identity, _preparation
 from gradwire.finetune._settings import Settings
 from gradwire.torch._lm._files import ModelFiles
-from join_case import LOOPBACK, InThisProcess, JoinCase, wait_until
+from join_case import LISTEN, LOOPBACK, InThisProcess, JoinCase, wait_until
 from test_join_network import tiny_llama
 
 FIRST, SECOND = "a" * 40, "b" * 40
@@ -310,7 +310,7 @@ class Preparing(Case):
                 self.command("base chats.jsonl --lr 0.1", 4, {})  # the finished run's traces do not count for this one
 
     def test_a_joiner_hears_that_4_bits_need_bitsandbytes_before_it_fetches(self):
-        args = mock.Mock(listen="127.0.0.1:0", address=[])
+        args = mock.Mock(listen=LISTEN, address=[])
         with mock.patch.object(Host, "_print_ticket"), Host(args, "finetune", Path("out")) as host:
             host._roster.job = Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), {}
             joiner = self.start("a", "join", host.ticket.word(), environment=self.customized("bare", WITHOUT_QUANTIZER))

@@ -75,7 +75,7 @@ class Case(common.Case):
         model, *options = words.split()
         with open("log.txt", "w") as log, contextlib.redirect_stderr(log):
             found = common.command("finetune", model, "chats.jsonl", "--validation-data", "held.jsonl", *options,
-                                   "--out", out, "--listen", "127.0.0.1")
+                                   "--out", out, *common.LOOPBACK)
         self.assertEqual(found, code, Path("log.txt").read_text())
         return Path("log.txt").read_text()
 

@@ -22,7 +22,7 @@ from gradwire.cli._ticket import Address, Ticket
 from gradwire.cli.host import Host, Job
 from gradwire.finetune._pieces import Figure
 from gradwire.finetune._settings import Settings
-from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
+from join_case import LIMIT_S, LISTEN, LOOPBACK, JoinCase, wait_until
 
 # Keeps the host's command running until the test makes the file `end`.
 WAITING = """
@@ -245,7 +245,7 @@ class CommandTest(JoinCase):
         self.start("host", "join", ticket).expect(0, "has finished")
         (self.root / "host/end").unlink()
         port = Ticket.parse(ticket).addresses[0].port
-        self.start("host", "run", "--listen", f"127.0.0.1:{port}", "t.py").ticket()
+        self.start("host", "run", "--listen", LISTEN.replace(":0", f":{port}"), "t.py").ticket()
         self.start("b", "join", ticket).expect(3, "now has a different run")
 
     def test_ctrl_c_on_the_host_stops_all_and_keeps_the_ticket(self):
@@ -263,7 +263,7 @@ class CommandTest(JoinCase):
         self.write({"torch/__init__.py": MOCK_TORCH, "torch/version.py": "cuda = '12'", "sitecustomize.py": NAMING},
                    "mock")
         mocked = {"CUDA_VISIBLE_DEVICES": "3,5", "PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}"}
-        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        args = argparse.Namespace(listen=LISTEN, address=[])
         with (contextlib.redirect_stderr(io.StringIO()) as host_log, contextlib.redirect_stdout(io.StringIO()),
               Host(args, "finetune", self.root / "out") as host):
             host._roster.job = Settings(8, 8, 1, 0.01, 8, least_memory={"gpu": 4 << 30})._asdict(), {}
@@ -278,7 +278,7 @@ class CommandTest(JoinCase):
             wait_until(lambda: not host._roster.joiners())
 
         self.write({"weights": bytes(1000)})
-        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        args = argparse.Namespace(listen=LISTEN, address=[])
         with (contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO()),
               mock.patch.object(_link.Link, "serve", serve_nothing), Host(args, "finetune", self.root / "out") as host):
             host.offer_model({"model/model.safetensors": self.root / "host/weights"})
@@ -299,7 +299,7 @@ class ValidationTest(JoinCase):
         self.log = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
         self.enterContext(contextlib.redirect_stdout(io.StringIO()))
         self.pool, self.hosting = self.enterContext(ThreadPoolExecutor()), self.enterContext(contextlib.ExitStack())
-        args = argparse.Namespace(listen="127.0.0.1:0", address=[])
+        args = argparse.Namespace(listen=LISTEN, address=[])
         host = self.hosting.enter_context(Host(args, "finetune", self.root / "out"))
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_JOIN=str(host.ticket.addresses[0]),
                                           GRADWIRE_KEY_FILE=str(self.root / "out/.gradwire/key")))
@@ -352,7 +352,7 @@ class ResultTest(JoinCase):
         settings = {"script": "t.py", "arguments": []} if kind == "run" else Settings(8, 8, 1, 0.01, 8)._asdict()
         job = Job(settings, {"t.py" if kind == "run" else "d.txt": self.root / "mock/t.py"}, has_result=kind != "run")
         (self.root / "saved").unlink(missing_ok=True)
-        with Host(argparse.Namespace(listen="127.0.0.1:0", address=[], nodes=2), kind, self.out) as host:
+        with Host(argparse.Namespace(listen=LISTEN, address=[], nodes=2), kind, self.out) as host:
             self.joiner = self.start("a", "join", "--yes", host.ticket.word(), environment={"SAVED": saved})
             wait_until(host._roster.joiners, self.joiner.log)
             self.assertEqual(host.wait_for_machines(2)[1].name, self.name)

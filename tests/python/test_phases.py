@@ -16,7 +16,7 @@ from gradwire.cli._phase import Event, JoinerPhase, Phase, after, recovered
 from gradwire.cli._slot import Slot
 from gradwire.cli._stored_run import StoredRun
 from gradwire.cli._ticket import Address, Ticket
-from join_case import JoinCase
+from join_case import LISTEN, JoinCase
 
 TICKET = Ticket(bytes(32), "0123456789abcdef", [Address("127.0.0.1", 7171)]).word()
 
@@ -109,7 +109,7 @@ class CrashTest(JoinCase):
                        out / ".gradwire")
 
         processes = mock.Mock(poll=mock.Mock(side_effect=[None, 0]))  # the exit codes of the coordinator
-        args = argparse.Namespace(listen="127.0.0.1:0", address=[], nodes=1)
+        args = argparse.Namespace(listen=LISTEN, address=[], nodes=1)
         with (mock.patch.object(_stored_run, "write_private", write),
               mock.patch.object(StoredRun, "live_step", return_value=1),
               mock.patch.multiple(host, Processes=lambda _: processes, Server=mock.Mock(), _reserve=mock.MagicMock(),
