@@ -54,7 +54,7 @@ START_RAY = 'import ray; ray.init(num_cpus=4, include_dashboard=False, object_st
 
 def recipe(heading, page="pytorch"):
     guide = (ROOT / f"docs/guide/{page}.md").read_text()
-    return re.search(rf"^###? {heading}\n[^#]*?```python\n(.*?)```", guide, re.M | re.S)[1]
+    return re.search(rf"^###? {heading}\n(?:(?!^#).)*?```python\n(.*?)```", guide, re.M | re.S)[1]
 
 
 def needs(*packages):
