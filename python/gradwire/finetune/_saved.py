@@ -9,6 +9,7 @@ from ..torch._lm._files import ADAPTER_CONFIG, CONFIG, ModelFiles, check_save
 from ._earlier_adapter import find_adapter
 from ._origin import ORIGIN, read_origin
 from ._side_files import write_side_files
+from ._summary import REPORT
 
 
 def _find_directory(given: Path) -> Path:
@@ -49,7 +50,7 @@ class SavedResult:
             raise InputError(f"{self.directory} is a whole model already; expected an adapter")
         base = self.open_base()
         check_save({str(base.find_config().parent)}, True, out)
-        is_of_a_run = any((out / name).exists() for name in ("adapter", "report.json"))
+        is_of_a_run = any((out / name).exists() for name in ("adapter", REPORT))
         is_merged = (out / ORIGIN).exists() and not read_origin(out).is_full and not is_of_a_run
         if not is_merged and out.exists() and any(out.iterdir()):
             raise InputError(f"{out} is not empty, and is not known to be a merged model; remove it, or choose a "
