@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: MIT
 """noise_peer.py BUILD: a second implementation of rdt's encryption, on the Noise library dissononce.
 
-It must reproduce the test vectors of docs/protocol.md and exchange data with rdt-cat in both roles.
+It must reproduce the test vectors of rdt/docs/protocol.md and exchange data with rdt-cat in both roles.
 Without BUILD it prints the vectors.
 """
 import contextlib
@@ -183,7 +183,7 @@ def main():
     for cipher in CIPHERS:
         as_client(cipher)
         as_server(cipher)
-    assert vectors() in (pathlib.Path(__file__).resolve().parents[2] / "docs/protocol.md").read_text()
+    assert vectors() in (pathlib.Path(__file__).resolve().parents[2] / "rdt/docs/protocol.md").read_text()
 
 
 main()

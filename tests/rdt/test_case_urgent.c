@@ -16,7 +16,7 @@ enum {
     SMALL = 64,          /* bytes of an urgent message */
     COUNT_MAX = 4096,    /* of them */
     TRAIN_BYTES = 65507, /* rdt_config.train_bytes_max */
-    TYPE_RETRANSMIT = 3, /* docs/protocol.md, section 1 */
+    TYPE_RETRANSMIT = 3, /* rdt/docs/protocol.md, section 1 */
     LARGE_MAX = 1024,    /* messages */
 };
 

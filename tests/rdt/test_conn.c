@@ -461,7 +461,7 @@ START_TEST(conn__pings_when_idle)
 }
 END_TEST
 
-/* The states may change as the table of docs/protocol.md says and in no other way. */
+/* The states may change as the table of rdt/docs/protocol.md says and in no other way. */
 START_TEST(conn__impossible_transition_dies)
 {
     struct bulk *b = open_bulk(SIM_MS(1));

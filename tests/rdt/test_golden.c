@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 
 /*
- * One whole datagram of each TYPE, byte for byte as docs/protocol.md prints it.  A change here is a
- * change of the protocol: both files move together, and the version with them.
+ * One whole datagram of each TYPE, byte for byte as rdt/docs/protocol.md prints it.  A change here
+ * is a change of the protocol: both files move together, and the version with them.
  */
 #include "rdt/core/conn/path.h"
 #include "rdt/core/flow/promises.h"

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""tools/wireshark/rdt.lua against the golden bytes of docs/protocol.md and against a trace.
+"""tools/wireshark/rdt.lua against the golden bytes of rdt/docs/protocol.md and against a trace.
 
 wireshark.py BUILD: exit code 77 where there is no tshark.
 """
@@ -99,7 +99,7 @@ def capture_of(path, packets):
 
 def golden_packets():
     """Name and length (and SEQ, of the second such), and the bytes, of section 12."""
-    text = (ROOT / "docs/protocol.md").read_text()
+    text = (ROOT / "rdt/docs/protocol.md").read_text()
     seen = set()
     section = text.split("## 12. Golden bytes")[1].split("\n## ")[0]
     for name, size, digits in re.findall(r"^([A-Z]+), (\d+) bytes[^\n]*\n(?:\S[^\n]*\n)*\n((?:    [0-9a-f]+\n)+)",

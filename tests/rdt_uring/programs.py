@@ -24,7 +24,7 @@ CORE_PING = BUILD / "bin" / "core-ping"
 HELLO = BUILD / "bin-examples" / "hello"
 MESSAGE = BUILD / "bin-examples" / "message"
 REFUSED = BUILD / "bin-tests" / "without_io_uring"
-DATA, CLOSE = 0, 7  # docs/protocol.md, section 1
+DATA, CLOSE = 0, 7  # rdt/docs/protocol.md, section 1
 
 
 def free_port(family=socket.AF_INET, address="127.0.0.1"):

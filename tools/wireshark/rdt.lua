@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: MIT
 --
--- Wireshark dissector for rdt, version 3 of docs/protocol.md, which names every field here.
+-- Wireshark dissector for rdt, version 3 of rdt/docs/protocol.md, which names every field here.
 --
 --     wireshark -X lua_script:tools/wireshark/rdt.lua capture.pcap
 --
