@@ -2,15 +2,18 @@
 # SPDX-License-Identifier: MIT
 """Every relative link in the Markdown pages points to an existing file and heading.
 
+rdt/ can be copied out of the repository, so its links must stay inside it, and it has the licence.
 An argument names a directory to check instead of the source tree.
 """
 
+import os
 import pathlib
 import re
 import sys
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+RDT = ROOT / "rdt"
 SOURCES = ("docs", "examples", "nn", "rdt", "tests", "tools")
 
 
@@ -24,9 +27,30 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in titles}
 
 
-def broken_links(page):
+def relative_links(page):
     text = re.sub(r"`[^`]*`", "", prose(page))
-    for link in re.findall(r"\]\((?![a-z]+:)([^)\s]+)", text):
+    return re.findall(r"\]\((?![a-z]+:)([^)\s]+)", text)
+
+
+def links_that_leave(directory, page):
+    """The links that would break if the directory were copied elsewhere under a different name."""
+    for link in relative_links(page):
+        target = os.path.normpath(page.parent.relative_to(directory) / link.partition("#")[0])
+        if os.path.isabs(target) or target.split("/")[0] == "..":
+            yield link
+
+
+def rdt_faults():
+    for page in sorted(RDT.rglob("*.md")):
+        for link in links_that_leave(RDT, page):
+            yield f"{page}: link leaves rdt/: {link}"
+    licence = RDT / "LICENSE"
+    if licence.is_symlink() or licence.read_bytes() != (ROOT / "LICENSE").read_bytes():
+        yield f"{licence}: must be a copy of the repository's LICENSE"
+
+
+def broken_links(page):
+    for link in relative_links(page):
         path, _, anchor = link.partition("#")
         target = page.parent / path if path else page
         has_anchor = anchor and target.suffix == ".md"
@@ -43,6 +67,11 @@ def check_detection():
         )
         assert list(broken_links(page)) == ["b.png", "#comment"]
 
+        top = page.parent.parent
+        outside = ["../../b.md#c", f"../../{top.name}/b.md", "/b.md"]
+        page.write_text(" ".join(f"[a]({link})" for link in ["#a", "../b.md", *outside]))
+        assert list(links_that_leave(top, page)) == outside
+
 
 def main():
     check_detection()
@@ -57,6 +86,8 @@ def main():
         for page in sorted(pages)
         for link in broken_links(page)
     ]
+    if len(sys.argv) == 1:
+        faults += rdt_faults()
     print("\n".join(faults) or f"links: {len(pages)} pages, no broken links")
     return 1 if faults else 0
 
