@@ -130,7 +130,7 @@ set(uring_sources)
 set(RDT_WITH_LIBURING OFF)
 if(RDT_URING)
   set(uring_sources coalesce loop pages poller port receiver refusal resolve route sender socket
-    acceptor fallback framing sharing stream tcp)
+    acceptor carriers fallback framing sharing stream tcp)
   if(RDT_LIBURING)
     pkg_check_modules(URING IMPORTED_TARGET liburing>=2.3)
   endif()

@@ -8,12 +8,7 @@
 #include "loop.h"
 
 #include "../core/util/sized.h"
-#include "coalesce.h"
-#include "receiver.h"
-#include "refusal.h"
-#include "sender.h"
-#include "sharing.h"
-#include "tcp.h"
+#include "carriers.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -35,7 +30,6 @@ enum {
     SEND_BUFFERS_MAX = 4096,
     SOCKET_BYTES_DEFAULT = 4 << 20,
     REAP_MAX = 32,              /* completions at a time */
-    TAKEN_PER_WAIT = 1 << 19,   /* bytes: so that acknowledgements leave between them */
     LEAVE_ROUNDS = 10,          /* how often rdt_uring_free waits for the kernel ... */
     LEAVE_NS = 10000000,        /* ... and how long each time */
     RECEIVE_PAUSE_NS = 1000000, /* after an error: the next one may come at once */
@@ -43,10 +37,7 @@ enum {
     TICK_NS = 1000000,          /* a turn that follows so late and does not sleep is a tick */
     TICK_WORK_NS = 4000000,     /* for how long a tick refills the send buffers */
     ABSENCE_WAITS = 1024,       /* so often it is emptied then */
-    ERRORS_PER_WAIT = 256,      /* taken from the socket's error queue */
-    PORT_TRIES = 32,            /* to find a port that is free for both UDP and TCP */
     PROGRAM_WATCHES_MAX = 8,
-    QUOTED_MAX = 64, /* bytes of a datagram that are read from there: its prefix fits */
 };
 
 struct rdt_uring {
@@ -55,15 +46,12 @@ struct rdt_uring {
     struct sender sender;
     struct receiver receiver;
     struct coalesce coalesce;
-    struct rdt_link *link;    /* NULL: not impaired */
-    struct tcp *tcp;          /* NULL: only UDP */
-    struct open_train record; /* what is left of the latest batch from a stream or a parcel */
-    struct sharing sharing;
+    struct rdt_link *link; /* NULL: not impaired */
+    struct carriers carriers;
     enum rdt_uring_backend backend;
     int refused; /* errno that io_uring was refused with */
     bool spin;
     uint64_t batch_bytes; /* sent in a turn at most */
-    size_t taken;         /* bytes given out since the last wait */
     uint64_t looked_ns;   /* when the last turn took what had arrived */
     uint64_t behind;      /* bytes that may wait in the socket since an absence */
     bool is_due;          /* the last turn has left something to do, */
@@ -75,8 +63,6 @@ struct rdt_uring {
     struct pollfd wakers[1 + PORT_WATCHES_MAX]; /* wake_fd, then the watched descriptors */
     uint32_t watch_count;
     uint64_t submits;
-    uint32_t errors_taken; /* since the last wait */
-    uint8_t quoted[QUOTED_MAX];
 };
 
 /* ---------- open and free ---------- */
@@ -150,25 +136,6 @@ static int open_port(struct rdt_uring *u, enum rdt_uring_backend backend, uint32
     return 0;
 }
 
-static int open_sockets(struct rdt_uring *u, const struct udp_socket_config *config,
-                        enum tcp_mode tcp, enum refusal *what)
-{
-    for (int tries = 1;; tries++) {
-        int err = udp_open(&u->socket, config);
-
-        *what = REFUSAL_SOCKET;
-        if (err || tcp == TCP_MODE_OFF)
-            return err;
-        err = tcp_open(&u->tcp, &u->socket, tcp == TCP_MODE_LISTEN);
-        if (!err)
-            return 0;
-        *what = REFUSAL_TCP;
-        if (errno != EADDRINUSE || config->bind.port != 0 || tries == PORT_TRIES)
-            return err;
-        udp_close(&u->socket);
-    }
-}
-
 /* `what` tells which part failed. */
 static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config,
                       struct loop_mode mode, enum refusal *what)
@@ -192,9 +159,7 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
     *what = REFUSAL_MEMORY;
     if (err)
         return err;
-    err = open_sockets(u, &socket_config, mode.tcp, what);
-    if (!err)
-        err = sharing_open(&u->sharing, mode, &socket_config);
+    err = carriers_open(&u->carriers, &socket_config, mode, what);
     if (err)
         return err;
     u->wake_fd = eventfd(0, EFD_CLOEXEC);
@@ -204,9 +169,9 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
     coalesce_init(&u->coalesce, u->socket.receive_bytes);
     *what = config->backend == RDT_BACKEND_IO_URING ? REFUSAL_RING : REFUSAL_EPOLL;
     err = open_port(u, config->backend, receive_buffers);
-    if (!err && u->sharing.fd >= 0)
-        err = rdt_uring_watch(u, u->sharing.fd);
-    return err || !u->tcp ? err : rdt_uring_watch(u, tcp_fd(u->tcp));
+    if (!err && u->carriers.sharing.fd >= 0)
+        err = rdt_uring_watch(u, u->carriers.sharing.fd);
+    return err || !u->carriers.tcp ? err : rdt_uring_watch(u, tcp_fd(u->carriers.tcp));
 }
 
 int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, struct loop_mode mode)
@@ -231,7 +196,7 @@ int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, str
         u->batch_bytes = own.batch_bytes ? own.batch_bytes : UINT64_MAX;
         u->socket.fd = -1;
         u->wake_fd = -1;
-        u->sharing.fd = -1;
+        carriers_init(&u->carriers, &u->socket, &u->sender, &u->receiver, &u->coalesce);
         err = own.impair ? rdt_link_open(&u->link, &link, 0) : 0;
         if (!err)
             err = open_parts(u, &own, mode, &what);
@@ -283,9 +248,7 @@ void rdt_uring_free(struct rdt_uring *u)
         leave(u);
         port_close(u->port);
     }
-    sharing_close(&u->sharing);
-    tcp_close(u->tcp);
-    udp_close(&u->socket);
+    carriers_close(&u->carriers);
     if (u->wake_fd >= 0)
         close(u->wake_fd);
     receiver_close(&u->receiver);
@@ -299,11 +262,8 @@ void rdt_uring_free(struct rdt_uring *u)
 
 uint64_t rdt_uring_now(const struct rdt_uring *u)
 {
-    struct timespec t;
-
     (void)u;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+    return loop_now();
 }
 
 struct rdt_addr rdt_uring_local(const struct rdt_uring *u)
@@ -362,7 +322,8 @@ void rdt_uring_wake(struct rdt_uring *u)
 
 int rdt_uring_watch(struct rdt_uring *u, int fd)
 {
-    const uint32_t own_count = (u->tcp ? 1u : 0u) + (u->sharing.fd >= 0 ? 1u : 0u);
+    const uint32_t own_count =
+        (u->carriers.tcp ? 1u : 0u) + (u->carriers.sharing.fd >= 0 ? 1u : 0u);
     int err;
 
     if (u->watch_count == PROGRAM_WATCHES_MAX + own_count)
@@ -378,178 +339,48 @@ int rdt_uring_watch(struct rdt_uring *u, int fd)
 
 int rdt_uring_allow_tcp(struct rdt_uring *u, const struct rdt_addr *peer)
 {
-    return u->tcp ? tcp_allow(u->tcp, peer, rdt_uring_now(u)) : RDT_EINVAL;
+    return u->carriers.tcp ? tcp_allow(u->carriers.tcp, peer, rdt_uring_now(u)) : RDT_EINVAL;
 }
 
 void rdt_uring_path(const struct rdt_uring *u, const struct rdt_addr *peer, struct rdt_path *out)
 {
     *out = (struct rdt_path){.remote = *peer};
-    if (u->tcp)
-        tcp_path(u->tcp, peer, out);
+    if (u->carriers.tcp)
+        tcp_path(u->carriers.tcp, peer, out);
 }
 
 /* ---------- send and receive ---------- */
 
 void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap)
 {
-    return sharing_flush(&u->sharing) ? sender_buffer(&u->sender, cap) : NULL;
-}
-
-static size_t count_datagrams(size_t len, size_t segment_len)
-{
-    return len > segment_len ? (len - 1) / segment_len + 1 : 1;
-}
-
-/* Returns false if the batch is for UDP. */
-static bool send_by_tcp(struct rdt_uring *u, const struct rdt_train *train)
-{
-    struct sender_stats *stats = &u->sender.stats;
-    size_t cap;
-    const enum tcp_outcome outcome =
-        tcp_send(u->tcp, train, sender_buffer(&u->sender, &cap), rdt_uring_now(u));
-
-    if (outcome == TCP_USE_UDP)
-        return false;
-    stats->trains++;
-    if (outcome == TCP_SENT)
-        stats->datagrams += count_datagrams(train->len, train->segment_len);
-    else
-        stats->errors += count_datagrams(train->len, train->segment_len);
-    return true;
+    return carriers_train_buffer(&u->carriers, cap);
 }
 
 void rdt_uring_send_train(struct rdt_uring *u, const struct rdt_train *train)
 {
-    size_t cap;
-
-    if (u->sharing.role == SHARING_TO_PRIMARY)
-        sharing_mark(train, sender_buffer(&u->sender, &cap));
-    if (u->sharing.role == SHARING_SECONDARY) {
-        sharing_send(&u->sharing, train, sender_buffer(&u->sender, &cap));
-        u->sender.stats.trains++;
-        u->sender.stats.datagrams += count_datagrams(train->len, train->segment_len);
-    } else if (!u->tcp || !send_by_tcp(u, train)) {
-        sender_send(&u->sender, train);
-    }
+    carriers_send_train(&u->carriers, train);
 }
 
 bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer, uint32_t *datagram_bytes)
 {
-    if (u->sharing.role == SHARING_SECONDARY)
-        return sharing_next_narrow(&u->sharing, peer, datagram_bytes);
-    if (u->tcp && tcp_next_narrow(u->tcp, peer)) {
-        *datagram_bytes = TCP_DATAGRAM_MAX;
-        return true;
-    }
-    if (!u->sender.is_narrow)
-        return false;
-    u->sender.is_narrow = false;
-    *peer = u->sender.narrow;
-    *datagram_bytes = rdt_uring_route_datagram(peer);
-    return true;
+    return carriers_next_narrow(&u->carriers, peer, datagram_bytes);
 }
 
 bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out)
 {
-    if (u->sharing.role == SHARING_SECONDARY)
-        return sharing_next_unreachable(&u->sharing, out);
-    while (u->socket.has_errors && u->errors_taken < ERRORS_PER_WAIT) {
-        struct rdt_arrival error = {.bytes = u->quoted, .len = sizeof u->quoted};
-        const enum udp_error kind = udp_next_error(&u->socket, &error);
-
-        if (kind == UDP_ERROR_NONE) {
-            u->socket.has_errors = false;
-            break;
-        }
-        u->errors_taken++;
-        u->receiver.paused = false; /* what ended the receive is gone */
-        if (kind == UDP_ERROR_PORT && (!u->tcp || tcp_on_unreachable(u->tcp, &error.from))) {
-            sharing_report_unreachable(&u->sharing, &error);
-            *out = error;
-            return true;
-        }
-    }
-    return false;
-}
-
-/* true: receiver.train has datagrams. */
-static bool find_udp_datagrams(struct rdt_uring *u)
-{
-    while (u->receiver.train.rest.len == 0) {
-        receiver_release(&u->receiver);
-        if (u->taken >= TAKEN_PER_WAIT || !receiver_next_train(&u->receiver))
-            return false;
-        const size_t skipped = u->tcp ? tcp_on_udp(u->tcp, &u->receiver.train) : 0;
-
-        if (skipped > 0)
-            receiver_consume(&u->receiver, skipped);
-        if (sharing_divert(&u->sharing, &u->receiver.train)) {
-            u->taken += u->receiver.train.rest.len;
-            receiver_consume(&u->receiver, u->receiver.train.rest.len);
-        }
-    }
-    return true;
-}
-
-/* true: `record` has datagrams. */
-static bool find_record(struct rdt_uring *u)
-{
-    if (u->sharing.role == SHARING_SECONDARY) {
-        if (u->taken >= TAKEN_PER_WAIT || !sharing_next_batch(&u->sharing, &u->record))
-            return false;
-        u->taken += u->record.rest.len;
-        return true;
-    }
-    while (u->tcp && tcp_next(u->tcp, &u->record)) {
-        if (!sharing_divert(&u->sharing, &u->record))
-            return true;
-        u->record.rest.len = 0;
-    }
-    return false;
-}
-
-/* The batch that `consume` takes from, or NULL if there are no datagrams. */
-static const struct open_train *find_datagrams(struct rdt_uring *u)
-{
-    if (u->record.rest.len > 0)
-        return &u->record;
-    if (find_udp_datagrams(u))
-        return &u->receiver.train;
-    if (!find_record(u))
-        return NULL;
-    u->receiver.stats.completions++;
-    u->receiver.stats.datagrams += count_datagrams(u->record.rest.len, u->record.segment_len);
-    return &u->record;
-}
-
-static bool has_input(const struct rdt_uring *u)
-{
-    return !receiver_is_empty(&u->receiver) || (u->tcp && tcp_has_input(u->tcp)) ||
-           u->record.rest.len > 0 || u->sharing.received.kind != PARCEL_NONE;
-}
-
-static void consume(struct rdt_uring *u, size_t len)
-{
-    if (u->record.rest.len > 0) {
-        u->record.rest.bytes = (uint8_t *)u->record.rest.bytes + len;
-        u->record.rest.len -= len;
-        return;
-    }
-    receiver_consume(&u->receiver, len);
-    u->taken += len;
-    coalesce_on_datagrams(&u->coalesce, len, u->receiver.train.segment_len);
+    return carriers_next_unreachable(&u->carriers, out);
 }
 
 static bool next_from_socket(struct rdt_uring *u, struct rdt_arrival *out)
 {
-    const struct open_train *train = find_datagrams(u);
+    const struct open_train *train = carriers_find_datagrams(&u->carriers);
 
     if (!train)
         return false;
     *out = train->rest;
     if (out->len > train->segment_len)
         out->len = train->segment_len;
-    consume(u, out->len);
+    carriers_consume(&u->carriers, out->len);
     return true;
 }
 
@@ -573,13 +404,13 @@ bool rdt_uring_next_train(struct rdt_uring *u, struct rdt_arrival *out, size_t *
         *segment_len = out->len;
         return true;
     }
-    const struct open_train *train = find_datagrams(u);
+    const struct open_train *train = carriers_find_datagrams(&u->carriers);
 
     if (!train)
         return false;
     *out = train->rest;
     *segment_len = train->segment_len;
-    consume(u, out->len);
+    carriers_consume(&u->carriers, out->len);
     return true;
 }
 
@@ -642,7 +473,7 @@ static int enter(struct rdt_uring *u, unsigned completions, uint64_t timeout_ns)
 
 static bool has_come(const struct rdt_uring *u)
 {
-    return u->woken || u->has_room || u->socket.has_errors || has_input(u);
+    return u->woken || u->has_room || u->socket.has_errors || carriers_has_input(&u->carriers);
 }
 
 /* An io_uring is watched in its shared memory: no system call until there is something to get. */
@@ -704,7 +535,7 @@ static void pause_if_stalled(const struct rdt_uring *u)
 {
     struct pollfd socket = {.fd = u->socket.fd, .events = POLLIN | POLLOUT};
 
-    if (u->sharing.fd >= 0 && u->sender.stalled > 0)
+    if (u->carriers.sharing.fd >= 0 && u->sender.stalled > 0)
         poll(&socket, 1, 1);
 }
 
@@ -734,10 +565,7 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
         pause_if_stalled(u);
         err = sleep_until(u, now, until_ns);
     }
-    u->taken = 0;
-    u->errors_taken = 0;
-    if (u->tcp)
-        tcp_on_waited(u->tcp, u->woken);
+    carriers_on_waited(&u->carriers, u->woken);
     u->woken = u->woken && !may_sleep;
     if (err || u->receiver.fault == 0)
         return err;
@@ -746,21 +574,6 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
 }
 
 /* ---------- all of it ---------- */
-
-/* The secondary endpoint's batches go first, so that bulk data of the primary does not delay them.
- * They leave half of the buffers to the primary. */
-static void send_for_secondary(struct rdt_uring *u)
-{
-    for (uint32_t i = 0; 2 * i < u->sender.slot_count; i++) {
-        size_t cap;
-        struct rdt_train train;
-        void *buffer = rdt_uring_train_buffer(u, &cap);
-
-        if (!buffer || !sharing_next_outgoing(&u->sharing, buffer, cap, &train))
-            return;
-        rdt_uring_send_train(u, &train);
-    }
-}
 
 /* false: there is more to send than there are buffers, or than a batch holds. */
 static bool send_trains(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t now)
@@ -789,10 +602,11 @@ static size_t take_arrivals(struct rdt_uring *u, struct rdt_endpoint *ep)
     size_t bytes = 0;
 
     u->looked_ns = rdt_uring_now(u);
-    while (!u->link && !rdt_has_segments(ep) && (train = find_datagrams(u)) != NULL) {
+    while (!u->link && !rdt_has_segments(ep) &&
+           (train = carriers_find_datagrams(&u->carriers)) != NULL) {
         const size_t len = rdt_input_train(ep, &train->rest, train->segment_len, u->looked_ns);
 
-        consume(u, len);
+        carriers_consume(&u->carriers, len);
         bytes += len;
     }
     while (u->link && !rdt_has_segments(ep) && rdt_uring_next_arrival(u, &arrival)) {
@@ -842,7 +656,7 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
     assert(!rdt_has_segments(ep)); /* the kernel would get their buffer back */
     while (rdt_uring_next_narrow(u, &peer, &datagram_bytes)) {
         rdt_route_limit(ep, &peer, datagram_bytes);
-        sharing_report_narrow(&u->sharing, &peer, datagram_bytes);
+        sharing_report_narrow(&u->carriers.sharing, &peer, datagram_bytes);
     }
     if (now >= rdt_deadline(ep)) {
         if (u->looked_ns && now - u->looked_ns > ABSENCE_NS)
@@ -857,14 +671,15 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
         rdt_on_timeout(ep, now);
         *until_ns = 0; /* it may have made events */
     }
-    if (u->sharing.role == SHARING_PRIMARY)
-        send_for_secondary(u);
-    u->is_due =
-        !send_trains(u, ep, now) && u->sender.stalled == 0 && u->sharing.unsent.kind == PARCEL_NONE;
+    if (u->carriers.sharing.role == SHARING_PRIMARY)
+        carriers_send_for_secondary(&u->carriers);
+    u->is_due = !send_trains(u, ep, now) && u->sender.stalled == 0 &&
+                u->carriers.sharing.unsent.kind == PARCEL_NONE;
     if (u->is_due)
         *until_ns = 0;
     u->due_ns = rdt_deadline(ep);
-    if (u->sharing.unsent.kind != PARCEL_NONE) /* nothing reports space in the local socket */
+    if (u->carriers.sharing.unsent.kind !=
+        PARCEL_NONE) /* nothing reports space in the local socket */
         u->due_ns = now + MILLISECOND_NS;
     if (u->due_ns < *until_ns)
         *until_ns = u->due_ns;
@@ -939,9 +754,10 @@ static bool is_readable(int fd)
 
 bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns)
 {
-    return u->is_due || now_ns >= until_link(u, u->due_ns) || has_input(u) || !u->receiver.armed ||
-           port_has_work(u->port) || (u->tcp && is_readable(tcp_fd(u->tcp))) ||
-           is_readable(u->sharing.fd);
+    return u->is_due || now_ns >= until_link(u, u->due_ns) || carriers_has_input(&u->carriers) ||
+           !u->receiver.armed || port_has_work(u->port) ||
+           (u->carriers.tcp && is_readable(tcp_fd(u->carriers.tcp))) ||
+           is_readable(u->carriers.sharing.fd);
 }
 
 int rdt_uring_close(struct rdt_uring *u, struct rdt_endpoint *ep, struct rdt_conn conn,
@@ -977,9 +793,9 @@ int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
     const uint64_t deadline = until_link(u, rdt_deadline(ep));
     uint64_t ms;
 
-    if (u->sharing.unsent.kind != PARCEL_NONE)
+    if (u->carriers.sharing.unsent.kind != PARCEL_NONE)
         return 1;
-    if (u->is_due || now >= deadline || rdt_has_events(ep) || has_input(u) ||
+    if (u->is_due || now >= deadline || rdt_has_events(ep) || carriers_has_input(&u->carriers) ||
         (rdt_has_output(ep) && u->sender.stalled == 0))
         return 0;
     if (u->receiver.paused)

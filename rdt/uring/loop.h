@@ -5,6 +5,7 @@
 /* rdt_uring_turn in two halves.  The rdt_uring_wait between them does not use the endpoint. */
 
 #include <rdt/uring.h>
+#include <time.h>
 
 enum tcp_mode { TCP_MODE_OFF, TCP_MODE_DIAL, TCP_MODE_LISTEN };
 
@@ -30,6 +31,15 @@ int loop_return_bodies(struct rdt_uring *u, uint64_t *until_ns);
 
 /* Passes received datagrams to the endpoint.  false: there were none. */
 bool loop_receive(struct rdt_uring *u, struct rdt_endpoint *ep);
+
+/* CLOCK_MONOTONIC in nanoseconds. */
+static inline uint64_t loop_now(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+}
 
 /* The end of a timeout that starts now; saturates at RDT_FOREVER. */
 static inline uint64_t loop_deadline(uint64_t now_ns, uint64_t timeout_ns)
