@@ -13,10 +13,13 @@ rdt_link_open - simulate one direction of a network link
 
 int rdt_link_parse(struct rdt_link_config *config, const char *text,
         char *why, size_t why_cap);
+bool rdt_link_warning(const char *text, char *why, size_t why_cap);
 int rdt_link_open(struct rdt_link **out,
         const struct rdt_link_config *config, uint32_t in_flight_max);
 void rdt_link_set(struct rdt_link *link,
         const struct rdt_link_config *config);
+void rdt_link_change(struct rdt_link *link,
+        const struct rdt_link_config *config, uint64_t now_ns);
 void rdt_link_put(struct rdt_link *link,
         const struct rdt_arrival *datagram, uint64_t now_ns);
 bool rdt_link_next(struct rdt_link *link, uint64_t now_ns,
@@ -36,9 +39,16 @@ loss=5% burst=4 delay=2ms jitter=500us reorder=1% duplicate=1%
 corrupt=1% rate=100mbit queue=64k ecn=16k mtu=1500 seed=7
 ```
 
+A probability without % is a fraction of 1, so loss=1 drops every datagram.
+*rdt_link_warning*() returns true, with a message in _why_, if a valid _text_
+has such a probability above 0.
+
 *rdt_link_open*() creates a link that holds up to _in_flight_max_ datagrams (0
 means 65536), *rdt_link_set*() changes its settings, and *rdt_link_free*() frees
 it. The same seed gives the same decisions.
+
+*rdt_link_change*() is like *rdt_link_set*(), but the datagrams that are queued
+at _now_ns_ leave at the new rate, and a different seed takes effect.
 
 *rdt_link_put*() copies a datagram in. *rdt_link_next*() takes one that is due,
 valid until the next call on the link. *rdt_link_deadline*() gives the next due

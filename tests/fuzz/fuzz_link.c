@@ -68,6 +68,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         expect_in_range(&config);
         pass_some(&config);
     }
+    if (rdt_link_warning(text, why, sizeof why))
+        assert(strstr(why, " means "));
     if (settings_parse(&settings, text, why, sizeof why)) {
         expect_in_range(&settings.link);
         for (int i = 0; i < settings.outages.count; i++)

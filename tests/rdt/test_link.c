@@ -559,6 +559,72 @@ START_TEST(link_parse__complaint_is_one_line_whatever_it_quotes)
 }
 END_TEST
 
+START_TEST(link_warning__gives_the_meaning_of_each_fraction)
+{
+    char why[200];
+
+    ck_assert(rdt_link_warning("loss=1", why, sizeof why));
+    ck_assert_str_eq(why, "loss=1 means 100%; add % for a percentage");
+    ck_assert(rdt_link_warning("reorder=0.5:2ms,loss=1%,duplicate=0.0125,corrupt=0.001", why,
+                               sizeof why));
+    ck_assert_str_eq(why, "reorder=0.5 means 50%, duplicate=0.0125 means 1.25%, "
+                          "corrupt=0.001 means 0.1%; add % for a percentage");
+    ck_assert(
+        !rdt_link_warning("loss=100%,corrupt=0,reorder=1%:1s,burst=1,seed=1", why, sizeof why));
+    ck_assert(!rdt_link_warning("loss,=1,,corrupt=,duplicate=7", NULL, 0));
+}
+END_TEST
+
+/* At 1 Mbit/s each datagram takes 10 ms.  After 20 ms, two are on the wire and two are queued. */
+START_TEST(link__change_sends_the_queue_at_the_new_rate)
+{
+    const uint64_t one_ms = 1000000;
+    const struct {
+        const char *text;
+        uint64_t due_ms[5];
+    } cases[] = {
+        {"rate=10mbit,delay=100ms,queue=5000", {110, 120, 121, 122, 123}},
+        {"rate=100kbit,delay=100ms,queue=5000", {110, 120, 220, 320, 420}},
+        {"", {110, 120, 120, 120, 120}},
+    };
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rdt_link *link = open_link("rate=1mbit,delay=100ms,queue=5000");
+        const struct rdt_link_config config = parse(cases[i].text);
+        uint32_t number = 0;
+
+        for (uint32_t n = 0; n < 4; n++)
+            put(link, n, 1222, 0);
+        rdt_link_change(link, &config, 20 * one_ms);
+        put(link, 4, 1222, 20 * one_ms);
+        for (uint32_t n = 0; n < 5; n++) {
+            ck_assert_uint_eq(rdt_link_deadline(link), cases[i].due_ms[n] * one_ms);
+            ck_assert(next(link, UINT64_MAX, &number));
+            ck_assert_uint_eq(number, n);
+        }
+        rdt_link_free(link);
+    }
+}
+END_TEST
+
+START_TEST(link__change_restarts_the_random_stream_only_for_a_new_seed)
+{
+    const struct rdt_link_config config = parse("loss=50%,seed=7");
+    struct rdt_link *fresh = open_link("loss=50%,seed=7");
+    struct rdt_link *changed = open_link("");
+
+    put(changed, 0, 4, 0);
+    for (uint32_t n = 0; n < 64; n++) {
+        rdt_link_change(changed, &config, 0);
+        put(changed, n, 4, 0);
+        put(fresh, n, 4, 0);
+        ck_assert_uint_eq(stats_of(changed).lost, stats_of(fresh).lost);
+    }
+    rdt_link_free(fresh);
+    rdt_link_free(changed);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
@@ -576,6 +642,9 @@ int main(int argc, char **argv)
         link__a_datagram_larger_than_the_queue_still_passes_an_idle_link,
         link__mtu_drops_what_is_larger,
         link__set_keeps_what_is_under_way,
+        link__change_sends_the_queue_at_the_new_rate,
+        link__change_restarts_the_random_stream_only_for_a_new_seed,
+        link_warning__gives_the_meaning_of_each_fraction,
         link__in_flight_is_limited,
         link__open_refuses_what_is_no_probability,
         link__stats_fill_only_what_the_caller_knows,

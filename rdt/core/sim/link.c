@@ -225,6 +225,56 @@ void rdt_link_set(struct rdt_link *link, const struct rdt_link_config *config)
     link->config = *config;
 }
 
+/* The time in which the queued datagrams arrive, and its length at the old and the new rate. */
+struct backlog {
+    uint64_t start_ns;
+    uint64_t old_ns, new_ns;
+};
+
+/* The result never decreases with `due_ns`, so datagrams stay in order. */
+static uint64_t rescheduled(const struct backlog *backlog, uint64_t due_ns)
+{
+    if (due_ns <= backlog->start_ns)
+        return due_ns;
+    if (due_ns - backlog->start_ns >= backlog->old_ns)
+        return due_ns - backlog->old_ns + backlog->new_ns;
+    const double position = (double)(due_ns - backlog->start_ns) / (double)backlog->old_ns;
+
+    return backlog->start_ns + (uint64_t)(position * (double)backlog->new_ns);
+}
+
+static void reschedule_queue(struct rdt_link *link, uint64_t rate_bps, uint64_t now_ns)
+{
+    const double slowdown = rate_bps > 0 ? (double)link->config.rate_bps / (double)rate_bps : 0;
+    const uint64_t old_ns = link->free_ns - now_ns;
+    const struct backlog backlog = {.start_ns = now_ns + link->config.delay_ns,
+                                    .old_ns = old_ns,
+                                    .new_ns = (uint64_t)((double)old_ns * slowdown)};
+    const size_t count = link->count;
+
+    /* Due times may become equal, so the heap is built again, in place. */
+    link->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct parcel parcel = link->heap[i];
+
+        parcel.due_ns = rescheduled(&backlog, parcel.due_ns);
+        heap_push(link, &parcel);
+    }
+    link->last_due_ns = rescheduled(&backlog, link->last_due_ns);
+    link->free_ns = now_ns + backlog.new_ns;
+}
+
+void rdt_link_change(struct rdt_link *link, const struct rdt_link_config *config, uint64_t now_ns)
+{
+    if (config->rate_bps != link->config.rate_bps && link->free_ns > now_ns)
+        reschedule_queue(link, config->rate_bps, now_ns);
+    if (config->seed != link->config.seed) {
+        link->random = config->seed;
+        link->in_burst = false;
+    }
+    rdt_link_set(link, config);
+}
+
 /* ---------- in ---------- */
 
 /* Either of the two codes of RFC 3168 that a queue may change. */

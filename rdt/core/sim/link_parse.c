@@ -332,3 +332,64 @@ int rdt_link_parse(struct rdt_link_config *config, const char *text, char *why, 
     *config = out;
     return RDT_OK;
 }
+
+/* ---------- probabilities without a percent sign ---------- */
+
+static struct text text_before(struct text text, char separator)
+{
+    const char *stop = memchr(text.at, separator, text.len);
+
+    return (struct text){text.at, stop ? (size_t)(stop - text.at) : text.len};
+}
+
+static bool is_probability(enum key key)
+{
+    return key == KEY_LOSS || key == KEY_REORDER || key == KEY_DUPLICATE || key == KEY_CORRUPT;
+}
+
+/* Moves the decimal point of a valid number by two digits, which avoids rounding. */
+static void write_percent(struct complaint *c, struct text number)
+{
+    const size_t point = text_before(number, '.').len;
+    const size_t rest = point + 3;
+    uint64_t whole = 0;
+
+    for (size_t i = 0; i < rest; i++) {
+        if (i != point)
+            whole = whole * 10 + (i < number.len ? (uint64_t)(number.at[i] - '0') : 0);
+    }
+    complaint_number(c, whole);
+    if (rest < number.len) {
+        complaint_say(c, ".");
+        complaint_quote(c, number.at + rest, number.len - rest);
+    }
+    complaint_say(c, "%");
+}
+
+bool rdt_link_warning(const char *text, char *why, size_t why_cap)
+{
+    struct complaint c = complaint_begin(why, why_cap);
+    bool found = false;
+
+    assert(text);
+    while (*text != '\0') {
+        const struct text item = text_before(take_until(&text, ','), ':');
+        const struct text name = text_before(item, '=');
+        double fraction;
+
+        if (name.len == item.len || !is_probability(find_key(name)))
+            continue;
+        const struct text number = {item.at + name.len + 1, item.len - name.len - 1};
+
+        if (!parse_within(number, plain_units, 0, 1, &fraction) || fraction <= 0)
+            continue;
+        complaint_say(&c, found ? ", " : "");
+        complaint_quote(&c, item.at, item.len);
+        complaint_say(&c, " means ");
+        write_percent(&c, number);
+        found = true;
+    }
+    if (found)
+        complaint_say(&c, "; add % for a percentage");
+    return found;
+}

@@ -44,6 +44,10 @@ struct rdt_link_config {
 RDT_API int rdt_link_parse(struct rdt_link_config *config, const char *text, char *why,
                            size_t why_cap);
 
+/* Returns true, with one line in `why`, if a text that rdt_link_parse accepts has a probability
+ * above 0 without "%".  "loss=1" is 100% here, but 1% in tc-netem(8). */
+RDT_API bool rdt_link_warning(const char *text, char *why, size_t why_cap);
+
 struct rdt_link; /* opaque */
 
 /* Heap-allocates and grows with what is in flight, up to in_flight_max datagrams (0: 65536; more
@@ -55,6 +59,11 @@ RDT_API void rdt_link_free(struct rdt_link *link);
 /* Changes the impairments from the next datagram on (a partition: loss = 1).  The random stream and
  * what is in flight stay. */
 RDT_API void rdt_link_set(struct rdt_link *link, const struct rdt_link_config *config);
+
+/* As rdt_link_set, but the datagrams that are queued at `now_ns` leave at the new rate, and a
+ * different seed restarts the random stream. */
+RDT_API void rdt_link_change(struct rdt_link *link, const struct rdt_link_config *config,
+                             uint64_t now_ns);
 
 /* Copies one datagram in.  `from`, `local` and `ecn` travel with it; the queue may make ECT (1 or
  * 2) in `ecn` CE (3). */
