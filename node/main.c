@@ -305,6 +305,8 @@ static int configure(const struct node_args *args, struct node_config *node,
         bad(why, args->impair ? "--impair: " : "--impair-peers: ", reason);
         return EXIT_BAD_USAGE;
     }
+    if (impair && rdt_link_warning(impair, reason, sizeof reason))
+        fprintf(stderr, "warning: %s: %s\n", args->impair ? "--impair" : "--impair-peers", reason);
     err = configure_join(args, &node->worker, why);
     if (err != 0)
         return err;

@@ -81,6 +81,8 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
             text_format(why, cap, "--impair: %s", reason);
             return EXIT_USAGE;
         }
+        if (rdt_link_warning(args->impair, reason, sizeof reason))
+            fprintf(stderr, "warning: --impair: %s\n", reason);
     }
     if (args->token_file) {
         int code = read_token(config, args, why, cap);

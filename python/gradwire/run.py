@@ -15,6 +15,7 @@ from typing import Self
 
 from ._coordinator import SCRATCH, FilePath, Json, failure, parse_event
 from ._keys import key_path
+from ._impair import warn_of_fractions
 from ._messages import reword
 from ._native import program
 from .errors import InputError
@@ -60,6 +61,7 @@ class Run:
         self._stopping = False
         self._address_known, self._ended = threading.Event(), threading.Event()
         self._nodes = nodes if isinstance(nodes, Nodes) else Nodes(nodes)
+        warn_of_fractions(self._nodes.impair)
         self._process = subprocess.Popen([program("coordinator"), *arguments, *self._nodes.arguments(), "--json"],
                                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                          encoding="utf-8", errors="replace")

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <getopt.h>
 #include <rdt/key.h>
+#include <rdt/link.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -173,6 +174,8 @@ int main(int argc, char **argv)
     }
     if (!o.quiet && o.key_file && rdt_key_warning(o.key_file, why, sizeof why))
         fprintf(stderr, "rdt-cat: warning: %s\n", why);
+    if (!o.quiet && o.impair && rdt_link_warning(o.impair, why, sizeof why))
+        fprintf(stderr, "rdt-cat: warning: --impair: %s\n", why);
     why[0] = '\0';
     signal(SIGPIPE, SIG_IGN);
     err = o.listen ? accept_one(&socket, &o, &config)

@@ -35,6 +35,10 @@ class GroupTest(unittest.TestCase):
                         assert_array_equal(array, function.reduce(values, dtype=values.dtype))
         self.on_all(rank)
 
+    def test_a_probability_without_a_percent_sign_gets_a_warning(self):
+        with self.assertWarnsRegex(UserWarning, "^impair: loss=1 means 100%, reorder=0.07 means 7%; add %"):
+            gradwire.Group(0, 1, bind="127.0.0.1:0", impair="loss=1,reorder=0.07:1ms,corrupt=0,duplicate=1%").close()
+
     def test_operations(self):
         def rank(group):
             own = np.asfortranarray(DATA[group.rank])

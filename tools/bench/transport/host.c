@@ -152,6 +152,8 @@ static void open_links(struct host *h, const struct args *args)
         fprintf(stderr, "rdt-bench: --impair: %s\n", why);
         exit(2);
     }
+    if (rdt_link_warning(args->impair, why, sizeof why))
+        fprintf(stderr, "rdt-bench: warning: --impair: %s\n", why);
     h->scratch = malloc(SCRATCH_BYTES);
     err = h->scratch ? rdt_link_open(&h->out, &config, 0) : RDT_ENOMEM;
     config.seed ^= UINT64_C(0x5851f42d4c957f2d); /* the way back has a fate of its own */
