@@ -11,7 +11,7 @@ gradwire_script_test(NAME netem_stations LABELS netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/stations.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME linkemu LABELS netns TIMEOUT 120
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/linkemu.py ${PROJECT_BINARY_DIR})
-foreach(case up_exec_down loss_counts training product t05_narrow_path)
+foreach(case up_exec_down loss_counts set_links fractions_warn training product t05_narrow_path)
   gradwire_script_test(NAME netem_${case} LABELS netns TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
@@ -21,7 +21,7 @@ gradwire_script_test(NAME netem_links_are_as_asked LABELS netns slow serial TIME
 # Mostly about the scripts, so once is enough.
 foreach(case two_at_once readme speed crash holder_frozen damaged_note not_ours run_to_the_end
              run_interrupted run_killed bad_usage without_rights without_programs profiles_parse marks_need_our_engine
-             kernel_topology study study_of_different_weights)
+             kernel_topology set_command study study_with_standby study_of_different_weights)
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()

@@ -11,6 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 NETEM = ROOT / "tools/netem"
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(NETEM)]
 import network as nets  # noqa: E402
+from changes import check_changes  # noqa: E402
 from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, main  # noqa: E402
 from links import Link  # noqa: E402
 from measured import SIZE, plausible  # noqa: E402
@@ -19,8 +20,8 @@ measure = runpy.run_path(str(NETEM / "compare"))["measure"]
 
 
 @contextlib.contextmanager
-def network_of(count, *texts):
-    network = nets.up("test", count, texts, stay=False)
+def network_of(count, *texts, stay=False):
+    network = nets.up("test", count, texts, stay=stay)
     try:
         check(network.state["engine"] == "kernel", "the default engine is not the kernel's")
         yield network
@@ -72,6 +73,14 @@ def switch_queue():
         overflow(network, text, 1400, 1, "switch_dropped")
 
 
+def set_links():
+    with network_of(3, "", stay=True) as network:
+        check_changes(network)
+        text = "rate=500kbit,queue=256k"
+        network.set_links([1], text)
+        overflow(network, text, 1400, 1, "switch_dropped")
+
+
 def training():
     with Place(train=512, test=16) as place:
         place.train("alone", "--standalone", 0)
@@ -87,4 +96,4 @@ def training():
 
 
 main({case.__name__: case for case in (
-    compare, reordered_packets_are_late, queue_counts_bytes, switch_queue, training)})
+    compare, reordered_packets_are_late, queue_counts_bytes, switch_queue, set_links, training)})

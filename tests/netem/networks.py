@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from unittest import mock
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
@@ -26,7 +27,8 @@ os.environ["GRADWIRE_BUILD"] = str(BUILD)
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(ROOT / "tools/netem")]
 import manual  # noqa: E402
-from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, main, wait_until  # noqa: E402
+from changes import check_changes  # noqa: E402
+from gradwire import ALL_NODES, COORDINATOR, NODE, Place, check, finish, main, shares, wait_until  # noqa: E402
 from matrices import write_npy  # noqa: E402
 import json  # noqa: E402
 import kernel  # noqa: E402
@@ -154,6 +156,43 @@ def loss_counts():
         wait_until(lambda: yard.show("a")["counters"][0]["put"], "the datagram is counted")
         row = yard.show("a")["counters"][0]
         check(row["put"] == row["lost"] == 1 and row["delivered"] == 0, str(row))
+
+
+def set_links():
+    with Yard() as yard, mock.patch.dict(os.environ, yard.env):
+        check_changes(nets.up("a", 3, [""], "ours"))
+
+
+def set_command():
+    with Yard() as yard:
+        yard.net("up", "a", "--link", "delay=1ms", "--link", "mtu=1400", "--engine", "ours")
+        yard.net("set", "a", "all", "--profile", "lossy5", "loss=7%")
+        yard.net("set", "a", 0, "--link", "loss=100%")
+        yard.net("outage", "a", 0, "900s:1s")
+        for says, words in (
+                ("loss=7: expected", (0, "loss=7")), ("nodes 0 to 1", (2, "")), ("0 to 1, or all", ("x", "")),
+                ("requires one SPEC", (0,)), ("one argument", (0, "loss", "5%")),
+                ("MTU of node 1 cannot change", ("all", "mtu=1500"))):
+            yard.one_line("set", "a", *words, expect=2, says=says)
+        links = ["loss=100%,outage=900s:1s", "rate=1gbit,delay=500us,jitter=100us,loss=7%,mtu=1400"]
+        shown = yard.net("show", "a")[0]
+        check(yard.show("a")["links"] == links and all(link in shown for link in links), shown)
+        yard.net("exec", "a", 0, "--", sys.executable, "-c", TELL)
+        wait_until(lambda: yard.show("a")["counters"][0]["lost"], "the datagram is lost")
+
+
+def fractions_warn():
+    meaning = "loss=1 means 100%; add % for a percentage"
+    with Place(train=64, test=1) as place, Yard() as yard:
+        yard.one_line("up", "a", "--link", "loss=1", "--link", "loss=1", expect=0, says=f"warning: {meaning}")
+        yard.one_line("set", "a", "all", "loss=1", expect=0, says=f"warning: {meaning}")
+        # A missing key ends each program before it sends anything.
+        for words in ((COORDINATOR, "train", "run.json", "--standalone", "1", "--token-file"),
+                      (NODE, "--join", "127.0.0.1:7171", "--token-file"),
+                      (BUILD / "bin/rdt-cat", "127.0.0.1:7171", "-k")):
+            program = yard.start("exec", "a", 0, "--", *words, "missing", "--impair", "loss=1", cwd=place.path)
+            error = program.communicate(timeout=LIMIT_S)[1]
+            check(f"warning: --impair: {meaning}" in error, f"{words}: {error}")
 
 
 def links_are_as_asked():
@@ -497,6 +536,9 @@ def study():
         check([row[0] for row in rows] == ["loss_percent", "0", "20"], str(rows))
         check(rows[1][-1] == rows[2][-1] == alone["weights_xxh3"], str(rows))
         check(float(rows[1][1]) == 0 and 10 < float(rows[2][1]) < 30, "what was lost")
+        for run in ("study/loss-0", "study/loss-20"):
+            check(len(shares(place, run)) == 2, place.events(run))
+        check("standby" not in done.stdout, done.stdout)
         check(float(rows[2][6]) > 1, "what was sent again")
         check((place.path / "study/study.md").read_text() in done.stdout, "the table")
         check(f"same weights in all 2 runs and without a network: {rows[1][-1]}" in done.stdout,
@@ -509,6 +551,14 @@ def study():
               == (2, "study: study already contains a study; remove it or change --out\n"), done.stderr)
 
 
+def study_with_standby():
+    """A step has one leaf, so the second node cannot work."""
+    with Place(train=128, test=1, leaf=64) as place, Yard() as yard:
+        done = study_of(place, yard)
+        check(done.returncode == 0 and done.stdout.count("of 2 nodes went on standby") == 2,
+              done.stdout + done.stderr)
+
+
 def study_of_different_weights():
     """Programs that stand in for ours, and whose every training ends otherwise."""
     with Place(train=1, test=1) as place, Yard() as yard:
@@ -518,6 +568,7 @@ def study_of_different_weights():
         for name, text in (("node", "exit 0"), ("coordinator", """
             while [ "$1" != --out ]; do shift; done
             mkdir -p "$2"
+            touch "$2/events.log"
             echo '{"seconds": 1, "samples_per_s": 1, "bytes_sent": 1, "bytes_retransmitted": 0,' \
                  '"test_accuracy": 0.5, "weights_xxh3": "'$$'"}' >"$2/summary.json" """)):
             program = place.path / "bin" / f"gradwire-{name}"
@@ -538,5 +589,6 @@ if __name__ == "__main__":
     main({case.__name__: case for case in (
         up_exec_down, two_at_once, loss_counts, links_are_as_asked, readme, speed, crash, holder_frozen,
         damaged_note, not_ours, run_to_the_end, run_interrupted, run_killed, bad_usage, without_rights,
-        without_programs, profiles_parse, marks_need_our_engine,
+        without_programs, profiles_parse, marks_need_our_engine, set_links, set_command, fractions_warn,
+        study_with_standby,
         kernel_topology, training, product, t05_narrow_path, study, study_of_different_weights)})

@@ -55,6 +55,13 @@ def check(net: network.Network) -> None:
         assert str(failure).startswith("outage=4s: expected"), failure
     else:
         raise AssertionError("an invalid schedule was accepted")
+    net.set_links([0, 3], STATION)
+    assert ping(net, 0, 3) >= 2 * CROSSING_S
+    net.set_links([0, 3], "rate=100kbit,medium=shared")
+    assert ping(net, 0, 3) >= 4 * CROSSING_S
+    net.set_links([0, 3], "rate=1kbit,medium=shared")  # two crossings would exceed the timeout
+    net.set_links([0, 3], "")
+    assert ping(net, 0, 3)
 
 
 def main() -> int:

@@ -57,8 +57,9 @@ def hardware(i):
 class Builder:
     """Collects the commands for each namespace, and runs them.  enter(namespace) leads there."""
 
-    def __init__(self, enter, nodes, hub, links):
+    def __init__(self, enter, nodes, hub, links, all_stages):
         self.enter, self.nodes, self.hub, self.links = enter, nodes, hub, links
+        self.all_stages = all_stages
         self.scripts = {namespace: [f"[ ! -e {QUIET} ] || echo 1 >{QUIET}"]
                         for namespace in (hub, *nodes)}
 
@@ -100,7 +101,7 @@ class Builder:
 
     def uplink(self, i, link, switch_queues):
         bridge = f"bridge{i}"
-        for stage, qdisc in qdiscs.uplink(link, switch_queues).items():
+        for stage, qdisc in qdiscs.uplink(link, switch_queues, self.all_stages).items():
             device = f"{stage}{i}"
             self.add(self.hub, f"ip link add {device} mtu {link.mtu} master {bridge} up "
                                f"type veth peer name {device}-peer")
@@ -123,11 +124,27 @@ class Builder:
                 self.add(self.hub, f"ip link add up{i} type veth peer name trunk{i}")
                 self.up_device(f"trunk{i}", "switch", 65535)
             self.uplink(i, link, switched and any(other.rate for other in self.links))
-            if switched and link.rate:
-                self.impair(f"trunk{i}", qdiscs.queue(link))
-                self.impair(f"port{i}", qdiscs.wire(link, 0, 0))
+            if switched and (link.rate or self.all_stages):
+                for stage, qdisc in qdiscs.downlink(link).items():
+                    self.impair(f"{stage}{i}", qdisc)
         for namespace in self.scripts:
             self.run(namespace)
+
+
+def change(enter_hub: list[str], i: int, old: Link, new: Link, switched: bool) -> None:
+    """Changes the qdiscs of a node that was built with all stages.  They keep their packets and counters."""
+    stages = qdiscs.uplink(new, switched, all_stages=True)
+    if switched:
+        stages.update(qdiscs.downlink(new))
+    commands = [f"qdisc change dev {stage}{i} root {qdisc}\n" for stage, qdisc in stages.items()]
+    is_faster = not new.rate or 0 < old.rate < new.rate
+    if is_faster:
+        commands.reverse()  # or a queue would empty into a wire that still has the old rate
+    done = subprocess.run([*enter_hub, "tc", "-batch", "-"], input="".join(commands), text=True,
+                          capture_output=True, env=environment(), check=False)
+    if done.returncode != 0:
+        reason = (done.stderr.splitlines() or ["no reason given"])[0]
+        raise Failure(f"node {i}: tc qdisc change: {reason}", 3)
 
 
 def counters(enter, hub, count):
@@ -158,4 +175,4 @@ def parse_counters(text):
             for line in text.splitlines()]
 
 
-__all__ = ["Builder", "Link", "counters", "has_netem", "parse_counters"]
+__all__ = ["Builder", "Link", "change", "counters", "has_netem", "parse_counters"]

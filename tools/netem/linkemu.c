@@ -47,7 +47,7 @@ enum {
     COALESCE_NS = 50000,
     STREAM_NS = 200000, /* packets closer together than this are a stream */
     SPIN_NS = 80000,    /* before a lone packet is due, and after, when it may be answered */
-    COMMAND_MAX = SETTINGS_TEXT_MAX,
+    COMMAND_MAX = SETTINGS_TEXT_MAX + 16,
     WHY_MAX = 256,
     QUEUE_DEFAULT_MIN = 65536, /* as in rdt/link.h */
     REPORT_MAX = NODES_MAX * 512,
@@ -60,7 +60,8 @@ struct node {
     int mtu;
     struct rdt_link *up;                    /* what it sends */
     struct rdt_link *down;                  /* what the switch sends it; NULL: a cable */
-    struct medium_queue *air_up, *air_down; /* NULL: not on the shared medium */
+    struct medium_queue *air_up, *air_down; /* NULL: it has never been on the shared medium */
+    bool is_shared;
     struct outages outages;
     uint64_t outages_ns; /* the start of their schedule */
     uint64_t outage_dropped;
@@ -125,7 +126,7 @@ static void put_packet(struct node *from, void *packet, size_t len, uint64_t now
     one.from.port = to[3] - 1;
     if (is_cut_off(from, now))
         return;
-    if (from->air_up)
+    if (from->is_shared)
         medium_put(from->air_up, &one, now);
     else
         rdt_link_put(from->up, &one, now);
@@ -207,7 +208,7 @@ static bool give_packets(uint64_t now)
         for (; rdt_link_next(nodes[i].up, now, &one); any = true) {
             struct node *to = &nodes[one.from.port];
 
-            if (to->air_down)
+            if (to->is_shared)
                 medium_put(to->air_down, &one, now);
             else if (to->down)
                 rdt_link_put(to->down, &one, now);
@@ -307,7 +308,7 @@ static int report_node(char *at, size_t room, int i)
     if (n->air_up) {
         up.put += n->air_up->dropped;
         up.queue_dropped += n->air_up->dropped;
-        down.queue_dropped = n->air_down->dropped;
+        down.queue_dropped += n->air_down->dropped;
     }
     return snprintf(at, room,
                     "from %d put=%" PRIu64 " delivered=%" PRIu64 " lost=%" PRIu64
@@ -337,17 +338,86 @@ static void print_stats(void)
         fprintf(stderr, "linkemu: %s\n", line);
 }
 
+/* ---------- settings ---------- */
+
+/* The medium takes over the link's rate and queue. */
+static void join_medium(struct node *node, struct rdt_link_config *config)
+{
+    const uint64_t tenth_second = config->rate_bps / 8 / 10;
+    const uint64_t usual = tenth_second > QUEUE_DEFAULT_MIN ? tenth_second : QUEUE_DEFAULT_MIN;
+    const uint64_t limit = config->queue_bytes > 0 ? config->queue_bytes : usual;
+
+    if (node->air_up) {
+        node->air_up->rate_bps = node->air_down->rate_bps = config->rate_bps;
+        node->air_up->limit_bytes = node->air_down->limit_bytes = limit;
+    } else {
+        senders[medium.count] = node;
+        node->air_up = medium_add(&medium, config->rate_bps, limit);
+        node->air_down = medium_add(&medium, config->rate_bps, limit);
+    }
+    config->rate_bps = 0;
+}
+
+/* Applies all settings but the MTU.  Counters and packets in flight are kept. */
+static void configure_node(int i, const struct settings *settings, uint64_t now)
+{
+    struct node *node = &nodes[i];
+    struct rdt_link_config config = settings->link;
+
+    config.mtu = 0;            /* the device sees to that */
+    config.overhead_bytes = 0; /* the headers are among the bytes here */
+    config.seed ^= (uint64_t)i * UINT64_C(0x5851f42d4c957f2d);
+    node->outages = settings->outages;
+    node->outages_ns = now;
+    node->is_shared = settings->is_shared;
+    if (node->is_shared)
+        join_medium(node, &config);
+    rdt_link_change(node->up, &config, now);
+    if (node->down) {
+        const struct rdt_link_config last = {.rate_bps = config.rate_bps,
+                                             .queue_bytes = config.queue_bytes};
+        rdt_link_change(node->down, &last, now);
+    }
+}
+
+/* Returns the TEXT of "I TEXT", or NULL with an error in `why`. */
+static const char *read_node(const char *words, int *idx, char why[WHY_MAX])
+{
+    char *end;
+    const long i = strtol(words, &end, 10);
+
+    if (end == words || *end != ' ' || i < 0 || i >= node_count) {
+        snprintf(why, WHY_MAX, "expected a node from 0 to %d", node_count - 1);
+        return NULL;
+    }
+    *idx = (int)i;
+    return end + 1;
+}
+
 /* "I TEXT".  Returns the length of the answer. */
 static size_t set_outages(const char *words, char *text, size_t cap)
 {
-    char *end, why[WHY_MAX] = "ok";
-    const long i = strtol(words, &end, 10);
+    char why[WHY_MAX] = "ok";
+    int i = 0;
+    const char *schedule = read_node(words, &i, why);
 
-    if (end == words || *end != ' ' || i < 0 || i >= node_count)
-        snprintf(why, sizeof why, "expected a node from 0 to %d", node_count - 1);
-    else if (outages_parse(&nodes[i].outages, end + 1, why, sizeof why))
+    if (schedule && outages_parse(&nodes[i].outages, schedule, why, sizeof why))
         nodes[i].outages_ns = now_ns();
     return (size_t)snprintf(text, cap, "%s\n", why);
+}
+
+/* "I TEXT".  Returns the length of the answer. */
+static size_t set_link(const char *words, char *text, size_t cap)
+{
+    struct settings settings;
+    char why[WHY_MAX];
+    int i = 0;
+    const char *link = read_node(words, &i, why);
+
+    if (!link || !settings_parse(&settings, link, why, sizeof why))
+        return (size_t)snprintf(text, cap, "%s\n", why);
+    configure_node(i, &settings, now_ns());
+    return (size_t)snprintf(text, cap, "ok\n");
 }
 
 /*
@@ -355,6 +425,7 @@ static size_t set_outages(const char *words, char *text, size_t cap)
  *     counters        answered by a line for each node
  *     stay            lives on when its parent ends; answered by "ok"
  *     outage I TEXT   replaces node I's outages, counted from now; answered by "ok" or an error
+ *     set I TEXT      replaces all of node I's settings but its MTU; answered likewise
  */
 static void answer(void)
 {
@@ -377,6 +448,8 @@ static void answer(void)
             len = (size_t)snprintf(text, sizeof text, "ok\n");
         } else if (strncmp(command, "outage ", strlen("outage ")) == 0) {
             len = set_outages(command + strlen("outage "), text, sizeof text);
+        } else if (strncmp(command, "set ", strlen("set ")) == 0) {
+            len = set_link(command + strlen("set "), text, sizeof text);
         } else {
             len = (size_t)snprintf(text, sizeof text, "unknown command\n");
         }
@@ -420,34 +493,22 @@ static void usage(FILE *to)
         "  --check         validate the links and exit with 0 (valid) or 2 (invalid)\n"
         "  --hold          only create the namespaces, plus one for a switch\n"
         "  --single        forward one packet per system call, as before Linux 6.2\n"
-        "  --control PATH  control socket for the commands counters, stay and outage\n"
+        "  --control PATH  control socket for the commands counters, stay, outage and set\n"
         "Prints READY and the namespaces, then forwards until SIGTERM or until its parent exits.\n"
         "Creates a user namespace when run without root.\n",
         to);
 }
 
-static struct rdt_link *open_link(const struct rdt_link_config *config)
+static struct rdt_link *open_link(void)
 {
+    const struct rdt_link_config perfect = {.loss = 0};
     struct rdt_link *link;
 
-    if (rdt_link_open(&link, config, 0)) {
+    if (rdt_link_open(&link, &perfect, 0)) {
         fputs("linkemu: out of memory\n", stderr);
         exit(1);
     }
     return link;
-}
-
-/* The medium takes over the link's rate and queue. */
-static void join_medium(struct node *node, struct rdt_link_config *config)
-{
-    const uint64_t tenth_second = config->rate_bps / 8 / 10;
-    const uint64_t usual = tenth_second > QUEUE_DEFAULT_MIN ? tenth_second : QUEUE_DEFAULT_MIN;
-    const uint64_t limit = config->queue_bytes > 0 ? config->queue_bytes : usual;
-
-    senders[medium.count] = node;
-    node->air_up = medium_add(&medium, config->rate_bps, limit);
-    node->air_down = medium_add(&medium, config->rate_bps, limit);
-    config->rate_bps = 0;
 }
 
 static void open_node(int i)
@@ -461,7 +522,7 @@ static void open_node(int i)
         fprintf(stderr, "linkemu: --link: %s\n", why);
         exit(2);
     }
-    struct rdt_link_config config = settings.link;
+    const struct rdt_link_config config = settings.link;
 
     if (config.mtu > 0 && config.mtu < PLACE_MTU_MIN) {
         fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", config.mtu,
@@ -470,18 +531,12 @@ static void open_node(int i)
     }
     snprintf(node->address, sizeof node->address, "10.77.0.%d", i + 1);
     node->mtu = config.mtu > 0 ? (int)config.mtu : PLACE_MTU_DEFAULT;
-    config.mtu = 0;            /* the device sees to that */
-    config.overhead_bytes = 0; /* the headers are among the bytes here */
-    config.seed ^= (uint64_t)i * UINT64_C(0x5851f42d4c957f2d);
-    node->outages = settings.outages;
-    if (settings.is_shared)
-        join_medium(node, &config);
-    node->up = open_link(&config);
-    if (node_count > NODES_MIN && !settings.is_shared) {
-        const struct rdt_link_config last = {.rate_bps = config.rate_bps,
-                                             .queue_bytes = config.queue_bytes};
-        node->down = open_link(&last);
-    }
+    if (i < text_count && rdt_link_warning(text, why, sizeof why))
+        fprintf(stderr, "linkemu: warning: %s\n", why);
+    node->up = open_link();
+    if (node_count > NODES_MIN)
+        node->down = open_link();
+    configure_node(i, &settings, now_ns());
 }
 
 static bool read_count(const char *text)

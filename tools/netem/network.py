@@ -6,7 +6,7 @@ its descriptors and go with it, even when it is killed.  What is left after a cr
 and perhaps programs that somebody started in the namespaces.  A program is known by its process id
 and the time it was started, so a number that was given to somebody else is never signalled.
 
-    DIR/lock                 held while anything is made or taken down
+    DIR/lock                 held while anything is made, changed or taken down
     DIR/NAME.net/state.json  the network; written last
     DIR/NAME.net/control     the holder's socket
     DIR/NAME.net/exec-PID    the start time of a program that runs in it
@@ -26,9 +26,10 @@ import struct
 import subprocess
 import sys
 import time
+from collections.abc import Iterable, Iterator
 
 import kernel
-from links import Failure, Link
+from links import MTU_DEFAULT, Failure, Link, join, split
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -175,6 +176,10 @@ class Network:
         self.state = state
         return started(state["pid"]) == state["start"]
 
+    def save(self) -> None:
+        (self.path / "new").write_text(json.dumps(self.state, indent=1))
+        (self.path / "new").rename(self.path / "state.json")
+
     def damage(self):
         return f"{self.path / 'state.json'} is damaged"
 
@@ -248,13 +253,69 @@ class Network:
             return kernel.counters(self.enter, self.state["hub"], len(self.state["nodes"]))
         return kernel.parse_counters(self.ask("counters"))
 
+    def command(self, text: str) -> None:
+        """Has the holder change a setting."""
+        self.ask("counters")  # a stopped holder must fail here, or it would apply the change when it continues
+        if (answer := self.ask(text).strip()) != "ok":
+            raise Failure(answer, 2)
+
+    @contextlib.contextmanager
+    def changing(self) -> Iterator[None]:
+        """Loads the state and saves it afterwards.  Signals wait, so that it always describes the links."""
+        with locked():
+            self.need()
+            mask = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
+            try:
+                yield
+            finally:
+                self.save()
+                signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
     def outage(self, i: int, schedule: str) -> None:
         """Replaces a node's outages, counted from now."""
+        with self.changing():
+            self.node(i)
+            if self.state["engine"] == "kernel":
+                raise Failure(f"{self.name} uses the kernel engine, which has no outages; use --engine ours", 3)
+            self.command(f"outage {i} {schedule}")
+            settings = {**split(self.state["links"][i]), "outage": schedule}
+            if schedule == "none":
+                del settings["outage"]
+            self.state["links"][i] = join(settings)
+
+    def with_mtu(self, i: int, text: str) -> str:
+        """Adds the MTU of a node's device to new settings, which must not ask for a different one."""
         self.node(i)
-        if self.state["engine"] == "kernel":
-            raise Failure(f"{self.name} uses the kernel engine, which has no outages; use --engine ours", 3)
-        if (answer := self.ask(f"outage {i} {schedule}").strip()) != "ok":
-            raise Failure(answer, 2)
+        mtu = Link(self.state["links"][i]).mtu
+        settings = split(text)
+        if "mtu" in settings and Link(text).mtu != mtu:
+            raise Failure(f"mtu={settings['mtu']}: the MTU of node {i} cannot change while it is up; use mtu={mtu}", 2)
+        return text if mtu == MTU_DEFAULT else join({**settings, "mtu": mtu})
+
+    def set_qdiscs(self, i: int, text: str) -> None:
+        old, new = Link(self.state["links"][i]), Link(text)
+        hub, switched = self.enter(self.state["hub"]), len(self.state["nodes"]) > 2
+        try:
+            kernel.change(hub, i, old, new, switched)
+        except Failure:
+            kernel.change(hub, i, new, old, switched)  # tc may have accepted some of the stages
+            raise
+
+    def set_links(self, nodes: Iterable[int], text: str) -> None:
+        """Replaces the settings of these nodes' links.  All are checked before the first one changes."""
+        check_texts([text])
+        with self.changing():
+            new_texts = {i: self.with_mtu(i, text) for i in nodes}
+            engine = choose(self.state["engine"], [Link(text)])
+            if engine == "kernel" and not self.state.get("all_stages"):
+                raise Failure(f"{self.name}: the kernel engine can only change a network that {NET} up created "
+                              "with netem; use --engine ours", 3)
+            for i, new_text in new_texts.items():
+                if engine == "kernel":
+                    self.set_qdiscs(i, new_text)
+                else:
+                    self.command(f"set {i} {text}")
+                self.state["links"][i] = new_text
 
     def down(self):
         """Ends what was started in it, then the holder, and with it all the rest."""
@@ -336,7 +397,8 @@ def start_holder(network, count, texts, engine, batching):
     ready = holder.stdout.readline()
     if not ready.startswith("READY"):
         code = holder.wait()
-        said = (network.path / "log").read_text().strip().splitlines()
+        lines = (network.path / "log").read_text().strip().splitlines()
+        said = [line for line in lines if not line.startswith("linkemu: warning: ")]
         reason = said[0].removeprefix("linkemu: ") if said else f"linkemu exited with status {code}"
         raise Failure(reason, {2: 2, REFUSED: 3}.get(code, 1))
     return holder, dict(re.findall(r"(\w+)=(\S+)", ready))
@@ -371,9 +433,9 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
                 "links": [texts[min(i, len(texts) - 1)] for i in range(count)],
             }
             if engine == "kernel":
-                kernel.Builder(network.enter, network.state["nodes"], places["hub"], links).build()
-            (network.path / "new").write_text(json.dumps(network.state, indent=1))
-            (network.path / "new").rename(network.path / "state.json")
+                all_stages = network.state["all_stages"] = stay and kernel.has_netem()
+                kernel.Builder(network.enter, network.state["nodes"], places["hub"], links, all_stages).build()
+            network.save()
             if stay and network.ask("stay") != "ok\n":
                 raise Failure("the holder process does not respond")
         except BaseException:
@@ -391,5 +453,8 @@ def check_texts(texts):
     for text in texts:
         command += ["--link", text]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
+    lines = [line.removeprefix("linkemu: ") for line in done.stderr.splitlines()]
     if done.returncode != 0:
-        raise Failure(done.stderr.strip().removeprefix("linkemu: "), done.returncode)
+        raise Failure(" ".join(line for line in lines if not line.startswith("warning: ")), done.returncode)
+    for warning in dict.fromkeys(lines):
+        print(f"net: {warning}", file=sys.stderr)

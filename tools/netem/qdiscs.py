@@ -17,6 +17,7 @@ TIMER_SLACK = 0.001  # seconds by which tbf may run late without losing throughp
 # A netem with a rate keeps packets in order despite jitter.  It also releases them from the
 # sender's socket buffer, so that a full queue further on drops packets instead of blocking it.
 NO_RATE = "rate 1000gbit"
+NO_QUEUE = Link("rate=1000gbit,queue=1g")  # tbf requires a rate
 
 
 def percent(share: float) -> str:
@@ -39,6 +40,8 @@ def loss(link: Link) -> str:
 
 def queue(link: Link) -> str:
     """The bucket's burst waits in the next stage, so it counts as part of the queue."""
+    if not link.rate:
+        link = NO_QUEUE
     burst = max(link.mtu + ETHERNET, min(link.rate / 8 * TIMER_SLACK + link.mtu, link.queue / 2))
     limit = max(link.mtu, link.queue - burst)
     return f"{IP_BYTES} tbf rate {link.rate:.0f}bit burst {burst:.0f} limit {limit:.0f}"
@@ -64,18 +67,26 @@ def faults(link: Link) -> str:
     return words
 
 
-def uplink(link: Link, switch_queues: bool) -> dict[str, str]:
-    """The stages that a node's outgoing packets need, by name and in order."""
+def uplink(link: Link, switch_queues: bool, all_stages: bool = False) -> dict[str, str]:
+    """The stages that a node's outgoing packets need, by name and in order.
+
+    Adding a stage to a running link would drop packets, so a link that may change has `all_stages`.
+    """
     if link.ecn:
         raise Failure("ecn=: the kernel's netem cannot mark packets by queue length; use "
                       "--engine ours", 3)
     stages = {}
-    if link.loss or link.rate or switch_queues:
+    if all_stages or link.loss or link.rate or switch_queues:
         stages["loss"] = loss(link)
-    if link.rate:
+    if all_stages or link.rate:
         stages["queue"] = queue(link)
-    if link.rate or link.delay or link.jitter:
+    if all_stages or link.rate or link.delay or link.jitter:
         stages["wire"] = wire(link, link.delay, link.jitter)
-    if link.reorder or link.duplicate or link.corrupt:
+    if all_stages or link.reorder or link.duplicate or link.corrupt:
         stages["faults"] = faults(link)
     return stages
+
+
+def downlink(link: Link) -> dict[str, str]:
+    """The stages between the switch and a node, by name and in order."""
+    return {"trunk": queue(link), "port": wire(link, 0, 0)}
