@@ -16,6 +16,7 @@ set(abi 1) # the SONAME; docs/integration.md has the rule
 option(RDT_SHARED "Build librdt.so, too" ON)
 option(RDT_URING "Build the socket driver and the blocking interface" ON)
 option(RDT_LIBURING "Let the driver use io_uring if liburing 2.3 or later is found" ON)
+option(RDT_IPSEC_MB "Take AES-256-GCM from intel-ipsec-mb if a version from 1.3 to 2.x is found" ON)
 option(RDT_EXAMPLES "Build the examples" ${PROJECT_IS_TOP_LEVEL})
 option(RDT_TOOLS "Build rdt-cat" ${PROJECT_IS_TOP_LEVEL})
 option(RDT_INSTALL "Install library, headers, CMake and pkg-config files" ON)
@@ -26,6 +27,21 @@ include(CheckCCompilerFlag)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(XXHASH REQUIRED libxxhash>=0.8.1)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
+
+set(ipsec_mb_source crypto/ipsec_mb_absent)
+set(RDT_IPSEC_MB_LINK)
+if(RDT_IPSEC_MB)
+  # It has no pkg-config file.  The result is not cached, so a later installation is noticed.
+  try_compile(has_ipsec_mb ${CMAKE_CURRENT_BINARY_DIR}/ipsec_mb
+    ${CMAKE_CURRENT_SOURCE_DIR}/cmake/has_ipsec_mb.c LINK_LIBRARIES IPSec_MB)
+  if(has_ipsec_mb)
+    set(ipsec_mb_source crypto/ipsec_mb)
+    # Our references are weak, and the linker would drop a library that only those need.
+    set(RDT_IPSEC_MB_LINK -Wl,--push-state,--no-as-needed,-lIPSec_MB,--pop-state)
+  elseif(SODIUM_VERSION VERSION_LESS 1.0.19)
+    message(STATUS "rdt: encryption is faster with libsodium 1.0.19 or intel-ipsec-mb 1.3")
+  endif()
+endif()
 
 if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)
@@ -67,7 +83,7 @@ set(core
   util/keyed util/pool util/prng
   util/ranges util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
-  crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic
+  crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic ${ipsec_mb_source}
   recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
   cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
   cc/cc_model cc/cc_noise cc/pacer
@@ -108,7 +124,7 @@ endif()
 list(TRANSFORM parts REPLACE "(.+)" "$<TARGET_OBJECTS:\\1>" OUTPUT_VARIABLE objects)
 add_library(rdt_core STATIC ${objects})
 rdt_compile(rdt_core)
-target_link_libraries(rdt_core PRIVATE PkgConfig::SODIUM)
+target_link_libraries(rdt_core PRIVATE PkgConfig::SODIUM ${RDT_IPSEC_MB_LINK})
 target_link_options(rdt_core INTERFACE ${apart})
 set_target_properties(rdt_core PROPERTIES LINKER_LANGUAGE C)
 
@@ -202,7 +218,7 @@ endif()
 foreach(library rdt_inside ${libraries})
   rdt_compile(${library})
   set_target_properties(${library} PROPERTIES LINKER_LANGUAGE C)
-  target_link_libraries(${library} PRIVATE PkgConfig::SODIUM)
+  target_link_libraries(${library} PRIVATE PkgConfig::SODIUM ${RDT_IPSEC_MB_LINK})
   if(uring_sources)
     target_link_libraries(${library} PRIVATE -pthread)
   endif()

@@ -44,9 +44,10 @@ take_build_only() {
 
 # packages GROUP...: the names listed for these groups in tools/packages.
 packages() {
-    local group
+    local group arch
+    arch=$(dpkg --print-architecture 2>/dev/null || true)
     for group in "$@"; do
-        awk -v group="$group" '$1 == group {print $2}' tools/packages
+        awk -v group="$group" -v arch="$arch" '$1 == group || $1 == group "/" arch {print $2}' tools/packages
     done
 }
 

@@ -50,8 +50,9 @@ forged, so never react by dropping the key. On the listening side,
 16 such attempts. *rdt_key_problem*() explains these reasons, and returns NULL
 for others.
 
-*rdt_cipher_name*() names the _cipher_ from *rdt_conn_stats*(3): AES-256-GCM if
-both CPUs accelerate it and neither side sets _no_aes_, else ChaCha20-Poly1305.
+*rdt_cipher_name*() names the _cipher_ from *rdt_conn_stats*(3): ChaCha20-Poly1305
+if a CPU lacks AES instructions or a side sets _no_aes_, AEGIS-256 if both sides
+were built with libsodium 1.0.19 or later, and otherwise AES-256-GCM.
 
 # RETURN VALUE
 

@@ -35,6 +35,6 @@ assert quickstart("liburing*") == (BUILDING, {"liburing-dev"})
 assert quickstart("liburing*", "jansson", "ninja") == (1, {"liburing-dev", "libjansson-dev", "ninja-build"})
 assert quickstart("pkg-config", "cc", "dpkg-query") == (1, {"pkg-config", "gcc"})
 
-listed = [line.split()[2] for line in (ROOT / "tools/packages").read_text().splitlines() if line.startswith("build")]
+listed = [line.split()[2] for line in (ROOT / "tools/packages").read_text().splitlines() if line.startswith("build ")]
 command = re.search(r"^dnf install (gcc .*?)\n```", (ROOT / "docs/guide/install.md").read_text(), re.M | re.S)[1]
 assert command.replace("\\", "").split() == listed

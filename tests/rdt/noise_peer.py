@@ -1,9 +1,9 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: MIT
-"""noise_peer.py BUILD: a second implementation of rdt's encryption, on the Noise library dissononce.
+"""noise_peer.py BUILD [CIPHER]: a second implementation of rdt's encryption, on the Noise library dissononce.
 
 It must reproduce the test vectors of rdt/docs/protocol.md and exchange data with rdt-cat in both roles.
-Without BUILD it prints the vectors.
+CIPHER is the number of one that the build must have. Without BUILD it prints the vectors.
 """
 import contextlib
 import ctypes
@@ -16,6 +16,8 @@ import sys
 import tempfile
 import textwrap
 
+from aegis_reference import AegisCipher
+
 try:
     from dissononce.cipher.aesgcm import AESGCMCipher
     from dissononce.cipher.chachapoly import ChaChaPolyCipher
@@ -27,8 +29,9 @@ except ImportError:
     sys.exit(77)
 
 DATA, RETRANSMIT, RESET, INIT, COOKIE, ACCEPT = 0, 3, 8, 16, 17, 18
-CHACHA, AES = 1, 2
-CIPHERS = {CHACHA: ChaChaPolyCipher(), AES: AESGCMCipher()}
+CHACHA, AES, AEGIS = 1, 2, 3
+CIPHERS = {CHACHA: ChaChaPolyCipher(), AES: AESGCMCipher(), AEGIS: AegisCipher()}
+AEGIS_OFFER = b"ciphers\1"
 KEY, NONCE, TOKEN = bytes(range(0x40, 0x60)), bytes(range(16)), bytes(range(0x20, 0x30))
 CLIENT_CID, SERVER_CID = 0x11223344, 0x55667788
 LIMITS_AND_IDENTITY = struct.pack("<IIQIIIQ", 65536, 256, 8388608, 1000, 1452, 65536, 0) + TOKEN
@@ -60,6 +63,7 @@ def noise(initiator, prologue):
 class Session:
     def __init__(self, cipher, sending, receiving, peer_cid):
         self.cipher, self.peer_cid = CIPHERS[cipher], peer_cid
+        self.tag_len = 32 if cipher == AEGIS else 16
         self.tx, self.rx = sending._key, receiving._key
 
     def data(self, seq, number, text):
@@ -69,16 +73,18 @@ class Session:
         head = struct.pack("<QBBHI", seq, DATA, 0x81, 0, self.peer_cid)
         chunk = struct.pack("<IIIHHQ", number, len(text), 0, len(text), 1, number) + text
         sealed = self.cipher.encrypt(key, seq, head, chunk)
-        return head + sealed[-16:] + sealed[:-16]
+        return head + sealed[-self.tag_len:] + sealed[:-self.tag_len]
 
     def decrypt(self, packet):
         seq = int.from_bytes(packet[:8], "little")
-        return self.cipher.decrypt(self.rx, seq, packet[:16], packet[32:] + packet[16:32])
+        body_at = 16 + self.tag_len
+        return self.cipher.decrypt(self.rx, seq, packet[:16], packet[body_at:] + packet[16:body_at])
 
 
 class Client:
-    def __init__(self, offers_aes):
-        self.fixed = struct.pack("<IBBH16sI", 3, 1, offers_aes, 0, NONCE, CLIENT_CID) + LIMITS_AND_IDENTITY
+    def __init__(self, best):
+        nonce = NONCE[:8] + AEGIS_OFFER if best == AEGIS else NONCE
+        self.fixed = struct.pack("<IBBH16sI", 3, 1, best >= AES, 0, nonce, CLIENT_CID) + LIMITS_AND_IDENTITY
         self.state, self.message = noise(True, self.fixed), bytearray()
         self.state.write_message(b"", self.message)
 
@@ -97,7 +103,8 @@ def respond(packet, cipher):
     """The ACCEPT for an INIT, and the server's session."""
     body, message = packet[24:], bytearray()
     offers_aes, cookie_len, nonce, cid = struct.unpack_from("<BH16sI", body, 5)
-    cipher, end = cipher if offers_aes else CHACHA, 80 + cookie_len + 48
+    offered = AEGIS if nonce.endswith(AEGIS_OFFER) else AES if offers_aes else CHACHA
+    cipher, end = min(cipher, offered), 80 + cookie_len + 48
     assert body[end:end + 16] == mac("init", body[:end])
     state = noise(False, body[:6] + bytes(2) + body[8:80])
     state.read_message(body[end - 48:end], bytearray())
@@ -108,16 +115,18 @@ def respond(packet, cipher):
 
 
 def vectors():
-    client = Client(True)
+    client = Client(AES)
     init = client.init(b"\xc0" * 20)
     accept, _ = respond(init, AES)
-    aes, chacha = client.finish(accept), Client(True).finish(respond(init, CHACHA)[0])
+    aes, chacha = client.finish(accept), Client(AES).finish(respond(init, CHACHA)[0])
+    aegis = Client(AEGIS).finish(respond(Client(AEGIS).init(b""), AEGIS)[0])
     first = aes.data(2, 0, b"hello")
     values = {"INIT, without its padding to 548 bytes": init[:188], "ACCEPT, choosing AES-256-GCM": accept,
               "Client's key 0": aes.tx, "Server's key 0": aes.rx, "DATA with SEQ 2": first,
               "RESET in response to it": public(RESET, SERVER_CID, mac("reset", TOKEN + first[16:32])),
               "DATA with SEQ 65536": aes.data(65536, 0, b"hello"),
-              "The same with ChaCha20-Poly1305": chacha.data(65536, 0, b"hello")}
+              "The same with ChaCha20-Poly1305": chacha.data(65536, 0, b"hello"),
+              "The same with AEGIS-256": aegis.data(65536, 0, b"hello")}
     return "\n".join(f"{name}:\n\n{textwrap.indent(textwrap.fill(value.hex(), 96), '    ')}\n"
                      for name, value in values.items())
 
@@ -155,10 +164,12 @@ def talk(process, udp, session):
 def as_client(cipher):
     with rdt_cat(listens=True) as (process, udp):
         udp.connect(("127.0.0.1", int(process.stderr.readline().split(b":")[-1])))
-        client = Client(cipher == AES)
+        client = Client(cipher)
         udp.send(client.init(b""))
         udp.send(client.init(receive(udp, COOKIE)[40:]))
-        talk(process, udp, client.finish(receive(udp, ACCEPT)))
+        session = client.finish(receive(udp, ACCEPT))
+        talk(process, udp, session)
+    return session.cipher
 
 
 def as_server(cipher):
@@ -174,15 +185,18 @@ def as_server(cipher):
             with contextlib.suppress(TimeoutError, ConnectionRefusedError):
                 udp.send(public(RESET, SERVER_CID, mac("reset", TOKEN + udp.recv(2048)[16:32])))
         assert b"reset" in (error := process.stderr.read()), error
+    return session.cipher
 
 
 def main():
     if len(sys.argv) < 2:
         print(vectors())
         return
+    least = int(sys.argv[2]) if sys.argv[2:] else CHACHA
     for cipher in CIPHERS:
-        as_client(cipher)
-        as_server(cipher)
+        chosen = as_client(cipher)
+        assert as_server(cipher) is chosen
+        assert cipher > least or chosen is CIPHERS[cipher], f"librdt did not choose cipher {cipher}"
     assert vectors() in (pathlib.Path(__file__).resolve().parents[2] / "rdt/docs/protocol.md").read_text()
 
 

@@ -185,6 +185,7 @@ void conn_connect(struct conn *c, const struct conn_seed *seed, uint64_t now_ns)
         const struct handshake_init init = conn_own_init(c);
 
         session_connect(c->session, &c->env->psk, &init);
+        memcpy(c->client_nonce, c->session->init.nonce, FRAME_NONCE);
     }
 }
 

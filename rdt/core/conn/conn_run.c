@@ -22,12 +22,26 @@ static void encode_header(uint8_t header[CHUNK_UPDATE_BYTES], const struct chunk
 
 /* ---------- sending ---------- */
 
-static void seal(struct conn *c, uint8_t *bytes, uint32_t len)
+/* `payload` is that of the first datagram.  The message ends at `end`. */
+static void seal_run(struct conn *c, uint8_t *bytes, uint32_t len, uint32_t count,
+                     struct aead_payload payload, const uint8_t *end)
 {
-    if (c->session)
-        session_seal(c->session, bytes, len);
-    else
-        frame_seal(&c->key, bytes, len);
+    for (uint32_t i = 0; i < count; i++) {
+        copy_fetch_ahead(payload.from + payload.len, payload.len, end);
+        if (c->session) {
+            session_seal(c->session, bytes, len, payload);
+        } else {
+            memcpy(payload.to, payload.from, payload.len);
+            /* One behind, because a load that spans several recent stores has to wait for them. */
+            if (i > 0)
+                frame_seal(&c->key, bytes - len, len);
+        }
+        bytes += len;
+        payload.to += len;
+        payload.from += payload.len;
+    }
+    if (!c->session)
+        frame_seal(&c->key, bytes - len, len);
 }
 
 /* Returns the SEQ of the first. */
@@ -75,22 +89,17 @@ uint32_t conn_write_run(struct conn *c, uint8_t *buf, uint32_t len, uint32_t cou
     frame.cid = c->peer_cid;
     frame.seq = record_run(c, &first, count, len, now_ns);
     encode_header(header, &first.chunk);
-    for (uint32_t i = 0; i < count; i++, frame.seq++, payload += part) {
+    for (uint32_t i = 0; i < count; i++, frame.seq++) {
         uint8_t *bytes = buf + (size_t)i * len;
 
         frame_encode(&frame, bytes);
         memcpy(bytes + prefix, header, sizeof header); /* the payload overwrites what is too much */
         store_le64(bytes + len - sizeof(uint64_t), 0); /* likewise */
         chunk_set_offset(bytes + prefix, first.chunk.offset + (uint32_t)(i * part));
-        memcpy(bytes + payload_at, payload, part);
-        copy_fetch_ahead(payload + part, part, end);
-        /* One behind, because a load that spans several recent stores has to wait for them. */
-        if (i > 0)
-            seal(c, bytes - len, len);
         if (conn_is_traced(c))
             conn_trace_packet(c, RDT_TRACE_SENT, &frame, len);
     }
-    seal(c, buf + (size_t)(count - 1) * len, len);
+    seal_run(c, buf, len, count, (struct aead_payload){payload, buf + payload_at, part}, end);
     return count;
 }
 

@@ -91,7 +91,7 @@ bool nnpsk0_write(struct nnpsk0 *state, uint8_t *message, size_t len)
     crypto_scalarmult_base(message, state->private_key);
     if (!mix_tokens(state, message))
         return false;
-    aead_init(&aead, RDT_CIPHER_CHACHA20_POLY1305, state->key);
+    aead_init(&aead, RDT_CIPHER_CHACHA20_POLY1305, NULL, state->key);
     aead_seal(&aead, 0, &payload);
     sodium_memzero(&aead, sizeof aead);
     mix_hash(state, payload.text, payload.text_len + AEAD_TAG);
@@ -110,7 +110,7 @@ bool nnpsk0_read(struct nnpsk0 *state, uint8_t *message, size_t len)
         return false;
     memcpy(hash, state->hash, sizeof hash);
     mix_hash(state, payload.text, payload.text_len + AEAD_TAG);
-    aead_init(&aead, RDT_CIPHER_CHACHA20_POLY1305, state->key);
+    aead_init(&aead, RDT_CIPHER_CHACHA20_POLY1305, NULL, state->key);
     is_authentic = aead_open(&aead, 0, &payload);
     sodium_memzero(&aead, sizeof aead);
     return is_authentic;

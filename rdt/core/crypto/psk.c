@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "psk.h"
 
+#include "ipsec_mb.h"
+
 #include <rdt/key.h>
 
 /* Unlike keyed_derive, leaves no copy on the stack. */
@@ -10,12 +12,13 @@ static void derive(struct keyed *out, const struct keyed *key, const char *purpo
 }
 
 void psk_init(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct keyed *entropy,
-              bool no_aes)
+              bool no_aes, void *memory)
 {
     const enum rdt_cipher best = aead_best_cipher();
     struct keyed root;
 
     psk->cipher = no_aes ? RDT_CIPHER_CHACHA20_POLY1305 : best;
+    psk->ipsec_mb = psk->cipher >= RDT_CIPHER_AES256_GCM ? ipsec_mb_init(memory) : NULL;
     memcpy(root.key, key, sizeof root.key);
     derive(&psk->noise, &root, "rdt noise");
     derive(&psk->init_mac, &root, "rdt init mac");

@@ -10,12 +10,14 @@
 
 struct psk {
     enum rdt_cipher cipher; /* the preferred one; RDT_CIPHER_NONE: the endpoint has no key */
+    const struct ipsec_mb *ipsec_mb; /* may be NULL */
     struct keyed noise, init_mac, accept_mac, reset_mac;
     struct keyed generator; /* of ephemeral keys */
 };
 
+/* `memory` has ipsec_mb_bytes() bytes, and is borrowed for the life of `psk`. */
 void psk_init(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct keyed *entropy,
-              bool no_aes);
+              bool no_aes, void *memory);
 
 static inline bool psk_is_set(const struct psk *psk)
 {

@@ -27,12 +27,13 @@ static void begin(struct session *session, struct psk *psk, struct handshake_ini
     psk_draw_ephemeral(psk, session->noise.private_key);
 }
 
-static void finish(struct session *session, enum rdt_cipher cipher, bool is_server)
+static void finish(struct session *session, const struct psk *psk, enum rdt_cipher cipher,
+                   bool is_server)
 {
     uint8_t keys[2][AEAD_KEY];
 
     nnpsk0_split(&session->noise, keys[0], keys[1]);
-    traffic_init(&session->traffic, cipher, keys[is_server], keys[!is_server]);
+    traffic_init(&session->traffic, cipher, psk->ipsec_mb, keys[is_server], keys[!is_server]);
     sodium_memzero(keys, sizeof keys);
     sodium_memzero(&session->noise, sizeof session->noise);
     sodium_stackzero(STACK_WIPE_BYTES);
@@ -44,7 +45,7 @@ void session_connect(struct session *session, struct psk *psk, const struct hand
     bool is_written;
 
     own.is_encrypted = true;
-    own.offers_aes = psk->cipher == RDT_CIPHER_AES256_GCM;
+    handshake_offer(&own, psk->cipher);
     begin(session, psk, own);
     is_written = nnpsk0_write(&session->noise, session->init.noise, HANDSHAKE_NOISE);
     assert(is_written);
@@ -63,7 +64,8 @@ static void write_accept_head(struct writer *w, const struct session *session)
 bool session_accept(struct session *session, struct psk *psk, const struct handshake_init *init,
                     const struct handshake_accept *accept)
 {
-    const enum rdt_cipher cipher = init->offers_aes ? psk->cipher : RDT_CIPHER_CHACHA20_POLY1305;
+    const enum rdt_cipher offered = handshake_best_offer(init);
+    const enum rdt_cipher cipher = offered < psk->cipher ? offered : psk->cipher;
     uint8_t *body = session->accept;
     struct writer w = writer_make(body, SESSION_ACCEPT_BODY);
 
@@ -77,7 +79,7 @@ bool session_accept(struct session *session, struct psk *psk, const struct hands
         !nnpsk0_write(&session->noise, body + SESSION_ACCEPT_HEAD, SESSION_ACCEPT_NOISE))
         return false;
     keyed_hash(&psk->accept_mac, body, ACCEPT_MAC_AT, body + ACCEPT_MAC_AT, HANDSHAKE_MAC);
-    finish(session, cipher, true);
+    finish(session, psk, cipher, true);
     return true;
 }
 
@@ -100,7 +102,7 @@ static bool read_payload(const struct psk *psk, const uint8_t *payload,
     struct reader r = reader_make(payload, SESSION_ACCEPT_PAYLOAD);
     const uint8_t cipher = reader_u8(&r);
 
-    return (cipher == psk->cipher || cipher == RDT_CIPHER_CHACHA20_POLY1305) &&
+    return cipher >= RDT_CIPHER_CHACHA20_POLY1305 && cipher <= psk->cipher &&
            handshake_decode_accept(&r, out) && out->status == HANDSHAKE_ACCEPTED;
 }
 
@@ -119,15 +121,15 @@ bool session_on_accept(struct session *session, const struct psk *psk,
     if (is_valid) {
         session->noise = noise;
         memcpy(session->accept, body, SESSION_ACCEPT_BODY);
-        finish(session, (enum rdt_cipher)payload[0], false);
+        finish(session, psk, (enum rdt_cipher)payload[0], false);
     }
     sodium_memzero(&noise, sizeof noise);
     return is_valid;
 }
 
-void session_seal(struct session *session, uint8_t *packet, size_t len)
+void session_seal(struct session *session, uint8_t *packet, size_t len, struct aead_payload payload)
 {
-    traffic_seal(&session->traffic, packet, len);
+    traffic_seal(&session->traffic, packet, len, payload);
     if (len >= RESET_TRIGGER_MIN)
         memcpy(session->tags[session->tags_count++ % SESSION_TAGS], packet + FRAME_HASH_AT,
                AEAD_TAG);

@@ -2,6 +2,7 @@
 /*
  * What an endpoint is made of: one region for everything.
  */
+#include "../crypto/ipsec_mb.h"
 #include "../util/complaint.h"
 #include "../util/sized.h"
 #include "config.h"
@@ -44,6 +45,7 @@ struct parts {
     void *replies;
     void *pool;
     void *lender;
+    void *ipsec_mb;
     struct grantee *grantees;
     size_t conn_stride;
 };
@@ -69,6 +71,7 @@ static struct parts carve_all(struct carver *carver, const struct rdt_config *c)
     p.events = carve(carver, (size_t)config_events(c) * sizeof(struct event_note));
     p.segments = carve(carver, SEGMENTS_MAX * sizeof(struct segment));
     p.replies = carve(carver, replies_bytes(c->connections_max));
+    p.ipsec_mb = carve(carver, c->key ? ipsec_mb_bytes() : 0);
     p.pool = carve(carver, pool_bytes(c->pool_bytes));
     p.lender = carve(carver, lender_bytes(&lender));
     p.conn_memory = carve(carver, p.conn_stride * c->connections_max);
@@ -119,7 +122,8 @@ static void init_slots(struct rdt_endpoint *ep, const struct parts *parts)
 }
 
 /* A key for each purpose, so that what is shown of one says nothing about another. */
-static void init_keys(struct rdt_endpoint *ep, const uint8_t seed[KEYED_KEY])
+static void init_keys(struct rdt_endpoint *ep, const struct parts *parts,
+                      const uint8_t seed[KEYED_KEY])
 {
     const struct keyed none = {0};
     struct keyed entropy;
@@ -137,7 +141,8 @@ static void init_keys(struct rdt_endpoint *ep, const uint8_t seed[KEYED_KEY])
         words = entropy;
     ep->env.reset_key = keyed_derive(&words, "rdt reset");
     if (ep->env.config.key) {
-        psk_init(&ep->env.psk, ep->env.config.key, &entropy, ep->env.config.no_aes);
+        psk_init(&ep->env.psk, ep->env.config.key, &entropy, ep->env.config.no_aes,
+                 parts->ipsec_mb);
         ep->env.config.key = NULL; /* it was borrowed */
         /* A new instance ends the connections at its address, but addresses can be forged. */
         ep->env.instance = 0;
@@ -184,7 +189,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     parts.ep->env.config = config;
     parts.ep->env.now_ns = &parts.ep->now_ns;
     parts.ep->region = carver.base;
-    init_keys(parts.ep, given->entropy);
+    init_keys(parts.ep, &parts, given->entropy);
     replies_init(&parts.ep->replies, parts.replies, config.connections_max);
     init_env(&parts.ep->env, &parts);
     init_slots(parts.ep, &parts);
