@@ -5,6 +5,10 @@
  *
  * It is opened disabled and enabled by its first enter, because SINGLE_ISSUER ties it to the thread
  * that enables it: a program may open it in one thread and hand it to another.
+ *
+ * DESIGN: a thread that sleeps in io_uring_enter with requests pending counts as waiting for I/O,
+ * and the receive is always pending.  Since Linux 6.15 a flag turns that off.  Without the flag, a
+ * quiet ring sleeps in ppoll, which costs two more system calls, so a busy ring does not.
  */
 #include "port.h"
 
@@ -17,9 +21,20 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { BUFFER_GROUP = 0, CANCEL_LOOKS = 100, CANCEL_NS = 1000000 };
+
+enum {
+    /* IORING_FEAT_NO_IOWAIT and IORING_ENTER_NO_IOWAIT, which older headers lack. */
+    FEATURE_NO_IOWAIT = 1 << 17,
+    ENTER_NO_IOWAIT = 1 << 7,
+    /* A ring is busy if it has so many completions in a period. */
+    BUSY_COMPLETIONS = 200,
+    BUSY_PERIOD_NS = 100000000,
+    SECOND_NS = 1000000000,
+};
 
 /* What a completion is about: user_data is this in the upper half, an index in the lower. */
 enum tag { TAG_RECEIVE, TAG_SEND, TAG_WAKE, TAG_WATCH };
@@ -35,6 +50,7 @@ static_assert(offsetof(struct io_uring_recvmsg_out, payloadlen) ==
 struct watch {
     int fd;
     bool armed;
+    bool is_closed;
 };
 
 struct ring {
@@ -52,6 +68,10 @@ struct ring {
     uint64_t wake_count; /* where the kernel puts what it reads from wake_fd */
     struct watch watches[PORT_WATCHES_MAX];
     uint32_t watch_count;
+    uint32_t sends_pending;
+    uint64_t period_end_ns;
+    uint32_t period_completions;
+    bool was_busy; /* in the period before this one */
 };
 
 static struct ring *ring_of(struct port *p)
@@ -112,6 +132,7 @@ static bool ring_send(struct port *p, uint32_t index, const struct msghdr *messa
         return false;
     io_uring_prep_sendmsg(sqe, r->socket_fd, message, patient ? 0 : MSG_DONTWAIT);
     io_uring_sqe_set_data64(sqe, tag_of(TAG_SEND, index));
+    r->sends_pending++;
     return true;
 }
 
@@ -166,6 +187,85 @@ static void ring_give_back(struct port *p, uint32_t buffer)
 
 /* ---------- completions ---------- */
 
+static uint64_t read_clock(clockid_t clock)
+{
+    struct timespec t;
+
+    clock_gettime(clock, &t);
+    return (uint64_t)t.tv_sec * SECOND_NS + (uint64_t)t.tv_nsec;
+}
+
+/* Starts a new period if one is due, and returns whether the ring is busy. */
+static bool review_load(struct ring *r)
+{
+    const uint64_t now_ns = read_clock(CLOCK_MONOTONIC_COARSE);
+
+    if (now_ns >= r->period_end_ns) {
+        r->was_busy = r->period_completions >= BUSY_COMPLETIONS;
+        r->period_completions = 0;
+        r->period_end_ns = now_ns + BUSY_PERIOD_NS;
+    }
+    return r->was_busy || r->period_completions >= BUSY_COMPLETIONS;
+}
+
+/* Submits and waits.  liburing 2.3 has no call that passes further flags to the kernel. */
+static int wait_in_ring(struct ring *r, unsigned completions, uint64_t timeout_ns, unsigned flags)
+{
+    const struct __kernel_timespec timeout = {(long long)(timeout_ns / SECOND_NS),
+                                              (long long)(timeout_ns % SECOND_NS)};
+    const struct io_uring_getevents_arg arg = {.ts = (uintptr_t)&timeout};
+    struct io_uring_sq *queue = &r->io.sq;
+
+    queue->sqe_head = queue->sqe_tail;
+    __atomic_store_n(queue->ktail, queue->sqe_tail, __ATOMIC_RELEASE);
+    flags |= IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG;
+    const long submitted = syscall(__NR_io_uring_enter, r->io.ring_fd, io_uring_sq_ready(&r->io),
+                                   completions, flags, &arg, sizeof arg);
+
+    return submitted < 0 ? -errno : 0;
+}
+
+/* Polls what the requests wait for, and returns as ppoll does.  The ring's own descriptor is of no
+ * use here, because the completions of the sends keep it readable. */
+static int poll_sources(const struct ring *r, uint64_t timeout_ns)
+{
+    const struct timespec timeout = {(time_t)(timeout_ns / SECOND_NS),
+                                     (long)(timeout_ns % SECOND_NS)};
+    struct pollfd sources[2 + PORT_WATCHES_MAX];
+    nfds_t count = 0;
+
+    sources[count++] = (struct pollfd){.fd = r->wake_fd, .events = POLLIN};
+    if (r->receiving)
+        sources[count++] = (struct pollfd){.fd = r->socket_fd, .events = POLLIN};
+    for (uint32_t i = 0; i < r->watch_count; i++)
+        if (!r->watches[i].is_closed)
+            sources[count++] = (struct pollfd){.fd = r->watches[i].fd, .events = POLLIN};
+    return ppoll(sources, count, &timeout, NULL);
+}
+
+static int wait_in_poll(struct ring *r, unsigned completions, uint64_t timeout_ns)
+{
+    const uint64_t end_ns = read_clock(CLOCK_MONOTONIC) + timeout_ns;
+    const int err = io_uring_submit_and_get_events(&r->io);
+    const unsigned ready = io_uring_cq_ready(&r->io);
+
+    if (err < 0 || ready >= completions)
+        return err;
+    /* A send that finds the socket full really waits for I/O.  And without deferred work, the
+     * kernel could empty a source before the poll sees it; that is Linux 6.0, which counts no such
+     * wait. */
+    if (r->sends_pending > ready || !(r->io.flags & IORING_SETUP_DEFER_TASKRUN))
+        return wait_in_ring(r, completions, timeout_ns, 0);
+    const int polled = poll_sources(r, timeout_ns);
+
+    if (polled == 0 || (polled < 0 && errno == EINTR))
+        return 0;
+    const uint64_t now_ns = read_clock(CLOCK_MONOTONIC);
+
+    /* This normally returns at once.  It keeps a source that completes nothing from spinning. */
+    return wait_in_ring(r, completions, now_ns < end_ns ? end_ns - now_ns : 0, 0);
+}
+
 static int ring_enter(struct port *p, unsigned completions, uint64_t timeout_ns)
 {
     struct ring *r = ring_of(p);
@@ -175,18 +275,17 @@ static int ring_enter(struct port *p, unsigned completions, uint64_t timeout_ns)
         return err;
     arm_wake(r);
     arm_watches(r);
-    if (completions == 0) {
+    if (timeout_ns > timeout_max_ns)
+        timeout_ns = timeout_max_ns;
+    if (completions == 0)
         err = io_uring_submit_and_get_events(&r->io);
-    } else {
-        struct io_uring_cqe *first;
-        struct __kernel_timespec timeout;
-
-        if (timeout_ns > timeout_max_ns)
-            timeout_ns = timeout_max_ns;
-        timeout.tv_sec = (long long)(timeout_ns / 1000000000);
-        timeout.tv_nsec = (long long)(timeout_ns % 1000000000);
-        err = io_uring_submit_and_wait_timeout(&r->io, &first, completions, &timeout, NULL);
-    }
+    else if (r->io.features & FEATURE_NO_IOWAIT)
+        err = wait_in_ring(r, completions, timeout_ns, ENTER_NO_IOWAIT);
+    else if (review_load(r)) /* the sleep is limited, because the traffic may have just ended */
+        err = wait_in_ring(r, completions,
+                           timeout_ns < BUSY_PERIOD_NS ? timeout_ns : BUSY_PERIOD_NS, 0);
+    else
+        err = wait_in_poll(r, completions, timeout_ns);
     /* EBUSY and EAGAIN: completions have to be taken first, or memory is short for a moment. */
     if (err >= 0 || err == -ETIME || err == -EINTR || err == -EAGAIN || err == -EBUSY)
         return 0;
@@ -229,12 +328,14 @@ static struct port_done read_completion(struct ring *r, const struct io_uring_cq
     case TAG_SEND:
         done.kind = PORT_SENT;
         done.index = index;
+        r->sends_pending--;
         break;
     case TAG_WAKE:
         r->wake_armed = false;
         break;
     case TAG_WATCH:
         r->watches[index].armed = cqe->res < 0; /* closed: it wakes nobody any more */
+        r->watches[index].is_closed = cqe->res < 0;
         break;
     }
     return done;
@@ -254,6 +355,7 @@ static unsigned ring_reap(struct port *p, struct port_done *out, unsigned max)
         out[count++] = read_completion(r, cqe);
     }
     io_uring_cq_advance(&r->io, count);
+    r->period_completions += count;
     return count;
 }
 
