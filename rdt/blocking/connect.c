@@ -1,44 +1,67 @@
 /* SPDX-License-Identifier: MIT */
 /* The calls of rdt/socket.h that create sockets. */
 #include "../core/util/sized.h"
+#include "cause.h"
+#include "lookup.h"
 #include "service.h"
 
 #include <errno.h>
-#include <rdt/key.h>
 #include <rdt/sharing.h>
 #include <stdio.h>
 #include <string.h>
 
 enum {
-    ADDRESSES_MAX = 8,
     FIRST_ATTEMPT_NS = 250000000, /* RFC 8305, section 5 */
 };
 
-static int read_config(struct rdt_socket_config *own, const struct rdt_socket_config *given)
+/* A call that listens or dials.  Its failure is explained even if the caller has no buffer. */
+struct opening {
+    struct rdt_socket_config config; /* its `why` is the one below */
+    char why[CAUSE_MAX];
+    char *callers_why;
+    size_t callers_why_cap;
+    struct rdt_addr addresses[LOOKUP_ADDRESSES_MAX];
+    int address_count;
+};
+
+static int begin_opening(struct opening *o, const char *address,
+                         const struct rdt_socket_config *given)
 {
-    if (!sized_read(own, sizeof *own, given))
-        return sized_reject("rdt_socket_config", own->why, own->why_cap);
-    if (!own->why)
-        own->why_cap = 0;
-    return 0;
+    *o = (struct opening){.address_count = 0};
+    const bool is_known = sized_read(&o->config, sizeof o->config, given);
+
+    o->callers_why = o->config.why;
+    o->callers_why_cap = o->config.why_cap;
+    o->config.why = o->why;
+    o->config.why_cap = sizeof o->why;
+    if (!is_known)
+        return sized_reject("rdt_socket_config", o->why, sizeof o->why);
+    o->address_count = lookup_addresses(o->addresses, address, o->why, sizeof o->why);
+    return o->address_count < 0 ? o->address_count : 0;
+}
+
+static int fail_opening(const struct opening *o, int err)
+{
+    const char *text = o->why[0] ? o->why : cause_of_code(err);
+
+    if (o->callers_why)
+        snprintf(o->callers_why, o->callers_why_cap, "%s", text);
+    return cause_record(err, "%s", text);
 }
 
 static int listen_at(struct rdt_listener **out, const char *address,
                      const struct rdt_socket_config *config, struct loop_mode mode)
 {
-    struct rdt_socket_config own;
+    struct opening o;
     struct service *service;
-    struct rdt_addr bind;
-    int err = read_config(&own, config);
+    int err = begin_opening(&o, address, config);
 
     if (!err)
-        err = rdt_resolve(&bind, 1, address, own.why, own.why_cap);
-    if (err < 0)
-        return err;
-    err = service_open(&service, &own, &bind, mode);
-    if (!err)
-        *out = (struct rdt_listener *)service;
-    return err;
+        err = service_open(&service, &o.config, &o.addresses[0], mode);
+    if (err)
+        return fail_opening(&o, err);
+    *out = (struct rdt_listener *)service;
+    return 0;
 }
 
 int rdt_listen(struct rdt_listener **out, const char *address,
@@ -80,9 +103,13 @@ int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout
     const uint64_t until_ns = service_deadline(service, timeout_ns);
     int err = 0;
 
+    if (thread_is_inherited(service->thread))
+        return cause_from_code(RDT_EFORKED);
     rdt_thread_lock(service->thread);
-    while (!err && service->backlog_count == 0)
-        err = rdt_thread_wait(service->thread, until_ns);
+    while (!err && service->is_listening && service->backlog_count == 0)
+        err = cause_from_code(thread_wait(service->thread, &service->acceptors, until_ns));
+    if (!service->is_listening)
+        err = cause_record(RDT_ECLOSED, "the listener was aborted");
     if (!err) {
         *out = pop_backlog(service);
         atomic_fetch_add(&service->references, 1);
@@ -93,6 +120,8 @@ int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout
 
 bool rdt_listener_next_rejection(struct rdt_listener *l, struct rdt_rejection *out)
 {
+    if (thread_is_inherited(l->service.thread))
+        return false;
     const bool has_one = rdt_next_rejection(rdt_thread_lock(l->service.thread), out);
 
     if (has_one)
@@ -101,15 +130,31 @@ bool rdt_listener_next_rejection(struct rdt_listener *l, struct rdt_rejection *o
     return has_one;
 }
 
+void rdt_listener_abort(struct rdt_listener *l)
+{
+    struct service *service = &l->service;
+
+    if (thread_is_inherited(service->thread))
+        return;
+    rdt_set_listen(rdt_thread_lock(service->thread), false);
+    service->is_listening = false;
+    for (struct rdt_socket *s = TAILQ_FIRST(&service->backlog); s; s = TAILQ_NEXT(s, link))
+        service_abort(s, RDT_ECLOSED);
+    thread_notify_all(service->thread, &service->acceptors);
+    rdt_thread_unlock(service->thread);
+}
+
 void rdt_listener_close(struct rdt_listener *l)
 {
     if (!l)
         return;
-    rdt_set_listen(rdt_thread_lock(l->service.thread), false);
-    l->service.is_listening = false;
-    while (l->service.backlog_count > 0)
-        service_detach(pop_backlog(&l->service));
-    rdt_thread_unlock(l->service.thread);
+    if (!thread_is_inherited(l->service.thread)) {
+        rdt_listener_abort(l);
+        rdt_thread_lock(l->service.thread);
+        while (l->service.backlog_count > 0)
+            service_detach(pop_backlog(&l->service));
+        rdt_thread_unlock(l->service.thread);
+    }
     service_unref(&l->service);
 }
 
@@ -119,7 +164,7 @@ static int await_handshake(struct rdt_socket *s, uint64_t until_ns)
 
     rdt_thread_wake(s->service->thread);
     while (!err && !s->is_connected && !s->has_ended)
-        err = rdt_thread_wait(s->service->thread, until_ns);
+        err = thread_wait(s->service->thread, &s->observers, until_ns);
     if (s->is_connected)
         return 0;
     if (!err)
@@ -169,15 +214,6 @@ static int dial_any(struct service *service, const struct rdt_addr *peers, int c
     }
 }
 
-static const char *dial_problem(const struct service *service, int err)
-{
-    const char *key_problem = rdt_key_problem(service->dial_reason);
-
-    if (err == RDT_ETIMEDOUT)
-        return "no response; check the listener, port and firewall";
-    return key_problem ? key_problem : rdt_strerror(err);
-}
-
 /* Ranks an attempt by how close it came to a listener. */
 static int progress_of(const struct rdt_path *path)
 {
@@ -225,44 +261,55 @@ static const char *path_problem(int error)
     }
 }
 
+static void explain_dial(char why[CAUSE_MAX], const char *address, struct service *service,
+                         const struct rdt_path *path, int err)
+{
+    static const char advice[] = "check the listener, port and firewall";
+
+    rdt_thread_lock(service->thread);
+    if (err != RDT_ETIMEDOUT)
+        snprintf(why, CAUSE_MAX, "cannot connect to %s: %s", address,
+                 err == RDT_EREFUSED ? cause_of_end(service->dial_reason) : cause_of_code(err));
+    else if (path)
+        snprintf(why, CAUSE_MAX, "cannot connect to %s: UDP: %s; TCP: %s", address,
+                 path_problem(path->udp_error), path_problem(path->tcp_error));
+    else if (service->network_error)
+        snprintf(why, CAUSE_MAX, "cannot connect to %s: no response (%s); %s", address,
+                 path_problem(service->network_error), advice);
+    else
+        snprintf(why, CAUSE_MAX, "cannot connect to %s: no response; %s", address, advice);
+    rdt_thread_unlock(service->thread);
+}
+
 /* It uses TCP unless `path` is NULL. */
 static int dial(struct rdt_socket **out, const char *address,
                 const struct rdt_socket_config *config, uint64_t timeout_ns, struct rdt_path *path,
                 enum sharing_role sharing)
 {
     const struct loop_mode mode = {.tcp = path ? TCP_MODE_DIAL : TCP_MODE_OFF, .sharing = sharing};
-    struct rdt_addr peers[ADDRESSES_MAX];
-    struct rdt_socket_config own;
+    struct opening o;
     struct service *service;
-    int err = read_config(&own, config);
-    int count;
+    int err = begin_opening(&o, address, config);
 
-    if (err)
-        return err;
-    count = rdt_resolve(peers, ADDRESSES_MAX, address, own.why, own.why_cap);
-    if (count < 0)
-        return count;
-    if (address[0] == ':' || peers[0].port == 0) {
-        snprintf(own.why, own.why_cap, "%s: connecting needs a host and a port from 1 to 65535",
+    if (!err && (address[0] == ':' || o.addresses[0].port == 0)) {
+        snprintf(o.why, sizeof o.why, "%s: connecting needs a host and a port from 1 to 65535",
                  address);
-        return RDT_EINVAL;
+        err = RDT_EINVAL;
     }
-    err = service_open(&service, &own, NULL, mode);
+    if (!err)
+        err = service_open(&service, &o.config, NULL, mode);
     if (err)
-        return err;
-    err = dial_any(service, peers, count, service_deadline(service, timeout_ns), out);
+        return fail_opening(&o, err);
+    err =
+        dial_any(service, o.addresses, o.address_count, service_deadline(service, timeout_ns), out);
     if (path)
-        *path = err ? best_path(service, peers, count) : best_path(service, &(*out)->peer, 1);
+        *path = err ? best_path(service, o.addresses, o.address_count)
+                    : best_path(service, &(*out)->peer, 1);
     if (!err)
         return 0;
-    if (path && err == RDT_ETIMEDOUT)
-        snprintf(own.why, own.why_cap, "cannot connect to %s: UDP: %s; TCP: %s", address,
-                 path_problem(path->udp_error), path_problem(path->tcp_error));
-    else
-        snprintf(own.why, own.why_cap, "cannot connect to %s: %s", address,
-                 dial_problem(service, err));
+    explain_dial(o.why, address, service, path, err);
     service_unref(service);
-    return err;
+    return fail_opening(&o, err);
 }
 
 int rdt_dial(struct rdt_socket **out, const char *address, const struct rdt_socket_config *config,

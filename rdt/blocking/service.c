@@ -4,6 +4,7 @@
 #include "../core/util/sized.h"
 #include "../uring/loop.h"
 
+#include <errno.h>
 #include <rdt/key.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,7 @@ enum {
     DIAL_CONNECTIONS = 2,   /* an attempt, and the one before it while that closes */
     LINGER_NS = 2000000000, /* to repeat a lost CLOSE */
     REVIEW_NS = 100000000,
+    REVIEWS_PER_STEP = 8,
     RECENT_NS = 1000000000, /* two keep-alive intervals */
 };
 
@@ -67,6 +69,13 @@ bool service_is_tcp(const struct rdt_socket *s)
     return rdt_peer(s->rx.ep, s->conn, &peer) == 0 && service_path(s->service, &peer).is_tcp;
 }
 
+static void notify_of_end(struct rdt_socket *s)
+{
+    thread_notify_all(s->service->thread, &s->receivers);
+    thread_notify_all(s->service->thread, &s->senders);
+    thread_notify_all(s->service->thread, &s->observers);
+}
+
 void service_abort(struct rdt_socket *s, int error)
 {
     struct rdt_thread *t = s->service->thread;
@@ -75,19 +84,22 @@ void service_abort(struct rdt_socket *s, int error)
         return;
     s->error = error;
     rdt_abort(s->rx.ep, s->conn, rdt_thread_now(t));
-    rdt_thread_wake(t);
-    rdt_thread_notify(t);
+    thread_wake_now(t); /* a notified thread may close the socket at once */
+    notify_of_end(s);
 }
 
 void service_detach(struct rdt_socket *s)
 {
     service_abort(s, RDT_ECLOSED);
-    while (!s->has_ended && rdt_thread_wait(s->service->thread, RDT_FOREVER) == 0)
+    while (!s->has_ended &&
+           thread_wait_uninterrupted(s->service->thread, &s->observers, RDT_FOREVER) == 0)
         continue;
     for (struct txmsg *m = LIST_FIRST(&s->unacked), *next; m; m = next) {
         next = LIST_NEXT(m, link); /* left only if the thread has failed */
         free(m);
     }
+    if (s->service->unreviewed == s)
+        s->service->unreviewed = LIST_NEXT(s, attached);
     LIST_REMOVE(s, attached);
     rxqueue_fini(&s->rx);
     free(s);
@@ -108,6 +120,7 @@ static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct
         return;
     TAILQ_INSERT_TAIL(&service->backlog, s, link);
     service->backlog_count++;
+    thread_notify_one(service->thread, &service->acceptors);
 }
 
 static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
@@ -116,6 +129,10 @@ static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
     s->unacked_bytes -= m->len;
     LIST_REMOVE(m, link);
     free(m);
+    if (s->unacked_bytes < s->service->buffer_bytes)
+        thread_notify_all(s->service->thread, &s->senders);
+    if (LIST_EMPTY(&s->unacked))
+        thread_notify_all(s->service->thread, &s->observers);
 }
 
 static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now_ns)
@@ -127,6 +144,7 @@ static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now
     if (!s->error)
         s->error = is_orderly ? RDT_ECLOSED : RDT_ECONN;
     rxqueue_on_closed(&s->rx, now_ns);
+    notify_of_end(s);
 }
 
 static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_t now_ns)
@@ -136,6 +154,7 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     switch (event->kind) {
     case RDT_EV_MESSAGE:
         err = rxqueue_on_message(&s->rx, event, now_ns);
+        thread_notify_one(s->service->thread, &s->receivers);
         break;
     case RDT_EV_OFFER:
         err = rxqueue_on_offer(&s->rx, event);
@@ -145,6 +164,7 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
         break;
     case RDT_EV_CONNECTED:
         s->is_connected = true;
+        thread_notify_all(s->service->thread, &s->observers);
         return 0;
     case RDT_EV_RELEASED:
         on_released(s, event->user, event->status);
@@ -152,19 +172,26 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     case RDT_EV_CLOSED:
         on_closed(s, event->reason, now_ns);
         return 0;
-    case RDT_EV_MOVED:
     case RDT_EV_WRITABLE:
+        thread_notify_all(s->service->thread, &s->senders);
+        return 0;
+    case RDT_EV_MOVED:
     case RDT_EV_SEGMENT:
         return 0;
     }
     return err ? err : rxqueue_admit(&s->rx, now_ns);
 }
 
-/* It needs no timer, because a silent connection runs the loop for its PINGs. */
+/* It needs no timer, because a silent connection runs the loop for its PINGs.  A review is
+ * spread over many steps, so that no message waits for work on all sockets. */
 static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uint64_t now_ns)
 {
-    service->review_ns = now_ns + REVIEW_NS;
-    for (struct rdt_socket *s = LIST_FIRST(&service->sockets); s; s = LIST_NEXT(s, attached)) {
+    if (!service->unreviewed && now_ns >= service->review_ns) {
+        service->review_ns = now_ns + REVIEW_NS;
+        service->unreviewed = LIST_FIRST(&service->sockets);
+    }
+    for (int i = 0; i < REVIEWS_PER_STEP && service->unreviewed; i++) {
+        struct rdt_socket *s = service->unreviewed;
         const bool is_tcp = service_is_tcp(s);
         /* The silence so far would count against the shorter timeout. */
         const bool may_change = is_tcp || rdt_silence_ns(ep, s->conn, now_ns) < RECENT_NS;
@@ -172,6 +199,7 @@ static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uin
         if (is_tcp != s->has_tcp_timeout && may_change &&
             rdt_set_dead(ep, s->conn, is_tcp ? tcp_dead_ns : 0, now_ns) == 0)
             s->has_tcp_timeout = is_tcp;
+        service->unreviewed = LIST_NEXT(s, attached);
     }
 }
 
@@ -193,11 +221,21 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
             rdt_release(ep, event.bytes, now_ns);
         if (err)
             service_abort(s, err);
-        rdt_thread_notify(service->thread);
     }
-    if (service->adapts_timeouts && now_ns >= service->review_ns)
+    if (service->adapts_timeouts)
         adapt_timeouts(service, ep, now_ns);
+    service->network_error = loop_network_error(thread_driver(service->thread));
     return RDT_FOREVER;
+}
+
+static void on_failure(void *ctx, int error)
+{
+    struct service *service = ctx;
+
+    (void)error; /* each thread's next wait reports it */
+    thread_notify_all(service->thread, &service->acceptors);
+    for (struct rdt_socket *s = LIST_FIRST(&service->sockets); s; s = LIST_NEXT(s, attached))
+        notify_of_end(s);
 }
 
 /* ---------- open and close ---------- */
@@ -211,6 +249,7 @@ static int start(struct service *service, const struct rdt_socket_config *config
                                              .endpoint = &endpoint,
                                              .driver = &driver,
                                              .step = step,
+                                             .on_failure = on_failure,
                                              .ctx = service,
                                              .why = config->why,
                                              .why_cap = config->why_cap};
@@ -224,7 +263,7 @@ static int start(struct service *service, const struct rdt_socket_config *config
     endpoint.listen = bind != NULL;
     endpoint.send_fifo = true;
     service->adapts_timeouts = service->mode.tcp != TCP_MODE_OFF && endpoint.dead_ns == 0;
-    if (service->mode.tcp == TCP_MODE_DIAL)
+    if (!bind)
         driver.icmp_errors = true; /* to tell a closed port from silence */
     if (endpoint.pool_bytes == 0)
         endpoint.pool_bytes = POOL_BYTES_DEFAULT;
@@ -269,8 +308,11 @@ int service_open(struct service **out, const struct rdt_socket_config *config,
 
 void service_unref(struct service *service)
 {
+    const int saved = errno; /* it may belong to the result of a failed dial or close */
+
     if (atomic_fetch_sub(&service->references, 1) > 1)
         return;
     rdt_thread_stop(service->thread, LINGER_NS);
     free(service);
+    errno = saved;
 }

@@ -28,6 +28,10 @@ struct rdt_socket {
     struct rdt_conn conn;
     struct rdt_addr peer;
     struct rxqueue rx;
+    struct waitlist receivers; /* each message notifies one of them */
+    struct waitlist senders;   /* they wait for capacity */
+    struct waitlist
+        observers; /* they wait for the handshake, the last acknowledgement or the end */
     LIST_HEAD(, txmsg) unacked;
     uint64_t unacked_bytes;
     uint64_t sent_count;
@@ -46,12 +50,15 @@ struct service {
     atomic_uint references; /* the listener and the sockets that the program holds */
     TAILQ_HEAD(, rdt_socket) backlog;
     uint32_t backlog_count;
+    struct waitlist acceptors; /* each connection notifies one of them */
     LIST_HEAD(, rdt_socket) sockets;
     struct loop_mode mode;
-    bool adapts_timeouts; /* TCP may be used, and the program has not set dead_ns */
-    uint64_t review_ns;   /* when to adapt them next */
+    bool adapts_timeouts;          /* TCP may be used, and the program has not set dead_ns */
+    uint64_t review_ns;            /* when to adapt them next */
+    struct rdt_socket *unreviewed; /* where the present review continues; NULL: it is complete */
     bool is_listening;
     enum rdt_closed dial_reason; /* of the last failed attempt */
+    int network_error;           /* loop_network_error at the last step */
 };
 
 struct rdt_listener {

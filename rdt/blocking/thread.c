@@ -8,6 +8,8 @@
 #include <rdt/thread.h>
 
 #include "../core/util/sized.h"
+#include "cause.h"
+#include "interrupt.h"
 #include "thread_driver.h"
 
 #include <errno.h>
@@ -19,7 +21,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SECOND_NS = 1000000000 };
+enum { DEFERRED_MAX = 64 }; /* any further waiters are woken with the lock held */
+
+/* An entry of a waitlist, on the stack of the thread that waits. */
+struct waiting {
+    LIST_ENTRY(waiting) link;
+    struct waiter waiter;
+    bool is_listed;
+};
 
 struct rdt_thread {
     struct rdt_thread_config config;
@@ -27,17 +36,19 @@ struct rdt_thread {
     struct rdt_endpoint *ep;
     pthread_t id;
     pthread_mutex_t turnstile;
-    pthread_mutex_t lock;      /* guards the endpoint and the fields from stop_ns on */
-    pthread_mutex_t wait_lock; /* held by a waiter from before it unlocks until it sleeps */
-    pthread_cond_t notified;
-    bool may_free; /* under wait_lock: no other thread will use the driver again */
+    pthread_mutex_t lock;   /* guards the endpoint and the fields from stop_ns on */
+    struct waiter may_free; /* released when no other thread will use the driver again */
     uint64_t stop_ns;
     uint64_t spin_end_ns;
     int failure; /* errno that ended the loop */
     bool is_stopping;
     bool is_sleeping;
     bool was_woken;
-    bool notify_due;
+    bool has_finished;
+    struct waitlist notified;              /* in rdt_thread_wait */
+    struct waitlist stopping;              /* in rdt_thread_stop */
+    struct waiter *deferred[DEFERRED_MAX]; /* to be woken by the next unlock */
+    size_t deferred_count;
 };
 
 uint64_t rdt_thread_now(const struct rdt_thread *t)
@@ -55,37 +66,40 @@ struct rdt_uring *thread_driver(struct rdt_thread *t)
     return t->driver;
 }
 
+bool thread_is_inherited(const struct rdt_thread *t)
+{
+    return loop_is_inherited(t->driver);
+}
+
 /* ---------- locking ---------- */
 
 struct rdt_endpoint *rdt_thread_lock(struct rdt_thread *t)
 {
+    if (thread_is_inherited(t))
+        return t->ep; /* the lock may be held by a thread that does not exist here */
     pthread_mutex_lock(&t->turnstile);
     pthread_mutex_lock(&t->lock);
     pthread_mutex_unlock(&t->turnstile);
     return t->ep;
 }
 
-/* Returns whether the caller must notify the waiters. */
-static bool release(struct rdt_thread *t)
+void rdt_thread_unlock(struct rdt_thread *t)
 {
+    if (thread_is_inherited(t))
+        return;
     const bool wake = t->was_woken && t->is_sleeping;
-    const bool notify = t->notify_due;
+    const size_t count = t->deferred_count;
+    struct waiter *deferred[DEFERRED_MAX];
 
+    for (size_t i = 0; i < count; i++)
+        deferred[i] = t->deferred[i];
+    t->deferred_count = 0;
     t->is_sleeping = t->is_sleeping && !wake;
-    t->notify_due = false;
     pthread_mutex_unlock(&t->lock);
     if (wake)
         rdt_uring_wake(t->driver);
-    return notify;
-}
-
-void rdt_thread_unlock(struct rdt_thread *t)
-{
-    if (!release(t))
-        return;
-    pthread_mutex_lock(&t->wait_lock);
-    pthread_mutex_unlock(&t->wait_lock);
-    pthread_cond_broadcast(&t->notified);
+    for (size_t i = 0; i < count; i++)
+        waiter_wake(deferred[i]);
 }
 
 void rdt_thread_wake(struct rdt_thread *t)
@@ -93,31 +107,85 @@ void rdt_thread_wake(struct rdt_thread *t)
     t->was_woken = true;
 }
 
-void rdt_thread_notify(struct rdt_thread *t)
+void thread_wake_now(struct rdt_thread *t)
 {
-    t->notify_due = true;
+    if (t->is_sleeping)
+        rdt_uring_wake(t->driver);
+    t->is_sleeping = false;
+    t->was_woken = true;
 }
 
-int rdt_thread_wait(struct rdt_thread *t, uint64_t until_ns)
-{
-    const struct timespec until = {(time_t)(until_ns / SECOND_NS), (long)(until_ns % SECOND_NS)};
+/* ---------- waiting ---------- */
 
+void thread_notify_one(struct rdt_thread *t, struct waitlist *list)
+{
+    struct waiting *first = LIST_FIRST(list);
+
+    if (!first)
+        return;
+    LIST_REMOVE(first, link);
+    first->is_listed = false;
+    waiter_release(&first->waiter);
+    if (t->deferred_count < DEFERRED_MAX)
+        t->deferred[t->deferred_count++] = &first->waiter;
+    else
+        waiter_wake(&first->waiter);
+}
+
+void thread_notify_all(struct rdt_thread *t, struct waitlist *list)
+{
+    while (!LIST_EMPTY(list))
+        thread_notify_one(t, list);
+}
+
+void rdt_thread_notify(struct rdt_thread *t)
+{
+    if (!thread_is_inherited(t))
+        thread_notify_all(t, &t->notified);
+}
+
+static int wait_on(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns,
+                   bool is_interruptible)
+{
+    struct waiting self = {.is_listed = true};
+    int err = 0; /* also after a timeout, so that the caller checks its condition once more */
+
+    if (thread_is_inherited(t))
+        return RDT_EFORKED;
     if (t->failure) {
         errno = t->failure;
         return RDT_ESYS;
     }
     if (rdt_thread_now(t) >= until_ns)
         return RDT_ETIMEDOUT;
-    pthread_mutex_lock(&t->wait_lock);
-    if (release(t))
-        pthread_cond_broadcast(&t->notified);
-    if (until_ns / SECOND_NS > INT32_MAX)
-        pthread_cond_wait(&t->notified, &t->wait_lock);
+    LIST_INSERT_HEAD(list, &self, link);
+    rdt_thread_unlock(t);
+    if (is_interruptible)
+        err = interrupt_sleep(&self.waiter, until_ns);
     else
-        pthread_cond_timedwait(&t->notified, &t->wait_lock, &until);
-    pthread_mutex_unlock(&t->wait_lock);
+        waiter_sleep(&self.waiter, until_ns);
     rdt_thread_lock(t);
-    return 0; /* the caller checks its condition before a timeout is reported */
+    if (self.is_listed)
+        LIST_REMOVE(&self, link);
+    else if (err)
+        thread_notify_one(t, list); /* this thread will not act on its notification */
+    return err;
+}
+
+int thread_wait(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns)
+{
+    return wait_on(t, list, until_ns, true);
+}
+
+int thread_wait_uninterrupted(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns)
+{
+    return wait_on(t, list, until_ns, false);
+}
+
+/* Its callers take an error to mean that `step` has stopped, so an interrupt must not cause one. */
+int rdt_thread_wait(struct rdt_thread *t, uint64_t until_ns)
+{
+    return thread_wait_uninterrupted(t, &t->notified, until_ns);
 }
 
 /* ---------- the loop ---------- */
@@ -172,14 +240,13 @@ static void *run(void *arg)
     }
     if (t->failure && t->config.on_failure)
         t->config.on_failure(t->config.ctx, t->failure);
+    t->has_finished = true;
+    thread_notify_all(t, &t->stopping);
     rdt_thread_notify(t);
     rdt_thread_unlock(t);
 
     /* Only the thread that used an io_uring can cancel its receive and so free the port at once. */
-    pthread_mutex_lock(&t->wait_lock);
-    while (!t->may_free)
-        pthread_cond_wait(&t->notified, &t->wait_lock);
-    pthread_mutex_unlock(&t->wait_lock);
+    waiter_sleep(&t->may_free, RDT_FOREVER);
     rdt_uring_free(t->driver);
     return NULL;
 }
@@ -188,8 +255,7 @@ static void *run(void *arg)
 
 static int explain(const struct rdt_thread_config *config, const char *action, int err)
 {
-    snprintf(config->why, config->why_cap, "cannot %s: %s", action,
-             err == RDT_ESYS ? strerror(errno) : rdt_strerror(err));
+    snprintf(config->why, config->why_cap, "cannot %s: %s", action, cause_of_code(err));
     return err;
 }
 
@@ -229,7 +295,7 @@ static int open_endpoint(struct rdt_thread *t)
     return err == RDT_ENOMEM ? explain(&t->config, "open the endpoint", err) : err;
 }
 
-static int spawn(struct rdt_thread *t, struct rdt_thread **out)
+int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg)
 {
     static const int faults[] = {SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS};
     sigset_t blocked;
@@ -240,34 +306,27 @@ static int spawn(struct rdt_thread *t, struct rdt_thread **out)
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
         sigdelset(&blocked, faults[i]);
     pthread_sigmask(SIG_SETMASK, &blocked, &before);
-    pthread_mutex_lock(&t->lock);
-    failure = pthread_create(&t->id, NULL, run, t);
-    if (!failure)
-        *out = t;
-    pthread_mutex_unlock(&t->lock);
+    failure = pthread_create(id, NULL, function, arg);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     errno = failure;
-    return failure ? explain(&t->config, "start a thread", RDT_ESYS) : 0;
+    return failure ? RDT_ESYS : 0;
 }
 
-static void init_locks(struct rdt_thread *t)
+static int spawn(struct rdt_thread *t, struct rdt_thread **out)
 {
-    pthread_condattr_t monotonic;
+    loop_claim(t->driver);
+    pthread_mutex_lock(&t->lock);
+    const int err = thread_spawn(&t->id, run, t);
 
-    pthread_mutex_init(&t->turnstile, NULL);
-    pthread_mutex_init(&t->lock, NULL);
-    pthread_mutex_init(&t->wait_lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&t->notified, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    if (!err)
+        *out = t;
+    pthread_mutex_unlock(&t->lock);
+    return err ? explain(&t->config, "start a thread", err) : 0;
 }
 
 static void destroy(struct rdt_thread *t)
 {
     rdt_free(t->ep);
-    pthread_cond_destroy(&t->notified);
-    pthread_mutex_destroy(&t->wait_lock);
     pthread_mutex_destroy(&t->lock);
     pthread_mutex_destroy(&t->turnstile);
     free(t);
@@ -290,7 +349,8 @@ int thread_start(struct rdt_thread **out, const struct rdt_thread_config *config
     if (!t)
         return explain(&own, "start a thread", RDT_ENOMEM);
     *t = (struct rdt_thread){.config = own, .stop_ns = RDT_FOREVER};
-    init_locks(t);
+    pthread_mutex_init(&t->turnstile, NULL);
+    pthread_mutex_init(&t->lock, NULL);
     err = open_driver(t, mode);
     if (!err)
         err = open_endpoint(t);
@@ -315,15 +375,23 @@ void rdt_thread_stop(struct rdt_thread *t, uint64_t linger_ns)
 {
     if (!t)
         return;
+    if (thread_is_inherited(t)) {
+        rdt_uring_free(t->driver);
+        free(
+            t); /* but not the endpoint, which the fork may have caught in the middle of a change */
+        return;
+    }
     rdt_thread_lock(t);
     t->is_stopping = true;
     t->stop_ns = loop_deadline(rdt_thread_now(t), linger_ns);
     rdt_thread_wake(t);
+    while (!t->has_finished && thread_wait(t, &t->stopping, RDT_FOREVER) == 0)
+        continue;
+    t->stop_ns = 0; /* an interrupt ends the lingering */
+    rdt_thread_wake(t);
     rdt_thread_unlock(t);
-    pthread_mutex_lock(&t->wait_lock);
-    t->may_free = true;
-    pthread_cond_broadcast(&t->notified);
-    pthread_mutex_unlock(&t->wait_lock);
+    waiter_release(&t->may_free);
+    waiter_wake(&t->may_free);
     pthread_join(t->id, NULL);
     destroy(t);
 }

@@ -2,17 +2,42 @@
 #ifndef RDT_BLOCKING_THREAD_DRIVER_H
 #define RDT_BLOCKING_THREAD_DRIVER_H
 
-/* What the blocking interface needs of a thread's driver in order to use TCP. */
+/* What the blocking interface needs of a thread beyond rdt/thread.h. */
 
 #include "../uring/loop.h"
 
+#include <pthread.h>
 #include <rdt/thread.h>
+#include <sys/queue.h>
+
+/* The threads that wait for one condition.  It starts as all zero, and the lock guards it. */
+LIST_HEAD(waitlist, waiting);
+
+/* As pthread_create, with asynchronous signals blocked in the new thread.  RDT_ESYS. */
+int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg);
 
 /* As rdt_thread_start. */
 int thread_start(struct rdt_thread **out, const struct rdt_thread_config *config,
                  struct loop_mode mode);
 
-/* For rdt_uring_allow_tcp and rdt_uring_path only, with the lock held. */
+/* Whether a fork has left the thread behind in the parent.  Nothing under the lock is valid then.
+ */
+bool thread_is_inherited(const struct rdt_thread *t);
+
+/* ---------- with the lock held ---------- */
+
+/* Outside `step`, it is for rdt_uring_allow_tcp and rdt_uring_path only. */
 struct rdt_uring *thread_driver(struct rdt_thread *t);
+
+/* As rdt_thread_wake, but the unlock that follows does not use `t` once another thread can run. */
+void thread_wake_now(struct rdt_thread *t);
+
+/* As rdt_thread_wait, but on one list, which on_failure must notify too.  The first one also
+ * returns RDT_EINTR. */
+int thread_wait(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns);
+int thread_wait_uninterrupted(struct rdt_thread *t, struct waitlist *list, uint64_t until_ns);
+
+void thread_notify_one(struct rdt_thread *t, struct waitlist *list);
+void thread_notify_all(struct rdt_thread *t, struct waitlist *list);
 
 #endif

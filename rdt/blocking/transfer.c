@@ -1,9 +1,33 @@
 /* SPDX-License-Identifier: MIT */
 /* The calls of rdt/socket.h on a connected socket.  They copy messages outside the lock. */
+#include "cause.h"
 #include "service.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+
+static bool is_inherited(const struct rdt_socket *s)
+{
+    return thread_is_inherited(s->service->thread);
+}
+
+/* Records the cause of `err`, if any, and returns `err`.  The lock must be held. */
+static int explain(const struct rdt_socket *s, int err)
+{
+    const bool is_about_end = err == s->error || err == RDT_ABORTED || err == RDT_ECONN;
+    const char *loss = err == RDT_ABORTED ? "messages were not acknowledged: " : "";
+
+    if (!err || !s->error || !is_about_end)
+        return cause_from_code(err);
+    if (s->error == RDT_ELIMIT)
+        return cause_record(err,
+                            "%sthe peer sent a message longer than message_max, %" PRIu64 " bytes",
+                            loss, s->rx.message_max);
+    if (s->error == RDT_ENOMEM)
+        return cause_record(err, "%sout of memory for a message", loss);
+    return cause_record(err, "%s%s", loss, cause_of_end(s->reason));
+}
 
 static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg *m)
 {
@@ -33,22 +57,26 @@ int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_
     struct txmsg *m;
     int err;
 
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     if (len > RDT_MESSAGE_MAX)
-        return RDT_EMSGSIZE;
+        return cause_record(RDT_EMSGSIZE, "the message has %zu bytes; the maximum is %" PRIu64, len,
+                            (uint64_t)RDT_MESSAGE_MAX);
     if (len > 0 && !bytes)
-        return RDT_EINVAL;
+        return cause_record(RDT_EINVAL, "bytes is NULL, but len is %zu", len);
     m = malloc(sizeof *m + len);
     if (!m)
-        return RDT_ENOMEM;
+        return cause_from_code(RDT_ENOMEM);
     m->len = len;
     if (len > 0)
         memcpy(m->bytes, bytes, len);
     ep = rdt_thread_lock(t);
     while ((err = try_send(s, ep, m)) == RDT_EAGAIN) {
-        err = rdt_thread_wait(t, until_ns);
+        err = thread_wait(t, &s->senders, until_ns);
         if (err)
             break;
     }
+    explain(s, err);
     rdt_thread_unlock(t);
     if (err)
         free(m);
@@ -76,17 +104,23 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
     struct rxmsg *m = NULL;
     int err = 0;
 
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     if (cap > 0 && !buf)
-        return RDT_EINVAL;
+        return cause_record(RDT_EINVAL, "buf is NULL, but cap is %zu", cap);
     rdt_thread_lock(t);
     while (!err && TAILQ_EMPTY(&s->rx.ready))
-        err = s->error ? s->error : rdt_thread_wait(t, until_ns);
+        err = s->error ? s->error : thread_wait(t, &s->receivers, until_ns);
+    explain(s, err);
     if (!err) {
         *len = TAILQ_FIRST(&s->rx.ready)->len;
-        if (*len <= cap)
+        if (*len <= cap) {
             m = take_message(s);
-        else
-            err = RDT_EMSGSIZE;
+        } else {
+            err = cause_record(RDT_EMSGSIZE, "the message has %zu bytes, but the buffer holds %zu",
+                               *len, cap);
+            thread_notify_one(t, &s->receivers); /* the next one may have a larger buffer */
+        }
     }
     rdt_thread_unlock(t);
     if (m && cap > 0)
@@ -100,17 +134,22 @@ int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns)
     const uint64_t until_ns = service_deadline(s->service, timeout_ns);
     int err = 0;
 
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     rdt_thread_lock(s->service->thread);
     while (!err && !LIST_EMPTY(&s->unacked))
-        err = rdt_thread_wait(s->service->thread, until_ns);
+        err = thread_wait(s->service->thread, &s->observers, until_ns);
     if (s->has_undelivered)
         err = RDT_ABORTED;
+    explain(s, err);
     rdt_thread_unlock(s->service->thread);
     return err;
 }
 
 void rdt_socket_abort(struct rdt_socket *s)
 {
+    if (is_inherited(s))
+        return;
     rdt_thread_lock(s->service->thread);
     service_abort(s, RDT_ECLOSED);
     rdt_thread_unlock(s->service->thread);
@@ -126,12 +165,17 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
     if (!s)
         return 0;
     service = s->service;
+    if (is_inherited(s)) {
+        free(s); /* but not its queues, which the fork may have caught in the middle of a change */
+        service_unref(service);
+        return cause_from_code(RDT_EFORKED);
+    }
     until_ns = service_deadline(service, timeout_ns);
     err = rdt_socket_flush(s, timeout_ns);
     ep = rdt_thread_lock(service->thread);
     if (!err && rdt_shutdown(ep, s->conn, rdt_thread_now(service->thread)) == 0) {
         rdt_thread_wake(service->thread);
-        while (!s->has_ended && rdt_thread_wait(service->thread, until_ns) == 0)
+        while (!s->has_ended && thread_wait(service->thread, &s->observers, until_ns) == 0)
             continue;
     }
     service_detach(s);
@@ -147,6 +191,8 @@ void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out)
 
 bool rdt_socket_is_tcp(struct rdt_socket *s)
 {
+    if (is_inherited(s))
+        return false;
     rdt_thread_lock(s->service->thread);
     const bool is_tcp = service_is_tcp(s);
 
@@ -156,16 +202,19 @@ bool rdt_socket_is_tcp(struct rdt_socket *s)
 
 int rdt_socket_remote(struct rdt_socket *s, struct rdt_addr *out)
 {
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     struct rdt_addr peer;
     const int err = rdt_peer(rdt_thread_lock(s->service->thread), s->conn, &peer);
 
     if (!err)
         peer = service_path(s->service, &peer).remote;
+    explain(s, err);
     rdt_thread_unlock(s->service->thread);
     if (err)
         return err;
     if (rdt_addr_is_stream(&peer))
-        return RDT_EAGAIN;
+        return cause_record(RDT_EAGAIN, "the peer's TCP stream has broken");
     *out = peer;
     return 0;
 }
@@ -175,7 +224,7 @@ bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason)
     bool has_ended;
 
     rdt_thread_lock(s->service->thread);
-    has_ended = s->error != 0;
+    has_ended = s->error != 0 || is_inherited(s);
     if (has_ended && reason)
         *reason = s->reason;
     rdt_thread_unlock(s->service->thread);
@@ -184,8 +233,11 @@ bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason)
 
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out)
 {
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
     const int err = rdt_conn_stats(rdt_thread_lock(s->service->thread), s->conn, out);
 
+    explain(s, err);
     rdt_thread_unlock(s->service->thread);
     return err;
 }

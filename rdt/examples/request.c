@@ -21,10 +21,10 @@ int main(int argc, char **argv)
         err = rdt_socket_send(s, argv[2], strlen(argv[2]), timeout_ns);
     if (!err)
         err = rdt_socket_receive(s, reply, sizeof reply, &len, timeout_ns);
-    rdt_socket_close(s, timeout_ns);
     if (err)
-        fprintf(stderr, "%s: %s\n", argv[1], rdt_strerror(err));
+        fprintf(stderr, "%s\n", rdt_last_error());
     else
         printf("%.*s\n", (int)len, reply);
+    rdt_socket_close(s, timeout_ns);
     return err != 0;
 }

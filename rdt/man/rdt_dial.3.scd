@@ -21,6 +21,7 @@ void rdt_listener_address(const struct rdt_listener *l,
         struct rdt_addr *out);
 bool rdt_listener_next_rejection(struct rdt_listener *l,
         struct rdt_rejection *out);
+void rdt_listener_abort(struct rdt_listener *l);
 void rdt_listener_close(struct rdt_listener *l);
 int rdt_socket_send(struct rdt_socket *s, const void *bytes,
         size_t len, uint64_t timeout_ns);
@@ -33,6 +34,7 @@ void rdt_socket_peer(const struct rdt_socket *s,
         struct rdt_addr *out);
 bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+const char *rdt_last_error(void);
 ```
 
 # DESCRIPTION
@@ -45,6 +47,8 @@ of the structure; its _why_ may point to _why_cap_ bytes for an error message.
 
 *rdt_listen*() binds to "HOST:PORT" or ":PORT", and *rdt_listener_address*()
 gives the result. *rdt_accept*() takes the next connection.
+*rdt_listener_abort*() refuses further peers and ends every *rdt_accept*(); the
+listener must still be closed.
 *rdt_listener_close*() leaves accepted sockets open. *rdt_dial*() tries the
 host's addresses in turn.
 
@@ -67,11 +71,21 @@ peer's address, the counters, and whether and why the connection has ended.
 
 # ERRORS
 
+*rdt_last_error*() describes the cause of the calling thread's last failure. The
+text is valid until that thread's next failure or its end.
+
+*RDT_EINTR*
+	Another thread ended the wait; see *rdt_interrupt_open*(3).
+
+*RDT_EFORKED*
+	The object was inherited by *fork*(2). Closing it does not affect the parent.
+
 *RDT_ETIMEDOUT*
 	The timeout passed.
 
 *RDT_ECLOSED*, *RDT_ECONN*
-	Either side closed the connection, or it was lost.
+	Either side closed the connection, or it was lost. From *rdt_accept*(), the
+	listener was aborted.
 
 *RDT_ABORTED*
 	The connection ended with unacknowledged messages.

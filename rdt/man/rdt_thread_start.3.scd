@@ -38,14 +38,17 @@ iteration, *rdt_thread_wait*() waits as on a condition variable, and
 *rdt_thread_local*() give the time and the bound address.
 
 *rdt_thread_stop*() waits up to _linger_ns_ for connections to finish closing,
-then frees everything. Call it without the lock. The thread does not exist in
-the child of a fork.
+then frees everything. Call it without the lock. *rdt_interrupt_raise*(3) ends
+that wait.
+
+The thread does not exist in the child of a fork. There, the endpoint must not be
+used, and *rdt_thread_stop*() only closes the child's descriptors.
 
 # RETURN VALUE
 
 *rdt_thread_start*() returns 0, *RDT_EINVAL*, *RDT_ENOMEM* or *RDT_ESYS*.
-*rdt_thread_wait*() returns 0, possibly spuriously, *RDT_ETIMEDOUT*, or
-*RDT_ESYS* after a socket failure.
+*rdt_thread_wait*() returns 0, possibly spuriously, *RDT_ETIMEDOUT*,
+*RDT_EFORKED* in the child of a fork, or *RDT_ESYS* after a socket failure.
 
 # SEE ALSO
 

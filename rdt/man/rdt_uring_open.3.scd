@@ -96,6 +96,10 @@ Pass the results of *rdt_uring_next_narrow*() to
 A failed system call gives *RDT_ESYS* and sets errno. Opening may also give
 *RDT_EINVAL* or *RDT_ENOMEM*, explained in _why_.
 
+In the child of a fork, calls on an inherited driver return *RDT_EFORKED* or do
+nothing, unless it uses epoll and has never run. Freeing it there does not affect
+the parent.
+
 *rdt_uring_close*() returns 0 if everything was acknowledged, *RDT_ABORTED* if
 not, or *RDT_ETIMEDOUT* after aborting the connection. On *RDT_EAGAIN*, take the
 pending segment events and call it again.

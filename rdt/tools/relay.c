@@ -79,17 +79,13 @@ static void *send_input(void *arg)
     return NULL;
 }
 
-static const char *describe_end(struct rdt_socket *socket, int err)
+static const char *describe_end(int err)
 {
-    enum rdt_closed reason;
-
     if (err == RDT_ECLOSED)
         return "the peer closed the connection early";
     if (err == RDT_ELIMIT)
         return "the peer sent a message of more than 65536 bytes";
-    if (err != RDT_ECONN || !rdt_socket_ended(socket, &reason))
-        return rdt_strerror(err);
-    return reason == RDT_CLOSED_DEAD ? "the peer stopped responding" : rdt_closed_name(reason);
+    return rdt_last_error();
 }
 
 static size_t receive(struct relay *r, uint8_t *buf)
@@ -108,7 +104,7 @@ static size_t receive(struct relay *r, uint8_t *buf)
     if (r->input_errno)
         fail(r, "cannot read standard input", strerror(r->input_errno));
     if (err)
-        fail(r, "transfer incomplete", describe_end(r->socket, err));
+        fail(r, "transfer incomplete", describe_end(err));
     return len;
 }
 

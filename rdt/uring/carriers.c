@@ -145,6 +145,7 @@ bool carriers_next_unreachable(struct carriers *c, struct rdt_arrival *out)
         }
         c->errors_taken++;
         c->receiver->paused = false; /* what ended the receive is gone */
+        c->has_met_closed_port = c->has_met_closed_port || kind == UDP_ERROR_PORT;
         if (kind == UDP_ERROR_PORT && (!c->tcp || tcp_on_unreachable(c->tcp, &error.from))) {
             sharing_report_unreachable(&c->sharing, &error);
             *out = error;

@@ -28,6 +28,7 @@ struct carriers {
     struct open_train record; /* what is left of the latest batch from a stream or a parcel */
     size_t taken;             /* bytes given out since the last wait */
     uint32_t errors_taken;    /* since the last wait */
+    bool has_met_closed_port;
     uint8_t quoted[CARRIERS_QUOTED_MAX]; /* the start of the datagram that an ICMP error is about */
 };
 

@@ -9,12 +9,14 @@
 
 #include "../core/util/sized.h"
 #include "carriers.h"
+#include "generation.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
 #include <rdt/link.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -41,6 +43,7 @@ enum {
 };
 
 struct rdt_uring {
+    atomic_uint generation; /* 0 until a process has claimed the driver */
     struct port *port;
     struct udp_socket socket;
     struct sender sender;
@@ -66,6 +69,17 @@ struct rdt_uring {
 };
 
 /* ---------- open and free ---------- */
+
+void loop_claim(struct rdt_uring *u)
+{
+    if (atomic_load_explicit(&u->generation, memory_order_relaxed) == 0)
+        atomic_store(&u->generation, generation_current());
+}
+
+bool loop_is_inherited(const struct rdt_uring *u)
+{
+    return generation_is_past(atomic_load_explicit(&u->generation, memory_order_relaxed));
+}
 
 static uint32_t or_default(uint32_t value, uint32_t fallback)
 {
@@ -131,6 +145,10 @@ static int open_port(struct rdt_uring *u, enum rdt_uring_backend backend, uint32
     u->backend = backend;
     if (backend == RDT_BACKEND_AUTO)
         u->backend = u->refused ? RDT_BACKEND_EPOLL : RDT_BACKEND_IO_URING;
+    /* A ring refers to this process's memory.  On epoll, a daemon may fork before its first wait.
+     */
+    if (u->backend == RDT_BACKEND_IO_URING)
+        loop_claim(u);
     u->sender.port = u->port;
     u->receiver.port = u->port;
     return 0;
@@ -244,10 +262,15 @@ void rdt_uring_free(struct rdt_uring *u)
 {
     if (!u)
         return;
-    if (u->port) {
+    if (loop_is_inherited(u)) {
+        u->link = NULL; /* a thread of the parent may have been changing it */
+        if (u->carriers.tcp)
+            tcp_forget_streams(u->carriers.tcp);
+    } else if (u->port) {
         leave(u);
-        port_close(u->port);
     }
+    if (u->port)
+        port_close(u->port);
     carriers_close(&u->carriers);
     if (u->wake_fd >= 0)
         close(u->wake_fd);
@@ -308,12 +331,19 @@ void rdt_uring_stats(const struct rdt_uring *u, struct rdt_uring_stats *out)
     memcpy(out, &now, out->size < sizeof now ? out->size : sizeof now);
 }
 
+int loop_network_error(const struct rdt_uring *u)
+{
+    return u->carriers.has_met_closed_port ? ECONNREFUSED : u->sender.stats.last_error;
+}
+
 void rdt_uring_wake(struct rdt_uring *u)
 {
     const int saved = errno; /* a signal handler must not change it */
     const uint64_t one = 1;
     ssize_t n;
 
+    if (loop_is_inherited(u))
+        return;
     do
         n = write(u->wake_fd, &one, sizeof one);
     while (n < 0 && errno == EINTR);
@@ -326,6 +356,8 @@ int rdt_uring_watch(struct rdt_uring *u, int fd)
         (u->carriers.tcp ? 1u : 0u) + (u->carriers.sharing.fd >= 0 ? 1u : 0u);
     int err;
 
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
     if (u->watch_count == PROGRAM_WATCHES_MAX + own_count)
         return RDT_ELIMIT;
     err = port_watch(u->port, fd);
@@ -339,6 +371,8 @@ int rdt_uring_watch(struct rdt_uring *u, int fd)
 
 int rdt_uring_allow_tcp(struct rdt_uring *u, const struct rdt_addr *peer)
 {
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
     return u->carriers.tcp ? tcp_allow(u->carriers.tcp, peer, rdt_uring_now(u)) : RDT_EINVAL;
 }
 
@@ -353,21 +387,29 @@ void rdt_uring_path(const struct rdt_uring *u, const struct rdt_addr *peer, stru
 
 void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap)
 {
+    if (loop_is_inherited(u))
+        return NULL;
     return carriers_train_buffer(&u->carriers, cap);
 }
 
 void rdt_uring_send_train(struct rdt_uring *u, const struct rdt_train *train)
 {
+    if (loop_is_inherited(u))
+        return;
     carriers_send_train(&u->carriers, train);
 }
 
 bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer, uint32_t *datagram_bytes)
 {
+    if (loop_is_inherited(u))
+        return false;
     return carriers_next_narrow(&u->carriers, peer, datagram_bytes);
 }
 
 bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out)
 {
+    if (loop_is_inherited(u))
+        return false;
     return carriers_next_unreachable(&u->carriers, out);
 }
 
@@ -388,6 +430,8 @@ bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
 {
     uint64_t now;
 
+    if (loop_is_inherited(u))
+        return false;
     if (!u->link)
         return next_from_socket(u, out);
     now = rdt_uring_now(u);
@@ -398,6 +442,8 @@ bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out)
 
 bool rdt_uring_next_train(struct rdt_uring *u, struct rdt_arrival *out, size_t *segment_len)
 {
+    if (loop_is_inherited(u))
+        return false;
     if (u->link) {
         if (!rdt_uring_next_arrival(u, out))
             return false;
@@ -545,6 +591,9 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
     uint64_t now;
     int err = 0;
 
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
+    loop_claim(u);
     until_ns = until_link(u, until_ns);
     receiver_release(&u->receiver);
     if (u->receiver.paused)
@@ -739,6 +788,8 @@ static int tick(struct rdt_uring *u, struct rdt_endpoint *ep)
 
 int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns, bool sleep)
 {
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
     assert(!rdt_has_segments(ep));
     if (sleep && until_ns > 0)
         return iterate(u, ep, until_ns);
@@ -754,6 +805,8 @@ static bool is_readable(int fd)
 
 bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns)
 {
+    if (loop_is_inherited(u))
+        return true;
     return u->is_due || now_ns >= until_link(u, u->due_ns) || carriers_has_input(&u->carriers) ||
            !u->receiver.armed || port_has_work(u->port) ||
            (u->carriers.tcp && is_readable(tcp_fd(u->carriers.tcp))) ||
@@ -766,6 +819,8 @@ int rdt_uring_close(struct rdt_uring *u, struct rdt_endpoint *ep, struct rdt_con
     const uint64_t until_ns = loop_deadline(rdt_uring_now(u), timeout_ns);
     int status;
 
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
     rdt_shutdown(ep, conn, rdt_uring_now(u)); /* it may be closing already */
     while ((status = rdt_close_status(ep, conn)) == RDT_EAGAIN && !rdt_has_segments(ep)) {
         const bool is_late = rdt_uring_now(u) >= until_ns;
@@ -789,6 +844,8 @@ int rdt_uring_fd(const struct rdt_uring *u)
 
 int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
 {
+    if (loop_is_inherited(u))
+        return 0; /* the turn that follows reports it */
     const uint64_t now = rdt_uring_now(u);
     const uint64_t deadline = until_link(u, rdt_deadline(ep));
     uint64_t ms;

@@ -21,6 +21,13 @@ struct loop_mode {
 /* rdt_uring_open in any mode. */
 int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, struct loop_mode mode);
 
+/* Ties the driver to this process, so that it fails in the child of a later fork. */
+void loop_claim(struct rdt_uring *u);
+bool loop_is_inherited(const struct rdt_uring *u);
+
+/* ECONNREFUSED if a datagram has met a closed port, or else the errno of the last failed send. */
+int loop_network_error(const struct rdt_uring *u);
+
 /* Runs timers and sends.  Lowers *until_ns to the end of the wait.  If segments are pending
  * afterwards, the iteration is over: neither wait nor receive.  RDT_ESYS. */
 int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);

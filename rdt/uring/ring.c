@@ -10,6 +10,7 @@
  * and the receive is always pending.  Since Linux 6.15 a flag turns that off.  Without the flag, a
  * quiet ring sleeps in ppoll, which costs two more system calls, so a busy ring does not.
  */
+#include "generation.h"
 #include "port.h"
 
 #include <assert.h>
@@ -56,6 +57,7 @@ struct watch {
 struct ring {
     struct port port;
     struct io_uring io;
+    unsigned generation;
     bool io_is_open;
     bool disabled;                     /* until the thread that will use it comes along */
     struct io_uring_buf_ring *buffers; /* those the kernel may fill */
@@ -444,7 +446,8 @@ static void ring_close(struct port *p)
     struct ring *r = ring_of(p);
 
     if (r->io_is_open) {
-        end_receive(r);
+        if (!generation_is_past(r->generation)) /* a child shares the queues with its parent */
+            end_receive(r);
         io_uring_queue_exit(&r->io);
     }
     if (r->buffers)
@@ -476,6 +479,7 @@ int ring_open(struct port **out, const struct port_config *config)
         return -ENOMEM;
     r->socket_fd = config->socket_fd;
     r->wake_fd = config->wake_fd;
+    r->generation = generation_current();
     r->disabled = true;
     r->receive_shape.msg_namelen = PORT_NAME_MAX;
     r->receive_shape.msg_controllen = PORT_CONTROL_MAX;

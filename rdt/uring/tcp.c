@@ -95,6 +95,12 @@ void tcp_close(struct tcp *t)
     free(t);
 }
 
+void tcp_forget_streams(struct tcp *t)
+{
+    t->fallback_count = 0;
+    t->acceptor.slots_end = 0;
+}
+
 int tcp_fd(const struct tcp *t)
 {
     return t->epoll_fd;

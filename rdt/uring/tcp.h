@@ -24,6 +24,10 @@ struct tcp;
 int tcp_open(struct tcp **out, struct udp_socket *udp, bool listen);
 void tcp_close(struct tcp *t);
 
+/* Call it before tcp_close in the child of a fork.  Closing a stream there would remove it from the
+ * epoll set that the parent still uses. */
+void tcp_forget_streams(struct tcp *t);
+
 /* It is readable when tcp_next has work after the next wait. */
 int tcp_fd(const struct tcp *t);
 

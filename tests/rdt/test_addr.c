@@ -150,10 +150,10 @@ END_TEST
 
 START_TEST(error__every_code_has_a_text)
 {
-    for (int err = RDT_ERESOLVE; err <= RDT_OK; err++)
+    for (int err = RDT_EINTR; err <= RDT_OK; err++)
         ck_assert_str_ne(rdt_strerror(err), "unknown error");
     ck_assert_str_eq(rdt_strerror(1), "unknown error");
-    ck_assert_str_eq(rdt_strerror(RDT_ERESOLVE - 1), "unknown error");
+    ck_assert_str_eq(rdt_strerror(RDT_EINTR - 1), "unknown error");
     for (int reason = RDT_CLOSED_LOCAL; reason <= RDT_CLOSED_VERSION; reason++)
         ck_assert_str_ne(rdt_closed_name((enum rdt_closed)reason), "unknown");
     ck_assert_str_eq(rdt_closed_name(RDT_CLOSED_DEAD), "dead");

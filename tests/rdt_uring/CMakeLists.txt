@@ -20,12 +20,13 @@ endforeach()
 set(sources_pair peers.c)
 set(sources_exit peers.c)
 set(sources_open filter.c)
-foreach(name driver sleep open pair segments crowd shared incast socket embedded exit)
+foreach(name driver sleep open pair segments crowd shared incast socket server embedded exit)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c backend.c ${sources_${name}}
     LIBS rdt::rdt LABELS e2e threads ${labels_${name}} TIMEOUT 120)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
   with_epoll(test_uring_${name} 120)
 endforeach()
+target_link_options(test_uring_server PRIVATE LINKER:--wrap=getaddrinfo)
 
 # T26 under the other algorithms; what else they owe is shown in tests/rdt.
 foreach(cc fixed bbr cubic lan)
@@ -64,6 +65,18 @@ endforeach()
 get_target_property(rdt_driver_sources rdt_uring_objects SOURCES)
 if("uring/ring_absent.c" IN_LIST rdt_driver_sources)
   gradwire_test(NAME test_uring_ring_absent SOURCES test_ring_absent.c LIBS rdt::rdt LABELS e2e)
+else()
+  # Once more as on a kernel without IORING_ENTER_NO_IOWAIT, where the driver sleeps differently.
+  foreach(name driver sleep server)
+    set(test test_uring_${name}_older_kernel)
+    gradwire_test(NAME ${test} SOURCES test_${name}.c backend.c older_kernel.c
+      LIBS rdt::rdt LABELS e2e threads ${labels_${name}} TIMEOUT 120)
+    target_compile_definitions(${test} PRIVATE _GNU_SOURCE)
+    target_include_directories(${test} SYSTEM PRIVATE ${URING_INCLUDE_DIRS})
+    target_link_options(${test} PRIVATE LINKER:--wrap=io_uring_queue_init_params)
+  endforeach()
+  target_link_options(test_uring_server_older_kernel PRIVATE LINKER:--wrap=getaddrinfo)
+  set_property(TEST test_uring_sleep_older_kernel APPEND PROPERTY LABELS long)
 endif()
 
 # Runs a program as a container would.

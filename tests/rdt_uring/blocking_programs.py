@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""blocking_programs.py BUILD: rdt-cat and the libuv example as real processes on loopback."""
+"""blocking_programs.py BUILD: rdt-cat and the example servers as real processes on loopback."""
 import os
 import pathlib
 import random
@@ -101,6 +101,18 @@ class Programs(unittest.TestCase):
                 self.assertEqual(client.stdout.read().decode(), text + "\n")
                 self.ends(client)
                 self.assertEqual(server.stderr.readline(), b"connection closed; messages: 1\n")
+
+    def test_threaded_example_serves_two_clients_and_stops(self):
+        server, address = self.listen(BUILD / "bin-examples/threaded_echo", "127.0.0.1:0")
+        staying = self.start(*CAT, address, stdin=PIPE)
+        os.write(staying.stdin.fileno(), b"first\n")
+        self.assertEqual(staying.stdout.readline(), b"first\n")
+        client = self.start(BUILD / "bin-examples/request", address, "second")
+        self.assertEqual(client.stdout.read(), b"second\n")
+        self.assertEqual(server.stderr.readline(), b"connection closed by the peer\n")
+        server.terminate()
+        self.ends(server, 0, "interrupted by another thread")
+        self.ends(staying, 1, "closed the connection")
 
 
 unittest.main()

@@ -37,6 +37,10 @@ const char *rdt_strerror(int err)
         return "connection closed";
     case RDT_ERESOLVE:
         return "cannot resolve the host name";
+    case RDT_EFORKED:
+        return "the handle belongs to the parent process; open a new one after fork";
+    case RDT_EINTR:
+        return "interrupted by another thread";
     default:
         return "unknown error";
     }

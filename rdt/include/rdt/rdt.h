@@ -69,7 +69,9 @@ enum rdt_err {
                        enough of it (deadline_ns, loss_budget) */
     RDT_ETIMEDOUT = -12, /* a call that waits ran out of time */
     RDT_ECLOSED = -13,   /* the connection was closed by either side (rdt/socket.h) */
-    RDT_ERESOLVE = -14   /* a host name could not be resolved */
+    RDT_ERESOLVE = -14,  /* a host name could not be resolved */
+    RDT_EFORKED = -15,   /* the handle was inherited by fork */
+    RDT_EINTR = -16      /* rdt_interrupt_raise has ended the wait (rdt/socket.h) */
 };
 
 RDT_API const char *rdt_strerror(int err);

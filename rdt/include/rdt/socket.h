@@ -8,7 +8,11 @@
  *
  * Any thread may make any call, but the two close functions free their object and must be its last
  * call.  Timeouts are durations: 0 does not wait and RDT_FOREVER has no limit.  Signals do not
- * interrupt a call.  Every call that waits may return RDT_ETIMEDOUT or RDT_ESYS.
+ * interrupt a call.  Every call that waits may return RDT_ETIMEDOUT or RDT_ESYS, and RDT_EINTR in a
+ * thread that has attached an interrupt.  A message wakes one thread that receives on its socket.
+ *
+ * In the child of a fork, calls on an inherited object return RDT_EFORKED or do nothing.  Closing
+ * it does not affect the parent, and the child may listen and dial anew.
  */
 
 #include <rdt/uring.h>
@@ -32,6 +36,10 @@ struct rdt_socket_config {
     const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
 };
 
+/* Describes why the calling thread's last failed call of the blocking interface failed.  The text
+ * is empty before the first failure, and valid until the next one or the end of the thread. */
+RDT_API const char *rdt_last_error(void);
+
 /* `address` is "HOST:PORT", "[IPV6]:PORT" or ":PORT" for all interfaces; port 0 picks a free one.
  * RDT_EINVAL, RDT_ERESOLVE, RDT_ENOMEM, RDT_ESYS. */
 RDT_API int rdt_listen(struct rdt_listener **out, const char *address,
@@ -41,6 +49,10 @@ RDT_API int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t
 
 /* As rdt_next_rejection.  Does not wait. */
 RDT_API bool rdt_listener_next_rejection(struct rdt_listener *l, struct rdt_rejection *out);
+
+/* Refuses further peers, and makes rdt_accept return RDT_ECLOSED, also where it waits already.
+ * Accepted sockets stay open, and the listener must still be closed. */
+RDT_API void rdt_listener_abort(struct rdt_listener *l);
 
 /* Sockets that were accepted stay open. */
 RDT_API void rdt_listener_close(struct rdt_listener *l);
@@ -80,6 +92,26 @@ RDT_API bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
 
 /* RDT_ECONN after the connection has ended. */
 RDT_API int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+
+/*
+ * An interrupt ends the waits of the threads that have attached it.  Unlike an abort, it leaves
+ * connections open, and it reaches a dial or a close, whose socket no other thread may use.
+ */
+struct rdt_interrupt; /* opaque */
+
+/* RDT_ENOMEM. */
+RDT_API int rdt_interrupt_open(struct rdt_interrupt **out);
+
+/* Replaces the calling thread's interrupt; NULL detaches it.  Threads may share one.  RDT_EFORKED.
+ */
+RDT_API int rdt_interrupt_attach(struct rdt_interrupt *i);
+
+/* From now on, those threads' calls return RDT_EINTR instead of waiting.  A close still frees its
+ * object, and neither it nor rdt_thread_stop lingers.  This is not safe in a signal handler. */
+RDT_API void rdt_interrupt_raise(struct rdt_interrupt *i);
+
+/* All other threads must have detached it or ended. */
+RDT_API void rdt_interrupt_free(struct rdt_interrupt *i);
 
 #ifdef __cplusplus
 }

@@ -16,7 +16,9 @@
  *         err = rdt_thread_wait(t, until_ns);
  *     rdt_thread_unlock(t);
  *
- * The thread blocks asynchronous signals.  It does not exist in the child of a fork.
+ * The thread blocks asynchronous signals.  It does not exist in the child of a fork.  There,
+ * rdt_thread_wait returns RDT_EFORKED, the endpoint must not be used, and rdt_thread_stop only
+ * closes the child's descriptors.
  */
 
 #include <rdt/uring.h>
@@ -48,7 +50,8 @@ struct rdt_thread_config {
 RDT_API int rdt_thread_start(struct rdt_thread **out, const struct rdt_thread_config *config);
 
 /* Keeps running until all connections have finished closing, for at most linger_ns, then joins the
- * thread and frees everything.  Call it without the lock, when no other call is in progress. */
+ * thread and frees everything.  Call it without the lock, when no other call is in progress.
+ * rdt_interrupt_raise (rdt/socket.h) ends the lingering. */
 RDT_API void rdt_thread_stop(struct rdt_thread *t, uint64_t linger_ns);
 
 /* These two need no lock: CLOCK_MONOTONIC in nanoseconds, and the bound address.  Read the time for

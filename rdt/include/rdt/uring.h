@@ -13,6 +13,10 @@
  * seccomp profile of a container, no lockable memory - the same driver runs on epoll, sendmsg and
  * recvmmsg, with UDP_SEGMENT and UDP_GRO all the same.  Nothing else changes for the program; the
  * statistics say which it is.  A build without liburing refuses io_uring with ENOPKG.
+ *
+ * In the child of a fork, calls on an inherited driver return RDT_EFORKED or do nothing, and
+ * rdt_uring_free does not affect the parent.  Only a driver on epoll that has never run can move to
+ * the child.
  */
 
 #include <rdt/rdt.h>

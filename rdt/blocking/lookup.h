@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef RDT_BLOCKING_LOOKUP_H
+#define RDT_BLOCKING_LOOKUP_H
+
+/* A host name lookup that the calling thread's interrupt can end. */
+
+#include <rdt/rdt.h>
+
+enum { LOOKUP_ADDRESSES_MAX = 8 };
+
+/* As rdt_resolve.  It may also return RDT_EINTR, RDT_ENOMEM or RDT_ESYS. */
+int lookup_addresses(struct rdt_addr out[LOOKUP_ADDRESSES_MAX], const char *text, char *why,
+                     size_t why_cap);
+
+#endif

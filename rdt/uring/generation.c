@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: MIT */
+#include "generation.h"
+
+#include <pthread.h>
+
+static unsigned current = 1; /* changes only while the process has a single thread */
+
+static void on_fork(void)
+{
+    current++;
+}
+
+static void watch_forks(void)
+{
+    pthread_atfork(NULL, NULL, on_fork);
+}
+
+unsigned generation_current(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, watch_forks);
+    return current;
+}
+
+bool generation_is_past(unsigned generation)
+{
+    return generation != 0 && generation != current;
+}
