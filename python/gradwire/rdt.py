@@ -8,7 +8,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
-from typing import Any, Self
+from typing import Any, NoReturn, Self
 
 from ._keys import KeyFile, key_path, warn_if_exposed
 from ._native import library
@@ -31,9 +31,14 @@ class Unreachable(Timeout):
     tcp_errno = 0
 
 
+class Interrupted(Error):
+    """`Interrupt.set` has ended the wait."""
+
+
 _EMSGSIZE, _ETIMEDOUT, _ECLOSED = -5, -12, -13
 _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: InputError, -9: PeerError,
-                                   -10: _Refused, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError}
+                                   -10: _Refused, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError,
+                                   -16: Interrupted}
 _TEXT_MAX = 256
 _LINGER_S = 5
 _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
@@ -74,9 +79,9 @@ def _nanoseconds(seconds: float) -> c_uint64:
 
 def _check(status: int, action: str, why: bytes = b"") -> None:
     if status < 0:
-        describe = _function("strerror")
+        describe = _function("last_error")
         describe.restype = c_char_p
-        message = why.decode(errors="replace") or f"cannot {action}: {describe(status).decode()}"
+        message = why.decode(errors="replace") or f"cannot {action}: {describe().decode(errors='replace')}"
         raise _ERRORS.get(status, Error)(message)
 
 
@@ -100,6 +105,45 @@ def _dial_tcp(address: str, timeout: float | None, config: _Config, name: str = 
     raise error
 
 
+class _Attached(threading.local):
+    """The interrupts whose `with` blocks this thread is in, the innermost last."""
+
+    def __init__(self) -> None:
+        self.interrupts: list[Interrupt] = []
+
+
+_attached = _Attached()
+
+
+class Interrupt:
+    """Lets one thread end the waits of others, including `Endpoint.connect` and `Endpoint.close`.
+
+    After `set`, this module's calls inside `with interrupt:` raise `Interrupted` instead of waiting. Any number of
+    threads may enter one interrupt. Where blocks are nested, only the innermost one counts.
+    """
+
+    def __init__(self) -> None:
+        self._pointer = c_void_p()
+        _check(_function("interrupt_open")(byref(self._pointer)), "create an interrupt")
+        free = weakref.finalize(self, _function("interrupt_free"), self._pointer)
+        free.atexit = False  # a daemon thread may still be waiting then
+
+    def set(self) -> None:
+        """Ends the present waits and all later ones. Connections stay open."""
+        _function("interrupt_raise")(self._pointer)
+
+    def __enter__(self) -> Self:
+        _check(_function("interrupt_attach")(self._pointer), "use an interrupt")
+        _attached.interrupts.append(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _function("interrupt_attach")(None)
+        _attached.interrupts.pop()
+        if _attached.interrupts:
+            _function("interrupt_attach")(_attached.interrupts[-1]._pointer)
+
+
 class _Handle:
     """A C object that several threads may use, and that is freed only when none does."""
 
@@ -109,9 +153,16 @@ class _Handle:
         self._users: set[object] = set()
         self._changed = threading.Condition()
 
+    def __reduce__(self) -> NoReturn:
+        raise InputError("an endpoint or listener cannot be passed to a different process; create a new one there")
+
+    @property
+    def is_inherited(self) -> bool:
+        return self._pid != os.getpid()
+
     @contextlib.contextmanager
     def borrowed(self) -> Iterator[c_void_p]:
-        if self._pid != os.getpid():
+        if self.is_inherited:
             raise Error("an endpoint cannot be used in a forked child; create a new one there")
         user = object()  # unlike a count, safe to remove if Ctrl-C came before it was added
         try:
@@ -137,11 +188,11 @@ class _Handle:
         return _ETIMEDOUT
 
     def close(self) -> None:
-        if self._pid == os.getpid():
+        if not self.is_inherited:  # a forked child has none of the users, and may find the lock taken
             with self._changed:
                 self.closed = True
                 self._changed.wait_for(lambda: not self._users)
-            self._free()
+        self._free()
 
 
 class Endpoint:
@@ -212,7 +263,7 @@ class Endpoint:
     def abort(self, timeout: float = 0) -> None:
         """Closes without an error, after at most `timeout` for queued messages. Calls in other threads end."""
         try:
-            if not self._handle.closed:
+            if not self._handle.closed and not self._handle.is_inherited:
                 self._handle.call("socket_flush", timeout)
                 self._handle.call_once("socket_abort")
         finally:

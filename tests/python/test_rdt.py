@@ -2,6 +2,8 @@
 """gradwire.rdt over loopback."""
 import contextlib
 import errno
+import multiprocessing
+import pickle
 import signal
 import socket
 import socketserver
@@ -11,6 +13,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import gradwire
 from gradwire import rdt
+
+
+def exit_code_in_child(function):
+    child = multiprocessing.get_context("fork").Process(target=function)
+    child.start()
+    child.join()
+    return child.exitcode
 
 
 class EndpointTest(unittest.TestCase):
@@ -25,7 +34,7 @@ class EndpointTest(unittest.TestCase):
             self.client.send(message)
         self.client.close()
         self.assertEqual(list(self.server), messages)
-        self.assertRaises(gradwire.PeerError, self.server.send, b"late")
+        self.assertRaisesRegex(gradwire.PeerError, "closed by the peer", self.server.send, b"late")
         self.assertRaisesRegex(gradwire.Error, "closed", self.client.send, b"late")
 
     def test_timeouts_and_bad_addresses(self):
@@ -46,6 +55,42 @@ class EndpointTest(unittest.TestCase):
             self.assertRaises(TimeoutError, waiting.result, 0.05)
             self.server.close()
             self.assertRaisesRegex(gradwire.Error, "closed", waiting.result)
+
+    def test_an_interrupt_ends_other_threads_waits(self):
+        def wait(call):
+            with interrupt:
+                with rdt.Interrupt():
+                    pass
+                call()
+
+        interrupt, silent = rdt.Interrupt(), self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        silent.bind(("127.0.0.1", 0))
+        address = f"localhost:{silent.getsockname()[1]}"
+        calls = [self.server.receive, self.listener.accept, lambda: rdt.Endpoint.connect(address, None)]
+        with ThreadPoolExecutor() as pool:
+            waits = [pool.submit(wait, call) for call in calls]
+            silent.recv(1)
+            interrupt.set()
+            for waiting in waits:
+                self.assertRaisesRegex(rdt.Interrupted, "interrupted", waiting.result)
+        self.client.send(b"still open")
+        self.assertEqual(self.server.receive(), b"still open")
+
+    def test_a_child_process_needs_its_own_endpoints(self):
+        def child():
+            for call in (self.listener.accept, self.server.receive, self.server.close):
+                self.assertRaisesRegex(gradwire.Error, "forked child", call)
+            self.client.abort()
+            self.listener.close()
+            with rdt.Endpoint.connect(self.listener.address, 60) as own:
+                own.send(b"child")
+
+        self.assertEqual(exit_code_in_child(child), 0)
+        with self.listener.accept(60) as accepted:
+            self.assertEqual(accepted.receive(), b"child")
+        self.client.send(b"parent")
+        self.assertEqual(self.server.receive(), b"parent")
+        self.assertRaisesRegex(gradwire.InputError, "different process", pickle.dumps, self.client)
 
 
 def forward(source, target):
@@ -69,15 +114,20 @@ class TcpTest(unittest.TestCase):
 
     def test_a_connection_passes_a_tunnel(self):
         def tunnel(near):
+            streams.append(near)
             with socket.create_connection(tuple(listener.address.split(":"))) as far, ThreadPoolExecutor() as pool:
                 pool.submit(forward, far, near)
                 forward(near, far)
 
+        streams = []
         listener = self.enterContext(rdt.Listener("127.0.0.1:0", tcp=True))
         with rdt.Endpoint.connect(self.serve(tunnel), 60, tcp=True) as client, listener.accept(60) as server:
+            stream_count = len(streams)
+            self.assertEqual(exit_code_in_child(lambda: (client.abort(), server.abort(), listener.close())), 0)
             client.send(b"hello" * 100_000)
             self.assertEqual(server.receive(60), b"hello" * 100_000)
             self.assertTrue(client.is_tcp and server.is_tcp)
+            self.assertEqual(len(streams), stream_count, "the forked child broke the stream")
         self.assertFalse(client.is_tcp)
 
     def test_a_failed_dial_says_why(self):
