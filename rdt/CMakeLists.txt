@@ -29,15 +29,12 @@ pkg_check_modules(XXHASH REQUIRED libxxhash>=0.8.1)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 
 set(ipsec_mb_source crypto/ipsec_mb_absent)
-set(RDT_IPSEC_MB_LINK)
 if(RDT_IPSEC_MB)
-  # It has no pkg-config file.  The result is not cached, so a later installation is noticed.
-  try_compile(has_ipsec_mb ${CMAKE_CURRENT_BINARY_DIR}/ipsec_mb
-    ${CMAKE_CURRENT_SOURCE_DIR}/cmake/has_ipsec_mb.c LINK_LIBRARIES IPSec_MB)
-  if(has_ipsec_mb)
+  # It has no pkg-config file.  This runs every time, so a later installation is noticed.
+  try_compile(RDT_HAS_IPSEC_MB ${CMAKE_CURRENT_BINARY_DIR}/ipsec_mb
+    ${CMAKE_CURRENT_SOURCE_DIR}/cmake/has_ipsec_mb.c)
+  if(RDT_HAS_IPSEC_MB)
     set(ipsec_mb_source crypto/ipsec_mb)
-    # Our references are weak, and the linker would drop a library that only those need.
-    set(RDT_IPSEC_MB_LINK -Wl,--push-state,--no-as-needed,-lIPSec_MB,--pop-state)
   elseif(SODIUM_VERSION VERSION_LESS 1.0.19)
     message(STATUS "rdt: encryption is faster with libsodium 1.0.19 or intel-ipsec-mb 1.3")
   endif()
@@ -124,7 +121,7 @@ endif()
 list(TRANSFORM parts REPLACE "(.+)" "$<TARGET_OBJECTS:\\1>" OUTPUT_VARIABLE objects)
 add_library(rdt_core STATIC ${objects})
 rdt_compile(rdt_core)
-target_link_libraries(rdt_core PRIVATE PkgConfig::SODIUM ${RDT_IPSEC_MB_LINK})
+target_link_libraries(rdt_core PRIVATE PkgConfig::SODIUM)
 target_link_options(rdt_core INTERFACE ${apart})
 set_target_properties(rdt_core PROPERTIES LINKER_LANGUAGE C)
 
@@ -218,7 +215,7 @@ endif()
 foreach(library rdt_inside ${libraries})
   rdt_compile(${library})
   set_target_properties(${library} PROPERTIES LINKER_LANGUAGE C)
-  target_link_libraries(${library} PRIVATE PkgConfig::SODIUM ${RDT_IPSEC_MB_LINK})
+  target_link_libraries(${library} PRIVATE PkgConfig::SODIUM)
   if(uring_sources)
     target_link_libraries(${library} PRIVATE -pthread)
   endif()

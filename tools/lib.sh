@@ -44,10 +44,9 @@ take_build_only() {
 
 # packages GROUP...: the names listed for these groups in tools/packages.
 packages() {
-    local group arch
-    arch=$(dpkg --print-architecture 2>/dev/null || true)
+    local group
     for group in "$@"; do
-        awk -v group="$group" -v arch="$arch" '$1 == group || $1 == group "/" arch {print $2}' tools/packages
+        awk -v group="$group" '$1 == group {print $2}' tools/packages
     done
 }
 
@@ -123,6 +122,11 @@ need() {
     fi
     say "installing ${missing[*]}"
     "${as_root[@]}" apt-get update -q </dev/null >&2
+    for name in $(packages "${@/%/?}"); do
+        if apt-get install --simulate "$name" >/dev/null 2>&1; then
+            missing+=("$name")
+        fi
+    done
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
         apt-get install -q -y --no-install-recommends "${missing[@]}" </dev/null >&2
 }

@@ -18,7 +18,8 @@ string='str(len|nlen|cmp|ncmp|chr|rchr|cspn|spn|tod|toul|toull|tol)|__errno_loca
 compiler='__assert_fail|__stack_chk_fail|_GLOBAL_OFFSET_TABLE_|__tls_get_addr|abort|__cpu_model|__cpu_indicator_init'
 sanitizer='__(asan|ubsan|tsan|sanitizer)_.*'
 mathematics='(sqrt|cbrt|exp|exp2|log|log2|pow|floor|ceil|round|fmin|fmax|fabs|fmod|ldexp|frexp)f?|l?l?round|qsort'
-crypto='XXH.*|crypto_.*|sodium_.*|imb_.*|init_mb_mgr_auto'
+crypto='XXH.*|crypto_.*|sodium_.*'
+loader='dlopen|dlsym|getauxval' # tools/layers.py allows their headers only in crypto/ipsec_mb.c
 
 network='socket|connect|bind|listen|accept4?|shutdown|[gs]etsockopt|getsockname|getpeername|send(to|msg|mmsg)?|recv(from|msg|mmsg)?|p?poll|p?select|epoll_.*|eventfd|io_uring_.*|getaddrinfo|gethostbyname'
 clock='time|clock|clock_.*|gettimeofday|nanosleep|usleep|sleep|timerfd_.*'
@@ -61,7 +62,7 @@ row() {
 }
 
 pure="$network|$clock|$thread|$file|$process|$print|$chance"
-row "rdt/core" only "$memory|$string|$compiler|$sanitizer|$mathematics|$crypto" \
+row "rdt/core" only "$memory|$string|$compiler|$sanitizer|$mathematics|$crypto|$loader" \
     rdt -path '*/core/*'
 row "rdt/trace" never "$network|$clock|$thread|$process|$chance" rdt -path '*/trace/*'
 row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*'

@@ -39,15 +39,12 @@ function(debian_package name)
   set(CPACK_COMPONENTS_ALL ${CPACK_COMPONENTS_ALL} ${P_COMPONENTS} PARENT_SCOPE)
 endfunction()
 
+set(ipsec_mb "libipsec-mb1 | libipsec-mb2") # loaded at run time, for faster encryption
 set(rdt_depends "libc6-dev, libsodium-dev, liburing-dev, pkg-config")
-get_directory_property(links_ipsec_mb DIRECTORY ${PROJECT_SOURCE_DIR}/rdt DEFINITION RDT_IPSEC_MB_LINK)
-if(links_ipsec_mb)
-  string(APPEND rdt_depends ", libipsec-mb-dev")
-endif()
 if(TARGET rdt_shared)
   get_target_property(soversion rdt_shared SOVERSION)
   string(PREPEND rdt_depends "librdt${soversion} (= ${PROJECT_VERSION}), ")
-  debian_package(librdt${soversion} COMPONENTS rdt_runtime SECTION libs
+  debian_package(librdt${soversion} COMPONENTS rdt_runtime SECTION libs RECOMMENDS ${ipsec_mb}
     DESCRIPTION "reliable messages over UDP"
       "The shared library of rdt, a message transport for lossy networks.")
 endif()
@@ -57,7 +54,7 @@ debian_package(librdt-dev COMPONENTS rdt_development SECTION libdevel DEPENDS ${
 debian_package(gradwire COMPONENTS Unspecified gradwire gradwire_development rdt_tools
   SECTION science
   DEPENDS "libopenblas0-pthread | libopenblas0, python3 (>= 3.9)"
-  RECOMMENDS "iproute2, ethtool"
+  RECOMMENDS "iproute2, ethtool, ${ipsec_mb}"
   SUGGESTS "bash-completion, dataset-fashion-mnist, gnuplot-nox, libclblast1, wireshark"
   CONTROL_EXTRA postinst prerm postrm triggers
   DESCRIPTION "neural network training across ordinary machines"

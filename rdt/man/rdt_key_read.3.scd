@@ -52,7 +52,7 @@ for others.
 
 *rdt_cipher_name*() names the _cipher_ from *rdt_conn_stats*(3): ChaCha20-Poly1305
 if a CPU lacks AES instructions or a side sets _no_aes_, AEGIS-256 if both sides
-were built with libsodium 1.0.19 or later, and otherwise AES-256-GCM.
+have at least librdt 0.4.0 and libsodium 1.0.19, and otherwise AES-256-GCM.
 
 # RETURN VALUE
 

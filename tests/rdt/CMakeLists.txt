@@ -86,6 +86,8 @@ gradwire_test(NAME test_rdt_case_outage SOURCES test_case_outage.c LIBS rdt_harn
 
 # Encryption: hostile paths, the seeded pairs, and a second implementation.
 gradwire_test(NAME test_rdt_encryption SOURCES test_encryption.c LIBS rdt_harness rdt_core LABELS rdt)
+target_compile_definitions(test_rdt_encryption PRIVATE
+  HAS_IPSEC_MB=$<AND:$<BOOL:${RDT_IPSEC_MB}>,$<BOOL:${RDT_HAS_IPSEC_MB}>>)
 add_test(NAME test_rdt_pair_encrypted COMMAND test_rdt_pair --seeds 100)
 gradwire_test_properties(test_rdt_pair_encrypted 120 rdt)
 set_property(TEST test_rdt_pair_encrypted APPEND PROPERTY ENVIRONMENT RDT_TEST_ENCRYPTED=1)

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Encrypted endpoints on a path that reads, alters, replays and reflects their packets. */
 #define _GNU_SOURCE /* memmem */
-#include "rdt/core/crypto/ipsec_mb.h"
 #include "rdt/core/endpoint/endpoint.h"
 #include "suite.h"
 #include "town.h"
@@ -169,8 +168,7 @@ START_TEST(encryption__a_packet_is_the_same_for_every_library_and_place_of_its_p
     town_start(town, CLIENT);
     const struct psk *psk = &client->ep->env.psk;
 
-    ck_assert_int_eq(psk->ipsec_mb != NULL,
-                     ipsec_mb_bytes() > 0 && psk->cipher >= RDT_CIPHER_AES256_GCM);
+    ck_assert_int_eq(psk->ipsec_mb != NULL, HAS_IPSEC_MB && psk->cipher >= RDT_CIPHER_AES256_GCM);
     for (enum rdt_cipher cipher = psk->cipher; cipher != RDT_CIPHER_NONE; cipher--)
         for (size_t len = 0; len < 1800; len++)
             compare_sealing(cipher, psk->ipsec_mb, len % 37, len, len % 19);

@@ -46,7 +46,7 @@ local f = {
 
     primary = ProtoField.bool("librdt.flags.primary", "PRIMARY", 8, nil, PRIMARY),
     encrypted = ProtoField.bool("librdt.flags.encrypted", "ENCRYPTED", 8, nil, ENCRYPTED),
-    auth_tag = ProtoField.bytes("librdt.auth_tag", "Authentication tag"),
+    auth_tag = ProtoField.bytes("librdt.auth_tag", "Authentication tag (first 16 bytes)"),
     ciphertext = ProtoField.bytes("librdt.ciphertext", "Ciphertext"),
     offers_aes = ProtoField.uint8("librdt.offers_aes", "Offers AES-256-GCM"),
     ephemeral = ProtoField.bytes("librdt.ephemeral", "Ephemeral public key"),

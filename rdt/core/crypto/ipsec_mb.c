@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: the library is loaded when an endpoint with a key opens, and is never linked.  Programs
+ * then run on machines without it and keep their link flags, and its unprefixed symbols, such as
+ * sha256_digest, cannot replace theirs.  It stays loaded until the process ends.
+ */
 #include "ipsec_mb.h"
 
 #include <assert.h>
+#include <dlfcn.h>
 #include <intel-ipsec-mb.h>
 #include <sodium.h>
-
-/* A program that links librdt.a with only libsodium still links, and then uses libsodium. */
-#pragma weak imb_get_version
-#pragma weak imb_get_mb_mgr_size
-#pragma weak imb_set_pointers_mb_mgr
-#pragma weak init_mb_mgr_auto
+#include <string.h>
+#include <sys/auxv.h>
 
 enum { PATCH_LEVEL_BITS = 8 };
 
@@ -17,29 +19,47 @@ struct ipsec_mb {
     IMB_MGR manager; /* The library keeps more of its state after this. */
 };
 
-/* The structs change between minor versions that share a SONAME. */
-static bool is_usable(void)
-{
-    const bool is_linked =
-        imb_get_version && imb_get_mb_mgr_size && imb_set_pointers_mb_mgr && init_mb_mgr_auto;
+struct library {
+    unsigned (*version)(void);
+    size_t (*manager_bytes)(void);
+    IMB_MGR *(*place_manager)(void *memory, uint64_t flags, unsigned reset);
+    void (*init_manager)(IMB_MGR *manager, IMB_ARCH *arch);
+};
 
-    return is_linked && sizeof(struct gcm_key_data) <= AEAD_SCHEDULE &&
-           imb_get_version() >> PATCH_LEVEL_BITS == IMB_VERSION_NUM >> PATCH_LEVEL_BITS;
+static bool find(void *handle, const char *name, void *function_out)
+{
+    const void *address = dlsym(handle, name);
+
+    memcpy(function_out, &address, sizeof address);
+    return address != NULL;
 }
 
-size_t ipsec_mb_bytes(void)
+static bool load(struct library *out)
 {
-    return is_usable() ? imb_get_mb_mgr_size() : 0;
+    const char *name =
+        IMB_VERSION_NUM < IMB_VERSION(2, 0, 0) ? "libIPSec_MB.so.1" : "libIPSec_MB.so.2";
+    const bool is_static_program = getauxval(AT_BASE) == 0;
+    void *handle = is_static_program ? NULL : dlopen(name, RTLD_NOW | RTLD_LOCAL);
+
+    if (!handle || !find(handle, "imb_get_version", &out->version) ||
+        !find(handle, "imb_get_mb_mgr_size", &out->manager_bytes) ||
+        !find(handle, "imb_set_pointers_mb_mgr", &out->place_manager) ||
+        !find(handle, "init_mb_mgr_auto", &out->init_manager))
+        return false;
+    /* The structs change between minor versions that share a SONAME. */
+    return out->version() >> PATCH_LEVEL_BITS == IMB_VERSION_NUM >> PATCH_LEVEL_BITS &&
+           sizeof(struct gcm_key_data) <= AEAD_SCHEDULE && out->manager_bytes() <= IPSEC_MB_BYTES;
 }
 
-const struct ipsec_mb *ipsec_mb_init(void *memory)
+const struct ipsec_mb *ipsec_mb_load(void *memory)
 {
+    struct library library;
     IMB_ARCH arch = IMB_ARCH_NONE;
-    IMB_MGR *manager = is_usable() ? imb_set_pointers_mb_mgr(memory, 0, 1) : NULL;
+    IMB_MGR *manager = load(&library) ? library.place_manager(memory, 0, 1) : NULL;
 
     if (!manager)
         return NULL;
-    init_mb_mgr_auto(manager, &arch);
+    library.init_manager(manager, &arch);
     return arch >= IMB_ARCH_SSE && manager->imb_errno == 0 ? memory : NULL;
 }
 

@@ -9,12 +9,11 @@
 
 #include "aead.h"
 
-/* The memory that ipsec_mb_init needs.  0: the program does not have the library. */
-size_t ipsec_mb_bytes(void);
+enum { IPSEC_MB_BYTES = 320 << 10 };
 
-/* Sets the library up in `memory`, which is aligned to 64 bytes and needs no clean-up.  The CPU
- * must have AES instructions.  NULL: the library is absent or failed its self-test. */
-const struct ipsec_mb *ipsec_mb_init(void *memory);
+/* Sets the library up in `memory`, which has IPSEC_MB_BYTES aligned to 64 and needs no clean-up.
+ * The CPU must have AES instructions.  NULL: the library is absent or failed its self-test. */
+const struct ipsec_mb *ipsec_mb_load(void *memory);
 
 /* The other functions require aead->ipsec_mb. */
 void ipsec_mb_expand_key(struct aead *aead);

@@ -4,12 +4,7 @@
 
 #include <stdlib.h>
 
-size_t ipsec_mb_bytes(void)
-{
-    return 0;
-}
-
-const struct ipsec_mb *ipsec_mb_init(void *memory)
+const struct ipsec_mb *ipsec_mb_load(void *memory)
 {
     (void)memory;
     return NULL;

@@ -18,7 +18,7 @@ void psk_init(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct ke
     struct keyed root;
 
     psk->cipher = no_aes ? RDT_CIPHER_CHACHA20_POLY1305 : best;
-    psk->ipsec_mb = psk->cipher >= RDT_CIPHER_AES256_GCM ? ipsec_mb_init(memory) : NULL;
+    psk->ipsec_mb = psk->cipher >= RDT_CIPHER_AES256_GCM ? ipsec_mb_load(memory) : NULL;
     memcpy(root.key, key, sizeof root.key);
     derive(&psk->noise, &root, "rdt noise");
     derive(&psk->init_mac, &root, "rdt init mac");

@@ -15,7 +15,7 @@ struct psk {
     struct keyed generator; /* of ephemeral keys */
 };
 
-/* `memory` has ipsec_mb_bytes() bytes, and is borrowed for the life of `psk`. */
+/* `memory` has IPSEC_MB_BYTES, and is borrowed for the life of `psk`. */
 void psk_init(struct psk *psk, const uint8_t key[RDT_KEY_BYTES], const struct keyed *entropy,
               bool no_aes, void *memory);
 

@@ -71,7 +71,7 @@ static struct parts carve_all(struct carver *carver, const struct rdt_config *c)
     p.events = carve(carver, (size_t)config_events(c) * sizeof(struct event_note));
     p.segments = carve(carver, SEGMENTS_MAX * sizeof(struct segment));
     p.replies = carve(carver, replies_bytes(c->connections_max));
-    p.ipsec_mb = carve(carver, c->key ? ipsec_mb_bytes() : 0);
+    p.ipsec_mb = carve(carver, c->key ? IPSEC_MB_BYTES : 0);
     p.pool = carve(carver, pool_bytes(c->pool_bytes));
     p.lender = carve(carver, lender_bytes(&lender));
     p.conn_memory = carve(carver, p.conn_stride * c->connections_max);
