@@ -205,6 +205,8 @@ if(RDT_SHARED)
   list(APPEND libraries rdt_shared)
   set(script ${CMAKE_CURRENT_SOURCE_DIR}/rdt.map)
   target_link_options(rdt_shared PRIVATE -Wl,--version-script=${script})
+  # The thread of an interrupted name lookup may still run after dlclose.
+  target_link_options(rdt_shared PRIVATE -Wl,-z,nodelete)
   if(NOT GRADWIRE_SANITIZE AND NOT GRADWIRE_FUZZ AND NOT CMAKE_C_FLAGS MATCHES "-fsanitize")
     target_link_options(rdt_shared PRIVATE -Wl,--no-undefined)
   endif()

@@ -30,6 +30,9 @@ raised. Do not raise it in a signal handler; use *sigwait*(3).
 
 Call *rdt_interrupt_free*() once all other threads have detached it or ended.
 
+An interrupted name lookup finishes on a thread of its own, so *dlclose*(3) leaves
+librdt.so loaded. Link a plugin that contains librdt.a with *-z nodelete*.
+
 # RETURN VALUE
 
 *rdt_interrupt_open*() returns 0 or *RDT_ENOMEM*. *rdt_interrupt_attach*() returns
