@@ -377,8 +377,7 @@ void rdt_thread_stop(struct rdt_thread *t, uint64_t linger_ns)
         return;
     if (thread_is_inherited(t)) {
         rdt_uring_free(t->driver);
-        free(
-            t); /* but not the endpoint, which the fork may have caught in the middle of a change */
+        free(t); /* but not the endpoint, which the fork may have caught during a change */
         return;
     }
     rdt_thread_lock(t);

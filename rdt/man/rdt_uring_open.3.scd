@@ -97,8 +97,8 @@ A failed system call gives *RDT_ESYS* and sets errno. Opening may also give
 *RDT_EINVAL* or *RDT_ENOMEM*, explained in _why_.
 
 In the child of a fork, calls on an inherited driver return *RDT_EFORKED* or do
-nothing, unless it uses epoll and has never run. Freeing it there does not affect
-the parent.
+nothing. Freeing it there does not affect the parent. Only a driver on epoll can
+move to the child, and the parent must then make no further call on it.
 
 *rdt_uring_close*() returns 0 if everything was acknowledged, *RDT_ABORTED* if
 not, or *RDT_ETIMEDOUT* after aborting the connection. On *RDT_EAGAIN*, take the

@@ -23,6 +23,12 @@ unsigned generation_current(void)
     return current;
 }
 
+/* Handlers run in the order of their registration, and the program's own may close its sockets. */
+__attribute__((constructor)) static void watch_forks_early(void)
+{
+    generation_current();
+}
+
 bool generation_is_past(unsigned generation)
 {
     return generation != 0 && generation != current;

@@ -44,6 +44,7 @@ enum {
 
 struct rdt_uring {
     atomic_uint generation; /* 0 until a process has claimed the driver */
+    unsigned last_user;     /* the generation that last sent or waited; 0: none */
     struct port *port;
     struct udp_socket socket;
     struct sender sender;
@@ -145,8 +146,7 @@ static int open_port(struct rdt_uring *u, enum rdt_uring_backend backend, uint32
     u->backend = backend;
     if (backend == RDT_BACKEND_AUTO)
         u->backend = u->refused ? RDT_BACKEND_EPOLL : RDT_BACKEND_IO_URING;
-    /* A ring refers to this process's memory.  On epoll, a daemon may fork before its first wait.
-     */
+    /* A ring refers to this process's memory.  On epoll, a daemon's child may carry on. */
     if (u->backend == RDT_BACKEND_IO_URING)
         loop_claim(u);
     u->sender.port = u->port;
@@ -262,7 +262,7 @@ void rdt_uring_free(struct rdt_uring *u)
 {
     if (!u)
         return;
-    if (loop_is_inherited(u)) {
+    if (loop_is_inherited(u) || generation_is_past(u->last_user)) {
         u->link = NULL; /* a thread of the parent may have been changing it */
         if (u->carriers.tcp)
             tcp_forget_streams(u->carriers.tcp);
@@ -396,6 +396,7 @@ void rdt_uring_send_train(struct rdt_uring *u, const struct rdt_train *train)
 {
     if (loop_is_inherited(u))
         return;
+    u->last_user = generation_current();
     carriers_send_train(&u->carriers, train);
 }
 
@@ -593,7 +594,7 @@ int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
 
     if (loop_is_inherited(u))
         return RDT_EFORKED;
-    loop_claim(u);
+    u->last_user = generation_current();
     until_ns = until_link(u, until_ns);
     receiver_release(&u->receiver);
     if (u->receiver.paused)

@@ -268,6 +268,24 @@ static int wait_in_poll(struct ring *r, unsigned completions, uint64_t timeout_n
     return wait_in_ring(r, completions, now_ns < end_ns ? end_ns - now_ns : 0, 0);
 }
 
+/* The traffic may have just ended, so only the start of a long sleep is spent in the ring. */
+static int wait_while_busy(struct ring *r, unsigned completions, uint64_t timeout_ns)
+{
+    if (timeout_ns <= BUSY_PERIOD_NS)
+        return wait_in_ring(r, completions, timeout_ns, 0);
+    const uint64_t start_ns = read_clock(CLOCK_MONOTONIC);
+    const int err = wait_in_ring(r, completions, BUSY_PERIOD_NS, 0);
+
+    if ((err && err != -ETIME) || io_uring_cq_ready(&r->io) >= completions)
+        return err;
+    const uint64_t slept_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
+    const bool was_signalled = slept_ns < BUSY_PERIOD_NS; /* a call that submits hides EINTR */
+
+    if (was_signalled || slept_ns >= timeout_ns)
+        return 0;
+    return wait_in_poll(r, completions, timeout_ns - slept_ns);
+}
+
 static int ring_enter(struct port *p, unsigned completions, uint64_t timeout_ns)
 {
     struct ring *r = ring_of(p);
@@ -283,9 +301,8 @@ static int ring_enter(struct port *p, unsigned completions, uint64_t timeout_ns)
         err = io_uring_submit_and_get_events(&r->io);
     else if (r->io.features & FEATURE_NO_IOWAIT)
         err = wait_in_ring(r, completions, timeout_ns, ENTER_NO_IOWAIT);
-    else if (review_load(r)) /* the sleep is limited, because the traffic may have just ended */
-        err = wait_in_ring(r, completions,
-                           timeout_ns < BUSY_PERIOD_NS ? timeout_ns : BUSY_PERIOD_NS, 0);
+    else if (review_load(r))
+        err = wait_while_busy(r, completions, timeout_ns);
     else
         err = wait_in_poll(r, completions, timeout_ns);
     /* EBUSY and EAGAIN: completions have to be taken first, or memory is short for a moment. */

@@ -40,7 +40,7 @@ static const struct rdt_socket_config config = {
     .size = sizeof config, .buffer_bytes = 1, .endpoint = &endpoint, .driver = &driver};
 static char address[RDT_ADDR_TEXT_MAX], silent_address[RDT_ADDR_TEXT_MAX];
 static struct rdt_listener *listener;
-static struct rdt_socket *client, *server;
+static struct rdt_socket *client, *server, *closed_by_handler;
 static struct rdt_uring *silent;
 static struct rdt_thread *background;
 
@@ -310,11 +310,13 @@ static void use_inherited_handles(void)
     struct rdt_endpoint *ep = rdt_thread_lock(background);
     size_t cap;
 
-    ck_assert_int_eq(rdt_uring_turn(silent, ep, RDT_FOREVER, true), RDT_EFORKED);
-    ck_assert_int_eq(rdt_uring_wait(silent, RDT_FOREVER), RDT_EFORKED);
-    ck_assert_int_eq(rdt_uring_watch(silent, STDIN_FILENO), RDT_EFORKED);
-    ck_assert_int_eq(rdt_uring_timeout_ms(silent, ep), 0);
-    ck_assert_ptr_null(rdt_uring_train_buffer(silent, &cap));
+    if (driver.backend != RDT_BACKEND_EPOLL) {
+        ck_assert_int_eq(rdt_uring_turn(silent, ep, RDT_FOREVER, true), RDT_EFORKED);
+        ck_assert_int_eq(rdt_uring_wait(silent, RDT_FOREVER), RDT_EFORKED);
+        ck_assert_int_eq(rdt_uring_watch(silent, STDIN_FILENO), RDT_EFORKED);
+        ck_assert_int_eq(rdt_uring_timeout_ms(silent, ep), 0);
+        ck_assert_ptr_null(rdt_uring_train_buffer(silent, &cap));
+    }
     ck_assert_int_eq(rdt_thread_wait(background, RDT_FOREVER), RDT_EFORKED);
     rdt_thread_unlock(background);
     rdt_thread_stop(background, RDT_FOREVER);
@@ -361,14 +363,99 @@ START_TEST(server__a_child_fails_at_once_and_leaves_the_parent_alone)
 }
 END_TEST
 
-START_TEST(server__only_an_unused_driver_on_epoll_moves_to_a_child)
+static void queue_byte_to_self(char byte)
+{
+    const struct rdt_train train = {.to = rdt_uring_local(silent), .len = 1, .segment_len = 1};
+    size_t cap;
+    char *buffer = rdt_uring_train_buffer(silent, &cap);
+
+    ck_assert_ptr_nonnull(buffer);
+    *buffer = byte;
+    rdt_uring_send_train(silent, &train);
+}
+
+static void expect_byte(char byte)
+{
+    struct rdt_arrival arrival;
+
+    while (!rdt_uring_next_arrival(silent, &arrival))
+        ck_assert_int_eq(rdt_uring_wait(silent, RDT_FOREVER), 0);
+    ck_assert_int_eq(*(const char *)arrival.bytes, byte);
+}
+
+START_TEST(server__only_a_driver_on_epoll_moves_to_a_child)
 {
     const int expected = driver.backend == RDT_BACKEND_EPOLL ? 0 : RDT_EFORKED;
+    const bool has_run = _i;
+
+    if (has_run) {
+        queue_byte_to_self('a');
+        expect_byte('a');
+    }
+    const pid_t child = fork();
+
+    if (child == 0) {
+        ck_assert_int_eq(rdt_uring_wait(silent, 0), expected);
+        if (expected == 0) {
+            queue_byte_to_self('b');
+            expect_byte('b');
+        }
+        _exit(0);
+    }
+    expect_success(child);
+}
+END_TEST
+
+START_TEST(server__a_child_that_frees_a_driver_sends_nothing)
+{
+    queue_byte_to_self('a');
+    const pid_t child = fork();
+
+    if (child == 0) {
+        rdt_uring_free(silent);
+        _exit(0);
+    }
+    expect_success(child);
+    expect_byte('a');
+    queue_byte_to_self('b');
+    expect_byte('b');
+}
+END_TEST
+
+static void close_after_fork(void)
+{
+    if (!closed_by_handler)
+        return;
+    if (!rdt_socket_ended(closed_by_handler, NULL))
+        _exit(1); /* the close would never return */
+    expect_failure(make_call(CLOSE, closed_by_handler), RDT_EFORKED, "after fork");
+}
+
+START_TEST(server__a_fork_handler_may_close_a_socket)
+{
+    closed_by_handler = client;
     const pid_t child = fork();
 
     if (child == 0)
-        _exit(rdt_uring_wait(silent, 0) != expected);
+        _exit(0);
+    closed_by_handler = NULL;
     expect_success(child);
+    pass(client, server);
+}
+END_TEST
+
+START_TEST(server__a_wait_after_a_burst_lasts_until_its_deadline)
+{
+    enum { WAKES = 1000, WAIT_NS = 150000000 };
+
+    for (int i = 0; i < WAKES; i++) {
+        rdt_uring_wake(silent);
+        ck_assert_int_eq(rdt_uring_wait(silent, RDT_FOREVER), 0);
+    }
+    const uint64_t until_ns = rdt_uring_now(silent) + WAIT_NS;
+
+    ck_assert_int_eq(rdt_uring_wait(silent, until_ns), 0);
+    ck_assert_uint_ge(rdt_uring_now(silent), until_ns);
 }
 END_TEST
 
@@ -444,6 +531,7 @@ END_TEST
 
 int main(void)
 {
+    pthread_atfork(NULL, NULL, close_after_fork); /* before the first call of the library */
     Suite *suite = suite_create("server");
     TCase *tcase = tcase_create("server");
     SRunner *runner = srunner_create(suite);
@@ -456,7 +544,10 @@ int main(void)
     tcase_add_loop_test(tcase, server__an_interrupt_ends_every_wait, ACCEPT, STOP + 1);
     tcase_add_test(tcase, server__an_interrupt_holds_until_it_is_detached);
     tcase_add_test(tcase, server__a_child_fails_at_once_and_leaves_the_parent_alone);
-    tcase_add_test(tcase, server__only_an_unused_driver_on_epoll_moves_to_a_child);
+    tcase_add_loop_test(tcase, server__only_a_driver_on_epoll_moves_to_a_child, 0, 2);
+    tcase_add_test(tcase, server__a_child_that_frees_a_driver_sends_nothing);
+    tcase_add_test(tcase, server__a_fork_handler_may_close_a_socket);
+    tcase_add_test(tcase, server__a_wait_after_a_burst_lasts_until_its_deadline);
     tcase_add_test(tcase, server__a_failed_listen_or_dial_names_its_cause);
     tcase_add_test(tcase, server__a_dial_names_a_closed_port);
     tcase_add_test(tcase, server__a_failed_transfer_names_its_cause);

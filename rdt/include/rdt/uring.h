@@ -15,8 +15,8 @@
  * statistics say which it is.  A build without liburing refuses io_uring with ENOPKG.
  *
  * In the child of a fork, calls on an inherited driver return RDT_EFORKED or do nothing, and
- * rdt_uring_free does not affect the parent.  Only a driver on epoll that has never run can move to
- * the child.
+ * rdt_uring_free does not affect the parent.  Only a driver on epoll can move to the child, and the
+ * parent must then make no further call on it.
  */
 
 #include <rdt/rdt.h>
