@@ -187,12 +187,27 @@ class _Handle:
                 return status
         return _ETIMEDOUT
 
-    def close(self) -> None:
-        if not self.is_inherited:  # a forked child has none of the users, and may find the lock taken
+    def closer(self, owner: object) -> Callable[[], None]:
+        """Returns a function that closes the object once. The end of `owner` does so too, but not in a forked child.
+
+        A daemon closes all inherited descriptors, so their numbers may belong to its own files by then.
+        """
+        finalizer = weakref.finalize(owner, self._close_own)
+
+        def close() -> None:
+            if not self.is_inherited:
+                finalizer()
+            elif finalizer.detach():
+                self._free()  # a forked child has none of the users, and may find the lock taken
+
+        return close
+
+    def _close_own(self) -> None:
+        if not self.is_inherited:
             with self._changed:
                 self.closed = True
                 self._changed.wait_for(lambda: not self._users)
-        self._free()
+            self._free()
 
 
 class Endpoint:
@@ -201,7 +216,7 @@ class Endpoint:
     def __init__(self, pointer: c_void_p) -> None:
         self.peer = _address("socket_peer", pointer)
         self._handle = _Handle(pointer, lambda: _function("socket_close")(pointer, _nanoseconds(_LINGER_S)))
-        self._close = weakref.finalize(self, self._handle.close)
+        self._close = self._handle.closer(self)
 
     @classmethod
     def connect(cls, address: str, timeout: float | None = 10, *, key_file: KeyFile = None,
@@ -302,7 +317,7 @@ class Listener:
         _check(status, f"listen at {address}", config.why)
         self.address = _address("listener_address", pointer)
         self._handle = _Handle(pointer, lambda: _function("listener_close")(pointer))
-        self._close = weakref.finalize(self, self._handle.close)
+        self._close = self._handle.closer(self)
 
     def accept(self, timeout: float | None = None) -> Endpoint:
         """Logs a warning for each peer whose key does not match, and keeps waiting."""

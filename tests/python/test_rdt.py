@@ -7,6 +7,9 @@ import pickle
 import signal
 import socket
 import socketserver
+import subprocess
+import sys
+import textwrap
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -91,6 +94,52 @@ class EndpointTest(unittest.TestCase):
         self.client.send(b"parent")
         self.assertEqual(self.server.receive(), b"parent")
         self.assertRaisesRegex(gradwire.InputError, "different process", pickle.dumps, self.client)
+
+
+class ProcessTest(unittest.TestCase):
+    def output_of(self, program):
+        return subprocess.check_output([sys.executable, "-c", textwrap.dedent(program)], text=True)
+
+    def test_a_child_closes_inherited_descriptors_only_on_request(self):
+        output = self.output_of("""
+            import os
+            from gradwire import rdt
+            def count():
+                return len(os.listdir("/proc/self/fd"))
+            dropped = rdt.Listener("127.0.0.1:0")
+            before = count()
+            closed = rdt.Listener("127.0.0.1:0")
+            if os.fork() == 0:
+                closed.close()
+                closed.close()
+                print(count() - before)
+                os.closerange(3, 32)  # as a daemon does
+                own = [os.dup(1) for _ in range(3, 32)]
+                before = count()
+                del dropped
+                print(count() - before)
+            else:
+                os.wait()
+            """)
+        self.assertEqual(output.split(), ["0", "0"])
+
+    def test_an_abandoned_lookup_survives_dlclose(self):
+        output = self.output_of("""
+            import _ctypes, ctypes, os, time
+            from gradwire._native import library
+            rdt, interrupt, listener = library("rdt"), ctypes.c_void_p(), ctypes.c_void_p()
+            threads = os.listdir("/proc/self/task")
+            rdt.rdt_interrupt_open(ctypes.byref(interrupt))
+            rdt.rdt_interrupt_attach(interrupt)
+            rdt.rdt_interrupt_raise(interrupt)
+            status = rdt.rdt_listen(ctypes.byref(listener), b"localhost:0", None)
+            rdt.rdt_interrupt_free(interrupt)
+            _ctypes.dlclose(rdt._handle)
+            while os.listdir("/proc/self/task") != threads:
+                time.sleep(0.01)
+            print(status, "librdt" in open("/proc/self/maps").read())
+            """)
+        self.assertEqual(output.split(), ["-16", "True"])
 
 
 def forward(source, target):
