@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""A benchmark page warns unless all its results come from one clean commit, machine and release build."""
+"""The benchmarks' arithmetic and tables, and that the results page is measured from one clean commit."""
+import contextlib
+import io
 import shutil
 import subprocess
 import sys
@@ -15,8 +17,6 @@ import records  # noqa: E402
 import tables  # noqa: E402
 from churn_timeline import Timeline  # noqa: E402
 
-CLEAN = {"CPU": "a", "Commit": "1234567", "Build": "Release", "Date": "2026-01-01"}
-
 
 class Churn(unittest.TestCase):
     def test_a_lost_node_costs_only_the_pause(self):
@@ -29,34 +29,68 @@ class Churn(unittest.TestCase):
         self.assertAlmostEqual(timeline.longest_pause(10, 20, 1), 2)
 
 
-class Setup(unittest.TestCase):
-    def test_one_clean_commit_has_no_warning(self):
-        text = tables.setup_table([{"setup": CLEAN}, {"setup": CLEAN | {"Date": "2026-01-02"}}])
-        self.assertTrue(text.startswith("| Setup |"), text)
+class Tables(unittest.TestCase):
+    def test_failed_rounds_are_shown(self):
+        self.assertEqual(tables.spread([20, None, 40]), "30 [20 .. 40] (1 failed)")
+        self.assertEqual(tables.median_ratio([20, None, 40], [10, 90, 20]), "1.50x")
 
-    def test_the_warning_gives_the_reason(self):
-        for change, reason in (({"Commit": "7654321"}, "several commits"),
-                               ({"Commit": "1234567-dirty"}, "sources that are not committed"),
-                               ({"CPU": "b"}, "several machines"),
-                               ({"Build": "Debug"}, "a build other than Release")):
-            text = tables.setup_table([{"setup": CLEAN}, {"setup": CLEAN | change}])
-            self.assertEqual(text.splitlines()[0], f"**Warning: these results come from {reason}.**")
+    def test_ratios_are_taken_within_a_round(self):
+        self.assertEqual(tables.spread(tables.ratios([10, 30, 2], [2, 10, 4]), 2), "3.00 [0.50 .. 5.00]")
 
-    @unittest.skipUnless(shutil.which("git"), "needs git")
-    def test_sources_make_a_tree_dirty_and_results_do_not(self):
-        with tempfile.TemporaryDirectory() as directory:
-            tree = Path(directory)
-            source, results = tree / "main.c", tree / "docs/benchmarks/training.jsonl"
-            results.parent.mkdir(parents=True)
-            source.touch()
-            results.touch()
-            for command in ("init -q", "add .", "-c user.name=test -c user.email=test@example.org commit -qm test"):
-                subprocess.run(["git", "-C", tree, *command.split()], check=True)
-            results.write_text("{}\n")
-            clean = records.commit(tree)
-            self.assertRegex(clean, "^[0-9a-f]+$")
-            source.write_text("\n")
-            self.assertEqual(records.commit(tree), f"{clean}-dirty")
+    def test_every_key_has_a_column(self):
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            tables.show("Title", [{"a": 100}, {"bb": 2, "a": 1}])
+        self.assertEqual(output.getvalue(), "\nTitle\n\n| a   | bb |\n| --- | -- |\n| 100 | -  |\n| 1   | 2  |\n")
+
+
+@unittest.skipUnless(shutil.which("git"), "needs git")
+class Results(unittest.TestCase):
+    """Runs tools/bench/results in an empty project, in which the part `scaling` prints the file `figure`."""
+
+    def setUp(self):
+        self.tree = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        files = {"CMakeLists.txt": "cmake_minimum_required(VERSION 3.20)\nproject(empty NONE)\n",
+                 "docs/benchmarks/README.md": "", "tools/bench/scaling/run": "#!/bin/sh\ncat ../../figure\n"}
+        for name in ("tools/bench/results", "tools/bench/common/records.py"):
+            files[name] = (records.ROOT / name).read_text()
+        for name, text in files.items():
+            (self.tree / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.tree / name).write_text(text)
+            (self.tree / name).chmod(0o755)
+        self.shell("git init -q && git add . && cmake -G Ninja -B build -DCMAKE_BUILD_TYPE=Release")
+        self.log = self.commit()
+
+    def shell(self, command):
+        return subprocess.check_output(command, shell=True, cwd=self.tree, text=True).strip()
+
+    def commit(self):
+        """Returns the path of the part's log for the new commit."""
+        self.shell("git -c user.name=test -c user.email=test@example.org commit -qam test")
+        return self.tree / "build/bench" / self.shell("git rev-parse --short HEAD") / "scaling.log"
+
+    def measure(self):
+        return subprocess.run([sys.executable, self.tree / "tools/bench/results", "scaling"], text=True,
+                              capture_output=True)
+
+    def test_a_part_runs_until_it_has_succeeded_for_the_commit(self):
+        self.assertEqual(self.measure().returncode, 1)
+        self.assertFalse(self.log.exists())
+        for figure in ("first", "second"):
+            self.shell(f"echo {figure} | tee figure docs/benchmarks/README.md")
+            self.assertEqual(self.measure().returncode, 0)
+            self.assertRegex(self.log.read_text(), rf"(?s)Commit: {self.log.parent.name}\n.*\nfirst\n.*Duration: ")
+        next_log = self.commit()
+        self.measure()
+        self.assertIn("\nsecond\n", next_log.read_text())
+
+    def test_changed_sources_and_debug_builds_are_refused(self):
+        for change, reason in (("echo >> CMakeLists.txt", "-dirty"),
+                               ("git checkout -q . && cmake build -DCMAKE_BUILD_TYPE=Debug", "release build")):
+            self.shell(change)
+            done = self.measure()
+            self.assertEqual(done.returncode, 2)
+            self.assertIn(reason, done.stderr)
+            self.assertFalse((self.tree / "build/bench").exists())
 
 
 if __name__ == "__main__":

@@ -36,9 +36,9 @@ def main(build, work):
     assert max(len(set(shard["y"])) for shard in shards) == 8
     assert json.loads((work / "runs/federated/run/summary.json").read_text())["test_accuracy"] == 1
 
-    subprocess.run([ROOT / "tools/bench/federated/run", "loopback", "--seeds", "1", "--data", work, "--build", build,
-                    "--json", work / "results.jsonl", "--write", work / "page.md"], check=True)
-    assert "\n| loopback | " in (work / "page.md").read_text()
+    table = subprocess.check_output([ROOT / "tools/bench/federated/run", "loopback", "--seeds", "1", "--data", work,
+                                     "--build", build], text=True)
+    assert "\n| loopback | " in table
 
 
 if __name__ == "__main__":

@@ -1,11 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""tools/bench/transport works: a small round of it, over loopback, and the document it writes."""
-import json
+"""tools/bench/transport works: a small round of it, over loopback, and the tables it prints."""
 import pathlib
 import subprocess
 import sys
-import tempfile
 import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -26,23 +24,18 @@ class Run(unittest.TestCase):
     def test_a_small_round(self):
         done = run("--quick")
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-        self.assertNotIn("FAILED", done.stdout)
+        self.assertNotIn("failed", done.stdout)
         self.assertIn("too short", done.stdout)
         for who in ("rdt ", "tcp-cubic", "enet", "udp-uring"):
             self.assertIn(who, done.stdout)
 
-    def test_a_document(self):
-        with tempfile.TemporaryDirectory() as place:
-            page = pathlib.Path(place) / "page.md"
-            done = run("--suite", "ping,idle", "--contenders", "tcp-cubic", "--rounds", "1", "--scale",
-                       "0.005", "--write", page, "--json", f"{place}/saved")
-            self.assertEqual(done.returncode, 0, done.stderr)
-            text = page.read_text()
-            for part in ("## Method", "## Round trips", "## Idle", "| rdt | ", "| tcp-cubic | "):
-                self.assertIn(part, text)
-            page.unlink()
-            run("--from", f"{place}/saved", "--write", page)
-            self.assertEqual(page.read_text(), text)
+    def test_only_the_chosen_cases_and_contenders_run(self):
+        done = run("--suite", "ping", "--case", "1 KiB, sleeping", "--contenders", "tcp-cubic", "--rounds", "1",
+                   "--scale", "0.005")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn("\n1 KiB, sleeping\n", done.stdout)
+        rows = [line.split()[1] for line in done.stdout.splitlines() if line.startswith("|")]
+        self.assertEqual(rows[2:], ["rdt", "tcp-cubic"])
 
     def test_usage(self):
         for wrong in (["--suite", "flying"], ["--rounds", "0"], ["--build", "/nowhere"]):
@@ -51,39 +44,10 @@ class Run(unittest.TestCase):
             self.assertTrue(done.stderr.strip())
 
     def test_what_would_mislead_is_refused_at_the_start(self):
-        for wrong, said in ((["--cc", "reno"], "bbr"), (["--json", "x.json"], "too short"),
-                            (["--write", "x.md"], "too short")):
+        for wrong, said in ((["--cc", "reno"], "bbr"), (["--case", "flying"], "Offloads on")):
             done = run("--quick", *wrong)
             self.assertEqual((done.returncode, done.stdout), (2, ""), wrong)
             self.assertIn(said, done.stderr.splitlines()[-1])
-
-
-class Pages(unittest.TestCase):
-    def generate(self, tool, lines):
-        with tempfile.TemporaryDirectory() as place:
-            saved, page = pathlib.Path(place, "saved"), pathlib.Path(place, "page.md")
-            saved.write_text("".join(json.dumps(line) + "\n" for line in lines))
-            done = subprocess.run([HERE.parent / tool / "run", "--from", saved, "--write", page],
-                                  capture_output=True, text=True, check=False)
-            return page.read_text() if done.returncode == 0 else done.stderr
-
-    def test_the_newest_result_counts_and_failures_are_shown(self):
-        text = self.generate("train", [
-            {"case": "mlp-lan-2", "side": side, "link": "", "setup": {},
-             "rounds": [rate and {"sps": rate, "vectors": 1} for rate in rates]}
-            for side, rates in (("gradwire", [1]), ("ddp", [10, 90, 20]), ("gradwire", [20, None, 40]))])
-        self.assertIn("| 20 [10 .. 90] | 30 [20 .. 40] (1 failed) | 1.50x |", text)
-
-    def test_ratios_are_taken_within_a_round(self):
-        text = self.generate("nn", [
-            {"job": {"who": who, "task": "infer", "model": "lenet5", "batch": 1}, "setup": {},
-             "rounds": [{"sps": rate} for rate in rates]}
-            for who, rates in (("nn", [10, 30, 2]), ("torch", [2, 10, 4]))])
-        self.assertIn("| 3.00 [0.50 .. 5.00] |", text)
-
-    def test_a_file_of_another_kind_is_refused(self):
-        for tool in ("transport", "nn", "train"):
-            self.assertIn("saved:1: expected a JSON object", self.generate(tool, [{"step": 1}]))
 
 
 class Measuring(unittest.TestCase):

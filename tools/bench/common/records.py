@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Result files: one JSON object per line, appended as measurements finish."""
+"""Describes what is measured, and keeps the results of long suites so that they can resume."""
 import datetime
 import json
 import os
@@ -12,11 +12,10 @@ from typing import Any
 
 Record = dict[str, Any]
 ROOT = Path(__file__).resolve().parents[3]
-OUTPUT = ROOT / "build/bench"  # for pages and results that are not committed
 
 
 def commit(tree: Path) -> str:
-    """The tree's commit, with "-dirty" if a tracked file differs. Saved results and pages do not count."""
+    """The tree's commit, with "-dirty" if a tracked file differs. The results page does not count."""
     def git(*arguments: str) -> str:
         return subprocess.run(["git", "-C", tree, *arguments], capture_output=True, text=True).stdout.strip()
 
@@ -30,7 +29,7 @@ def cmake_setting(build: Path, name: str) -> str:
 
 
 def setup(build: Path | None = None) -> dict[str, str]:
-    """Describes the machine and sources. Stored with every result, so pages can be generated elsewhere.
+    """Describes the machine and sources.
 
     With `build`, the sources are those that it was configured from, and its type is included.
     """
@@ -52,11 +51,6 @@ def append(path: Path, record: Record) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a") as file:
         print(json.dumps(record), file=file)
-
-
-def write(path: Path, text: str) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text)
 
 
 def load(path: Path, *keys: str) -> list[Record]:

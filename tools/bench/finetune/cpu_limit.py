@@ -14,6 +14,9 @@ import torch
 import transformers
 from shapes import SHAPES, config_of
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
+
 _WORDS = [f"w{number}" for number in range(1000)]
 
 
@@ -48,10 +51,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         write_inputs(args.model, Path(scratch))
         runs = [_train(args, Path(scratch), options) for options in ([], ["--memory", args.memory])]
-    for run in runs:
-        share = run["tokens_per_second"] / runs[0]["tokens_per_second"]
-        print(f"{run['tokens_per_second']:.1f} tokens/s ({share:.0%}), peak {run['peak_bytes'] / 2**30:.2f} GiB, "
-              f"estimated {run['estimated_bytes'] / 2**30:.2f} GiB: {run['method']}")
+    tables.show(f"{args.model}, without a limit and with {args.memory}", (
+        {"Tokens/s": f"{run['tokens_per_second']:.1f}",
+         "Share": f"{run['tokens_per_second'] / runs[0]['tokens_per_second']:.0%}",
+         "Peak, GiB": f"{run['peak_bytes'] / 2**30:.2f}", "Estimated, GiB": f"{run['estimated_bytes'] / 2**30:.2f}",
+         "Method": run["method"]} for run in runs))
 
 
 if __name__ == "__main__":

@@ -24,6 +24,9 @@ from gradwire.torch._lm._language import Checkpoint, LanguageModel
 from gradwire.torch._lm._rows import Pass
 from shapes import SHAPES, config_of
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
+
 _HELD_COPIES = 4  # of the adapter
 
 
@@ -34,12 +37,12 @@ class _WithoutFiles(LanguageModel):
             self.put({name: torch.empty(like.shape, dtype=like.dtype, device=device)})
 
 
-def count(name: str, free_gib: float, tokens: int, device: torch.device) -> str:
+def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tables.Row:
     config, card = config_of(name), Device(device.type, "the card", int(free_gib * 2**30), True)
     choice = choose(Settings(samples=8, batch=8, micro_batch=1, lr=5e-4, rank=8), Task(config, tokens, tokens, [card]))
     planner = planner_of(choice.settings, card)
     if not (method := planner.choose()):
-        return choice.reason
+        return {"Method": choice.reason}
     model = _WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
     allocations = Allocations()
 
@@ -57,8 +60,8 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> str:
         sample = torch.zeros(1, tokens, dtype=torch.long)
         whole.loss_of_pass(Pass(sample, sample), 1).backward()
         held.clear()
-    return (f"counted {allocations.peak / 2**30:.2f} GiB, estimated {planner.tensor_bytes(method) / 2**30:.2f} GiB: "
-            f"{planner.precision}, {method.text()}")
+    return {"Counted": f"{allocations.peak / 2**30:.2f}", "Estimated": f"{planner.tensor_bytes(method) / 2**30:.2f}",
+            "Method": f"{planner.precision}, {method.text()}"}
 
 
 def main() -> None:
@@ -69,8 +72,8 @@ def main() -> None:
     args = parser.parse_args()
     sys.path.append(str(Path(__file__).resolve().parents[3] / "tests/python"))
     device = importlib.import_module("standin").DEVICE
-    for free_gib in args.free:
-        print(f"{args.model}, {free_gib:g} GiB free: {count(args.model, free_gib, args.tokens, device)}", flush=True)
+    tables.show(f"GiB for {args.model} with {args.tokens} tokens", (
+        {"Free": free_gib, **count(args.model, free_gib, args.tokens, device)} for free_gib in args.free))
 
 
 if __name__ == "__main__":

@@ -10,32 +10,39 @@ import argparse
 import contextlib
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
 import tempfile
 import time
+from datetime import datetime
 from pathlib import Path
 
 import chats
 import psutil
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
+
 _HERE = Path(__file__).resolve().parent
 _UNSEEN = 32  # records on which plain PEFT measures each side's loss
-_TIMEOUT_S = 1500
+_TIMEOUT_S = 7200
 _DROP_UDP = 'table inet race { chain in { type filter hook input priority 0; iif != "lo" meta l4proto udp drop; }; }'
 
 
-def _shell_lines(side: str) -> list[str]:
+def _shell_lines(side: str, is_ready: bool) -> list[str]:
     """Returns the command of each machine."""
     kind, count = side.split(":")
     if kind == "trl":
         return [shlex.join([sys.executable, str(_HERE / "trl_peer.py"), count])]
-    gradwire = shlex.quote(str(Path(sys.executable).with_name("gradwire")))
+    gradwire = shlex.join([sys.executable, "-m", "gradwire"])
     wait = "until line=$(grep -som1 'gradwire join [^ ]*' 0.log); do sleep .2; done"
-    joiners = [f"{wait}; HF_HOME=$PWD/hf{number} {gradwire} ${{line#gradwire }}" for number in range(1, int(count))]
+    hub_cache = "" if is_ready else "HF_HOME=$PWD/hf$RACE_MACHINE "
+    joiners = [f"{wait}; {hub_cache}{gradwire} ${{line#gradwire }}"] * (int(count) - 1)
+    host = f"{gradwire} finetune {chats.MODEL} chats.jsonl --out out" + (f" --nodes {count}" if is_ready else "")
     firewall = f"nft {shlex.quote(_DROP_UDP)} || exit; " if kind == "tcp" else ""
-    return [firewall + line for line in (f"{gradwire} finetune {chats.MODEL} chats.jsonl --out out", *joiners)]
+    return [firewall + line for line in (host, *joiners)]
 
 
 def _first_machine_bytes() -> int:
@@ -48,17 +55,31 @@ def _first_machine_bytes() -> int:
     return total
 
 
-def _run(args: argparse.Namespace, side: str, directory: Path) -> dict[str, int]:
-    lines, cores = _shell_lines(side), sorted(os.sched_getaffinity(0))
+def _group_figures(out: Path, began: float) -> tables.Row:
+    """Reads who computed from the coordinator's plans. `began` is the Unix time of the command."""
+    events = (out / "coordinator/events.log").read_text()
+    row: tables.Row = {"Validation loss": f"{json.loads((out / 'report.json').read_text())['after']['loss']:.4f}",
+                       "Steps": json.loads((out / "coordinator/status.json").read_text())["step"]}
+    counts = []
+    for stamp, step, shares in re.findall(r"(?m)^(\S+) plan view=\d+ step=(\d+) .*shares=(\S+)", events):
+        counts.append(len(re.findall(r":[1-9]", shares)))
+        if counts[-1] > 1:
+            seconds = datetime.fromisoformat(stamp).timestamp() - began
+            row.setdefault("Divided from", f"step {int(step) + 1}, {seconds:.0f} s")
+    return row | {"Computing, at most and last": f"{max(counts)}, {counts[-1]}"}
+
+
+def _run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
+    lines, cores = _shell_lines(side, args.ready), sorted(os.sched_getaffinity(0))
     if len(lines) == 1:
         lines.append("true")  # the emulator needs two nodes
     command = ["timeout", str(_TIMEOUT_S), str(_HERE.parents[1] / "netem/net"), "run", "--nodes", str(len(lines)),
                "--link" if "=" in args.link else "--profile", args.link]
     for number, line in enumerate(lines):
         command += ["--", "taskset", "-c", str(cores[number % len(cores)]), "env", f"RACE_MACHINE={number}",
-                    f"GRADWIRE_CACHE={args.cache or directory}/cache{number}",
+                    f"GRADWIRE_CACHE={directory}/cache{number}",
                     "sh", "-c", f"{{ {line}; }} >{number}.log 2>&1 </dev/null"]
-    start, peak = time.perf_counter(), 0
+    start, began, peak = time.perf_counter(), time.time(), 0
     with (directory / "net.log").open("w") as log:
         job = subprocess.Popen(command, cwd=directory, stdout=log, stderr=log,
                                env={**os.environ, "OMP_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1"})
@@ -67,7 +88,8 @@ def _run(args: argparse.Namespace, side: str, directory: Path) -> dict[str, int]
         peak = max(peak, _first_machine_bytes())
     if job.returncode:
         sys.exit(f"{side} has failed; see {directory}")
-    return {"seconds": round(time.perf_counter() - start), "mib": peak >> 20}
+    row: tables.Row = {"Side": side, "Seconds": round(time.perf_counter() - start), "Host's peak, MiB": peak >> 20}
+    return row if side.startswith("trl") else row | _group_figures(directory / "out", began)
 
 
 def loss_of(adapter: Path, unseen: list[chats.Chat]) -> float:
@@ -92,17 +114,21 @@ def main() -> None:
     parser.add_argument("records", type=int)
     parser.add_argument("sides", nargs="+")
     parser.add_argument("--link", default="wifi", help="a profile or a link of tools/netem")
-    parser.add_argument("--cache", type=os.path.abspath, help="keeps the machines' caches from run to run")
+    parser.add_argument("--ready", action="store_true", help="all have the weights, and the host waits for them")
     args = parser.parse_args()
-    records, directories = chats.load(args), []
+    records, directories, rows = chats.load(args), [], []
     for side in args.sides:
         directories.append(directory := Path(tempfile.mkdtemp(prefix="race-")))
         (directory / "chats.jsonl").write_text(chats.json_lines(records[_UNSEEN:_UNSEEN + args.records]))
-        print(json.dumps({"side": side, **_run(args, side, directory), "logs": str(directory)}), flush=True)
+        rows.append(_run(args, side, directory))
+        print(f"{side}: {rows[-1]['Seconds']} s; the logs are in {directory}", file=sys.stderr)
     # Only now is PyTorch imported. A side that shared its pages with this process would seem to need less memory.
-    for side, directory in zip(args.sides, directories, strict=True):
-        loss = loss_of(directory / "out/adapter", records[:_UNSEEN])
-        print(json.dumps({"side": side, "loss": round(loss, 4)}), flush=True)
+    trl_seconds = [row["Seconds"] for row in rows if row["Side"].startswith("trl")]
+    for row, directory in zip(rows, directories, strict=True):
+        row["Loss"] = f"{loss_of(directory / 'out/adapter', records[:_UNSEEN]):.4f}"
+        if trl_seconds:
+            row["Against TRL"] = f"{min(trl_seconds) / row['Seconds']:.2f}"
+    tables.show(f"{args.records} records of {args.job} with seed {args.seed}, on {args.link}", rows)
 
 
 if __name__ == "__main__":

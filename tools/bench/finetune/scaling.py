@@ -6,19 +6,23 @@ machine of speed 1 would need, over the time from the group's first micro-batch 
 """
 import argparse
 import gc
-import json
 import multiprocessing
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 import torch
 from gradwire._native import program
 from gradwire.torch import Elastic
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
 
 # As in Alpaca, padding these lengths in fours adds about 76 %, and equal counts of a batch of 8 give speed-ups of
 # 1.7, 2.6 and 3.8 on 2, 4 and 8 machines.
@@ -92,11 +96,13 @@ def main() -> None:
     torch.set_num_threads(1)
     torch.optim.SGD([torch.zeros(1)]).step()  # imports, once for all members, what optimizers need on first use
     gc.freeze()
+    rows = []
     for name in args.cases:
         case = CASES[name]._replace(step_s=args.stretch * CASES[name].step_s)
         speed_ups = {key: round(measure_speed_up(case, Job(lengths, args.batch, has_costs)), 3)
                      for key, has_costs in (("without_costs", False), ("with_costs", True))}
-        print(json.dumps({"case": name, **case._asdict(), **speed_ups}), flush=True)
+        rows.append({"case": name, **case._asdict(), **speed_ups})
+    tables.show("Speed-up over one machine", rows)
     gc.unfreeze()
 
 

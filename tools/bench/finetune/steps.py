@@ -8,10 +8,12 @@ import argparse
 import contextlib
 import functools
 import math
+import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -27,6 +29,9 @@ from gradwire.torch._lm._loss import IGNORED
 from gradwire.torch._lm._methods import Planner
 from gradwire.torch._lm._opening import open_model
 from trl_peer import BATCH, trainer_for
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
 
 _CPU, _RANK, _SIDE = torch.device("cpu"), 8, 1536
 
@@ -93,8 +98,9 @@ def main() -> None:
     tokens[limit] = min(tokens.values())
     seconds[limit] = 4 * (sizes.quantizable * tokens[limit] + sizes.head * targets) / flops
     first = next(iter(seconds.values()))
-    for name, own in seconds.items():
-        print(f"{name:24} {own:5.1f} s {first / own:5.2f}x {tokens[name]:5} tokens")
+    tables.show(f"One step of {args.job}", (
+        {"Side": name, "Tokens": tokens[name], "Seconds": f"{own:.1f}", "Against TRL": f"{first / own:.2f}"}
+        for name, own in seconds.items()))
 
 
 if __name__ == "__main__":

@@ -5,17 +5,22 @@
   torch_peer.py train|infer --model M --batch N [--opt O] [--secs S] [--data DIR]
 
 A step of train: gather a shuffled batch from float32 in memory, zero_grad, forward, cross entropy,
-backward, optimiser.  infer: single calls in inference mode, eager and traced; the faster counts.
+backward, optimiser.  infer: single calls in inference mode, eager and compiled; the faster counts.
 Prints one JSON line like nn-bench's."""
 import argparse
 import gzip
 import json
 import os
+import sys
 import time
+from pathlib import Path
 
 import numpy as np
 import torch
 import torch.nn.functional as F
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import torch_infer  # noqa: E402
 
 CONVOLUTIONS = {
     "lenet5": lambda nn: [nn.Conv2d(1, 6, 5, padding=2), nn.Tanh(), nn.MaxPool2d(2),
@@ -60,9 +65,9 @@ def optimizer(name, net):
 
 def run_infer(args, net, x):
     net.eval()
-    best = None
+    best, compiled = None, torch_infer.compiled(net, x[:args.batch].clone())
     with torch.inference_mode():
-        for call in (net, torch.jit.freeze(torch.jit.trace(net, x[:args.batch]))):
+        for call in (net, compiled):
             start, times, first = time.perf_counter(), [], 0
             while time.perf_counter() - start < WARM_UP_S + args.secs / 2:
                 first = (first + args.batch) % (len(x) - args.batch)

@@ -6,9 +6,9 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 import numpy as np
+import tables
 from server import INFER, Server, lenet, request, serve
 
 import gradwire
@@ -43,16 +43,16 @@ def resident_mib(pid: int) -> float:
     return round(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2 ** 20, 1)
 
 
-def measure(folder: Path, minutes: int = 10) -> dict[str, Any]:
+def measure(folder: Path, minutes: int = 10) -> None:
     answers: dict[bytes, bytes] = {}
     right: list[bool] = []
-    memory = []
+    rows = []
     with (serve(folder, "--standalone", 2, "--distribute", "--check", "--model", lenet(folder)) as server,
           ThreadPoolExecutor(CLIENTS) as pool):
         for minute in range(minutes):
             seeds = range(minute * SESSIONS * CLIENTS, (minute + 1) * SESSIONS * CLIENTS)
             for results in pool.map(lambda seed: session(server, seed, answers), seeds):
                 right += results
-            memory.append([resident_mib(pid) for pid in server.pids])
-            print(f"minute {minute + 1}: {right.count(False)} of {len(right)} wrong, MiB {memory[-1]}", flush=True)
-    return {"requests": len(right), "wrong": right.count(False), "mib": memory}
+            rows.append({"Minute": minute + 1, "Results": len(right), "Wrong": right.count(False),
+                         "Resident MiB of the coordinator and the nodes": list(map(resident_mib, server.pids))})
+    tables.show("Eight clients", rows)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""torch_server.py CONFIG: a frozen TorchScript model behind http.server, batched, one process per core.
+"""torch_server.py CONFIG eager|compiled: a PyTorch model behind http.server, batched, one process per core.
 
-Prints the port and PyTorch's version, and ends when standard input closes.
+Prints the port, and ends when standard input closes.
 """
 import json
 import os
@@ -14,13 +14,13 @@ from pathlib import Path
 import torch
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "common"))
+from torch_infer import compiled
 from torch_train import build_model
 
 torch.set_num_threads(1)
 LAYERS = json.loads(Path(sys.argv[1]).read_text())["model"]["layers"]
-# This needs a PyTorch with TorchScript: 2.13 has it, and 2.16 does not.
-TRACED = torch.jit.trace(build_model(LAYERS).eval(), torch.zeros(1, 1, 28, 28))  # type: ignore[attr-defined]
-MODEL = torch.jit.freeze(TRACED)  # type: ignore[attr-defined]
+NETWORK = torch.nn.Sequential(build_model(LAYERS), torch.nn.Softmax(1)).eval()
+MODEL = compiled(NETWORK, torch.rand(8, 1, 28, 28), any_batch=True) if sys.argv[2] == "compiled" else NETWORK
 LOCK = threading.Lock()  # threads that take turns inside the model only slow each other
 WAITING: deque[tuple[bytes, list[bytes]]] = deque()
 
@@ -33,7 +33,7 @@ def infer(image: bytes) -> bytes:
         if not answer:
             images, answers = zip(*(WAITING.popleft() for _ in range(len(WAITING))), strict=True)
             batch = torch.frombuffer(bytearray().join(images), dtype=torch.uint8).view(-1, 1, 28, 28)
-            for row, out in zip(MODEL(batch / 255).softmax(1).numpy(), answers, strict=True):
+            for row, out in zip(MODEL(batch / 255).numpy(), answers, strict=True):
                 out.append(row.tobytes())
     return answer[0]
 
@@ -56,7 +56,7 @@ class Server(ThreadingHTTPServer):
 def main() -> None:
     first = Server(("127.0.0.1", 0), Handler)
     others = [Server(("127.0.0.1", first.server_port), Handler) for _ in range(len(os.sched_getaffinity(0)) - 1)]
-    print(first.server_port, torch.__version__, flush=True)
+    print(first.server_port, flush=True)
     mine = next((server for server in others if os.fork() == 0), first)
     threading.Thread(target=mine.serve_forever, daemon=True).start()
     sys.stdin.read()

@@ -1,16 +1,22 @@
 # SPDX-License-Identifier: MIT
-"""Compare Gradwire's all-reduce with Gloo and Open MPI over TCP.
+"""Compare Gradwire's all-reduce of float32 with Gloo and Open MPI over TCP. A ratio above 1 favours Gradwire.
 
-  PYTHON_WITH_TORCH all_reduce.py sweep --json FILE    time and CPU cost by size on a fast link: about 6 minutes
-  PYTHON_WITH_TORCH all_reduce.py sweep --contenders gradwire,gloo --sizes 4M,25M --rounds 1
-  PYTHON_WITH_TORCH all_reduce.py loss --json FILE     latency on an emulated link that loses packets
-  all_reduce.py --from FILE --write PAGE               generate the page without measuring
+Needs PyTorch, a release build, root, iproute2, ethtool, openmpi-bin and an idle machine. Exits with 1 if a contender
+fails.
 
-Needs a release build, root, iproute2, ethtool, openmpi-bin and an idle machine. Exits with 1 if a contender fails.
+sweep: two ranks, each pinned to a core, on a veth pair with an MTU of 1500 and offloads, where the CPU is the limit.
+A round's time is the median of 3 to 200 checked calls, and ratios are taken within a round. Of a contender and its
+variants -batch (SCHED_BATCH) and -ring (a segmented ring), the fastest counts at each size. CPU time is that of one
+rank; Open MPI polls. Open MPI is called directly, which spares it PyTorch's cost per call. Only gradwire-key encrypts.
+Raw UDP swaps the bytes without acknowledgements or sums. Contenders with -user run as `nobody`, with Linux's default
+limit on socket buffers, and need a tree and a Python that all users can read.
+
+loss: the pooled times of all ranks on an emulated link. The p99 rests on a few calls, and varies between runs.
 """
 import argparse
 import os
 import re
+import statistics
 import subprocess
 import sys
 import time
@@ -21,13 +27,11 @@ from typing import Any
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
 sys.path[1:1] = [str(ROOT / "tools" / folder) for folder in ("bench/common", "netem", "bench/transport")]
-import all_reduce_page  # noqa: E402
 import all_reduce_runs  # noqa: E402
 import launch  # noqa: E402
 import links  # noqa: E402
 import network  # noqa: E402
-import records  # noqa: E402
-import training  # noqa: E402
+import tables  # noqa: E402
 from all_reduce_sides import SUITES  # noqa: E402
 
 SIZE_MAX = 1 << 30
@@ -56,9 +60,6 @@ def parse() -> argparse.Namespace:
     add("--bytes", type=size, default="256K", help="loss: the array's size (256K)")
     add("--calls", type=int, default=500, help="loss: timed calls (500)")
     add("--build", type=Path, default=network.build_directory(), help="build directory (build)")
-    add("--json", type=Path, metavar="FILE", help="append the results to FILE")
-    add("--from", dest="source", type=Path, metavar="FILE", help="read results saved by --json instead of measuring")
-    add("--write", type=Path, metavar="PAGE", help="with --from: write the page")
     options = parser.parse_args()
     sides = SUITES[options.suite]
     options.contenders = options.contenders.split(",") if options.contenders else list(sides)
@@ -66,11 +67,31 @@ def parse() -> argparse.Namespace:
         parser.error(f"unknown contender {', '.join(unknown)}; choose from {', '.join(sides)}")
     if options.ranks < 2 or options.calls < 1 or options.rounds < 1:
         parser.error("the minimum is 2 ranks, 1 call and 1 round")
-    if bool(options.source) != bool(options.write):
-        parser.error("--from and --write need each other")
     if options.link in links.profiles():
         options.link = links.profiles()[options.link][0]
     return options
+
+
+def sweep_rows(results: dict[str, list[Any]], index: int) -> list[tables.Row]:
+    """Returns a row for the fastest variant of each contender, at the size with that index."""
+    def figures(name: str, key: str = "ms") -> tables.Rounds:
+        return [sizes and sizes[index][key] for sizes in results[name]]
+
+    def median_ms(name: str) -> float:
+        return statistics.median([ms for ms in figures(name) if ms] or [float("inf")])
+
+    fastest: dict[str, str] = {}
+    for name in sorted(results, key=median_ms):
+        fastest.setdefault(name.removesuffix("-batch").removesuffix("-ring"), name)
+    peers = [name for name in fastest.values() if not name.startswith("gradwire")]
+    rows = []
+    for name in fastest.values():
+        row: tables.Row = {"Contender": name, "ms": tables.spread(figures(name), 3),
+                           "CPU s/GB": tables.spread(figures(name, "cpu_s_per_gb"), 2)}
+        if name not in peers:
+            row |= {f"Against {peer}": tables.spread(tables.ratios(figures(peer), figures(name)), 2) for peer in peers}
+        rows.append(row)
+    return rows
 
 
 class Session:
@@ -78,7 +99,7 @@ class Session:
         self.options, self.has_failed = options, False
 
     def attempt(self, name: str, measure: Callable[..., Any], *arguments: object) -> Any:
-        """None if the contender fails, which the page then shows."""
+        """None if the contender fails."""
         start = time.monotonic()
         try:
             result = measure(SUITES[self.options.suite][name], *arguments)
@@ -89,37 +110,35 @@ class Session:
         print(f"{name}: done in {time.monotonic() - start:.0f} s", file=sys.stderr)
         return result
 
-    def sweep(self) -> records.Record:
+    def sweep(self) -> None:
         options = self.options
         results: dict[str, list[Any]] = {name: [] for name in options.contenders}
         for number in range(options.rounds):
             for name in reversed(results) if number % 2 else results:
                 results[name].append(self.attempt(name, all_reduce_runs.sweep, options.sizes))
-        return {"sizes": options.sizes, "rounds": options.rounds, "results": results}
+        for index, length in enumerate(options.sizes):
+            tables.show(f"One all-reduce of {length:,} bytes", sweep_rows(results, index))
 
-    def loss(self) -> records.Record:
-        case = {name: getattr(self.options, name) for name in ("link", "ranks", "bytes", "calls")}
-        return case | {"results": {name: self.attempt(name, all_reduce_runs.loss, *case.values())
-                                   for name in self.options.contenders}}
+    def loss(self) -> None:
+        options = self.options
+        case = (options.link, options.ranks, options.bytes, options.calls)
+        tables.show(f"Milliseconds to sum {options.bytes:,} bytes over {options.ranks} ranks", (
+            {"Contender": name, **(self.attempt(name, all_reduce_runs.loss, *case) or {"median": "failed"})}
+            for name in options.contenders))
 
 
 def main() -> int:
     options = parse()
-    if options.source:
-        all_reduce_page.write(options.write, records.load(options.source, "suite", "results", "setup"))
-        return 0
     if os.geteuid():
         sys.exit("all_reduce.py: measuring needs root")
     os.environ["GRADWIRE_BUILD"] = str(options.build)
-    setup = records.setup(options.build) | {"PyTorch": training.torch_version(sys.executable) or sys.exit(2)}
     if any(name.startswith("mpi") for name in options.contenders):
-        setup["Open MPI"] = subprocess.check_output(["mpirun", "--version"], text=True).split()[3]
+        print(subprocess.check_output(["mpirun", "--version"], text=True).splitlines()[0])
     session = Session(options)
-    record = {"suite": options.suite, **(session.sweep() if options.suite == "sweep" else session.loss()),
-              "setup": setup}
-    if options.json:
-        records.append(options.json, record)
-    print(all_reduce_page.results(record))
+    if options.suite == "sweep":
+        session.sweep()
+    else:
+        session.loss()
     return int(session.has_failed)
 
 

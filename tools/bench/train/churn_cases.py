@@ -37,4 +37,3 @@ CLUSTERS = {
         "killed": Case("One of four is killed with `kill -9`", 5, ((1, "kill", 1),)),
         "added": Case("A fourth node is added to three", 8, ((1, "start", 5),))}),
 }
-CASES = {name: case for cluster in CLUSTERS.values() for name, case in cluster.cases.items()}

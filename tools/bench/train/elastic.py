@@ -1,27 +1,39 @@
 # SPDX-License-Identifier: MIT
 """How much sooner do 2, 4 and 8 machines reach a loss with gradwire.torch.Elastic, and with its peers?
 
-  PYTHON_WITH_TORCH tools/bench/train/elastic.py --json build/bench/elastic.jsonl [--budget MINUTES]
-  tools/bench/train/elastic.py --from build/bench/elastic.jsonl --write build/bench/elastic.md
-
 Needs a release build (in build, or $GRADWIRE_BUILD), root, iproute2, dict-gcide, torchft, transformers, peft and two
-idle cores. The most important runs come first. Runs that have a result in the --json file are skipped, except those of
-Elastic from a different commit. Delete the file after changing the benchmark itself.
+idle cores. Runs that have succeeded at this commit in the --json file are skipped.
+
+The speed-up is the time that one machine needs to reach a run's final validation loss, divided by the run's time.
+"Plain" is one machine with AdamW, "same rule" adds the merge rule, and "best" is the first of all one-machine runs to
+reach the loss. ">=" marks that one machine had not reached it when its run ended.
+
+A byte-level GPT, or LoRA on distilgpt2, learns windows of the GCIDE dictionary. The runs show only the start of
+training, and the learning rate was not tuned for any side. A seed fixes the weights and the sample order for all sides.
+The group's weights are copied during the run and evaluated afterwards. Start-up and a warm-up pass are not timed.
+
+Each of N machines is a process in its own network namespace, held to 1.5/N of a core as elastic_clock.py describes,
+and one machine's times are scaled to match. So the same link is faster for a larger group. Background threads are not
+slowed on any side. "Late" is the share of a run by which the shared cores delayed the first machine.
+
+The peers send float32 with Gloo over tuned BBR, and stop at the first exchange after 15 s. Each has the setting that
+was best with the first seed, whose number is the steps between exchanges. The ratios compare whole methods.
 """
 
 import argparse
 import dataclasses
 import os
 import re
+import shutil
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem", "python")]
-import elastic_page  # noqa: E402
+import elastic_charts  # noqa: E402
+import elastic_figures  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
 from elastic_results import Results  # noqa: E402
@@ -31,7 +43,7 @@ from elastic_runs import ALONE, FURTHER, GROUPS, LORA, PEERS, RESTART, SEEDS, Ru
 def ordered_runs(results: Results) -> Iterator[Run]:
     """Lazy, because the peers' later seeds use the settings that were best with the first."""
     for seed in SEEDS:
-        yield from (run.with_seed(seed) for run in [*ALONE["gpt"], *GROUPS, *FURTHER.values()])
+        yield from (run.with_seed(seed) for run in [*ALONE["gpt"], *GROUPS, *FURTHER])
         if seed == 0:
             yield from (peer_runs(side, group)[0] for group in GROUPS for side in PEERS)
     yield from [RESTART, *ALONE["lora"], LORA]
@@ -40,6 +52,14 @@ def ordered_runs(results: Results) -> Iterator[Run]:
         yield from (results.best_setting(side, group.with_seed(seed)) for group in GROUPS for side in PEERS)
     for seed in SEEDS[1:]:
         yield from (run.with_seed(seed) for run in [RESTART, *ALONE["lora"], LORA])
+
+
+def is_published(run: Run) -> bool:
+    """Whether the results page needs the run."""
+    if run.is_peer:
+        return run.link == "wifi" and run.seed == 0
+    has_all_seeds = run.machines == 1 or (run.link == "wifi" and run.with_seed(0) in GROUPS)
+    return run.task == "gpt" and (has_all_seeds or run.seed == 0)
 
 
 def batches(results: Results, is_wanted: Callable[[Run], bool]) -> Iterator[list[Run]]:
@@ -63,26 +83,19 @@ def measure(runs: list[Run], setup: dict[str, str], results: Results, options: a
     import elastic_machines  # imports PyTorch, which reads the environment
 
     for run, result in zip(runs, elastic_machines.measure(runs, options.keep), strict=True):
-        used = {key: value for key, value in setup.items() if key != "Commit" or run.side == "elastic"}
-        results.records[run] = {"run": dataclasses.asdict(run), **result, "setup": used | elastic_machines.versions()}
-        print(f"{run}: {elastic_page.summary(results, run)}", flush=True)
+        results.records[run] = {"run": dataclasses.asdict(run), **result, "setup": setup}
+        print(f"{run}: {elastic_figures.summary(results, run)}", flush=True)
         if options.json:
             records.append(options.json, results.records[run])
 
 
-def measure_all(results: Results, options: argparse.Namespace) -> None:
-    setup, start, estimated_s = records.setup(network.build_directory()), time.monotonic(), 0.0
-
+def measure_all(setup: dict[str, str], results: Results, options: argparse.Namespace) -> None:
     def is_wanted(run: Run) -> bool:
-        is_done = run in results.records and results.records[run]["setup"].get("Commit") in (None, setup["Commit"])
-        return not is_done and bool(options.only.search(str(run)))
+        return not results.has(run) and (options.all or is_published(run)) and bool(options.only.search(str(run)))
 
+    estimated_s = 0.0
     for runs in batches(results, is_wanted):
-        seconds = max(run.estimate_s() for run in runs)
-        if (estimated_s if options.list else time.monotonic() - start) + seconds > 60 * options.budget:
-            print(f"stopping after the budget of {options.budget:g} minutes; run the same command to resume")
-            return
-        estimated_s += seconds
+        estimated_s += max(run.estimate_s() for run in runs)
         if options.list:
             print(f"{estimated_s / 60:5.1f} min  {' | '.join(map(str, runs))}")
         else:
@@ -100,23 +113,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--list", action="store_true", help="print the remaining runs, and when each would end")
     parser.add_argument("--only", type=pattern, default="", metavar="REGEX", help="the runs whose names match")
-    parser.add_argument(
-        "--budget", type=float, default=float("inf"), metavar="MINUTES", help="start no run that would end later"
-    )
+    parser.add_argument("--all", action="store_true", help="also the runs that the results page does not show")
     parser.add_argument("--json", type=Path, metavar="FILE", help="append the results to FILE")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs in DIR")
-    parser.add_argument("--from", dest="source", type=Path, metavar="FILE", help="read results instead of measuring")
-    parser.add_argument("--write", type=Path, metavar="PAGE", help="write the page and its plots")
+    parser.add_argument("--chart", type=Path, metavar="FILE.svg", help="draw the losses on wifi; needs gnuplot")
     options = parser.parse_args()
-    source = options.source or (options.json if options.json and options.json.exists() else None)
-    results = Results(records.load(source, "run", "setup") if source else [])
+    if options.chart and not shutil.which("gnuplot"):
+        parser.error("--chart needs gnuplot: apt-get install gnuplot-nox")
+    setup = records.setup(network.build_directory())
+    saved = records.load(options.json, "run", "setup") if options.json and options.json.exists() else []
+    results = Results(record for record in saved if record["setup"].get("Commit") == setup["Commit"])
     if options.keep:
         options.keep.mkdir(parents=True, exist_ok=True)
-    if not options.source:
-        measure_all(results, options)
-    if options.write and not options.list:
-        elastic_page.write(options.write, results)
-    return int(not options.source and not all(map(results.has, results.records)))
+    measure_all(setup, results, options)
+    elastic_figures.show(results)
+    if options.chart:
+        elastic_charts.draw(results, "wifi", options.chart)
+    return int(not all(map(results.has, results.records)))
 
 
 if __name__ == "__main__":

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: MIT
 """Draws loss against time for one link of the elastic benchmark, with a panel for each number of machines."""
 
+import subprocess
 from pathlib import Path
 
-import plots
 from elastic_results import Results
 from elastic_runs import ALONE, GROUPS, PEERS, SEEDS, Run
 
@@ -37,23 +37,23 @@ def panel(results: Results, group: Run) -> list[str]:
         script.append("END")
         if results.has(run):
             marks = "linespoints pt 7 ps 0.3" if run.is_peer else "lines"
-            lines.append(f"$curve{index} with {marks} {STYLES[name]} title {plots.quoted(name)}")
+            lines.append(f"$curve{index} with {marks} {STYLES[name]} title '{name}'")
     return [*script, f"plot {', '.join(reversed(lines))}"]
 
 
-def chart(results: Results, link: str, path: Path) -> str:
-    """Returns the Markdown image, or nothing if no group has been measured."""
+def draw(results: Results, link: str, path: Path) -> None:
+    """Writes an SVG file, or nothing if no group has been measured."""
     groups = [group for group in GROUPS if group.link == link and results.has(group)]
     if not groups:
-        return ""
+        return
     seconds, lowest = max(results.end(run)[0] for run in groups), min(results.end(run)[2] for run in groups)
     title = f"Validation loss on {link}, one line for each seed"
     script = [
         "set terminal svg size 1020,360 font 'sans-serif,12' noenhanced background 'white'",
-        f"set multiplot layout 1,{len(groups)} title {plots.quoted(title)}",
+        f"set multiplot layout 1,{len(groups)} title '{title}'",
         "set border 3; set tics out nomirror; set xlabel 'seconds'; set key top right samplen 2 invert",
         f"set xrange [0:{TIME_SHOWN * seconds}]; set yrange [{lowest - 0.15}:{lowest + LOSS_SHOWN}]",
     ]
     for group in groups:
         script += [*panel(results, group), "unset key"]
-    return plots.draw(path, title, [*script, "unset multiplot"])
+    path.write_text(subprocess.check_output(["gnuplot"], input="\n".join([*script, "unset multiplot"]), text=True))

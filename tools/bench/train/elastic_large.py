@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: MIT
 """What does gradwire.torch.Elastic cost in memory and time with large models?
 
-  PYTHON_WITH_TORCH tools/bench/train/elastic_large.py --json build/bench/elastic-large.jsonl [CASE ...]
-  tools/bench/train/elastic_large.py --from build/bench/elastic-large.jsonl --write build/bench/elastic-large.md
-
 Needs a release build (in build, or $GRADWIRE_BUILD) and an idle machine. `join` needs over 20 GiB of memory, and 12 GiB
-on a disk in $TMPDIR or /var/tmp. `adapter` and `full` need root and iproute2. Results accumulate, and the page uses
-the newest of each case.
+on a disk in $TMPDIR or /var/tmp. `adapter` and `full` need root and iproute2.
+
+Each member is a process with one thread. Memory is its peak resident size, and a copy is the trainable weights in
+float32. In `join`, a second member joins the full training of a transformer over loopback. In `alone-*`, a plain loop
+and Elastic take short turns in one process, so the times include Elastic's early checks of a script. In `adapter` and
+`full`, two members exchange real parameters over an emulated link, but sleep instead of computing. Their speed-up
+counts samples and says nothing about the loss, and their extra copies are those beyond the weights and one gradient.
 """
 
 import argparse
@@ -21,10 +23,10 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem")]
-import elastic_large_page  # noqa: E402
 import launch  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
+import tables  # noqa: E402
 from elastic_large_runs import CASES, Case, tiny  # noqa: E402
 
 TIMEOUT_S = 600
@@ -76,9 +78,25 @@ def measure(name: str, case: Case, keep: Path | None) -> records.Record:
         directory = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=keep) if keep
                          else cleanup.enter_context(tempfile.TemporaryDirectory())).resolve()
         run(case, directory)
-        results = {path.stem: json.loads(path.read_text()) for path in sorted(directory.glob("*.json"))}
-    setup = records.setup(network.build_directory()) | {"PyTorch": results["first"]["torch"]}
-    return {"name": name, "case": dataclasses.asdict(case), "results": results, "setup": setup}
+        return {path.stem: json.loads(path.read_text()) for path in sorted(directory.glob("*.json"))}
+
+
+def figures(case: Case, results: records.Record) -> list[tables.Row]:
+    first = results["first"]
+    copy_bytes = 4 * first["parameters"]
+    if case.kind == "alone":
+        return [{"Side": side, "Step, ms": tables.spread([1000 * seconds for seconds in first[f"{side}_s"]], 1),
+                 "Over plain": tables.spread(tables.ratios(first[f"{side}_s"], first["plain_s"]), 3)}
+                for side in ("plain", "auto", "group", "sync")]
+    if case.kind == "join":
+        keys = ("catch_up_s", "own_steps", "loss_before", "loss_at_join", "loss_after", "weights_hash")
+        return [{"Process": role, "Peak, GiB": f"{own['peak_bytes'] / 2**30:.2f}",
+                 "Copies beyond plain": f"{(own['peak_bytes'] - results['plain']['peak_bytes']) / copy_bytes:.2f}",
+                 **{key: own[key] for key in keys if key in own}} for role, own in results.items()]
+    return [{"Member": role, "Final mode": own["mode"], "Speed-up": f"{case.steps * case.step_s / own['seconds']:.2f}",
+             "Overhead, s": f"{own['times']['overhead']:.1f}", "Waiting, s": f"{own['times']['wait']:.1f}",
+             "Extra copies": f"{(own['peak_bytes'] - own['before_bytes']) / copy_bytes - 2:.1f}"}
+            for role, own in results.items()]
 
 
 def chosen_case(name: str, options: argparse.Namespace) -> Case:
@@ -94,27 +112,20 @@ def main() -> int:
     parser.add_argument("--layers", type=int, metavar="N", help="of the model of `join`, at 28M parameters each (18)")
     parser.add_argument("--dtype", choices=["float32", "bfloat16"], help="of that model and its optimizer (float32)")
     parser.add_argument("--mode", choices=["local", "sync"], help="of `join` (local)")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="append the results to FILE")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs in DIR")
-    parser.add_argument("--from", dest="source", type=Path, metavar="FILE", help="read results instead of measuring")
-    parser.add_argument("--write", type=Path, metavar="PAGE", help="write the page")
     options = parser.parse_args()
     if unknown := set(options.cases) - set(CASES):
         parser.error(f"unknown case {', '.join(sorted(unknown))}; choose from {', '.join(CASES)}")
-    results = records.load(options.source, "name", "case", "results", "setup") if options.source else []
     failed = False
-    for name in [] if options.source else options.cases or CASES:
+    for name in options.cases or CASES:
+        case = chosen_case(name, options)
         try:
-            results.append(measure(name, chosen_case(name, options), options.keep))
+            results = measure(name, case, options.keep)
         except (launch.RunFailed, network.Failure) as error:
             print(f"{name}: {error}", file=sys.stderr)
             failed = True
             continue
-        if options.json:
-            records.append(options.json, results[-1])
-        print(elastic_large_page.sections(results[-1:]), end="\n\n", flush=True)
-    if options.write:
-        elastic_large_page.write(options.write, results)
+        tables.show(f"{name}: {results['first']['parameters']:,} parameters", figures(case, results))
     return int(failed)
 
 

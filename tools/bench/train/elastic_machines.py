@@ -5,7 +5,6 @@ import contextlib
 import ctypes
 import functools
 import gc
-import importlib.metadata
 import json
 import multiprocessing
 import os
@@ -34,15 +33,11 @@ SIDES: dict[str, Callable[[elastic_rank.Machine], None]] = {
     "torchft": elastic_peers.with_torchft,
 }
 COORDINATOR = "10.77.0.1:7171"
-TIMEOUT_FACTOR = 3  # times the estimate
+TIMEOUT_FACTOR = 10  # times the estimate; on a slow link, one of eight machines may do all the work
 POLL_S = 0.1
 CLONE_NEWNET, PR_SET_PDEATHSIG, SIGKILL = 0x40000000, 1, 9
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 libc = ctypes.CDLL(None, use_errno=True)
-
-
-def versions() -> dict[str, str]:
-    return {"PyTorch": str(torch.__version__), "torchft": importlib.metadata.version("torchft")}
 
 
 @functools.cache
@@ -110,6 +105,8 @@ class Machines:
 
     def _rank_main(self, rank: int) -> None:
         become_machine(self._net.state["nodes"][rank], self._directory / f"rank-{rank}.log")
+        if rank == 0:  # It measures the curve, so it should keep a share and must end with the final weights.
+            os.environ["GRADWIRE_IS_HOST"] = "1"
         machine = elastic_rank.Machine(self._run, rank, self._task, self._directory)
         machine.warm_caches()
         SIDES[self._run.side](machine)

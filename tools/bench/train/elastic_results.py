@@ -27,11 +27,6 @@ class Results:
         seconds, samples, loss = self.records[run]["curve"][-1]
         return seconds, samples, loss
 
-    def rate(self, run: Run) -> float:
-        """Samples per second, scaled to machines of speed 1."""
-        seconds, samples, _ = self.end(run)
-        return samples / seconds / run.speed()
-
     def loss_after(self, run: Run, samples: int) -> float:
         curve = self.records[run]["curve"]
         return float(min(curve, key=lambda point: abs(point[1] - samples))[2])

@@ -93,11 +93,7 @@ ALONE = {
     "lora": [dataclasses.replace(run, task="lora", batch=8, length=1.25) for run in (PLAIN, RULE)],
 }
 GROUPS = [Run("elastic", "auto", link, count) for link in LINKS for count in COUNTS]
-FURTHER = {
-    '4 on `wifi`, `merge="mean"`': Run("elastic", "mean", "wifi", 4),
-    '8 on `wifi`, `merge="mean"`': Run("elastic", "mean", "wifi", 8),
-    f"2 on `wifi`, speeds 1 and {SLOW_MACHINE}": Run("elastic", "auto", "wifi", 2, "unequal"),
-}
+FURTHER = [*(Run("elastic", "mean", "wifi", count) for count in (4, 8)), Run("elastic", "auto", "wifi", 2, "unequal")]
 RESTART = Run("elastic", "auto", "wifi", 4, "restart")
 LORA = Run("elastic", "auto", "wifi", 4, task="lora", batch=8)
 

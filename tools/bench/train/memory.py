@@ -9,6 +9,7 @@ import argparse
 import multiprocessing
 import os
 import re
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -19,6 +20,9 @@ import torch
 from gradwire.torch import DiLoCo
 from torch import distributed as dist
 from torch import nn
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
+import tables  # noqa: E402
 
 FLOATS_PER_MIB = 1 << 18
 LATE_S = 3
@@ -86,14 +90,16 @@ def main() -> None:
     options = parser.parse_args()
     os.environ.update(GRADWIRE_BIND="127.0.0.1:0", GLOO_SOCKET_IFNAME="lo")
     torch.set_num_threads(1)
-    print("| Case | Backend | Peak, MiB | Afterwards, MiB | Peak / size |\n|---|---|---|---|---|")
+    rows = []
     for case in ("all-reduce", "late all-reduce", "late receive", "DiLoCo or DDP"):
         for backend in ("gradwire", "gloo"):
             with (tempfile.TemporaryDirectory() as folder,
                   ProcessPoolExecutor(options.ranks, multiprocessing.get_context("fork")) as pool):
                 ranks = [pool.submit(run_rank, case, backend, folder, rank, options) for rank in range(options.ranks)]
                 peak, kept = map(max, zip(*(rank.result() for rank in ranks), strict=True))
-            print(f"| {case} | {backend} | {peak:.0f} | {kept:.0f} | {peak / options.mib:.2f} |", flush=True)
+            rows.append({"Case": case, "Backend": backend, "Peak": round(peak), "Afterwards": round(kept),
+                         "Peak / size": f"{peak / options.mib:.2f}"})
+    tables.show("Resident MiB", rows)
 
 
 if __name__ == "__main__":

@@ -68,12 +68,6 @@ GROUPS = {
 }
 RUNS = {name: run for group in GROUPS.values() for name, run in group.items()}
 
-# For each cluster: its title, and the baselines for time and for accuracy.
-SPEEDUPS = {
-    "lenet-wifi": ("LeNet-5, wifi, 2 nodes", "lenet-wifi-one", "lenet-wifi-one"),
-    "lenet-wifi-shared": ("LeNet-5, wifi-shared, 2 nodes", "lenet-wifi-one", "lenet-wifi-one"),
-    "lenet-wan": ("LeNet-5, wan, 2 nodes", "lenet-one", "lenet-one"),
-    "mlp-wifi": ("MLP, wifi, 2 nodes", "mlp-one", "mlp-one"),
-    "mlp-wifi-shared": ("MLP, wifi-shared, 2 nodes", "mlp-one", "mlp-one"),
-    "limited-wan": ("LeNet-5, wan, 4 nodes at 30 % of a core", "limited-one", "lenet-one"),
-}
+# The run on one node with which each cluster's time is compared.
+BASELINES = {"lenet-wifi": "lenet-wifi-one", "lenet-wifi-shared": "lenet-wifi-one", "lenet-wan": "lenet-one",
+             "mlp-wifi": "mlp-one", "mlp-wifi-shared": "mlp-one", "limited-wan": "limited-one"}

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """What does make_elastic cost a Trainer that is alone, and what does a second machine on `wifi` gain?
 
-  PYTHON_WITH_TRANSFORMERS tools/bench/train/trainer.py [--mode MODE] [--json FILE]
+  PYTHON_WITH_TRANSFORMERS tools/bench/train/trainer.py [--mode MODE]
 
 Trains LoRA on distilgpt2, with one thread for each machine, for about 4 minutes. Needs a release build (in build, or
 $GRADWIRE_BUILD), Debian's dict-gcide, root, iproute2 and an idle machine.
@@ -55,29 +55,30 @@ def measure(steps: int, mode: str, directory: Path) -> records.Record:
     return {"steps": steps, "mode": mode, **alone, **read(directory, "group")}
 
 
-def row(title: str, stock_s: float, elastic_s: float | None) -> list[str]:
-    figures = ["not reached", "-"] if elastic_s is None else [f"{elastic_s:.2f} s", f"{stock_s / elastic_s:.3f}x"]
-    return [title, f"{stock_s:.2f} s", *figures]
+def row(title: str, stock_s: float, elastic_s: float | None) -> tables.Row:
+    cells: tables.Row = {"Case": title, "Trainer, alone": f"{stock_s:.2f}"}
+    if elastic_s is None:
+        return cells | {"make_elastic": "not reached"}
+    return cells | {"make_elastic": f"{elastic_s:.2f}", "Speed": f"{stock_s / elastic_s:.3f}x"}
 
 
-def summary(result: records.Record) -> str:
+def show(result: records.Record) -> None:
     steps, stock, elastic, group = (result[key] for key in ("steps", "stock", "elastic", "group"))
     reached = group["reached"]
     rows = [row(f"Alone, {steps} steps", stock["steps_s"], elastic["steps_s"]),
             row("Alone, all of `train()`", stock["train_s"], elastic["train_s"]),
             row("Two machines on `wifi`, as many samples", stock["steps_s"], group["steps_s"] * steps / group["steps"]),
             row("Two machines on `wifi`, to the same loss", stock["steps_s"], reached and reached["seconds"])]
-    return (f"{tables.table(['', 'Trainer, alone', '`make_elastic`', 'Speed'], rows)}\n\n"
-            f"Alone, the evaluation loss was {stock['loss']:.4f}, and with `make_elastic` {elastic['loss']:.4f}. "
-            + (f"The group needed {reached['step']:.1f} steps." if reached else
-               f"The group's was higher after {group['steps']} steps."))
+    tables.show("Seconds", rows)
+    needed = f"{reached['step']:.1f}" if reached else f"over {group['steps']}"
+    tables.show("Evaluation loss", [{"Trainer": f"{stock['loss']:.4f}", "make_elastic, alone": f"{elastic['loss']:.4f}",
+                                     "Steps of two machines to the Trainer's": needed}])
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--steps", type=int, default=32, metavar="N", help="of the plain trainer, at 8 samples (32)")
     parser.add_argument("--mode", choices=("auto", "sync", "local"), default="auto", help="of the two machines (auto)")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="append the result to FILE")
     options = parser.parse_args()
     if not 1 <= options.steps <= STEPS_MAX:
         parser.error(f"--steps is {options.steps}; expected 1 to {STEPS_MAX}")
@@ -87,9 +88,7 @@ def main() -> int:
     except (launch.RunFailed, network.Failure) as error:
         print(error, file=sys.stderr)
         return 1
-    print(summary(result))
-    if options.json:
-        records.append(options.json, result | {"setup": records.setup(network.build_directory())})
+    show(result)
     return 0
 
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """One measurement of one contender in one place.  Each returns {figure: number}, or None."""
+import select
 import time
 
 from programs import CONTENDERS, RECEIVER_CPU, SENDER_CPU, Program, every, fields, free_port
@@ -96,6 +97,17 @@ def ping(built, contender, place, size, count, secs, **more):
     answerer, asker = start_pair(built, contender, place, ("pong", "ping"), size=size,
                                  count=max(1, int(count)), secs=secs, **more)
     return samples(asker, answerer, secs)
+
+
+def loaded_ping(built, contender, place, size, count, secs):
+    """Round trips on a connection of their own, while a bulk flow fills the link in the requests' direction."""
+    flow = start_pair(built, contender, place, ("recv", "send"), bytes=10 ** 12, secs=secs + 2 * START)
+    time.sleep(1)  # The flow leaves slow start.
+    figures = ping(built, contender, place, size, count, secs)
+    has_flow_ended = select.select([program.handle for program in flow], [], [], 0)[0]
+    for program in flow:
+        program.stop()
+    return None if has_flow_ended else figures
 
 
 def both(built, contender, place, size, count, secs):

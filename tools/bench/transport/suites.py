@@ -40,11 +40,9 @@ class Suite:
     title: str
     about: str
     cases: list
-    plot: tuple = ()  # (title, column)
 
 
 GOODPUT = Column("bps", "MB/s", 8e6)
-GOODPUT_PLOT = ("Goodput in MB/s (higher is better)", GOODPUT)
 CPU = [Column("cpu", "CPU s/GB", 1, 2), Column("cpu_send", "sender", 1, 2),
        Column("cpu_receive", "receiver", 1, 2)]
 POSSIBLE = Column("possible", "% of capacity", 0.01)
@@ -81,7 +79,7 @@ LOOP1472 = Suite("Bulk over loopback at MTU 1500",
                  "Up to 2 GB or 0.8 s. With device offloads off, the kernel splits the batches of both TCP "
                  "and rdt in software. ENet, UDT4, SRT and usrsctp do not use offloads.",
                  [loop_case("Offloads on", NarrowLoopback, EVERY),
-                  loop_case("Offloads off", PlainLoopback, ["rdt", "rdt-no-gso", *TCP])], GOODPUT_PLOT)
+                  loop_case("Offloads off", PlainLoopback, ["rdt", "rdt-no-gso", *TCP])])
 PING = Suite("Round trips over loopback", "Lower is better. `udp-uring` makes rdt's system calls with no protocol.",
              [ping_case("64 B, sleeping", 64, ["rdt", "rdt-epoll", "udp-uring", "udp", "tcp-cubic", *OTHERS]),
               ping_case("1 KiB, sleeping", 1024, ["rdt", "udp", "tcp-cubic"]),
@@ -111,7 +109,7 @@ def link_case(where, size, secs, contenders):
 LINK = Suite("Bulk over a lossy gigabit link", "1 Gbit/s, 1 ms, random loss, a 5 ms queue; up to 150 MB or 1.5 s.",
              [link_case(loss_path(f"{p} % loss", 1000, 1, p), 150 * MB, 1.5,
                         ["rdt", *(TCP if p <= 1 else ["tcp-bbr"]), *{0: ENCRYPTED, 1: OTHERS}.get(p, [])])
-              for p in (0, 1, 5, 20)], GOODPUT_PLOT)
+              for p in (0, 1, 5, 20)])
 PACED = Suite("CPU cost at 1 Gbit/s",
               "150 MB over a 0.2 ms link. Here the emulator passes UDP in batches, like a card with offloads. "
               "It cannot do so for TCP, which is therefore left out.", [
@@ -127,15 +125,21 @@ WAN = Suite("Bulk over long paths", "Transfers of 2 to 7 s, start-up included. T
     link_case(path("50 Mbit/s, 100 ms, 2 % loss in bursts of 4", 50, 100, "burst=0.51:25",
                    0.51 / 25.51), 15 * MB, 4, ["rdt", "tcp-bbr"]),
     link_case(loss_path("20 Mbit/s, 300 ms, 1 % loss", 20, 300, 1), 10 * MB, 7, ["rdt", "tcp-bbr"]),
-], GOODPUT_PLOT)
+])
 PINGLINK = Suite("Round trips over a lossy link",
                  "64 B over 1 Gbit/s, 1 ms, 1 % loss. TCP's tail is its minimum retransmission timeout, "
                  "200 ms by default. The second case lowers it on the route.", [
     Case(name, link("rate=1gbit,delay=500us,loss=1%", route=route), contenders, times("ms", 1e3, 2),
          lambda built, who, there, scale: measure.ping(built, who, there, 64, 1500 * scale, 3))
     for name, route, contenders in (("Default settings", "", ["rdt", "tcp-bbr", "enet"]),
-                                    ("TCP with rto_min 1ms", "rto_min 1ms", ["tcp-bbr"]))],
-    ("99th percentile round trip in ms (lower is better)", Column("p99", "p99 ms", 1e3)))
+                                    ("TCP with rto_min 1ms", "rto_min 1ms", ["tcp-bbr"]))])
+PING100 = Suite("Round trips at 100 Mbit/s",
+                "The link has 2 ms, a 5 ms queue and no loss. Pacing shows in a message of many packets, and in "
+                "the queue that a bulk flow of the same protocol builds.", [
+    Case("64 KiB with an 8-byte reply", path("", 100, 2)[1], ["rdt", *TCP], times("ms", 1e3, 2),
+         lambda built, who, there, scale: measure.ping(built, who, there, 64 << 10, 1000 * scale, 10, reply=8)),
+    Case("64 B beside a bulk flow", path("", 100, 2)[1], ["rdt", *TCP], times("ms", 1e3, 2),
+         lambda built, who, there, scale: measure.loaded_ping(built, who, there, 64, 1500 * scale, 10))])
 
 # ---------- short messages, several flows ----------
 
@@ -180,14 +184,14 @@ INCAST = Suite("Many senders",
 IDLE = Suite("Idle connections", "Two processes over loopback for 12 s, which is one keep-alive per connection "
              "with a 60 s timeout. Figures are for the more expensive side. Queues hold 16 messages and `busy_max` is "
              "1,024, so a connection reserves far less than with the "
-             "[defaults](../../rdt/docs/tuning.md#memory).", [
+             "defaults.", [
     Case("10,000 connections", Loopback, ["rdt"],
          [Column("resident", "resident bytes each", 1, 0), Column("taken", "reserved bytes each", 1, 0),
           Column("cpu", "% of a core", 0.01, 2)],
          lambda built, who, there, scale: measure.idle(built, who, there, 10000 * scale,
                                                        max(12 * scale, 1), 60))])
 
-SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "link": LINK,
+SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "ping100": PING100, "link": LINK,
           "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
           "idle": IDLE}
 QUICK = ["loop", "ping", "short", "incast", "idle"]  # every role
@@ -201,4 +205,4 @@ def quick(suites):
             for who in case.contenders:
                 first.setdefault(CONTENDERS[who][0], who)
             place = Loopback if case.needs_namespaces() else case.place
-            yield name, dataclasses.replace(case, place=place, contenders=list(first.values()))
+            yield dataclasses.replace(case, place=place, contenders=list(first.values()))
