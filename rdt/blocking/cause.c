@@ -55,7 +55,7 @@ const char *cause_of_end(enum rdt_closed reason)
     case RDT_CLOSED_REFUSED:
         return "refused by the peer, which is not listening or has reached connections_max";
     case RDT_CLOSED_RESET:
-        return "the peer has restarted or forgotten the connection";
+        return "connection reset: the peer has restarted or forgotten it";
     case RDT_CLOSED_VERSION:
         return "the peer uses a different version of the protocol";
     case RDT_CLOSED_EXITED:
