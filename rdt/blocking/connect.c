@@ -2,6 +2,7 @@
 /* The calls of rdt/socket.h that create sockets. */
 #include "../core/util/sized.h"
 #include "cause.h"
+#include "interrupt.h"
 #include "lookup.h"
 #include "service.h"
 
@@ -105,6 +106,8 @@ int rdt_accept(struct rdt_listener *l, struct rdt_socket **out, uint64_t timeout
 
     if (thread_is_inherited(service->thread))
         return cause_from_code(RDT_EFORKED);
+    if (interrupt_is_raised())
+        return cause_from_code(RDT_EINTR);
     rdt_thread_lock(service->thread);
     while (!err && service->is_listening && service->backlog_count == 0)
         err = cause_from_code(thread_wait(service->thread, &service->acceptors, until_ns));

@@ -18,7 +18,7 @@ struct rdt_interrupt {
     unsigned generation;
     pthread_mutex_t lock; /* guards the rest; the child of a fork may find it taken for ever */
     LIST_HEAD(, sleeper) sleepers;
-    bool is_raised;
+    atomic_bool is_raised; /* may be read without the lock */
 };
 
 static _Thread_local struct rdt_interrupt *attached;
@@ -26,6 +26,11 @@ static _Thread_local struct rdt_interrupt *attached;
 bool interrupt_is_attached(void)
 {
     return attached && !generation_is_past(attached->generation);
+}
+
+bool interrupt_is_raised(void)
+{
+    return interrupt_is_attached() && attached->is_raised;
 }
 
 int interrupt_sleep(struct waiter *w, uint64_t until_ns)

@@ -170,6 +170,7 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
         on_released(s, event->user, event->status);
         return 0;
     case RDT_EV_CLOSED:
+        s->has_peer_aborted = event->status == RDT_ABORTED;
         on_closed(s, event->reason, now_ns);
         return 0;
     case RDT_EV_WRITABLE:

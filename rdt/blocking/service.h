@@ -40,6 +40,7 @@ struct rdt_socket {
     bool is_connected;
     bool has_ended; /* the endpoint no longer refers to the socket */
     bool has_undelivered;
+    bool has_peer_aborted;
     bool has_tcp_timeout;
 };
 

@@ -156,6 +156,8 @@ static int wait_on(struct rdt_thread *t, struct waitlist *list, uint64_t until_n
         errno = t->failure;
         return RDT_ESYS;
     }
+    if (is_interruptible && interrupt_is_raised())
+        return RDT_EINTR;
     if (rdt_thread_now(t) >= until_ns)
         return RDT_ETIMEDOUT;
     LIST_INSERT_HEAD(list, &self, link);
@@ -292,7 +294,7 @@ static int open_endpoint(struct rdt_thread *t)
         config.receive_buffer_bytes = rdt_uring_receive_buffer(t->driver);
     err = rdt_open(&t->ep, &config);
     rdt_wipe(config.entropy, sizeof config.entropy);
-    return err == RDT_ENOMEM ? explain(&t->config, "open the endpoint", err) : err;
+    return err;
 }
 
 int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* The calls of rdt/socket.h on a connected socket.  They copy messages outside the lock. */
 #include "cause.h"
+#include "interrupt.h"
 #include "service.h"
 
 #include <inttypes.h>
@@ -26,6 +27,9 @@ static int explain(const struct rdt_socket *s, int err)
                             loss, s->rx.message_max);
     if (s->error == RDT_ENOMEM)
         return cause_record(err, "%sout of memory for a message", loss);
+    if (s->has_peer_aborted)
+        return cause_record(err, "%s%s, which aborted it; its last messages may be missing", loss,
+                            cause_of_end(s->reason));
     return cause_record(err, "%s%s", loss, cause_of_end(s->reason));
 }
 
@@ -59,6 +63,8 @@ int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_
 
     if (is_inherited(s))
         return cause_from_code(RDT_EFORKED);
+    if (interrupt_is_raised())
+        return cause_from_code(RDT_EINTR);
     if (len > RDT_MESSAGE_MAX)
         return cause_record(RDT_EMSGSIZE, "the message has %zu bytes; the maximum is %" PRIu64, len,
                             (uint64_t)RDT_MESSAGE_MAX);
@@ -106,6 +112,8 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
 
     if (is_inherited(s))
         return cause_from_code(RDT_EFORKED);
+    if (interrupt_is_raised())
+        return cause_from_code(RDT_EINTR);
     if (cap > 0 && !buf)
         return cause_record(RDT_EINVAL, "buf is NULL, but cap is %zu", cap);
     rdt_thread_lock(t);
@@ -229,6 +237,18 @@ bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason)
         *reason = s->reason;
     rdt_thread_unlock(s->service->thread);
     return has_ended;
+}
+
+bool rdt_socket_peer_finished(struct rdt_socket *s)
+{
+    if (is_inherited(s))
+        return false;
+    rdt_thread_lock(s->service->thread);
+    const bool has_peer_closed = s->error == RDT_ECLOSED && s->reason == RDT_CLOSED_PEER;
+    const bool has_finished = has_peer_closed && !s->has_peer_aborted;
+
+    rdt_thread_unlock(s->service->thread);
+    return has_finished;
 }
 
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out)

@@ -59,7 +59,9 @@ or NULL. It is also the _user_ field of *RDT_EV_CONNECTED*, *RDT_EV_WRITABLE*,
 after _flush_ns_. *rdt_shutdown*() has no time limit, and also waits until the
 peer has the acknowledgements of its own messages. *rdt_abort*() ends it now.
 Unacknowledged messages are released with *RDT_ABORTED*. Taking *RDT_EV_CLOSED*
-invalidates the handle; *rdt_closed_name*() names its _reason_.
+invalidates the handle; *rdt_closed_name*() names its _reason_. With
+*RDT_CLOSED_PEER*, its _status_ is *RDT_ABORTED* if the peer aborted or left
+messages unacknowledged. A peer older than 0.4.0 does not report that.
 
 # RETURN VALUE
 

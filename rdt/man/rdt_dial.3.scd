@@ -33,6 +33,7 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
 void rdt_socket_peer(const struct rdt_socket *s,
         struct rdt_addr *out);
 bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
+bool rdt_socket_peer_finished(struct rdt_socket *s);
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
 const char *rdt_last_error(void);
 ```
@@ -42,7 +43,8 @@ const char *rdt_last_error(void);
 These calls exchange ordered messages while a background thread keeps the
 connection alive. They are thread-safe, but a close must be the last call on its
 object. A timeout of 0 does not wait, and *RDT_FOREVER* has no limit. Signals do
-not interrupt them. _config_ may be NULL. Otherwise set its _size_ to the size
+not interrupt them, and they are not safe under *pthread_cancel*(3).
+_config_ may be NULL. Otherwise set its _size_ to the size
 of the structure; its _why_ may point to _why_cap_ bytes for an error message.
 
 *rdt_listen*() binds to "HOST:PORT" or ":PORT", and *rdt_listener_address*()
@@ -50,15 +52,19 @@ gives the result. *rdt_accept*() takes the next connection.
 *rdt_listener_abort*() refuses further peers and ends every *rdt_accept*(); the
 listener must still be closed.
 *rdt_listener_close*() leaves accepted sockets open. *rdt_dial*() tries the
-host's addresses in turn.
+host's addresses in turn. It keeps trying until the timeout even if the port is
+closed, so a client may start before its server.
 
 A _key_file_ in _config_ turns on encryption; see *rdt_key_read*(3). If the two
 sides' keys do not match, *rdt_dial*() returns *RDT_EREFUSED*, and
-*rdt_listener_next_rejection*() reports the attempt without waiting.
+*rdt_listener_next_rejection*() reports the attempt without waiting. A key file
+that is missing, unreadable or malformed gives *RDT_EINVAL*.
 
 *rdt_socket_send*() copies a message into the queue, and waits while
 _buffer_bytes_ (16 MiB) are unacknowledged. *rdt_socket_receive*() takes the
-next message, even after the connection has ended.
+next message, even after the connection has ended. Unread messages total at most
+twice _buffer_bytes_, two messages, and the socket's share of the endpoint's
+_pool_bytes_ (32 MiB).
 
 *rdt_socket_flush*() waits until everything is acknowledged.
 *rdt_socket_close*() flushes, closes, and frees the socket whatever the result.
@@ -69,13 +75,18 @@ must still be closed.
 *rdt_socket_peer*(), *rdt_socket_stats*() and *rdt_socket_ended*() give the
 peer's address, the counters, and whether and why the connection has ended.
 
+*rdt_socket_peer_finished*() tells a complete stream from a truncated one, since
+both end with *RDT_ECLOSED*. It is true once the peer has closed after all its
+messages had arrived, and false if the peer aborted or its close failed. A peer
+older than 0.4.0 reports every close and abort as finished.
+
 # ERRORS
 
 *rdt_last_error*() describes the cause of the calling thread's last failure. The
 text is valid until that thread's next failure or its end.
 
 *RDT_EINTR*
-	Another thread ended the wait; see *rdt_interrupt_open*(3).
+	Another thread ended the call; see *rdt_interrupt_open*(3).
 
 *RDT_EFORKED*
 	The object was inherited by *fork*(2). Closing it does not affect the parent.

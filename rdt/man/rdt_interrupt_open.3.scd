@@ -23,10 +23,14 @@ void rdt_interrupt_free(struct rdt_interrupt *i);
 that of the calling thread, and NULL detaches it. Threads may share one.
 
 After *rdt_interrupt_raise*(), the calls of *rdt_dial*(3) in those threads return
-*RDT_EINTR* instead of waiting, also for a host name. Calls that need not wait
-still succeed, and connections stay open. A close aborts its connection and frees
+*RDT_EINTR* instead of waiting, also for a host name. An accept, a send or a
+receive does so even if it need not wait, so a busy thread stops too. Connections
+stay open and keep their messages. A close aborts its connection and frees
 its object, and neither it nor *rdt_thread_stop*(3) lingers. An interrupt stays
 raised. Do not raise it in a signal handler; use *sigwait*(3).
+
+Do not use *pthread_cancel*(3) instead. It does not end a wait, and a thread that
+is cancelled elsewhere in a call may leave a lock held.
 
 Call *rdt_interrupt_free*() once all other threads have detached it or ended.
 

@@ -305,6 +305,68 @@ START_TEST(server__an_interrupt_holds_until_it_is_detached)
 }
 END_TEST
 
+START_TEST(server__an_interrupt_stops_a_thread_that_never_waits)
+{
+    struct rdt_interrupt *interrupt;
+    struct rdt_socket *queued, *s;
+
+    ck_assert_int_eq(rdt_dial(&queued, address, &config, RDT_FOREVER), 0);
+    ck_assert_int_eq(make_call(SEND, queued), 0);
+    ck_assert_int_eq(make_call(CLOSE, queued), 0);
+    stall_client();
+    ck_assert_int_eq(make_call(PEEK, server), RDT_EMSGSIZE);
+    ck_assert_int_eq(rdt_interrupt_open(&interrupt), 0);
+    ck_assert_int_eq(rdt_interrupt_attach(interrupt), 0);
+    rdt_interrupt_raise(interrupt);
+    for (enum call call = ACCEPT; call <= SEND; call++)
+        expect_failure(make_call(call, server), RDT_EINTR, "interrupted");
+    ck_assert_int_eq(rdt_socket_flush(client, 0), RDT_EINTR);
+    rdt_interrupt_free(interrupt);
+
+    ck_assert_int_eq(make_call(RECEIVE, server), 0);
+    ck_assert_int_eq(rdt_accept(listener, &s, RDT_FOREVER), 0);
+    rdt_socket_close(s, 0);
+}
+END_TEST
+
+enum ending { CLOSED, CLOSED_AT_ONCE, ABORTED, TIMED_OUT, INTERRUPTED };
+
+START_TEST(server__a_truncated_stream_differs_from_a_complete_one)
+{
+    static const int results[] = {[TIMED_OUT] = RDT_ETIMEDOUT, [INTERRUPTED] = RDT_EINTR};
+    const enum ending ending = (enum ending)_i;
+    const bool is_complete = ending < ABORTED;
+    const bool may_wait = ending != CLOSED_AT_ONCE && ending != TIMED_OUT;
+    struct rdt_interrupt *interrupt;
+    enum rdt_closed reason;
+
+    pass(server, client); /* so that a close has an acknowledgement to deliver */
+    if (ending >= TIMED_OUT) {
+        stall_client();
+    } else {
+        ck_assert_int_eq(make_call(SEND, client), 0);
+        ck_assert_int_eq(make_call(FLUSH, client), 0);
+    }
+    ck_assert(!rdt_socket_peer_finished(server));
+    ck_assert_int_eq(rdt_interrupt_open(&interrupt), 0);
+    ck_assert_int_eq(rdt_interrupt_attach(interrupt), 0);
+    if (ending == ABORTED)
+        rdt_socket_abort(client);
+    if (ending == INTERRUPTED)
+        rdt_interrupt_raise(interrupt);
+    ck_assert_int_eq(rdt_socket_close(client, may_wait ? RDT_FOREVER : 0), results[ending]);
+    client = NULL;
+    rdt_interrupt_free(interrupt);
+
+    ck_assert_int_eq(make_call(RECEIVE, server), 0);
+    expect_failure(make_call(RECEIVE, server), RDT_ECLOSED, "closed by the peer");
+    ck_assert_int_eq(strstr(rdt_last_error(), "aborted") == NULL, is_complete);
+    ck_assert_int_eq(rdt_socket_peer_finished(server), is_complete);
+    ck_assert(rdt_socket_ended(server, &reason));
+    ck_assert_int_eq(reason, RDT_CLOSED_PEER);
+}
+END_TEST
+
 static void use_inherited_handles(void)
 {
     struct rdt_endpoint *ep = rdt_thread_lock(background);
@@ -486,6 +548,32 @@ START_TEST(server__a_failed_listen_or_dial_names_its_cause)
 }
 END_TEST
 
+static void *refuse_memory(void *requested, size_t bytes)
+{
+    *(size_t *)requested = bytes;
+    return NULL;
+}
+
+static void free_nothing(void *ctx, void *memory)
+{
+    (void)ctx;
+    ck_assert_ptr_null(memory);
+}
+
+START_TEST(server__a_listen_without_memory_names_the_size_and_the_setting)
+{
+    struct rdt_listener *l;
+    size_t requested = 0;
+    char size[32];
+
+    endpoint.allocator =
+        (struct rdt_allocator){.alloc = refuse_memory, .free = free_nothing, .ctx = &requested};
+    expect_failure(rdt_listen(&l, "127.0.0.1:0", &config), RDT_ENOMEM, "connections_max (4)");
+    snprintf(size, sizeof size, " %zu MB", (requested + 999999) / 1000000);
+    ck_assert_ptr_nonnull(strstr(rdt_last_error(), size));
+}
+END_TEST
+
 START_TEST(server__a_dial_names_a_closed_port)
 {
     char closed[RDT_ADDR_TEXT_MAX];
@@ -543,12 +631,16 @@ int main(void)
     tcase_add_test(tcase, server__a_message_that_one_receiver_leaves_wakes_the_next);
     tcase_add_loop_test(tcase, server__an_interrupt_ends_every_wait, ACCEPT, STOP + 1);
     tcase_add_test(tcase, server__an_interrupt_holds_until_it_is_detached);
+    tcase_add_test(tcase, server__an_interrupt_stops_a_thread_that_never_waits);
+    tcase_add_loop_test(tcase, server__a_truncated_stream_differs_from_a_complete_one, CLOSED,
+                        INTERRUPTED + 1);
     tcase_add_test(tcase, server__a_child_fails_at_once_and_leaves_the_parent_alone);
     tcase_add_loop_test(tcase, server__only_a_driver_on_epoll_moves_to_a_child, 0, 2);
     tcase_add_test(tcase, server__a_child_that_frees_a_driver_sends_nothing);
     tcase_add_test(tcase, server__a_fork_handler_may_close_a_socket);
     tcase_add_test(tcase, server__a_wait_after_a_burst_lasts_until_its_deadline);
     tcase_add_test(tcase, server__a_failed_listen_or_dial_names_its_cause);
+    tcase_add_test(tcase, server__a_listen_without_memory_names_the_size_and_the_setting);
     tcase_add_test(tcase, server__a_dial_names_a_closed_port);
     tcase_add_test(tcase, server__a_failed_transfer_names_its_cause);
     tcase_add_test(tcase, server__idle_listeners_do_not_wait_for_io);

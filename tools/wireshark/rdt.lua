@@ -18,7 +18,7 @@ local types = {
     [19] = "CONFIRM", [20] = "VERSION",
 }
 local has_chunks = {[0] = true, [2] = true, [3] = true}
-local reasons = {[0] = "LOCAL", [4] = "PROTOCOL"}
+local reasons = {[0] = "LOCAL", [4] = "PROTOCOL", [256] = "ABORTED"}
 local refusals = {[8] = "KEY_MISMATCH", [9] = "KEY_REQUIRED", [10] = "KEY_UNEXPECTED"}
 local profiles = {[0] = "plain", [1] = "encrypted"}
 local kinds = {[0] = "challenge", [1] = "response"}

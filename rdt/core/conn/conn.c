@@ -483,6 +483,13 @@ static void begin_farewell(struct conn *c, enum conn_state next, uint64_t now_ns
     c->close_end_ns = next == CONN_DRAINING ? now_ns + 3 * c->close_wait_ns : UINT64_MAX;
 }
 
+static enum close_code close_code_of(const struct conn *c, enum rdt_closed reason)
+{
+    if (reason == RDT_CLOSED_PROTOCOL)
+        return CLOSE_PROTOCOL;
+    return reason == RDT_CLOSED_LOCAL && c->has_aborted ? CLOSE_ABORTED : CLOSE_FINISHED;
+}
+
 void conn_end(struct conn *c, enum conn_state next, enum rdt_closed reason, uint64_t now_ns)
 {
     uint32_t slot;
@@ -490,12 +497,12 @@ void conn_end(struct conn *c, enum conn_state next, enum rdt_closed reason, uint
     if (next != CONN_DEAD)
         begin_farewell(c, next, now_ns);
     conn_set_state(c, next);
-    c->close_code = reason == RDT_CLOSED_PROTOCOL ? RDT_CLOSED_PROTOCOL : RDT_CLOSED_LOCAL;
     conn_release_given_up(c);
     while ((slot = outbox_abort_next(&c->outbox)) != UINT32_MAX) {
         c->has_aborted = true;
         conn_release(c, slot, RDT_ABORTED);
     }
+    c->close_code = close_code_of(c, reason);
     inbox_close(&c->inbox);
     granter_remove(&c->env->granter, c->slot);
     c->reason = reason;
@@ -576,6 +583,9 @@ int conn_abort(struct conn *c, uint64_t now_ns)
         conn_end(c, CONN_DEAD, RDT_CLOSED_LOCAL, now_ns);
         return 0;
     case CONN_OPEN:
+        conn_end(c, CONN_CLOSING, RDT_CLOSED_LOCAL, now_ns);
+        c->close_code = CLOSE_ABORTED; /* the application may have had more to send */
+        return 0;
     case CONN_FLUSHING:
         conn_end(c, CONN_CLOSING, RDT_CLOSED_LOCAL, now_ns);
         return 0;

@@ -140,7 +140,8 @@ struct conn {
     bool pace_blocked;          /* data waits for the pacer */
     bool hold_blocked;          /* data waits for a share, or for hold_end_ns */
     bool floor_news;            /* packets were lost since the floor was announced */
-    enum rdt_closed close_code; /* what our CLOSE says */
+    bool has_peer_aborted;      /* its CLOSE had a code other than CLOSE_FINISHED */
+    enum close_code close_code; /* what our CLOSE says */
     enum rdt_closed reason;     /* what the application is told */
     uint32_t peer_version;      /* RDT_CLOSED_VERSION: the newest that the peer speaks */
     struct rdt_addr peer;

@@ -522,6 +522,7 @@ static void on_open_packet(struct conn *c, const struct frame *frame, struct rea
     conn_note_packet(c, frame, body.left + conn_prefix(c), c->inbox.messages_whole != whole,
                      now_ns);
     if (frame->type == FRAME_CLOSE) {
+        c->has_peer_aborted = reader_u32(&body) != CLOSE_FINISHED;
         on_close(c, now_ns);
         return;
     }

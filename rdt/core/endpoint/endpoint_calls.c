@@ -323,6 +323,7 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
         out->user = c->user;
         out->peer = c->peer;
         out->reason = (enum rdt_closed)note->detail;
+        out->status = c->has_peer_aborted ? RDT_ABORTED : RDT_OK;
         out->version = c->peer_version;
         c->closed_taken = true;
         break;

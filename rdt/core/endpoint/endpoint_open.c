@@ -165,6 +165,19 @@ static bool has_secrets(const struct rdt_config *config, const uint8_t entropy[K
     return false;
 }
 
+static int explain_no_memory(const struct rdt_config *config, size_t bytes)
+{
+    enum { MEGABYTE = 1000000 };
+    struct complaint line = complaint_begin(config->why, config->why_cap);
+
+    complaint_say(&line, "cannot open the endpoint: out of memory for ");
+    complaint_number(&line, (bytes + MEGABYTE - 1) / MEGABYTE);
+    complaint_say(&line, " MB of address space; lower connections_max (");
+    complaint_number(&line, config->connections_max);
+    complaint_say(&line, "), pool_bytes or the queues");
+    return RDT_ENOMEM;
+}
+
 int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
 {
     struct carver measure = {0};
@@ -183,7 +196,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     carve_all(&measure, &config);
     carver.base = config.allocator.alloc(config.allocator.ctx, measure.at);
     if (!carver.base)
-        return RDT_ENOMEM;
+        return explain_no_memory(&config, measure.at);
     parts = carve_all(&carver, &config);
     memset(parts.ep, 0, sizeof *parts.ep);
     parts.ep->env.config = config;

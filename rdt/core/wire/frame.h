@@ -40,6 +40,13 @@ enum frame_type {
     FRAME_VERSION = 20,
 };
 
+/* The body of CLOSE.  Releases before 0.4.0 ignore it, and send 0 in place of CLOSE_ABORTED. */
+enum close_code {
+    CLOSE_FINISHED = 0,
+    CLOSE_PROTOCOL = 4,
+    CLOSE_ABORTED = 256,
+};
+
 enum frame_flags {
     FRAME_ACK_NOW = 1,   /* the receiver must acknowledge at once */
     FRAME_ACK_FIRST = 2, /* an ACK block precedes the chunks */

@@ -71,7 +71,7 @@ enum rdt_err {
     RDT_ECLOSED = -13,   /* the connection was closed by either side (rdt/socket.h) */
     RDT_ERESOLVE = -14,  /* a host name could not be resolved */
     RDT_EFORKED = -15,   /* the handle was inherited by fork */
-    RDT_EINTR = -16      /* rdt_interrupt_raise has ended the wait (rdt/socket.h) */
+    RDT_EINTR = -16      /* rdt_interrupt_raise has ended the call (rdt/socket.h) */
 };
 
 RDT_API const char *rdt_strerror(int err);
@@ -566,7 +566,8 @@ struct rdt_event {
     uint16_t channel; /* MESSAGE, OFFER, CANCELLED, SEGMENT */
     enum rdt_kind type;     /* as channel */
     enum rdt_closed reason; /* CLOSED */
-    int status;       /* RELEASED: RDT_OK (acknowledged), RDT_ABORTED, RDT_EREFUSED, RDT_ELOST */
+    int status;       /* RELEASED: RDT_OK (acknowledged), RDT_ABORTED, RDT_EREFUSED, RDT_ELOST;
+                         CLOSED: RDT_ABORTED if the peer aborted or left messages unacknowledged */
     uint32_t version; /* CLOSED with RDT_CLOSED_VERSION: the newest that the peer speaks */
     uint64_t tag;     /* as channel */
     uint8_t *bytes;   /* MESSAGE: 64-byte aligned when pooled; CANCELLED: your posted buffer,

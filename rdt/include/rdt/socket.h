@@ -10,6 +10,7 @@
  * call.  Timeouts are durations: 0 does not wait and RDT_FOREVER has no limit.  Signals do not
  * interrupt a call.  Every call that waits may return RDT_ETIMEDOUT or RDT_ESYS, and RDT_EINTR in a
  * thread that has attached an interrupt.  A message wakes one thread that receives on its socket.
+ * No call is safe under pthread_cancel, which does not end a wait either; use an interrupt.
  *
  * In the child of a fork, calls on an inherited object return RDT_EFORKED or do nothing.  Closing
  * it does not affect the parent, and the child may listen and dial anew.
@@ -29,12 +30,18 @@ struct rdt_socket_config {
     size_t size; /* sizeof(struct rdt_socket_config) */
     char *why;   /* NULL, or a buffer for a one-line error message */
     size_t why_cap;
-    uint64_t buffer_bytes; /* 16 MiB queued per connection and direction, plus one message */
-    uint64_t message_max;  /* 1 GiB; receiving a longer message ends the connection */
-    const struct rdt_config *endpoint;     /* tuning; `listen` and `send_fifo` are overridden */
+    uint64_t buffer_bytes;             /* 16 MiB for each connection and direction; see below */
+    uint64_t message_max;              /* 1 GiB; receiving a longer message ends the connection */
+    const struct rdt_config *endpoint; /* tuning; `listen` and `send_fifo` are overridden */
     const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
     const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
 };
+
+/*
+ * A socket queues at most buffer_bytes and one message for sending.  It stops its peer once
+ * buffer_bytes are unread, but what it has allowed by then still arrives.  So unread messages total
+ * at most twice buffer_bytes, two messages, and its share of endpoint->pool_bytes (here 32 MiB).
+ */
 
 /* Describes why the calling thread's last failed call of the blocking interface failed.  The text
  * is empty before the first failure, and valid until the next one or the end of the thread. */
@@ -90,6 +97,10 @@ RDT_API void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out);
 /* false: the connection has not ended. */
 RDT_API bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
 
+/* Whether the peer has closed the connection after all its messages had arrived.  false if it
+ * aborted, or if its close failed; but a peer older than 0.4.0 reports neither. */
+RDT_API bool rdt_socket_peer_finished(struct rdt_socket *s);
+
 /* RDT_ECONN after the connection has ended. */
 RDT_API int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
 
@@ -106,8 +117,9 @@ RDT_API int rdt_interrupt_open(struct rdt_interrupt **out);
  */
 RDT_API int rdt_interrupt_attach(struct rdt_interrupt *i);
 
-/* From now on, those threads' calls return RDT_EINTR instead of waiting.  A close still frees its
- * object, and neither it nor rdt_thread_stop lingers.  This is not safe in a signal handler. */
+/* From now on, those threads' calls return RDT_EINTR instead of waiting, and an accept, a send or a
+ * receive does so even if it need not wait.  A close still frees its object, and neither it nor
+ * rdt_thread_stop lingers.  This is not safe in a signal handler. */
 RDT_API void rdt_interrupt_raise(struct rdt_interrupt *i);
 
 /* All other threads must have detached it or ended. */
