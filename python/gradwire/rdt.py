@@ -118,8 +118,9 @@ _attached = _Attached()
 class Interrupt:
     """Lets one thread end the waits of others, including `Endpoint.connect` and `Endpoint.close`.
 
-    After `set`, this module's calls inside `with interrupt:` raise `Interrupted` instead of waiting. Any number of
-    threads may enter one interrupt. Where blocks are nested, only the innermost one counts.
+    After `set`, this module's calls inside `with interrupt:` raise `Interrupted` instead of waiting, and `accept`,
+    `send` and `receive` always do. Any number of threads may enter one interrupt. Where blocks are nested, only the
+    innermost one counts.
     """
 
     def __init__(self) -> None:
@@ -242,6 +243,12 @@ class Endpoint:
         with contextlib.suppress(Error):  # another thread may close the endpoint at any time
             return bool(self._handle.call_once("socket_is_tcp"))
         return False
+
+    @property
+    def peer_finished(self) -> bool:
+        """Whether the peer has closed after all its messages had arrived, and has not aborted. Ask before `close`."""
+        _function("socket_peer_finished").restype = ctypes.c_bool
+        return bool(self._handle.call_once("socket_peer_finished"))
 
     def _remote(self) -> str | None:
         """Unlike `peer`, it follows the peer's moves. None if that is unknown."""

@@ -37,8 +37,14 @@ class EndpointTest(unittest.TestCase):
             self.client.send(message)
         self.client.close()
         self.assertEqual(list(self.server), messages)
+        self.assertTrue(self.server.peer_finished)
         self.assertRaisesRegex(gradwire.PeerError, "closed by the peer", self.server.send, b"late")
         self.assertRaisesRegex(gradwire.Error, "closed", self.client.send, b"late")
+
+    def test_an_abort_differs_from_a_close(self):
+        self.client.abort()
+        self.assertIsNone(self.server.receive())
+        self.assertFalse(self.server.peer_finished)
 
     def test_timeouts_and_bad_addresses(self):
         self.assertRaises(TimeoutError, self.server.receive, 0.01)
