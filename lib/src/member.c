@@ -7,9 +7,9 @@
 #include <string.h>
 
 enum {
-    CHUNKS_PER_STEP = 16,    /* then the endpoint gets a turn to send them */
-    LEN_PER_STEP = 48 << 10, /* likewise; more would only wait, and leave the cache meanwhile */
-    MESSAGES_MAX = 512,      /* in flight on one connection */
+    CHUNKS_PER_STEP = 16,     /* then the endpoint gets a turn to send them */
+    LEN_PER_STEP = 240 << 10, /* likewise; more would only wait, and leave the cache meanwhile */
+    MESSAGES_MAX = 512,       /* in flight on one connection */
     FREQUENT_PINGS_SIZE_MAX = 50,
     POOL_LEN = 32 << 20,
     POOL_LEN_PER_RANK = 1280 << 10
