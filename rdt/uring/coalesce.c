@@ -12,7 +12,7 @@ enum {
     MEASURE_NS = 2000000,
     GAP_NS = 1000000,      /* a longer silence ends a stream */
     SLEEPS_MIN = 10,       /* per measurement: with fewer there is little to save */
-    BYTES_MIN = 8 << 10,   /* per pause: about 160 Mbit/s */
+    BYTES_MIN = 4 << 10,   /* per pause: about 80 Mbit/s */
     BYTES_MAX = 128 << 10, /* about 2.6 Gbit/s: faster streams arrive in large batches anyway */
     SOCKET_SHARE = 4,      /* a pause fills at most a quarter of the socket */
     FULL_LEN_MIN = 1200,

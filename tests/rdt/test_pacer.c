@@ -50,6 +50,28 @@ START_TEST(pacer__burst_is_a_tenth_of_a_round_trip_within_limits)
 }
 END_TEST
 
+static uint64_t burst_after(struct pacer *pacer, uint64_t rtt_ns, unsigned mebibytes,
+                            unsigned loss_percent)
+{
+    for (unsigned i = 0; i < 64 * mebibytes; i++)
+        pacer_on_outcome(pacer, 16384, 16384 * loss_percent / 100);
+    pacer_set(pacer, &(struct pacer_config){12500000, rtt_ns, DATAGRAM, TRAIN}, 0);
+    return pacer_budget(pacer, ms);
+}
+
+START_TEST(pacer__bursts_grow_on_a_long_path_until_much_is_lost)
+{
+    struct pacer pacer = make(12500000, 80 * ms);
+
+    ck_assert_uint_eq(burst_after(&pacer, 80 * ms, 1, 1), 12500);
+    ck_assert_uint_eq(burst_after(&pacer, 80 * ms, 9, 1), 25000);
+    ck_assert_uint_eq(burst_after(&pacer, 8 * ms, 0, 0), 6250);
+    ck_assert_uint_eq(burst_after(&pacer, 80 * ms, 5, 10), 6250);
+    ck_assert_uint_eq(burst_after(&pacer, 80 * ms, 3, 0), 6250);
+    ck_assert_uint_eq(burst_after(&pacer, 80 * ms, 1, 0), 12500);
+}
+END_TEST
+
 START_TEST(pacer__next_burst_waits_as_long_as_the_last_one_takes)
 {
     struct pacer pacer = make(1000000, 40 * ms); /* a byte a microsecond */
@@ -129,6 +151,7 @@ int main(int argc, char **argv)
     const TTest *const tests[] = {
         pacer__without_a_rate_holds_nothing_back,
         pacer__burst_is_a_tenth_of_a_round_trip_within_limits,
+        pacer__bursts_grow_on_a_long_path_until_much_is_lost,
         pacer__next_burst_waits_as_long_as_the_last_one_takes,
         pacer__a_long_wait_ends_when_the_rate_rises,
         pacer__rate_is_kept_over_time,

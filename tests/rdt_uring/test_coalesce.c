@@ -45,6 +45,14 @@ START_TEST(coalesce__a_gigabit_stream_is_collected_until_it_ends)
 }
 END_TEST
 
+START_TEST(coalesce__a_stream_of_100_mbit_is_collected)
+{
+    struct coalesce c;
+
+    ck_assert_uint_gt(play(&c, &(struct traffic){SECOND, 120000, 0, 0, SOCKET}), 900ull * MS);
+}
+END_TEST
+
 START_TEST(coalesce__a_sender_that_waits_for_us_loses_under_one_percent)
 {
     struct coalesce c;
@@ -56,7 +64,7 @@ END_TEST
 static const struct traffic exempt[] = {
     {2ull * MS, 12000, 0, 0, SOCKET}, /* a short message */
     {SECOND, 12000, 4, 100, SOCKET},  /* requests and replies */
-    {SECOND, 120000, 0, 0, SOCKET},   /* 100 Mbit/s */
+    {SECOND, 240000, 0, 0, SOCKET},   /* 50 Mbit/s */
     {SECOND, 1200, 0, 0, SOCKET},     /* 10 Gbit/s */
     {SECOND, 12000, 0, 0, 64 << 10},  /* a small socket */
 };
@@ -78,6 +86,7 @@ int main(void)
 
     tcase_add_test(tc, coalesce__a_gigabit_stream_is_collected_until_it_ends);
     tcase_add_test(tc, coalesce__a_sender_that_waits_for_us_loses_under_one_percent);
+    tcase_add_test(tc, coalesce__a_stream_of_100_mbit_is_collected);
     tcase_add_loop_test(tc, coalesce__other_traffic_is_never_delayed, 0,
                         sizeof exempt / sizeof exempt[0]);
     suite_add_tcase(suite, tc);

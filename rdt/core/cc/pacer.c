@@ -6,6 +6,10 @@
  * DESIGN: a burst enters the queue of a slower link at once.  With bursts of half a round trip, a
  * queue of half a BDP overflows although it is empty most of the time - and so the round trips do
  * not show it, and its losses look like the path's own.  A tenth costs few more system calls.
+ *
+ * On a long path, bursts of 2 ms instead of 0.5 halve the sender's CPU time.  But they also halve
+ * the throughput where a policer or a queue holds only 1 ms.  So they grow only while little is
+ * lost, and each attempt that ends in heavy loss makes the next one rarer.
  */
 
 #include "pacer.h"
@@ -13,7 +17,7 @@
 #include "../recovery/rate.h"
 
 enum {
-    BURST_MOST_NS = 500000,
+    BURST_MOST_NS = 500000,  /* before any doubling */
     LATE_MOST_NS = 1500000,  /* what a late timer may make up for */
     BURST_LEAST_NS = 200000, /* a timer is no more exact */
     BURST_RTT = 10,          /* one part in so many */
@@ -21,6 +25,11 @@ enum {
     TICK_MOST_NS = 50000000,
     TICK_WAITS = 4,
     OWED_BURSTS = 4,
+    DOUBLINGS_MAX = 2,
+    LONG_BURST_RTT = 20, /* as BURST_RTT, for doubled bursts */
+    SAMPLE_BYTES = 1 << 20,
+    HEAVY_LOSS_BYTES = SAMPLE_BYTES / 32,
+    SETBACKS_MAX = 4, /* each quadruples the clean samples that a doubling needs */
 };
 
 void pacer_init(struct pacer *pacer)
@@ -28,9 +37,20 @@ void pacer_init(struct pacer *pacer)
     *pacer = (struct pacer){.rate_bps = 0};
 }
 
+static uint64_t longest_burst_ns(const struct pacer *pacer, uint64_t rtt_ns)
+{
+    const uint64_t doubled_ns = (uint64_t)BURST_MOST_NS << pacer->doublings;
+    const uint64_t share_ns = rtt_ns / LONG_BURST_RTT;
+
+    if (share_ns < BURST_MOST_NS)
+        return BURST_MOST_NS;
+    return share_ns < doubled_ns ? share_ns : doubled_ns;
+}
+
 void pacer_set(struct pacer *pacer, const struct pacer_config *config, uint64_t now_ns)
 {
     const uint64_t low = BURST_DATAGRAMS * (uint64_t)config->datagram_bytes;
+    const uint64_t longest_ns = longest_burst_ns(pacer, config->rtt_ns);
     uint64_t burst_ns = config->rtt_ns / BURST_RTT;
     uint64_t burst;
     uint64_t latest_ns;
@@ -38,8 +58,8 @@ void pacer_set(struct pacer *pacer, const struct pacer_config *config, uint64_t 
     pacer->rate_bps = config->rate_bps;
     if (pacer->rate_bps == 0)
         return;
-    if (burst_ns > BURST_MOST_NS)
-        burst_ns = BURST_MOST_NS;
+    if (burst_ns > longest_ns)
+        burst_ns = longest_ns;
     if (burst_ns < BURST_LEAST_NS)
         burst_ns = BURST_LEAST_NS;
     burst = rate_bytes_in(pacer->rate_bps, burst_ns);
@@ -49,6 +69,27 @@ void pacer_set(struct pacer *pacer, const struct pacer_config *config, uint64_t 
     latest_ns = now_ns + rate_time_of(pacer->rate_bps, OWED_BURSTS * pacer->burst_bytes);
     if (pacer->next_ns > latest_ns)
         pacer->next_ns = latest_ns;
+}
+
+void pacer_on_outcome(struct pacer *pacer, uint64_t acked_bytes, uint64_t lost_bytes)
+{
+    const unsigned samples_needed = 1u << 2 * pacer->setbacks;
+
+    if (pacer->sample_lost_bytes + lost_bytes > HEAVY_LOSS_BYTES) {
+        if (pacer->doublings > 0 && pacer->setbacks < SETBACKS_MAX)
+            pacer->setbacks++;
+        pacer->doublings = 0;
+        pacer->clean_samples = 0;
+    } else if (pacer->sample_bytes + acked_bytes < SAMPLE_BYTES) {
+        pacer->sample_bytes += (uint32_t)acked_bytes;
+        pacer->sample_lost_bytes += (uint32_t)lost_bytes;
+        return;
+    } else if (pacer->doublings < DOUBLINGS_MAX && ++pacer->clean_samples >= samples_needed) {
+        pacer->doublings++;
+        pacer->clean_samples = 0;
+    }
+    pacer->sample_bytes = 0;
+    pacer->sample_lost_bytes = 0;
 }
 
 uint64_t pacer_budget(const struct pacer *pacer, uint64_t now_ns)

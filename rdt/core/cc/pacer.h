@@ -15,10 +15,15 @@
 struct pacer {
     uint64_t rate_bps; /* bytes a second; 0: no pacing */
     uint64_t burst_bytes;
-    uint64_t next_ns;    /* when the next burst may leave */
-    uint64_t tick_ns;    /* how late the sender usually is; 0: it is on time */
-    uint32_t tick_waits; /* punctual waits after which the last late one is forgotten */
-    bool is_waiting;     /* data was refused and has not left since */
+    uint64_t next_ns;      /* when the next burst may leave */
+    uint64_t tick_ns;      /* how late the sender usually is; 0: it is on time */
+    uint32_t tick_waits;   /* punctual waits after which the last late one is forgotten */
+    uint32_t sample_bytes; /* acknowledged in the current sample of the loss rate */
+    uint32_t sample_lost_bytes;
+    uint16_t clean_samples; /* in a row since the bursts last changed */
+    uint8_t doublings;      /* of the longest burst */
+    uint8_t setbacks;       /* how often longer bursts were followed by heavy loss */
+    bool is_waiting;        /* data was refused and has not left since */
 };
 
 struct pacer_config {
@@ -33,6 +38,9 @@ void pacer_init(struct pacer *pacer);
 /* Changes the rate.  A wait that has begun is not changed, unless it is longer than four bursts
  * take now: after an outage the first samples of the rate may mean minutes. */
 void pacer_set(struct pacer *pacer, const struct pacer_config *config, uint64_t now_ns);
+
+/* Counts what became of packets.  The next pacer_set may then choose longer or shorter bursts. */
+void pacer_on_outcome(struct pacer *pacer, uint64_t acked_bytes, uint64_t lost_bytes);
 
 /* Bytes that may leave now: a burst or nothing; UINT64_MAX without pacing. */
 uint64_t pacer_budget(const struct pacer *pacer, uint64_t now_ns);

@@ -212,6 +212,7 @@ static void on_progress(struct conn *c, uint64_t rtt_ns, struct rate_sample *sam
     } else if (loss.lost_bytes > 0) {
         cc_on_loss(&c->cc, &loss);
     }
+    pacer_on_outcome(&c->pacer, sample->acked_bytes, loss.lost_bytes);
     pacer_set(&c->pacer,
               &(struct pacer_config){.rate_bps = c->cc.pacing_bps,
                                      .rtt_ns = rtt_smoothed_ns(&c->rtt),

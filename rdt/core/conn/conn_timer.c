@@ -265,6 +265,7 @@ static void open_timeout(struct conn *c, uint64_t now_ns)
 
         if (loss.lost_bytes > 0)
             cc_on_loss(&c->cc, &loss);
+        pacer_on_outcome(&c->pacer, 0, loss.lost_bytes);
         if (conn_is_traced(c))
             conn_trace_metrics(c);
     }
