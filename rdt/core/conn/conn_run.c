@@ -142,6 +142,7 @@ bool conn_extend_run(struct conn_run *run)
     if (!chunk_is_like(body, run->header, first->kind, first->offset + run->count * first->len) ||
         !chunk_padding_is_sound(&padding))
         return false;
+    inbox_prefetch_run(&run->conn->inbox, &run->message, run->count);
     run->count++;
     return true;
 }

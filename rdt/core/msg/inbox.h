@@ -154,6 +154,9 @@ struct inbox_run {
  * can follow. */
 bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t room);
 
+/* Fetches the destination that follows chunk `idx`, while the next datagram is being opened. */
+void inbox_prefetch_run(const struct inbox *inbox, const struct inbox_run *run, uint32_t idx);
+
 /* Takes `count` payloads that are `stride` bytes apart.  The inbox has not changed since
  * inbox_begin_run. */
 void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint8_t *payload,

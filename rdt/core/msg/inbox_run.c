@@ -36,6 +36,15 @@ bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t ro
     return run->count_max > 0;
 }
 
+void inbox_prefetch_run(const struct inbox *inbox, const struct inbox_run *run, uint32_t idx)
+{
+    const struct inmsg *m = &inbox->messages[run->slot];
+    const size_t offset = run->first.offset + (size_t)idx * run->first.len;
+
+    if (m->posted) /* the pool reuses memory that is in the cache */
+        copy_fetch_ahead(m->bytes + offset, run->first.len, m->bytes + m->granted);
+}
+
 void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint8_t *payload,
                     size_t stride, uint32_t count)
 {
@@ -47,11 +56,8 @@ void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint
     assert(m->state == INMSG_ARRIVING);
     assert(last->end == run->first.offset);
     assert(count <= run->count_max);
-    for (uint32_t i = 0; i < count; i++, to += len, payload += stride) {
-        if (m->posted) /* the pool reuses memory that is in the cache */
-            copy_fetch_ahead(to, len, m->bytes + m->granted);
+    for (uint32_t i = 0; i < count; i++, to += len, payload += stride)
         memcpy(to, payload, len);
-    }
     last->end += count * len;
     m->received += count * len;
     inbox->bytes_new += (uint64_t)count * len;
