@@ -282,6 +282,21 @@ START_TEST(conn__another_way_is_soon_full)
 }
 END_TEST
 
+/* The delay shifts the phase of the probing cycle in which the route changes. */
+START_TEST(conn__a_slower_and_longer_route_is_filled_in_any_phase)
+{
+    const struct rdt_link_config after = {
+        .rate_bps = 30000000, .delay_ns = SIM_MS(50), .queue_bytes = 100000};
+
+    for (uint64_t delay_ns = SIM_MS(20); delay_ns < SIM_MS(22); delay_ns += 350000) {
+        const struct rdt_link_config before = {
+            .rate_bps = 60000000, .delay_ns = delay_ns, .queue_bytes = 100000};
+
+        ck_assert_double_ge(share_after(&before, &after), 0.9);
+    }
+}
+END_TEST
+
 struct caught {
     uint8_t bytes[2048];
     struct rdt_arrival datagram;
@@ -483,6 +498,7 @@ static int run(int argc, char **argv)
         conn__news_are_probed_for_with_little,
         conn__asks_more_than_once,
         conn__another_way_is_soon_full,
+        conn__a_slower_and_longer_route_is_filled_in_any_phase,
         conn__an_absence_is_no_round_trip,
         conn__no_answer_that_waited_through_an_absence_is_a_round_trip,
         conn__a_goodbye_is_over_soon,

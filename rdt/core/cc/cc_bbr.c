@@ -390,6 +390,7 @@ static void end_round(struct cc *cc, const struct cc_ack *ack)
     b->mode_rounds++;
     if (cc->model.last.rtt_ns != UINT64_MAX)
         b->longer_rounds = is_much_longer(&cc->model) ? b->longer_rounds + 1 : 0;
+    b->longer_rate = b->longer_rounds > 0 ? cc_most(b->longer_rate, cc->model.last.rate) : 0;
     if (kept < CC_ONE) {
         reduce(cc, ack, kept, cc->model.last.tally.lost_bytes);
     } else if (b->marked_bytes > 0) {
@@ -492,6 +493,9 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
     if (cc->model.min_rtt_ns >= old_ns + old_ns / 2) {
         b->is_same_way = false;
         cc_bounds_lift(&b->bounds); /* they were of the queue on another way */
+        /* The old route's rate would overflow a slower one, and leave bounds that are too low. */
+        if (b->longer_rounds >= LONGER_ROUNDS && b->longer_rate > 0)
+            cc_model_replace_rate(&cc->model, b->longer_rate);
     }
     set_mode(cc, b->filled ? CC_BBR_CRUISE : CC_BBR_STARTUP, ack->now_ns);
 }

@@ -234,11 +234,16 @@ void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns)
     m->min_rtt_at_ns = now_ns;
 }
 
+void cc_model_replace_rate(struct cc_model *m, uint64_t rate)
+{
+    for (int i = 0; i < 3; i++)
+        m->rate[i] = (struct cc_peak){.value = rate, .round = m->round};
+}
+
 void cc_model_on_dark(struct cc_model *m, uint64_t now_ns)
 {
     m->is_dark = true;
-    for (int i = 0; i < 3; i++)
-        m->rate[i] = (struct cc_peak){.value = 0, .round = m->round};
+    cc_model_replace_rate(m, 0);
     m->min_rtt_ns = 0;
     m->recent_rtt_ns = UINT64_MAX;
     m->longest_rtt_ns = 0;

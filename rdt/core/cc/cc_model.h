@@ -93,6 +93,9 @@ uint64_t cc_model_lost(const struct cc_model *m, const struct cc_ack *ack);
 /* Forgets the shortest round trip in favour of the shortest seen since. */
 void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns);
 
+/* Forgets all samples of the rate, and takes `rate` as one of this round. */
+void cc_model_replace_rate(struct cc_model *m, uint64_t rate);
+
 /* Nothing comes back.  Forgets the rate and the shortest round trip (RFC 9002, 5.2), for the path
  * may be another one, and takes no notice of what left before something comes: neither of its
  * losses nor of the time it took. */
