@@ -272,7 +272,11 @@ class Failing(unittest.TestCase):
     def test_nobody_is_there(self):
         roles = {"recv": "0 of 1 connections reached 127.0.0.1", "idle": "0 of 3 connections at",
                  "send": "was it started with that --ip"}
-        running = {role: start(BENCH, role, "--port", free_port(), "--secs", 0.1, "--count", 3,
+        # Nobody reads this socket. A port that is merely free could be taken while the clients keep trying.
+        silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        silent.bind(("127.0.0.1", 0))
+        ports = {"recv": free_port(), "idle": silent.getsockname()[1], "send": silent.getsockname()[1]}
+        running = {role: start(BENCH, role, "--port", ports[role], "--secs", 0.1, "--count", 3,
                                stderr=subprocess.PIPE, text=True) for role in roles}
         for role, process in running.items():
             self.assertIn(roles[role], self.said(process))
