@@ -26,7 +26,7 @@ enum {
     TICK_WAITS = 4,
     OWED_BURSTS = 4,
     DOUBLINGS_MAX = 2,
-    LONG_BURST_RTT = 20, /* as BURST_RTT, for doubled bursts */
+    LONG_BURST_RTT = 32, /* for doubled bursts; the path model takes twice that delay for a queue */
     SAMPLE_BYTES = 1 << 20,
     HEAVY_LOSS_BYTES = SAMPLE_BYTES / 32,
     SETBACKS_MAX = 4, /* each quadruples the clean samples that a doubling needs */
