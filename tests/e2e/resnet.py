@@ -11,7 +11,9 @@ from gradwire import ROOT, Place, check, finish, main, workers
 
 if "GRADWIRE_PYTHON" not in os.environ:
     sys.exit(77)
-if not os.path.samefile(sys.executable, os.environ["GRADWIRE_PYTHON"]):
+# Comparing the executables would not do, because a virtual environment's Python is a link to the system's.
+if "GRADWIRE_TEST_RESTARTED" not in os.environ:
+    os.environ["GRADWIRE_TEST_RESTARTED"] = "1"
     os.execv(os.environ["GRADWIRE_PYTHON"], [os.environ["GRADWIRE_PYTHON"], "-B", *sys.argv])
 sys.path.append(str(ROOT / "tools/bench/nn"))
 import numpy as np  # noqa: E402
