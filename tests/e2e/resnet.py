@@ -15,6 +15,8 @@ if "GRADWIRE_PYTHON" not in os.environ:
 if "GRADWIRE_TEST_RESTARTED" not in os.environ:
     os.environ["GRADWIRE_TEST_RESTARTED"] = "1"
     os.execv(os.environ["GRADWIRE_PYTHON"], [os.environ["GRADWIRE_PYTHON"], "-B", *sys.argv])
+# PyTorch would look for the installed backend in this folder's gradwire.py.
+os.environ["TORCH_DEVICE_BACKEND_AUTOLOAD"] = "0"
 sys.path.append(str(ROOT / "tools/bench/nn"))
 import numpy as np  # noqa: E402
 import torch  # noqa: E402
