@@ -284,7 +284,7 @@ void roles_choose(const struct roles_config *config, struct roles *out)
     /* A member whose link is too slow for synchronous steps could not follow them either. */
     ready.must_be_local |= wished.is_local && wished.is_exchange_long;
     ready.may_end_rounds &= ready.count == all.count;
-    *out = (struct roles){.is_better = false};
+    *out = (struct roles){.is_exchange_long = shares_is_exchange_long(&ready)};
     choose_shares(&ready, &out->shares);
     keep_main_at_work(&ready, &out->shares);
     const bool is_main_called = call_main(config, &out->shares);

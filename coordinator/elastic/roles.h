@@ -16,6 +16,7 @@ struct roles {
     struct main_role main;
     enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct group_table */
     bool is_better;                    /* than what runs, by enough to change it */
+    bool is_exchange_long;             /* among all ready members, with or without a share */
 };
 
 struct roles_config {

@@ -224,7 +224,7 @@ static bool has_recovered(const struct shares_problem *problem, const struct sha
            steps->step_ns < (1 + affordable) * rounds->step_ns;
 }
 
-static bool is_exchange_long(const struct shares_problem *problem)
+bool shares_is_exchange_long(const struct shares_problem *problem)
 {
     const double bytes = estimate_bytes(problem, CODEC_F32, problem->count);
 
@@ -304,7 +304,7 @@ void shares_choose(const struct shares_problem *problem, struct shares *out)
                            .micro_batch = problem->totals.micro_batch,
                            .is_local = is_local,
                            .has_costs = problem->totals.has_costs,
-                           .is_exchange_long = is_exchange_long(problem),
+                           .is_exchange_long = shares_is_exchange_long(problem),
                            .period_ns = ROUND_PERIOD_MIN_NS};
     if (out->batch == 0) {
         for (; out->size < problem->count; out->size++)

@@ -7,6 +7,9 @@
 
 #include <coordinator/elastic/plan.h>
 
+/* Whether exchanging one gradient among all candidates takes too long to try, by their probes. */
+bool shares_is_exchange_long(const struct shares_problem *problem);
+
 void shares_choose(const struct shares_problem *problem, struct shares *out);
 
 /* The time that a running synchronous step should take by the latest measurements. */

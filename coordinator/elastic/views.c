@@ -482,8 +482,7 @@ static void judge_trial(struct elastic *job)
 
     job->is_trial = false;
     roles_choose(&config, &roles);
-    if (roles.shares.is_exchange_long &&
-        (roles.shares.is_local || roles.shares.size < job->running.size))
+    if (roles.is_exchange_long && (roles.shares.is_local || roles.shares.size < job->running.size))
         views_want(job, CHANGE_NOW);
     else
         send_start(job, START_AFTER_TRIAL);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /* sim_auto FIRST COUNT: mode auto on a fast link must stay in sync through a stall, and must leave
- * it when the link stays slow.  A seed takes one of the stories below, and draws the members and
- * the times.  A single seed prints its events. */
+ * it when the link stays slow.  On a link that is slow from the start, it must exchange no
+ * gradient.  A seed takes one of the stories below, and draws the members and the times.  A single
+ * seed prints its events. */
 #include "world.h"
 
 #include <cluster/util/text.h>
@@ -10,16 +11,23 @@
 
 enum { BATCH = 12, STEPS = 160, STOP_STEP = 60, FIRST_STEP_MAX = 12, STALLED_STEPS_MAX = 3 };
 
-enum story { PROBE_STALLS, EXCHANGES_STALL, SCRIPT_STALLS, LINK_STAYS_SLOW, STORIES };
+enum story {
+    PROBE_STALLS,
+    EXCHANGES_STALL,
+    SCRIPT_STALLS,
+    LINK_STAYS_SLOW,
+    LINK_STARTS_SLOW,
+    STORIES
+};
 
 static const char *const names[STORIES] = {"the probe stalls", "exchanges stall", "a script stalls",
-                                           "the link stays slow"};
+                                           "the link stays slow", "the link starts slow"};
 
 static struct run {
     enum story story;
     uint64_t first_step, end_step; /* of the trouble */
     uint64_t stall_ns;
-    bool has_struck, has_rounds;
+    bool has_struck, has_rounds, has_avoided_gradients;
 } run;
 
 static void open_script(struct machine *machine, uint64_t instance)
@@ -27,11 +35,20 @@ static void open_script(struct machine *machine, uint64_t instance)
     script_open(&machine->script, &world.plan, instance, 0);
     machine->script.sample_ns = 20 * millisecond * world.nodes / 2;
     machine->script.may_stop = true;
+    /* If only one member works, this slower one takes the place of the fastest. */
+    if (run.story == LINK_STARTS_SLOW && machine == &world.machines[0]) {
+        machine->script.participant.is_home = true;
+        machine->script.sample_ns += machine->script.sample_ns / 10;
+    }
 }
 
 static void on_event(const struct event *event)
 {
-    run.has_rounds |= strstr(event->text, "mode=local") != NULL;
+    const bool is_local = strstr(event->text, "mode=local") != NULL;
+
+    run.has_rounds |= is_local;
+    if (event->kind == EVENT_PLAN && strstr(event->text, " step=0 "))
+        run.has_avoided_gradients = is_local || strstr(event->text, " nodes=1 ");
 }
 
 /* A gradient then takes so long to reach a member.  0 restores the fast links. */
@@ -50,7 +67,8 @@ static void after_script(struct machine *machine)
 {
     struct script *script = &machine->script;
 
-    if (script->task.kind != GRADWIRE_TASK_COMPUTE || run.story == PROBE_STALLS)
+    if (script->task.kind != GRADWIRE_TASK_COMPUTE || run.story == PROBE_STALLS ||
+        run.story == LINK_STARTS_SLOW)
         return;
     const bool is_stalled = script->task.step >= run.first_step && script->task.step < run.end_step;
 
@@ -90,6 +108,15 @@ static void set_up(void)
     world.nodes = 2 + draw(2);
     world.use_all = draw(2);
     set_links(0);
+    if (run.story == LINK_STARTS_SLOW) {
+        world.use_all = false;
+        set_links(second / 2 + run.stall_ns);
+        run.has_struck = true;
+        if (draw(2)) { /* too short for rounds */
+            world.plan.passes[0].epochs = 1;
+            world.plan.passes[0].samples = (uint64_t)(STOP_STEP + 1) * BATCH;
+        }
+    }
     for (uint32_t i = 0; i < MACHINES; i++)
         if (i < world.nodes || i == HUB)
             world.machines[i].start_ns = second;
@@ -110,6 +137,8 @@ static void simulate(uint64_t seed, bool verbose)
     require(run.has_struck, "nothing has stalled");
     if (run.story == LINK_STAYS_SLOW)
         require(run.has_rounds, "mode auto has stayed in sync");
+    else if (run.story == LINK_STARTS_SLOW)
+        require(run.has_avoided_gradients, "mode auto has exchanged a gradient");
     else
         require(!run.has_rounds, "mode auto has left sync");
     world_close();
