@@ -297,6 +297,31 @@ START_TEST(conn__a_slower_and_longer_route_is_filled_in_any_phase)
 }
 END_TEST
 
+START_TEST(conn__small_messages_on_a_longer_route_do_not_lower_the_rate)
+{
+    const struct rdt_link_config before = {.rate_bps = 100000000, .delay_ns = SIM_MS(10)};
+    const struct rdt_link_config after = {.rate_bps = 100000000, .delay_ns = SIM_MS(30)};
+    struct bulk *b = bulk_make();
+
+    b->config.link[0] = b->config.link[1] = before;
+    bulk_open(b);
+    bulk_add(b, 8 << 20);
+    ck_assert(bulk_run(b, SIM_S(2)));
+    for (int side = 0; side < 2; side++)
+        rdt_link_set(b->sim.link[side], &after);
+    for (int i = 0; i < 300; i++) {
+        bulk_add(b, 200);
+        sim_run(&b->sim, b->sim.now_ns + SIM_MS(10));
+    }
+    const uint64_t start_ns = b->sim.now_ns;
+
+    bulk_add(b, 8 << 20); /* 0.7 s at the link's rate */
+    ck_assert(bulk_run(b, SIM_S(60)));
+    ck_assert_uint_le(b->done_ns - start_ns, SIM_MS(1200));
+    bulk_free(b);
+}
+END_TEST
+
 struct caught {
     uint8_t bytes[2048];
     struct rdt_arrival datagram;
@@ -499,6 +524,7 @@ static int run(int argc, char **argv)
         conn__asks_more_than_once,
         conn__another_way_is_soon_full,
         conn__a_slower_and_longer_route_is_filled_in_any_phase,
+        conn__small_messages_on_a_longer_route_do_not_lower_the_rate,
         conn__an_absence_is_no_round_trip,
         conn__no_answer_that_waited_through_an_absence_is_a_round_trip,
         conn__a_goodbye_is_over_soon,

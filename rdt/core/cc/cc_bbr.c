@@ -390,7 +390,10 @@ static void end_round(struct cc *cc, const struct cc_ack *ack)
     b->mode_rounds++;
     if (cc->model.last.rtt_ns != UINT64_MAX)
         b->longer_rounds = is_much_longer(&cc->model) ? b->longer_rounds + 1 : 0;
-    b->longer_rate = b->longer_rounds > 0 ? cc_most(b->longer_rate, cc->model.last.rate) : 0;
+    if (b->longer_rounds == 0)
+        b->longer_rate = 0;
+    else if (!ack->sample->app_limited || cc->model.last.is_stretched)
+        b->longer_rate = cc_most(b->longer_rate, cc->model.last.rate);
     if (kept < CC_ONE) {
         reduce(cc, ack, kept, cc->model.last.tally.lost_bytes);
     } else if (b->marked_bytes > 0) {

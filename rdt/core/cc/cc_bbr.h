@@ -88,7 +88,7 @@ struct cc_bbr {
     struct cc_noise noise;
     struct cc_bounds bounds;
     uint32_t longer_rounds; /* in a row, that were much longer than the shortest */
-    uint64_t longer_rate;   /* the highest in those rounds; 0: there are none */
+    uint64_t longer_rate;   /* the highest in those that had enough to send; 0: there are none */
     uint64_t slack_ns;      /* of rate, held in flight beyond what the model asks for */
     uint64_t undo_slack_ns; /* before the bounds were lowered */
 
