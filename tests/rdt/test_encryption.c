@@ -5,6 +5,9 @@
 #include "suite.h"
 #include "town.h"
 
+#include <sodium.h>
+#include <sys/resource.h>
+
 enum { SEEN_MAX = 256, TYPE_AT = 8, FLOOD = 5000 };
 
 static const uint8_t key[RDT_KEY_BYTES] = "the key that both sides share..";
@@ -173,6 +176,26 @@ START_TEST(encryption__a_packet_is_the_same_for_every_library_and_place_of_its_p
         for (size_t len = 0; len < 1800; len++)
             compare_sealing(cipher, psk->ipsec_mb, len % 37, len, len % 19);
     town_free(town);
+}
+END_TEST
+
+/* This test comes first, so that no earlier endpoint can have loaded intel-ipsec-mb. */
+START_TEST(encryption__an_endpoint_opens_no_file)
+{
+    const struct rdt_config config = {.size = sizeof config, .key = key, .entropy = {1}};
+    struct rdt_endpoint *ep;
+    struct rlimit files;
+
+    ck_assert_int_ge(sodium_init(), 0);
+    ck_assert_int_eq(getrlimit(RLIMIT_NOFILE, &files), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){.rlim_max = files.rlim_max}), 0);
+    const int err = rdt_open(&ep, &config);
+
+    ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &files), 0);
+    ck_assert_int_eq(err, 0);
+    ck_assert_int_eq(ep->env.psk.ipsec_mb != NULL,
+                     HAS_IPSEC_MB && ep->env.psk.cipher >= RDT_CIPHER_AES256_GCM);
+    rdt_free(ep);
 }
 END_TEST
 
@@ -573,6 +596,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
+        encryption__an_endpoint_opens_no_file,
         encryption__packets_hold_no_plaintext,
         encryption__aes_needs_both_sides,
         encryption__both_sides_take_the_fastest_common_cipher,

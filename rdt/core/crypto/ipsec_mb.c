@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * DESIGN: the library is loaded when an endpoint with a key opens, and is never linked.  Programs
- * then run on machines without it and keep their link flags, and its unprefixed symbols, such as
- * sha256_digest, cannot replace theirs.  It stays loaded until the process ends.
+ * DESIGN: the library is loaded with dlopen, and is never linked.  Programs then run on machines
+ * without it and keep their link flags, and its unprefixed symbols, such as sha256_digest, cannot
+ * replace theirs.  It is loaded at the start, because rdt_open promises to do no I/O, and a sandbox
+ * may enforce that.  It stays loaded until the process ends.
  */
 #include "ipsec_mb.h"
 
@@ -25,6 +26,10 @@ struct library {
     IMB_MGR *(*place_manager)(void *memory, uint64_t flags, unsigned reset);
     void (*init_manager)(IMB_MGR *manager, IMB_ARCH *arch);
 };
+
+/* Both are constant after the constructor. */
+static struct library library;
+static bool is_loaded;
 
 static bool find(void *handle, const char *name, void *function_out)
 {
@@ -51,11 +56,15 @@ static bool load(struct library *out)
            sizeof(struct gcm_key_data) <= AEAD_SCHEDULE && out->manager_bytes() <= IPSEC_MB_BYTES;
 }
 
+__attribute__((constructor(101))) static void load_at_start(void)
+{
+    is_loaded = load(&library);
+}
+
 const struct ipsec_mb *ipsec_mb_load(void *memory)
 {
-    struct library library;
     IMB_ARCH arch = IMB_ARCH_NONE;
-    IMB_MGR *manager = load(&library) ? library.place_manager(memory, 0, 1) : NULL;
+    IMB_MGR *manager = is_loaded ? library.place_manager(memory, 0, 1) : NULL;
 
     if (!manager)
         return NULL;

@@ -18,8 +18,8 @@
  * not for all of it is dead to its peer.
  *
  * Time is any monotonic count of nanoseconds; the origin does not matter.  One endpoint belongs to
- * one thread; different endpoints are independent.  The library has no globals, never prints, never
- * exits, never aborts because of input and allocates only in rdt_open.
+ * one thread; different endpoints are independent.  The library changes no globals once it is
+ * loaded, never prints, never exits, never aborts because of input and allocates only in rdt_open.
  */
 
 #include <stdbool.h>
