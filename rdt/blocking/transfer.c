@@ -181,7 +181,10 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
     until_ns = service_deadline(service, timeout_ns);
     err = rdt_socket_flush(s, timeout_ns);
     ep = rdt_thread_lock(service->thread);
-    if (!err && rdt_shutdown(ep, s->conn, rdt_thread_now(service->thread)) == 0) {
+    /* An interrupted sender may have had more to send, so its stream is not complete. */
+    const bool is_complete = !err && !interrupt_is_raised();
+
+    if (is_complete && rdt_shutdown(ep, s->conn, rdt_thread_now(service->thread)) == 0) {
         rdt_thread_wake(service->thread);
         while (!s->has_ended && thread_wait(service->thread, &s->observers, until_ns) == 0)
             continue;

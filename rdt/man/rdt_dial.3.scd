@@ -77,8 +77,9 @@ peer's address, the counters, and whether and why the connection has ended.
 
 *rdt_socket_peer_finished*() tells a complete stream from a truncated one, since
 both end with *RDT_ECLOSED*. It is true once the peer has closed after all its
-messages had arrived, and false if the peer aborted or its close failed. A peer
-older than 0.4.0 reports every close and abort as finished.
+messages had arrived, and false if the peer aborted, if its close failed, or if it
+closed in an interrupted thread. A peer older than 0.4.0 reports every close and
+abort as finished.
 
 # ERRORS
 

@@ -23,8 +23,9 @@ unsigned generation_current(void)
     return current;
 }
 
-/* Handlers run in the order of their registration, and the program's own may close its sockets. */
-__attribute__((constructor)) static void watch_forks_early(void)
+/* Handlers run in the order of their registration, and the program's own may close its sockets.
+ * The priority puts this before the constructors of a program that links the static library. */
+__attribute__((constructor(101))) static void watch_forks_early(void)
 {
     generation_current();
 }

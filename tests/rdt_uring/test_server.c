@@ -329,7 +329,7 @@ START_TEST(server__an_interrupt_stops_a_thread_that_never_waits)
 }
 END_TEST
 
-enum ending { CLOSED, CLOSED_AT_ONCE, ABORTED, TIMED_OUT, INTERRUPTED };
+enum ending { CLOSED, CLOSED_AT_ONCE, ABORTED, INTERRUPTED_WHILE_IDLE, TIMED_OUT, INTERRUPTED };
 
 START_TEST(server__a_truncated_stream_differs_from_a_complete_one)
 {
@@ -352,7 +352,7 @@ START_TEST(server__a_truncated_stream_differs_from_a_complete_one)
     ck_assert_int_eq(rdt_interrupt_attach(interrupt), 0);
     if (ending == ABORTED)
         rdt_socket_abort(client);
-    if (ending == INTERRUPTED)
+    if (ending == INTERRUPTED || ending == INTERRUPTED_WHILE_IDLE)
         rdt_interrupt_raise(interrupt);
     ck_assert_int_eq(rdt_socket_close(client, may_wait ? RDT_FOREVER : 0), results[ending]);
     client = NULL;
@@ -493,6 +493,12 @@ static void close_after_fork(void)
     expect_failure(make_call(CLOSE, closed_by_handler), RDT_EFORKED, "after fork");
 }
 
+/* This runs before the first call of the library, and before its ordinary constructors. */
+__attribute__((constructor)) static void register_fork_handler(void)
+{
+    pthread_atfork(NULL, NULL, close_after_fork);
+}
+
 START_TEST(server__a_fork_handler_may_close_a_socket)
 {
     closed_by_handler = client;
@@ -619,7 +625,6 @@ END_TEST
 
 int main(void)
 {
-    pthread_atfork(NULL, NULL, close_after_fork); /* before the first call of the library */
     Suite *suite = suite_create("server");
     TCase *tcase = tcase_create("server");
     SRunner *runner = srunner_create(suite);
