@@ -57,7 +57,7 @@ LIMITS = [
     Run("split", 3, "lan", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
     Run("split", 3, "lan", model=LLAMA, context=32, batch=6, steps=2, limit_mib=3072),
 ]
-EIGHT_BILLION = Run("split", 3, "lan", model=LARGE, context=8, batch=1, steps=1, frozen_dtype="nf4", memory_mib=3072)
+EIGHT_BILLION = Run("split", 3, "lan", model=LARGE, context=8, batch=1, steps=1, frozen_dtype="nf4", memory_mib=3584)
 RECOVERY = [Run("split", 3, "lan", steps=3, failure=failure) for failure in ("kill", "silence")]
 SUITES = {"speed": [run for each in ROUNDS for run in each], "memory": MEMORY, "quality": QUALITY, "limits": LIMITS,
           "8b": [EIGHT_BILLION], "recovery": RECOVERY}
