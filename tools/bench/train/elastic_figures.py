@@ -2,6 +2,7 @@
 """The figures of the elastic benchmark, from as many runs as have results."""
 
 import itertools
+from collections import Counter
 from collections.abc import Sequence
 
 import tables
@@ -9,15 +10,20 @@ from elastic_results import Results
 from elastic_runs import ALONE, FURTHER, GROUPS, LORA, PEERS, RESTART, RULE, SEEDS, WORKLOADS, Run
 
 
-def choice(results: Results, run: Run) -> str:
-    """The mode, codec and shares of the view that lasted for the most steps."""
-    views = results.records[run]["views"]
-    steps = [*(int(view["step"]) for view in views), run.samples // run.batch]
-    lengths = [end - start for start, end in itertools.pairwise(steps)]
-    view = views[lengths.index(max(lengths))]
+def describe(view: dict[str, str]) -> str:
     shares = [int(part.rpartition(":")[2]) for part in view["shares"].split(",") if ":" in part]
     text = f"{view['nodes']} × {shares[0]}" if len(set(shares)) == 1 else ":".join(map(str, sorted(shares)[::-1]))
     return ", ".join(filter(None, [view["mode"], view.get("codec"), text]))
+
+
+def choice(results: Results, run: Run) -> str:
+    """The mode, codec and shares that were in use for the most steps."""
+    views = results.records[run]["views"]
+    starts = [*(int(view["step"]) for view in views), run.samples // run.batch]
+    steps: Counter[str] = Counter()
+    for view, (start, end) in zip(views, itertools.pairwise(starts), strict=True):
+        steps[describe(view)] += end - start
+    return steps.most_common(1)[0][0]
 
 
 def summary(results: Results, run: Run) -> str:
