@@ -197,7 +197,8 @@ START_TEST(product__few_blocks_are_spread_but_not_to_a_very_slow_node)
         join(i);
     probe_ns = 100 * MS;
     join(4);
-    ck_assert_mem_eq(given, ((uint64_t[]){0, 3, 3, 2, 0}), 5 * sizeof *given);
+    static const uint64_t expected[] = {0, 3, 3, 2, 0};
+    ck_assert_mem_eq(given, expected, sizeof expected);
 }
 END_TEST
 

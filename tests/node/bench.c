@@ -108,7 +108,9 @@ void compute(void)
     void *job = bench.jobs[0];
 
     ck_assert_uint_gt(bench.jobs_count, 0);
-    memmove(bench.jobs, bench.jobs + 1, --bench.jobs_count * sizeof *bench.jobs);
+    bench.jobs_count--;
+    for (size_t i = 0; i < bench.jobs_count; i++)
+        bench.jobs[i] = bench.jobs[i + 1];
     worker_run(bench.worker, job);
     feed((struct input){.kind = IN_COMPUTED, .job = job});
 }
