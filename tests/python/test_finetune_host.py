@@ -8,7 +8,9 @@ import os
 import re
 import signal
 import sys
+import time
 import unittest
+from multiprocessing.connection import Connection
 from pathlib import Path
 from unittest import mock
 
@@ -382,6 +384,19 @@ class Processes(Case):
         with contextlib.closing(Worker("is tested")) as worker:
             worker.create(exec, "import os; os.dup2(os.open('/dev/zero', os.O_RDONLY), 0)")
             member = worker.become(exec, "import os; os._exit(7 + len(os.read(0, 1)))")
+            self.assertEqual(member.wait(), 7)
+
+    def test_a_member_that_ends_at_once_keeps_its_exit_code(self):
+        send = Connection.send
+
+        def send_and_lose_the_core(connection, message):
+            send(connection, message)
+            time.sleep(0.5)
+
+        with contextlib.closing(Worker("is tested")) as worker:
+            worker.create(int)
+            with mock.patch.object(Connection, "send", send_and_lose_the_core):
+                member = worker.become(os._exit, 7)
             self.assertEqual(member.wait(), 7)
 
     def test_a_child_that_has_grown_much_does_not_become_a_member(self):

@@ -67,8 +67,8 @@ class Worker:
     def become(self, main: Callable[..., NoReturn], *arguments: object) -> Process | None:
         """Has the child run `main`. Returns the process, which the caller must end, or None if it has died."""
         with contextlib.closing(self), contextlib.suppress(ConnectionError):
+            self._watch.send(None)  # first, because `main` may end the child at once
             self._calls.send(("become", (main, *arguments)))
-            self._watch.send(None)
             self._is_owned = False
         return None if self._is_owned else self._process
 
