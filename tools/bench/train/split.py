@@ -10,8 +10,9 @@ taken within a round. Memory is each process's peak resident size, and traffic i
 Two plain ranks each take half of the batch and exchange nothing, which shows what the shared cores allow.
 
 FSDP2 shards each block and uses Gloo with BBR. On `wifi` it keeps the gathered weights for the backward pass. Its peak
-leaves out loading the whole model. In `limits`, the limit is RLIMIT_DATA. In `recovery`, one of three ranks fails in
-the step after a checkpoint, and the time runs until the others have completed that step.
+leaves out loading the whole model. In `limits`, RLIMIT_DATA leaves each rank the limit on top of the libraries, whose
+size depends on the build of PyTorch. In `recovery`, one of three ranks fails in the step after a checkpoint, and the
+time runs until the others have completed that step.
 """
 
 import argparse

@@ -33,7 +33,7 @@ HELD_OUT, RATE, RANDOM_TOKENS = 32, 1e-3, 256
 INTO_STEP_S = 0.2  # when the failure happens
 
 
-def resident_bytes(field: str) -> int:
+def status_bytes(field: str) -> int:
     lines = Path("/proc/self/status").read_text().splitlines()
     return 1024 * next(int(line.split()[1]) for line in lines if line.startswith(f"{field}:"))
 
@@ -150,9 +150,10 @@ def main() -> None:
     torch.set_num_threads(1)
     torch.manual_seed(0)
     rank = Rank(run, number, directory)
-    libraries = resident_bytes("VmRSS")
+    libraries = status_bytes("VmRSS")
     if run.limit_mib:
-        resource.setrlimit(resource.RLIMIT_DATA, (run.limit_mib << 20,) * 2)
+        limit = status_bytes("VmData") + (run.limit_mib << 20)
+        resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
     try:
         getattr(rank, run.side)()
     except (MemoryError, RuntimeError, OSError, InputError) as error:
@@ -160,7 +161,7 @@ def main() -> None:
         if not (run.limit_mib and is_short):
             raise
         rank.result["is_out_of_memory"] = True
-    rank.result.update(peak=resident_bytes("VmHWM"), libraries=libraries)
+    rank.result.update(peak=status_bytes("VmHWM"), libraries=libraries)
     (directory / f"{number}.json").write_text(json.dumps(rank.result))
 
 

@@ -29,7 +29,7 @@ class Run:
     micro_batch: int = 1
     steps: int = 4  # the first is not timed
     reshards: bool = True  # FSDP2 frees the gathered weights after the forward pass
-    limit_mib: int = 0  # RLIMIT_DATA of each rank
+    limit_mib: int = 0  # what RLIMIT_DATA leaves each rank after its imports
     evaluates: bool = False
     frozen_dtype: str | None = None
     memory_mib: int = 0  # Split's `memory`
@@ -53,9 +53,9 @@ MEMORY = [
 ]
 QUALITY = [Run("split", 2, "lan", codec, context=32, batch=8, steps=20, evaluates=True) for codec in ("f32", "int8")]
 LIMITS = [
-    Run("plain", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
-    Run("split", 3, "lan", context=128, batch=6, micro_batch=2, steps=2, limit_mib=1074),
-    Run("split", 3, "lan", model=LLAMA, context=32, batch=6, steps=2, limit_mib=3072),
+    Run("plain", context=128, batch=6, micro_batch=2, steps=2, limit_mib=704),
+    Run("split", 3, "lan", context=128, batch=6, micro_batch=2, steps=2, limit_mib=704),
+    Run("split", 3, "lan", model=LLAMA, context=32, batch=6, steps=2, limit_mib=2304),
 ]
 EIGHT_BILLION = Run("split", 3, "lan", model=LARGE, context=8, batch=1, steps=1, frozen_dtype="nf4", memory_mib=3584)
 RECOVERY = [Run("split", 3, "lan", steps=3, failure=failure) for failure in ("kill", "silence")]
