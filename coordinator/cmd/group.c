@@ -44,6 +44,7 @@ struct group_run {
     struct rundir dir;
     struct progress progress;
     struct monitor *monitor;
+    struct dashboard dashboard;
     bool is_restart;              /* the members were at work before this process */
     struct elastic_memory stored; /* in the directory */
     uint64_t store_ns;            /* the furthest history is not written again before then */
@@ -119,12 +120,8 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
     monitor_record(run->monitor, record);
 }
 
-static void on_turn(void *context, uint64_t now_ns)
+static void update_status(struct group_run *run)
 {
-    struct group_run *run = context;
-
-    store_identity(run);
-    store_furthest(run, now_ns);
     struct status_model *model = status_board_lock(monitor_board(run->monitor));
     const struct elastic_totals *totals = &run->job.totals;
 
@@ -138,6 +135,15 @@ static void on_turn(void *context, uint64_t now_ns)
     model->steps = totals->steps_total > 0 ? (double)totals->steps_total : (double)NAN;
     model->epochs = totals->epochs > 0 ? totals->epochs : (double)NAN;
     status_board_unlock(monitor_board(run->monitor));
+}
+
+static void on_turn(void *context, uint64_t now_ns)
+{
+    struct group_run *run = context;
+
+    store_identity(run);
+    store_furthest(run, now_ns);
+    update_status(run);
 }
 
 static enum group_directory recognize(const char *path)
@@ -202,15 +208,24 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
     status_board_unlock(monitor_board(run->monitor));
     run->is_restart |= run->stored.identity.run != 0;
     check_stored(run, group_files_mark(dirfd(dir->handle)));
-    const char *reason = monitor_listen(run->monitor, why, COMMAND_WHY_MAX);
+    return 0;
+}
+
+/* Other threads answer from now on, before the first turn, so the status is completed first. */
+static void publish_status(struct group_run *run)
+{
+    char why[ACTION_TEXT_MAX];
     struct event event;
+
+    update_status(run);
+    run->dashboard.board = monitor_board(run->monitor);
+    const char *reason = monitor_listen(run->monitor, why, sizeof why);
 
     if (reason) { /* some file systems cannot hold a socket */
         event_format(&event, EVENT_WARNING_TEXT, "%s; stop, drain and live status are unavailable",
                      reason);
         log_event(run, &event);
     }
-    return 0;
 }
 
 static void print_result(const struct group_run *run, bool is_json)
@@ -272,6 +287,7 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     char text[ACTION_TEXT_MAX];
 
     elastic_init(&run->job, &lifecycle, &config);
+    publish_status(run);
     int code = driver_open(&driver, why, COMMAND_WHY_MAX);
 
     if (code == 0) {
@@ -314,7 +330,6 @@ static int show_launcher(char why[COMMAND_WHY_MAX])
 
 static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
 {
-    struct dashboard dashboard = {.board = NULL};
     struct http *http = NULL;
 
     if (given.show_launcher)
@@ -342,13 +357,11 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
     run->remote.is_group = true;
     run->remote.port_fd = (int)given.port_fd;
     if (code == 0)
-        code = dashboard_listen(&dashboard, &http, args, why, COMMAND_WHY_MAX);
+        code = dashboard_listen(&run->dashboard, &http, args, why, COMMAND_WHY_MAX);
     if (code == 0)
         code = open_directory(run, args->out, why);
-    if (code == 0) {
-        dashboard.board = monitor_board(run->monitor);
+    if (code == 0)
         code = coordinate(run, args, why);
-    }
     http_close(http);
     monitor_close(run->monitor);
     rundir_close(&run->dir);

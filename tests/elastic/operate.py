@@ -2,7 +2,9 @@
 # SPDX-License-Identifier: MIT
 """operate.py BUILD: an elastic group of the C example, with a key, as its operator sees it."""
 import contextlib
+import fcntl
 import json
+import os
 import re
 import socket
 import subprocess
@@ -42,9 +44,17 @@ class Group:
         self.cleanup.callback(process.kill)
         return process
 
-    def coordinator(self, address=None):
-        return self.start(COORDINATOR, "group", "--listen", address or self.address, "--nodes", "2", "--use-all-nodes",
+    def coordinator(self):
+        return self.start(COORDINATOR, "group", "--listen", self.address, "--nodes", "2", "--use-all-nodes",
                           "--out", self.out, "--token-file", self.key, "--http", self.http, "--impair", "delay=1ms")
+
+    def blocked_coordinator(self):
+        """Starts one whose stderr is a full pipe, so that it blocks before its event loop runs."""
+        reader, writer = os.pipe()
+        self.cleanup.callback(os.close, reader)
+        self.cleanup.callback(os.close, writer)
+        os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+        return self.start(COORDINATOR, "group", "--listen", "127.0.0.1:0", "--out", self.out, stderr=writer)
 
     def member(self, epochs):
         return self.start(EXAMPLE, self.address, epochs, env={"GRADWIRE_KEY_FILE": str(self.key)},
@@ -90,11 +100,12 @@ def operate(group):
     assert killed["step"] == stored_step(group) and killed["strategy"] == status["strategy"], killed
     assert "--out" in killed["bottleneck"]["text"], killed
 
-    # Nothing reaches this one, so it can only know the step from the directory.
-    deserted = group.coordinator(free_address(socket.SOCK_DGRAM))
-    assert group.wait_for(0, state="gathering")["step"] == killed["step"]
-    deserted.kill()
-    deserted.wait()
+    # The very first status of a restarted coordinator has the step from the directory.
+    blocked = group.blocked_coordinator()
+    restarted = group.wait_for(0, after_step=-1, state="gathering")
+    assert restarted["step"] == killed["step"], (restarted, killed)
+    blocked.kill()
+    blocked.wait()
     coordinator = group.coordinator()
     status = group.wait_for(2, max(status["step"], killed["step"]))
 
