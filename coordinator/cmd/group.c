@@ -124,11 +124,12 @@ static void update_status(struct group_run *run)
 {
     struct status_model *model = status_board_lock(monitor_board(run->monitor));
     const struct elastic_totals *totals = &run->job.totals;
+    const char *mode = run->job.is_split ? "split" : run->job.running.is_local ? "local" : "sync";
+    /* Until its first plan, a restarted coordinator knows the mode only from the log. */
+    const bool keeps_logged_mode = run->is_restart && run->job.view == 0 && model->strategy[0];
 
-    text_format(model->strategy, sizeof model->strategy, "%s",
-                run->job.is_split           ? "split"
-                : run->job.running.is_local ? "local"
-                                            : "sync");
+    if (!keeps_logged_mode)
+        text_format(model->strategy, sizeof model->strategy, "%s", mode);
     /* No record tells of the steps before a restart or a checkpoint, or of going back. */
     if (model->step != run->job.life.step)
         status_model_rewind(model, run->job.life.step);

@@ -45,9 +45,12 @@ static uint64_t to_count(double value)
 /* A group has no log of its steps, so these are the latest that its directory may have. */
 static void note_plan(struct status_model *model, const char *text)
 {
+    const char *mode = strstr(text, " mode=split")   ? "split"
+                       : strstr(text, " mode=local") ? "local"
+                                                     : "sync";
+
     model->step = to_count(number_after(text, " step="));
-    text_format(model->strategy, sizeof model->strategy, "%s",
-                strstr(text, " mode=local") ? "local" : "sync");
+    text_format(model->strategy, sizeof model->strategy, "%s", mode);
 }
 
 static void read_events(struct status_model *model, FILE *file)

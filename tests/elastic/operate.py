@@ -76,6 +76,19 @@ def stored_step(group):
     return int((group.out / "group.step").read_text().split()[3], 16)
 
 
+def check_restart_status(group, step, mode):
+    """Both the files and a restarted coordinator's first answer give the stored step and the last plan's mode."""
+    with (group.out / "events.log").open("a") as events:
+        events.write(f"2026-01-01T00:00:00.000Z plan view=9 step=0 nodes=2 mode={mode}\n")
+    from_files = json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)
+    blocked = group.blocked_coordinator()
+    first_answer = group.wait_for(0, after_step=-1, state="gathering")
+    blocked.kill()
+    blocked.wait()
+    for status in (from_files, first_answer):
+        assert (status["step"], status["strategy"]) == (step, mode), (step, mode, status)
+
+
 def operate(group):
     coordinator, members = group.coordinator(), [group.member(ENDLESS) for _ in range(2)]
     status = group.wait_for(2)
@@ -100,12 +113,8 @@ def operate(group):
     assert killed["step"] == stored_step(group) and killed["strategy"] == status["strategy"], killed
     assert "--out" in killed["bottleneck"]["text"], killed
 
-    # The very first status of a restarted coordinator has the step from the directory.
-    blocked = group.blocked_coordinator()
-    restarted = group.wait_for(0, after_step=-1, state="gathering")
-    assert restarted["step"] == killed["step"], (restarted, killed)
-    blocked.kill()
-    blocked.wait()
+    for mode in ("split", "local", "sync"):
+        check_restart_status(group, killed["step"], mode)
     coordinator = group.coordinator()
     status = group.wait_for(2, max(status["step"], killed["step"]))
 
