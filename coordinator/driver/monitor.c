@@ -199,6 +199,22 @@ static void update_nodes(struct monitor *monitor, struct status_model *model,
             update_node(monitor, model, &model->nodes[i], &life->members);
 }
 
+/* `drain` judges the nodes by the run's state, so both change under one lock. */
+static void update_run(struct monitor *monitor, struct status_model *model, struct lifecycle *life)
+{
+    const bool gathers = life->phase <= LIFECYCLE_GATHER;
+
+    model->nodes_needed = gathers ? life->config.nodes : life->config.min_nodes;
+    model->nodes_hold_work = gathers && life->config.nodes_hold_work;
+    if (life->is_paused)
+        model->state = RUN_PAUSED;
+    else if (model->stop_requested || process_stop_requested() || life->phase == LIFECYCLE_END)
+        model->state = RUN_STOPPING;
+    else if (!gathers)
+        model->state = life->phase == LIFECYCLE_RUN ? RUN_RUNNING : RUN_WAITING;
+    update_nodes(monitor, model, life);
+}
+
 static void on_metrics(struct monitor *monitor, struct members *members, const struct input *input)
 {
     const struct member *member = members_find(members, input->conn);
@@ -229,7 +245,7 @@ void monitor_input(struct monitor *monitor, struct lifecycle *life, const struct
     if (is_message && input->head.kind == MSG_METRICS) {
         on_metrics(monitor, &life->members, input);
     } else if (input->kind == IN_CLOSED || (is_message && input->head.kind == MSG_READY)) {
-        update_nodes(monitor, status_board_lock(monitor->board), life);
+        update_run(monitor, status_board_lock(monitor->board), life);
         status_board_unlock(monitor->board);
     }
 }
@@ -264,18 +280,9 @@ void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_
         return;
     struct status_model *model = status_board_lock(monitor->board);
     const bool must_stop = model->stop_requested && !process_stop_requested();
-    const bool gathers = life->phase <= LIFECYCLE_GATHER;
 
     model->time = unix_time();
-    model->nodes_needed = gathers ? life->config.nodes : life->config.min_nodes;
-    model->nodes_hold_work = gathers && life->config.nodes_hold_work;
-    if (life->is_paused)
-        model->state = RUN_PAUSED;
-    else if (must_stop || process_stop_requested() || life->phase == LIFECYCLE_END)
-        model->state = RUN_STOPPING;
-    else if (!gathers)
-        model->state = life->phase == LIFECYCLE_RUN ? RUN_RUNNING : RUN_WAITING;
-    update_nodes(monitor, model, life);
+    update_run(monitor, model, life);
     update_rates(monitor, model, now_ns);
     status_board_unlock(monitor->board);
     if (must_stop)

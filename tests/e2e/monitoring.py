@@ -149,6 +149,14 @@ def resumed_run_gathers():
         finish(run, 4)
 
 
+def drain_as_the_run_begins():
+    with Place(epochs=ENDLESS) as place:
+        run, port = listen(place, "a", 1)
+        place.node(port, "--name", "only", *SLOW)
+        wait_for(run, "1/1 nodes joined")
+        one_line(command(place, "drain", "a", "only", expect=2), "would leave 0 nodes")
+
+
 def killed_while_stopping():
     """An unfinished request keeps the service from ending."""
     with Place(train=64, test=1) as place:
@@ -262,5 +270,5 @@ def bottlenecks():
 
 if __name__ == "__main__":
     main({case.__name__: case
-          for case in (metrics_and_drain, stop_kill_resume, resumed_run_gathers, killed_while_stopping, saved_runs,
-                       top, federated, bottlenecks)})
+          for case in (metrics_and_drain, stop_kill_resume, resumed_run_gathers, drain_as_the_run_begins,
+                       killed_while_stopping, saved_runs, top, federated, bottlenecks)})
