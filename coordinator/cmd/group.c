@@ -212,7 +212,7 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
     return 0;
 }
 
-/* Other threads answer from now on, before the first turn, so the status is completed first. */
+/* Other threads answer from now on, before the first turn, so the step must already be right. */
 static void publish_status(struct group_run *run)
 {
     char why[ACTION_TEXT_MAX];
@@ -364,8 +364,9 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
     if (code == 0)
         code = coordinate(run, args, why);
     http_close(http);
-    monitor_close(run->monitor);
+    /* `stop` returns when the control socket closes, so the directory is unlocked first. */
     rundir_close(&run->dir);
+    monitor_close(run->monitor);
     code = remote_config_fini(&run->remote, code, why, COMMAND_WHY_MAX);
     free(run);
     return code;

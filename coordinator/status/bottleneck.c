@@ -314,8 +314,11 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
                     "The coordinator was killed at about this step; start it again with the same "
                     "--out, and members that are still running continue.");
     } else if (model->state == RUN_GATHERING || model->state == RUN_WAITING) {
-        text_format(blame(out, "nodes", NULL), cap, "Too few nodes are ready (%u needed); %s.",
-                    model->nodes_needed,
+        char needed[32] = "";
+
+        if (model->nodes_needed > 0) /* not known before the first turn of the event loop */
+            text_format(needed, sizeof needed, " (%u needed)", model->nodes_needed);
+        text_format(blame(out, "nodes", NULL), cap, "Too few nodes are ready%s; %s.", needed,
                     model->is_group
                         ? "start the script with GRADWIRE_JOIN, or check a machine with "
                           "gradwire-node --doctor"

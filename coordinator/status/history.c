@@ -56,6 +56,7 @@ static void note_plan(struct status_model *model, const char *text)
 static void read_events(struct status_model *model, FILE *file)
 {
     char line[LINE_BYTES];
+    bool has_ended = false;
 
     while (fgets(line, sizeof line, file)) {
         struct event event;
@@ -69,6 +70,12 @@ static void read_events(struct status_model *model, FILE *file)
         event_parse(&event, text + 1);
         if (model->is_group && event.kind == EVENT_PLAN)
             note_plan(model, text);
+        has_ended |= event.kind == EVENT_END;
+        if (has_ended && strcmp(event.text, GROUP_MARKER) == 0) { /* a new run begins */
+            model->step = 0;
+            model->strategy[0] = '\0';
+            has_ended = false;
+        }
         if (event.kind == EVENT_EVALUATED)
             status_model_score(model, to_count(number_after(text, " step=")),
                                number_after(text, " loss="), number_after(text, " accuracy="));

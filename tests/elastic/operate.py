@@ -48,13 +48,17 @@ class Group:
         return self.start(COORDINATOR, "group", "--listen", self.address, "--nodes", "2", "--use-all-nodes",
                           "--out", self.out, "--token-file", self.key, "--http", self.http, "--impair", "delay=1ms")
 
-    def blocked_coordinator(self):
-        """Starts one whose stderr is a full pipe, so that it blocks before its event loop runs."""
+    def first_status(self):
+        """Asks a coordinator that is blocked on a full stderr before its event loop runs, and then kills it."""
         reader, writer = os.pipe()
         self.cleanup.callback(os.close, reader)
         self.cleanup.callback(os.close, writer)
         os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
-        return self.start(COORDINATOR, "group", "--listen", "127.0.0.1:0", "--out", self.out, stderr=writer)
+        blocked = self.start(COORDINATOR, "group", "--listen", "127.0.0.1:0", "--out", self.out, stderr=writer)
+        status = self.wait_for(0, after_step=-1, state="gathering")
+        blocked.kill()
+        blocked.wait()
+        return status
 
     def member(self, epochs):
         return self.start(EXAMPLE, self.address, epochs, env={"GRADWIRE_KEY_FILE": str(self.key)},
@@ -81,10 +85,8 @@ def check_restart_status(group, step, mode):
     with (group.out / "events.log").open("a") as events:
         events.write(f"2026-01-01T00:00:00.000Z plan view=9 step=0 nodes=2 mode={mode}\n")
     from_files = json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)
-    blocked = group.blocked_coordinator()
-    first_answer = group.wait_for(0, after_step=-1, state="gathering")
-    blocked.kill()
-    blocked.wait()
+    first_answer = group.first_status()
+    assert first_answer["bottleneck"]["text"].startswith("Too few nodes are ready; start"), first_answer
     for status in (from_files, first_answer):
         assert (status["step"], status["strategy"]) == (step, mode), (step, mode, status)
 
@@ -123,10 +125,16 @@ def operate(group):
     assert "drained" in members[0].communicate(timeout=LIMIT_S)[1]
     group.wait_for(1, status["step"])
 
-    assert run(COORDINATOR, "stop", group.out).returncode == 0
+    stop = run(COORDINATOR, "stop", group.out)
+    assert stop.returncode == 0 and ": stopped" in stop.stdout, stop
     assert coordinator.wait(LIMIT_S) == 4
     assert "the run is over" in members[1].communicate(timeout=LIMIT_S)[1]
     assert json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)["state"] == "stopped"
+
+    # A new run in the directory takes nothing from the plans of the one that has ended.
+    group.first_status()
+    new_run = json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)
+    assert (new_run["state"], new_run["step"], new_run["strategy"]) == ("interrupted", 0, ""), new_run
 
 
 def finish(group):
