@@ -2,7 +2,6 @@
 """Carries out runs of the elastic benchmark. Machines are forked, so imports and data are loaded only once."""
 
 import contextlib
-import ctypes
 import functools
 import gc
 import json
@@ -24,6 +23,7 @@ import network
 import torch
 from elastic_runs import ALONE, DOWN_S, KILL_AT_S, Run
 from elastic_tasks import TASKS, Task
+from namespaces import COORDINATOR, become_machine, tune_tcp
 
 SIDES: dict[str, Callable[[elastic_rank.Machine], None]] = {
     "plain": elastic_rank.alone,
@@ -32,12 +32,8 @@ SIDES: dict[str, Callable[[elastic_rank.Machine], None]] = {
     "post-local": elastic_peers.post_local,
     "torchft": elastic_peers.with_torchft,
 }
-COORDINATOR = "10.77.0.1:7171"
 TIMEOUT_FACTOR = 10  # times the estimate; on a slow link, one of eight machines may do all the work
 POLL_S = 0.1
-CLONE_NEWNET, PR_SET_PDEATHSIG, SIGKILL = 0x40000000, 1, 9
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
-libc = ctypes.CDLL(None, use_errno=True)
 
 
 @functools.cache
@@ -46,20 +42,6 @@ def load_task(name: str, seed: int) -> Task:
     torch.set_num_threads(1)
     torch.manual_seed(seed)
     return TASKS[name](max(run.samples for run in ALONE[name]))
-
-
-def become_machine(namespace: str, log: Path) -> None:
-    with log.open("a") as file:
-        os.dup2(file.fileno(), 1)
-        os.dup2(file.fileno(), 2)
-    with open(namespace) as file:
-        if libc.setns(file.fileno(), CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), f"cannot enter {namespace}; run this as root")
-    libc.prctl(PR_SET_PDEATHSIG, SIGKILL)
-    libc.mallopt(M_TRIM_THRESHOLD, 1 << 30)  # Otherwise every step faults its activations in again.
-    libc.mallopt(M_MMAP_THRESHOLD, 32 << 20)
-    os.environ.update(GRADWIRE_JOIN=COORDINATOR, GLOO_SOCKET_IFNAME="link0")
-    torch.set_flush_denormal(True)
 
 
 class Machines:
@@ -75,7 +57,7 @@ class Machines:
         )
         cleanup.callback(self._remove_network)
         if run.is_peer:
-            self._tune_tcp()
+            tune_tcp(self._net, directory)
         if run.side == "elastic":
             self._start_coordinator()
         self._deadline = time.monotonic() + TIMEOUT_FACTOR * run.estimate_s()
@@ -84,15 +66,6 @@ class Machines:
     def _remove_network(self) -> None:
         with network.locked():
             self._net.down()
-
-    def _tune_tcp(self) -> None:
-        """A burst of losses also takes retransmissions, and TCP's default backoff then stalls a group for seconds."""
-        script = (
-            "ip route change 10.77.0.0/24 dev link0 congctl bbr rto_min 20ms quickack 1 && "
-            "echo 1 > /proc/sys/net/ipv4/tcp_thin_linear_timeouts"
-        )
-        commands = [[*self._net.node(rank), "sh", "-c", script] for rank in range(self._run.machines)]
-        launch.run_together(commands, self._directory, waits_for_all=True)
 
     def _start_coordinator(self) -> None:
         options = ["--listen", COORDINATOR, "--nodes", str(self._run.machines), "--out", str(self._directory / "run")]
