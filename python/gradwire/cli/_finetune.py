@@ -59,6 +59,8 @@ def _check_arguments(args: argparse.Namespace) -> None:
         raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
     if args.full and (args.alpha or args.targets):
         raise InputError("--alpha and --targets are for an adapter, and --full trains none")
+    if args.split and args.mode == "local":
+        raise InputError("--mode local needs the whole model on each machine, and --split divides it; leave out one")
     if args.revision and os.path.isdir(args.model):
         raise InputError(f"--revision is for a model on the Hugging Face Hub, and {args.model} is a directory")
     sources_of(args)
@@ -187,9 +189,17 @@ class _Command:
                 f"Ctrl-C, and {_REMEDY}")
             machines = host.wait_for_further_machine()
 
+    def _allow_new_mode(self, earlier: Settings) -> None:
+        """Checkpoints fit every mode, but the group of a killed coordinator admits only the one that it had."""
+        if not earlier.split and self._args.mode not in (None, earlier.mode):
+            log(f"the run continues in mode {self._args.mode} instead of {earlier.mode}")
+            self._stored.forget_group()
+
     def _settle(self, host: Host) -> Settings:
         if host.earlier_settings and host.has_trained():  # collecting the result needs no device
             return from_record(host.earlier_settings)
+        if host.earlier_settings:
+            self._allow_new_mode(from_record(host.earlier_settings))
         settings = self._plan_until_it_fits(host)
         usable = Usable(self._machine, FINETUNE, settings._asdict())
         for refusal in usable.refusals:

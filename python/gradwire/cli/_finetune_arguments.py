@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ..finetune import positive
 from ..finetune._lora_options import ALPHA_MAX
-from ..finetune._settings import DEFAULT_RANK, SEED_MAX
+from ..finetune._settings import DEFAULT_RANK, MODES, SEED_MAX
 from ._usable import add_memory_argument
 from .host import add_host_arguments
 
@@ -113,6 +113,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
                           help="for the adapter's first values, the order of the samples and dropout (default 0)")
 
     chosen = parser.add_argument_group("chosen from the machines by default")
+    chosen.add_argument("--mode", choices=MODES,
+                        help="how the machines combine their work: auto (the default) compresses gradients where the "
+                        "link needs it; sync sends exact float32; local merges every few steps, at some cost in loss")
     chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")
     frozen = chosen.add_mutually_exclusive_group()
     for name, precision, meaning in (("f32", "float32", "float32, also on a GPU"), ("bf16", "bfloat16", "bfloat16"),

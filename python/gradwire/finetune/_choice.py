@@ -174,6 +174,9 @@ def choose_anew(settings: Settings, task: Task) -> Choice:
         if not split.fits and elastic.fits and settings.rank:
             return split._replace(reason="they stream the frozen layers that do not fit", fits=True)
         return split
+    if settings.mode == "local":
+        excluded = "" if elastic.fits else ". Only without --mode local can machines divide the layers among them"
+        return elastic._replace(reason=elastic.reason + excluded)
     if elastic.fits:
         if not _is_pipeline_faster(elastic.settings, task):
             return elastic
@@ -198,9 +201,12 @@ def _resume(wanted: Settings, task: Task, earlier: Settings) -> Choice:
     settings = _with_least_memory(earlier._replace(precision=precision, micro_batch_max=wanted.micro_batch_max,
                                                    footprint=wanted.footprint, process_bytes=wanted.process_bytes))
     kept = "a run keeps the engine that it began with"
+    if settings.split and wanted.mode == "local":
+        raise InputError("the unfinished run divides the layers among its machines, and --mode local needs the whole "
+                         "model on each; leave out --mode to resume it, or change --out")
     if settings.split:
         return Choice(settings, kept)
-    choice = _elastic_choice(settings, task)
+    choice = _elastic_choice(settings._replace(mode=wanted.mode), task)
     return choice._replace(reason=f"{choice.reason}; {kept}") if wanted.split else choice
 
 
@@ -263,6 +269,8 @@ def explain(choice: Choice, task: Task) -> str:
     parts = [f"{trained} ({settings.footprint['trainable']:,} values)",
              f"{counted(settings.steps, 'step')} of {counted(settings.batch, 'sample')}{short_step}",
              f"learning rate {settings.lr:.2g}"]
+    if settings.mode != "auto":
+        parts.append(f"mode {settings.mode}")
     if settings.micro_batch_max:
         parts.append(f"micro-batch {settings.micro_batch_max}")
     step_s = choice.step_s if settings.split else _elastic_step_s(settings, task)

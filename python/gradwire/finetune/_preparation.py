@@ -133,6 +133,7 @@ class Preparation:
             rank=0 if args.full else args.rank or DEFAULT_RANK,
             seed=args.seed,
             precision="float32" if args.full else args.precision or "auto",
+            mode=args.mode or (earlier.mode if earlier else "auto"),
             split=args.split)
         wanted = self._with_adapter(wanted)
         return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner

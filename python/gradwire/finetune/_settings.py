@@ -8,9 +8,10 @@ from ..errors import InputError
 from ._lora_options import RANK_MAX, check_options
 
 DEFAULT_RANK, SEED_MAX = 8, (1 << 32) - 1
+MODES = ("auto", "sync", "local")
 _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, RANK_MAX),
            "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40), "seed": (0, SEED_MAX)}
-_CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": ("auto", "sync", "local"),
+_CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": MODES,
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
             "shares_openings": (False, True), "continues_adapter": (False, True), "shares_history": (False, True),
             "holds_rate": (False, True)}
