@@ -19,7 +19,8 @@ static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little
 enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4, INT4_MAX = 7 };
 
 #define NAME(kind, name) #name,
-static const char *const names[CODEC_LIMIT] = {CODECS(NAME)[CODEC_INT4] = "int4"};
+static const char *const names[CODEC_LIMIT] = {
+    CODECS(NAME)[CODEC_INT4] = "int4", [CODEC_ROT8] = "rot8", [CODEC_ROT4] = "rot4"};
 
 static const struct format {
     size_t block;      /* floats */
@@ -34,6 +35,8 @@ static const struct format {
     [CODEC_INT8] = {.block = TILE, .value_bits = 8, .steps = INT8_MAX, .largest = F32_INT8_MAX},
     [CODEC_TOPK] = {.block = CODEC_TOPK_BLOCK, .value_bits = 32, .is_sparse = true},
     [CODEC_INT4] = {.block = TILE, .value_bits = 4, .steps = INT4_MAX, .largest = F32_INT4_MAX},
+    [CODEC_ROT8] = {.block = TILE, .value_bits = 8, .steps = INT8_MAX},
+    [CODEC_ROT4] = {.block = TILE, .value_bits = 4, .steps = INT4_MAX},
 };
 
 static size_t min_size(size_t a, size_t b)
@@ -93,10 +96,10 @@ bool codec_parse(const char *name, enum codec_kind *kind)
     return false;
 }
 
-bool codec_parse_dense(const char *name, enum codec_kind *kind)
+static bool parse_if(bool (*is_accepted)(uint32_t), const char *name, enum codec_kind *kind)
 {
     for (unsigned i = 0; i < CODEC_LIMIT; i++) {
-        if (codec_is_dense(i) && strcmp(name, names[i]) == 0) {
+        if (is_accepted(i) && strcmp(name, names[i]) == 0) {
             *kind = (enum codec_kind)i;
             return true;
         }
@@ -104,9 +107,30 @@ bool codec_parse_dense(const char *name, enum codec_kind *kind)
     return false;
 }
 
+bool codec_parse_dense(const char *name, enum codec_kind *kind)
+{
+    return parse_if(codec_is_dense, name, kind);
+}
+
+bool codec_parse_rotated(const char *name, enum codec_kind *kind)
+{
+    return parse_if(codec_is_rotated, name, kind);
+}
+
 bool codec_is_dense(uint32_t kind)
 {
-    return is_codec(kind) && !formats[kind].is_sparse;
+    return is_codec(kind) && !formats[kind].is_sparse && !codec_is_rotated(kind);
+}
+
+bool codec_is_rotated(uint32_t kind)
+{
+    return kind == CODEC_ROT8 || kind == CODEC_ROT4;
+}
+
+uint32_t codec_bits(enum codec_kind kind)
+{
+    assert(is_codec(kind));
+    return (uint32_t)formats[kind].value_bits;
 }
 
 bool codec_is_sparse(enum codec_kind kind)
@@ -117,13 +141,13 @@ bool codec_is_sparse(enum codec_kind kind)
 
 bool codec_is_valid(struct codec codec)
 {
-    return is_codec(codec.kind) &&
+    return is_codec(codec.kind) && !codec_is_rotated(codec.kind) &&
            (!codec_is_sparse(codec.kind) || (codec.keep_ppm >= 1 && codec.keep_ppm <= CODEC_PPM));
 }
 
 size_t codec_block(struct codec codec)
 {
-    assert(codec_is_valid(codec));
+    assert(codec_is_valid(codec) || codec_is_rotated(codec.kind));
     return formats[codec.kind].block;
 }
 
@@ -154,6 +178,7 @@ size_t codec_len(struct codec codec, size_t count)
 /* Floats handled at a time: a whole block, or a tile that stays in the cache. */
 static size_t stride(struct codec codec)
 {
+    assert(codec_is_valid(codec));
     return codec_block(codec) > 1 ? codec_block(codec) : TILE;
 }
 
@@ -210,6 +235,8 @@ VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict 
             values[load16(bytes)] = from_bf16(load16(bytes + HALF_LEN));
         break;
     case CODEC_KINDS:
+    case CODEC_ROT8:
+    case CODEC_ROT4:
         break;
     }
 }

@@ -36,10 +36,13 @@ enum codec_kind {
     CODEC_KINDS,
     /* Only for weight deltas of elastic groups.  As CODEC_INT8, with two values in each byte. */
     CODEC_INT4,
+    /* Only for gradients of elastic groups.  They need a seed, so rotated.h has their kernels. */
+    CODEC_ROT8,
+    CODEC_ROT4,
 };
 
 enum {
-    CODEC_LIMIT = CODEC_INT4 + 1, /* the length of an array that any codec may index */
+    CODEC_LIMIT = CODEC_ROT4 + 1, /* the length of an array that any codec may index */
     CODEC_INT8_BLOCK = 128,       /* also of CODEC_INT4 */
     CODEC_TOPK_BLOCK = 65536,
     CODEC_PPM = 1000000,
@@ -58,13 +61,22 @@ bool codec_parse(const char *name, enum codec_kind *kind);
 /* Accepts the name of every dense codec, CODEC_INT4 included. */
 bool codec_parse_dense(const char *name, enum codec_kind *kind);
 
-/* Whether `kind` is a codec that sends every value.  Safe on any number. */
+bool codec_parse_rotated(const char *name, enum codec_kind *kind);
+
+/* Whether `kind` is a codec that sends every value, and needs no seed.  Safe on any number. */
 bool codec_is_dense(uint32_t kind);
+
+/* Whether it is one of rotated.h.  Safe on any number. */
+bool codec_is_rotated(uint32_t kind);
+
+/* Of each value that is sent, without the scales. */
+uint32_t codec_bits(enum codec_kind kind);
 
 /* Whether it sends only some of the values.  The sender then has to keep a residual. */
 bool codec_is_sparse(enum codec_kind kind);
 
-/* Check a codec that came from outside; the functions below assert this. */
+/* Check a codec that came from outside; the functions below assert this.  The next two also take
+ * a rotated one. */
 bool codec_is_valid(struct codec codec);
 
 /*

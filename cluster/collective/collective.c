@@ -14,6 +14,7 @@
 #include <assert.h>
 #include <cluster/collective/buffers.h>
 #include <cluster/collective/operation.h>
+#include <cluster/collective/rotated.h>
 #include <cluster/collective/terms.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,6 +53,7 @@ struct collective {
     struct collective_config config;
     int err;                   /* the first one */
     uint64_t sequence;         /* of the next operation */
+    uint64_t skipped;          /* messages of the operations before this one are ignored */
     struct operation *pending; /* oldest first */
     struct piece *early, **early_end;
     struct buffers buffers;
@@ -111,6 +113,12 @@ static void free_piece(struct collective *c, struct piece *piece)
 {
     settle(c, &piece->charge);
     buffers_give(&c->buffers, piece);
+}
+
+static void free_pieces(struct collective *c, struct chunk *chunk)
+{
+    for (struct piece *piece; (piece = chunk->pieces); free_piece(c, piece))
+        chunk->pieces = piece->next;
 }
 
 uint64_t collective_sent_len(const struct collective *collective)
@@ -192,6 +200,11 @@ static void send_encoded(struct collective *c, const struct operation *op,
     send_bytes(c, ranks, header, partial.values, len, false);
 }
 
+static uint8_t *rotated_total_of(const struct operation *op, const struct chunk *chunk)
+{
+    return op->call.rotated_total + codec_len(op->totals.codec, chunk->range.first);
+}
+
 /* The owner decodes its own total too, so that all ranks have the same. */
 static void deliver_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
                             const uint8_t *bytes, size_t len)
@@ -199,7 +212,9 @@ static void deliver_encoded(struct collective *c, struct operation *op, struct c
     const struct collective_weighting *weighting = &op->call.weighting;
     struct route route;
 
-    if (!encoding_read(&op->totals, chunk->range, bytes, len, chunk->out)) {
+    if (op->call.rotated_total) {
+        memmove(rotated_total_of(op, chunk), bytes, len);
+    } else if (!encoding_read(&op->totals, chunk->range, bytes, len, chunk->out)) {
         c->err = COLLECTIVE_EPROTOCOL;
         return;
     }
@@ -208,6 +223,16 @@ static void deliver_encoded(struct collective *c, struct operation *op, struct c
     route_find(&op->group, chunk->owner, &route);
     send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes}, len);
     finish(op, chunk);
+}
+
+static void deliver_rotated(struct collective *c, struct operation *op, struct chunk *chunk,
+                            const float *total)
+{
+    const struct rotation rotation = {op->totals.codec.kind, op->call.seed, chunk->range.first};
+    uint8_t *bytes = rotated_total_of(op, chunk);
+
+    rotated_encode(rotation, total, chunk->range.count, bytes);
+    deliver_encoded(c, op, chunk, bytes, encoding_len(&op->totals, chunk->range));
 }
 
 static void deliver(struct collective *c, struct operation *op, struct chunk *chunk,
@@ -238,10 +263,12 @@ static void deliver(struct collective *c, struct operation *op, struct chunk *ch
 static void pass_on(struct collective *c, struct operation *op, struct chunk *chunk,
                     const struct route *route, struct partial sum)
 {
-    if (chunk->owner == op->group.rank)
-        deliver(c, op, chunk, sum.values, sum.loss);
-    else
+    if (chunk->owner != op->group.rank)
         send_to(c, op, chunk, &route->up, sum);
+    else if (op->call.rotated_total)
+        deliver_rotated(c, op, chunk, sum.values);
+    else
+        deliver(c, op, chunk, sum.values, sum.loss);
 }
 
 static int by_first_leaf(const void *left, const void *right)
@@ -258,7 +285,7 @@ static void add_in_tree_order(struct collective *c, struct operation *op, struct
     const size_t subtrees_count =
         tree_parts(operation_leaves(op, 0, op->group.size).count,
                    operation_leaves(op, route->first, route->end), subtrees);
-    void *sum = chunk->owner == op->group.rank ? chunk->out : c->scratch;
+    void *sum = chunk->owner == op->group.rank && !op->call.rotated_total ? chunk->out : c->scratch;
     size_t at = 0;
 
     qsort(c->terms, count, sizeof *c->terms, by_first_leaf);
@@ -327,8 +354,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->range.count));
     else
         add_in_tree_order(c, op, chunk, &route, count);
-    for (struct piece *piece; (piece = chunk->pieces); free_piece(c, piece))
-        chunk->pieces = piece->next;
+    free_pieces(c, chunk);
     if (op->call.kind != COLLECTIVE_ALL_REDUCE && chunk->state != CHUNK_DONE)
         finish(op, chunk);
 }
@@ -375,7 +401,7 @@ static void add_term(struct collective *c, struct operation *op, struct chunk *c
         return;
     if (!decodes)
         memcpy(values, bytes, len);
-    else if (!encoding_read(&op->terms, chunk->range, bytes, len, values))
+    else if (!terms_decode(op, chunk, header->span.first, bytes, values))
         c->err = COLLECTIVE_EPROTOCOL;
     if (is_last && c->err == 0)
         reduce(c, op, chunk, NULL);
@@ -534,6 +560,7 @@ int collective_start(struct collective *collective, const struct collective_call
         assert(call->kind == COLLECTIVE_ALL_REDUCE);
         assert(call->op.type == ELEMENT_F32);
         assert(!call->parts);
+        assert(codec_is_rotated(call->total_codec.kind) == (call->rotated_total != NULL));
         assert(operation_is_weighted(op) || (call->schedule != ROUTE_RING && !call->cuts));
     }
     op->sequence = collective->sequence++;
@@ -620,6 +647,8 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
         receive(collective, *at, &header, bytes + sizeof header, body_len);
         if ((*at)->unfinished == 0)
             remove_operation(at);
+    } else if (header.sequence < collective->skipped) {
+        /* Its sender had not skipped that operation yet. */
     } else if (header.sequence - collective->sequence >= AHEAD_MAX) {
         collective->err = COLLECTIVE_EPROTOCOL;
     } else if (keep(collective, collective->early_end, &header, body_len)) {
@@ -628,6 +657,27 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
     }
     settle(collective, &collective->charge);
     return collective->err;
+}
+
+void collective_skip_to(struct collective *collective, uint64_t sequence)
+{
+    struct piece **at = &collective->early;
+
+    assert(sequence >= collective->sequence);
+    collective->sequence = collective->skipped = sequence;
+    for (struct operation *op; (op = collective->pending); remove_operation(&collective->pending)) {
+        for (struct chunk *chunk = op->chunks; chunk < op->chunks + op->chunks_count; chunk++)
+            free_pieces(collective, chunk);
+    }
+    for (struct piece *piece; (piece = *at);) {
+        if (piece->header.sequence >= sequence) {
+            at = &piece->next;
+            continue;
+        }
+        *at = piece->next;
+        free_piece(collective, piece);
+    }
+    collective->early_end = at;
 }
 
 bool collective_is_pending(const struct collective *collective)

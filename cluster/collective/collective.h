@@ -98,6 +98,12 @@ struct collective_call {
     struct codec codec, total_codec;  /* of the terms; of the totals, which their owners encode */
     float *residual, *total_residual; /* as for codec_encode; unless weighted, they may be one */
     struct collective_weighting weighting;
+
+    /* Only with a rotated `total_codec`, which needs a granule of ROTATED_BLOCK and no residuals.
+     * The total is not decoded: these codec_len() bytes replace the block's `out`.  It is encoded
+     * with `seed`, and the term of rank r with seed + 1 + r. */
+    uint8_t *rotated_total;
+    uint64_t seed;
 };
 
 uint32_t collective_blocks(enum collective_kind kind, uint32_t size);
@@ -129,6 +135,10 @@ uint64_t collective_used_len(const struct collective *collective, uint32_t sende
 
 /* Takes one message that came before its operation started.  false: there is none. */
 bool collective_take_early(struct collective *collective);
+
+/* Drops the pending operations, and makes `sequence` the number of the next one.  Messages of all
+ * earlier ones are ignored from now on.  The other ranks must do the same, at any time. */
+void collective_skip_to(struct collective *collective, uint64_t sequence);
 
 /* Whether an operation has not yet finished on this rank. */
 bool collective_is_pending(const struct collective *collective);

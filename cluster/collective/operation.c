@@ -142,6 +142,8 @@ static enum route_schedule schedule_of(const struct operation *op)
 
     if (call->schedule == ROUTE_STAR)
         return is_all_reduce || call->kind == COLLECTIVE_ALL_GATHER ? ROUTE_STAR : ROUTE_MESH;
+    if (call->rotated_total) /* which has no residual, so every rank can encode it for itself */
+        return call->schedule;
     if (call->schedule == ROUTE_DIRECT && (!is_all_reduce || operation_encodes(op, true)))
         return ROUTE_MESH;
     return call->schedule;

@@ -7,9 +7,16 @@
 #include <cluster/collective/terms.h>
 
 #include <assert.h>
+#include <cluster/collective/rotated.h>
 #include <string.h>
 
 static_assert((int)ENCODING_LEN_MAX <= (int)COLLECTIVE_CHUNK_LEN, "any encoding fits a message");
+
+static struct rotation rotation_of_term(const struct operation *op, const struct chunk *chunk,
+                                        uint32_t leaf)
+{
+    return (struct rotation){op->terms.codec.kind, op->call.seed + 1 + leaf, chunk->range.first};
+}
 
 size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint32_t idx,
                     uint8_t *bytes)
@@ -18,6 +25,11 @@ size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint3
     const float *values = (const float *)chunk->in;
     float *residual = op->call.residual ? op->call.residual + chunk->range.first : NULL;
 
+    if (codec_is_rotated(op->terms.codec.kind)) {
+        rotated_encode(rotation_of_term(op, chunk, op->group.rank), values, chunk->range.count,
+                       bytes);
+        return codec_len(op->terms.codec, chunk->range.count);
+    }
     if (!operation_is_weighted(op)) {
         codec_encode(op->terms.codec, values, residual, chunk->range.count, bytes);
         return codec_len(op->terms.codec, chunk->range.count);
@@ -87,4 +99,14 @@ size_t terms_encode_total(const struct operation *op, const struct chunk *chunk,
     if (is_scaled)
         scale(residual, (float)op->group.size, count);
     return codec_len(op->totals.codec, count);
+}
+
+bool terms_decode(const struct operation *op, const struct chunk *chunk, uint32_t leaf,
+                  const uint8_t *bytes, float *values)
+{
+    if (!codec_is_rotated(op->terms.codec.kind))
+        return encoding_read(&op->terms, chunk->range, bytes,
+                             encoding_len(&op->terms, chunk->range), values);
+    rotated_decode(rotation_of_term(op, chunk, leaf), bytes, values, chunk->range.count);
+    return true;
 }

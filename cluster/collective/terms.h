@@ -19,4 +19,8 @@ bool terms_add_weighted(const struct operation *op, const struct chunk *chunk,
 /* Encodes the total, which is in the chunk's output, and returns its length. */
 size_t terms_encode_total(const struct operation *op, const struct chunk *chunk, uint8_t *bytes);
 
+/* Of a sum that is not weighted.  false: the bytes are malformed. */
+bool terms_decode(const struct operation *op, const struct chunk *chunk, uint32_t leaf,
+                  const uint8_t *bytes, float *values);
+
 #endif

@@ -259,7 +259,7 @@ END_TEST
 static void add_for_every_codec(TCase *tcase, const TTest *test)
 {
     tcase_add_loop_test(tcase, test, 0, CODEC_KINDS);
-    tcase_add_loop_test(tcase, test, CODEC_INT4, CODEC_LIMIT);
+    tcase_add_loop_test(tcase, test, CODEC_INT4, CODEC_INT4 + 1);
 }
 
 int main(void)

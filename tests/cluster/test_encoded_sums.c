@@ -9,6 +9,7 @@
 
 #include "random.h"
 #include <cluster/collective/collective.h>
+#include <cluster/collective/rotated.h>
 
 enum { RANKS_MAX = 70, LEAVES_MAX = 70, FLOATS_MAX = 50000, IN_FLIGHT_MAX = 1 << 16 };
 
@@ -288,6 +289,42 @@ START_TEST(compressed__totals_are_encoded_and_their_error_is_kept)
 }
 END_TEST
 
+START_TEST(rotated__every_rank_gets_the_sum_of_rounded_terms_rounded_once_more)
+{
+    enum { COUNT = FLOATS_MAX - 1, SEED = 40 };
+    static const enum route_schedule schedules[] = {ROUTE_MESH, ROUTE_DIRECT};
+    static uint8_t expected[COUNT];
+    static float decoded[COUNT], sum[COUNT];
+    const struct route_group group = {schedules[_i % 2], 0, 1 + (uint32_t)_i / 2};
+    const struct codec codec = {CODEC_ROT4, 0};
+
+    draw_terms(group.size, COUNT);
+    memset(sum, 0, sizeof sum);
+    memset(outputs, 0, group.size * sizeof *outputs);
+    for (uint32_t r = 0; r < group.size; r++) {
+        const struct rotation rotation = {codec.kind, SEED + 1 + r, 0};
+
+        rotated_encode(rotation, terms[r], COUNT, expected);
+        rotated_decode(rotation, expected, decoded, COUNT);
+        for (size_t i = 0; i < COUNT; i++)
+            sum[i] += decoded[i];
+        blocks[r] = (struct collective_block){terms[r], NULL, COUNT};
+        calls[r] = (struct collective_call){.schedule = group.schedule,
+                                            .blocks = &blocks[r],
+                                            .granule = ROTATED_BLOCK,
+                                            .codec = codec,
+                                            .total_codec = codec,
+                                            .rotated_total = (uint8_t *)outputs[r],
+                                            .seed = SEED};
+    }
+    rotated_encode((struct rotation){codec.kind, SEED, 0}, sum, COUNT, expected);
+    run_calls(group.size);
+    ck_assert_mem_eq(outputs[0], expected, codec_len(codec, COUNT));
+    ck_assert_uint_eq(sent_len, codec_len(codec, COUNT) * (group.size - 1) *
+                                    (group.schedule == ROUTE_MESH ? 2 : group.size));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("encoded_sums");
@@ -301,6 +338,8 @@ int main(void)
     tcase_add_test(tcase, weighted__the_spread_is_the_variance_of_the_terms);
     tcase_add_test(tcase, weighted__a_repeated_term_is_an_error);
     tcase_add_loop_test(tcase, compressed__totals_are_encoded_and_their_error_is_kept, 0, 12);
+    tcase_add_loop_test(tcase, rotated__every_rank_gets_the_sum_of_rounded_terms_rounded_once_more,
+                        0, 6);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

@@ -5,7 +5,7 @@
  */
 #include "fuzz.h"
 
-#include <cluster/collective/codec.h>
+#include <cluster/collective/rotated.h>
 
 #include <assert.h>
 #include <math.h>
@@ -58,6 +58,27 @@ static void check(struct codec codec, struct fuzz_input payload, size_t count)
     decode(codec, fuzz_take(&payload, codec_len(codec, count)), count);
 }
 
+/* The payload is encoded as floats, and its start is also decoded as it is. */
+static void check_rotated(struct rotation rotation, struct fuzz_input payload)
+{
+    const size_t count = payload.left / sizeof(float);
+
+    if (count == 0)
+        return;
+    void *values = fuzz_copy(payload.at, count * sizeof(float));
+    uint8_t *bytes = fuzz_copy(payload.at, codec_len((struct codec){rotation.kind, 0}, count));
+    float *decoded = malloc(count * sizeof *decoded);
+
+    assert(decoded);
+    rotated_decode(rotation, bytes, decoded, count);
+    rotated_encode(rotation, values, count, bytes);
+    rotated_decode(rotation, bytes, decoded, count);
+    assert(is_finite(decoded, count) == is_finite(values, count));
+    free(decoded);
+    free(bytes);
+    free(values);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {bytes, len};
@@ -68,5 +89,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     check(codec, input, count);
     if (kind == CODEC_INT8) /* whose blocks have the same size and start with a scale too */
         check((struct codec){CODEC_INT4, 0}, input, count);
+    check_rotated((struct rotation){count % 2 ? CODEC_ROT4 : CODEC_ROT8, codec.keep_ppm, 0}, input);
     return 0;
 }

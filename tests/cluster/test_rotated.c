@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: MIT */
+/* The codecs for gradients. */
+#include <check.h>
+#include <float.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "random.h"
+#include <cluster/collective/rotated.h>
+
+enum { COUNT = 16 * ROTATED_BLOCK };
+enum shape { NORMAL, ONE_OUTLIER, CONSTANT, WITH_ZEROS, SHAPES };
+
+static const enum codec_kind kinds[] = {CODEC_ROT4, CODEC_ROT8};
+static const double error_max[] = {0.014, 0.00005}; /* squared, and relative */
+
+static float values[COUNT], decoded[COUNT];
+static uint8_t bytes[2 * COUNT];
+
+static void draw_values(enum shape shape)
+{
+    uint64_t state = 1;
+
+    for (size_t i = 0; i < COUNT; i++) {
+        int sum = 0;
+
+        for (int term = 0; term < 12; term++)
+            sum += (int)random_below(&state, 2001) - 1000;
+        values[i] = shape == CONSTANT ? 3 : ((float)sum + 0.5F) / 2048;
+        if (shape == ONE_OUTLIER && i % ROTATED_BLOCK == 5)
+            values[i] = 300;
+        if (shape == WITH_ZEROS && i / 48 % 2 == 0)
+            values[i] = 0;
+    }
+}
+
+static void round_trip(enum codec_kind kind, uint64_t seed, size_t count)
+{
+    rotated_encode((struct rotation){kind, seed, 0}, values, count, bytes);
+    rotated_decode((struct rotation){kind, seed, 0}, bytes, decoded, count);
+}
+
+/* Of the mean of so many round trips. */
+static double relative_error(enum codec_kind kind, uint32_t seeds)
+{
+    double means[COUNT] = {0}, error = 0, squares = 0;
+
+    for (uint32_t seed = 0; seed < seeds; seed++) {
+        round_trip(kind, seed, COUNT);
+        for (size_t i = 0; i < COUNT; i++)
+            means[i] += (double)decoded[i] / seeds;
+    }
+    for (size_t i = 0; i < COUNT; i++) {
+        error += pow(means[i] - (double)values[i], 2);
+        squares += pow((double)values[i], 2);
+    }
+    return error / squares;
+}
+
+START_TEST(rotated__the_error_is_small_whatever_the_shape)
+{
+    const enum shape shape = (enum shape)(_i / 2);
+
+    draw_values(shape);
+    ck_assert_double_lt(relative_error(kinds[_i % 2], 1),
+                        (shape == WITH_ZEROS ? 2.2 : 1) * error_max[_i % 2]);
+}
+END_TEST
+
+START_TEST(rotated__the_errors_of_different_seeds_average_out)
+{
+    enum { SEEDS = 1000 };
+
+    draw_values((enum shape)(_i / 2));
+    ck_assert_double_lt(relative_error(kinds[_i % 2], SEEDS),
+                        1.3 * relative_error(kinds[_i % 2], 1) / SEEDS);
+}
+END_TEST
+
+START_TEST(rotated__zeros_stay_zero)
+{
+    size_t changed = 0;
+
+    draw_values(WITH_ZEROS);
+    memset(values, 0, ROTATED_BLOCK * sizeof *values);
+    for (uint64_t seed = 0; seed < 500; seed++) {
+        round_trip(kinds[_i], seed, COUNT);
+        for (size_t i = 0; i < COUNT; i++)
+            changed += values[i] == 0 && decoded[i] != 0;
+    }
+    ck_assert_uint_eq(changed, 0);
+}
+END_TEST
+
+START_TEST(rotated__any_count_stays_within_its_bytes)
+{
+    draw_values(NORMAL);
+    for (size_t count = 1; count <= 2 * ROTATED_BLOCK + 1; count++) {
+        memset(bytes, 0xee, sizeof bytes);
+        decoded[count] = 77;
+        round_trip(kinds[_i], count, count);
+        ck_assert_uint_eq(bytes[codec_len((struct codec){kinds[_i], 0}, count)], 0xee);
+        ck_assert_float_eq(decoded[count], 77);
+        ck_assert_float_eq_tol(decoded[count - 1], values[count - 1], _i == 0 ? 0.6F : 0.04F);
+    }
+}
+END_TEST
+
+START_TEST(rotated__only_a_block_that_is_not_finite_becomes_nan)
+{
+    for (size_t i = 0; i < COUNT; i++)
+        values[i] = i < COUNT / 2 ? -FLT_MAX : 0x1p-99F;
+    values[3] = INFINITY;
+    values[ROTATED_BLOCK] = NAN;
+    round_trip(kinds[_i], 1, COUNT);
+    for (size_t i = 0; i < COUNT; i++)
+        ck_assert(i / ROTATED_BLOCK < 2 ? isnan(decoded[i]) : isfinite(decoded[i]));
+}
+END_TEST
+
+static uint64_t add_to_hash(uint64_t hash, const void *data, size_t len)
+{
+    for (const uint8_t *at = data; len > 0; len--)
+        hash = (hash ^ *at++) * UINT64_C(0x100000001b3);
+    return hash;
+}
+
+/* Members on different CPUs must encode and decode a total alike. */
+START_TEST(rotated__the_bytes_and_the_values_are_golden)
+{
+    uint64_t hash = 0;
+
+    for (int i = 0; i < 2 * SHAPES; i++) {
+        draw_values((enum shape)(i / 2));
+        round_trip(kinds[i % 2], 7, COUNT - 3);
+        hash = add_to_hash(hash, bytes, codec_len((struct codec){kinds[i % 2], 0}, COUNT - 3));
+        hash = add_to_hash(hash, decoded, (COUNT - 3) * sizeof *decoded);
+    }
+    ck_assert_uint_eq(hash, UINT64_C(10709071289075216006));
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("rotated");
+    TCase *tcase = tcase_create("rotated");
+    SRunner *runner = srunner_create(suite);
+
+    tcase_add_loop_test(tcase, rotated__the_error_is_small_whatever_the_shape, 0, 2 * SHAPES);
+    tcase_add_loop_test(tcase, rotated__the_errors_of_different_seeds_average_out, 0, 2 * SHAPES);
+    tcase_add_loop_test(tcase, rotated__zeros_stay_zero, 0, 2);
+    tcase_add_loop_test(tcase, rotated__any_count_stays_within_its_bytes, 0, 2);
+    tcase_add_loop_test(tcase, rotated__only_a_block_that_is_not_finite_becomes_nan, 0, 2);
+    tcase_add_test(tcase, rotated__the_bytes_and_the_values_are_golden);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_ENV);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
