@@ -9,6 +9,7 @@ add_library(coordinator_core STATIC
   elastic/elastic.c elastic/ending.c elastic/estimate.c elastic/furthest.c elastic/growth.c elastic/identity.c
   elastic/local_shares.c elastic/lost_work.c elastic/roles.c elastic/round_plan.c
   elastic/run_length.c elastic/shares.c elastic/slowdown.c elastic/table.c
+  elastic/gradient_plan.c elastic/standby.c elastic/sync_shares.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c

@@ -41,9 +41,13 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_narrow(c, &model->codec, 1);
     wire_narrow(c, &model->merge, 1);
     wire_lines(c, model->description, sizeof model->description);
+    wire_u64(c, &model->parameters);
+    wire_bool(c, &model->hands_in_early);
+    wire_check(c, model->parameters <= model->count);
     wire_check(c, model->count > 0 && model->count < count_max);
     wire_check(c, model->mode < ELASTIC_MODES || model->mode == ELASTIC_SPLIT);
-    wire_check(c, model->codec == STRATEGY_CODEC_AUTO || codec_is_dense(model->codec));
+    wire_check(c, model->codec == STRATEGY_CODEC_AUTO || codec_is_dense(model->codec) ||
+                      (codec_is_rotated(model->codec) && model->mode == ELASTIC_AUTO));
     wire_check(c, model->merge < ELASTIC_MERGES);
 }
 
@@ -57,6 +61,12 @@ bool elastic_is_large(const struct elastic_model *model)
 bool elastic_is_probed(const struct elastic_model *model)
 {
     return model->mode == ELASTIC_AUTO && elastic_is_large(model);
+}
+
+bool elastic_may_compress(const struct elastic_model *model)
+{
+    return model->mode == ELASTIC_AUTO && model->parameters > 0 &&
+           (model->codec == STRATEGY_CODEC_AUTO || codec_is_rotated(model->codec));
 }
 
 void wire_history(struct wire_cursor *c, struct history *history)
@@ -179,12 +189,16 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_time(c, &report->times.excess_ns);
     wire_time(c, &report->times.apply_ns);
     wire_time(c, &report->times.overhead_ns);
+    wire_time(c, &report->times.overlap_ns);
     wire_time(c, &report->times.merge_ns);
     wire_time(c, &report->times.wait_ns);
     wire_time(c, &report->times.rate_bps);
     wire_time(c, &report->times.rtt_ns);
     if (report->totals.has_costs)
         wire_u64(c, &report->times.task_cost);
+    wire_u64(c, &report->work.samples);
+    wire_u64(c, &report->work.exchanges);
+    wire_u64(c, &report->work.compute_ns);
     wire_lines(c, report->repeated, sizeof report->repeated);
     for (const char *at = report->repeated; !c->failed && *at; at++)
         wire_check(c, elastic_is_quotable(*at));
@@ -234,7 +248,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
 {
     bool *const flags[] = {&view->is_local,      &view->is_trial,  &view->ends_rounds,
                            &view->has_deadlines, &view->has_costs, &view->is_main,
-                           &view->awaits_main};
+                           &view->awaits_main,   &view->overlaps};
 
     wire_u64(c, &view->group);
     wire_u64(c, &view->run);
@@ -245,11 +259,14 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     wire_batch(c, &view->batch, &view->micro_batch);
     wire_flags(c, flags, sizeof flags / sizeof *flags);
     wire_narrow(c, &view->codec, 1);
+    wire_narrow(c, &view->gradient_codec, 1);
     wire_narrow(c, &view->schedule, 1);
     wire_time(c, &view->period_ns);
     wire_check(c, view->group != 0 && view->run != 0);
     wire_check(c, view->size >= 1 && view->size <= view->count && view->rank <= view->count);
     wire_check(c, view->is_local ? !view->is_trial : !view->ends_rounds);
+    wire_check(c, view->gradient_codec == CODEC_F32 || codec_is_rotated(view->gradient_codec));
+    wire_check(c, !view->is_local || (view->gradient_codec == CODEC_F32 && !view->overlaps));
     wire_check(c, !view->is_trial || view->size > 1);
     wire_check(c, view->schedule < ROUTE_SCHEDULES && view->schedule != ROUTE_RING);
     if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && codec_is_dense(view->codec)))

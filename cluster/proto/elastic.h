@@ -58,8 +58,14 @@ struct elastic_model {
     enum elastic_mode mode;
     uint32_t codec; /* enum codec_kind, or STRATEGY_CODEC_AUTO */
     enum elastic_merge merge;
+    uint64_t parameters; /* floats at the start of a gradient that may be compressed */
+    bool hands_in_early; /* the callers can send a gradient during its backward pass */
     char description[ELASTIC_DESCRIPTION_MAX];
 };
+
+/* Of `parameters` and `hands_in_early`, which end the message.  They are left out of the hash that
+ * a group's directory stores, so that the directories of all releases have the same. */
+enum { ELASTIC_MODEL_TAIL_LEN = 9 };
 
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 
@@ -69,6 +75,9 @@ bool elastic_is_large(const struct elastic_model *model);
 
 /* Whether the first members probe their links before the first exchange, to choose the mode. */
 bool elastic_is_probed(const struct elastic_model *model);
+
+/* Whether the group's settings allow compressed gradients. */
+bool elastic_may_compress(const struct elastic_model *model);
 
 /* Members with the same history hold the same state. */
 struct history {
@@ -120,11 +129,19 @@ struct elastic_times {
     uint64_t excess_ns;   /* the most by which a recent step's micro-batches took longer */
     uint64_t apply_ns;    /* of an optimizer step */
     uint64_t overhead_ns; /* of a step, for adding and moving gradients; not in those two */
+    uint64_t overlap_ns;  /* before the end of a share, in which its gradient can be sent */
     uint64_t merge_ns;    /* CPU time that a round adds to its local steps */
     uint64_t wait_ns;     /* of an exchange, once all members have started it */
     uint64_t rate_bps;    /* bytes a second */
     uint64_t rtt_ns;
     uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
+};
+
+/* What a member's process has computed, and the group has applied. */
+struct elastic_work {
+    uint64_t samples;
+    uint64_t exchanges;  /* steps or rounds to which it has added samples */
+    uint64_t compute_ns; /* of their micro-batches */
 };
 
 /* What a member is doing at this moment. */
@@ -176,6 +193,7 @@ struct elastic_report {
     struct elastic_pace pace;
     struct elastic_totals totals;
     struct elastic_times times;
+    struct elastic_work work;
     /* The samples that its caller is computing, if a lost member may have had them; otherwise "".
      */
     char repeated[ELASTIC_SAMPLES_TEXT_MAX];
@@ -228,7 +246,9 @@ struct elastic_view {
     bool has_costs;     /* a synchronous step is divided by the speeds, and shares are only shown */
     bool is_main;       /* the receiver is the main member */
     bool awaits_main;   /* no exchange is begun that could end a pass */
-    uint32_t codec;     /* enum codec_kind */
+    bool overlaps;      /* members may send a gradient before their contribution, and retract it */
+    uint32_t codec;     /* enum codec_kind, of deltas */
+    enum codec_kind gradient_codec; /* CODEC_F32 or a rotated one */
     enum route_schedule schedule;
     uint64_t period_ns; /* of a round */
     struct view_member {

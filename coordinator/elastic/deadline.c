@@ -325,6 +325,7 @@ static double usual_exchange_ns(const struct roles_config *config)
 {
     const struct shares *running = config->running;
     uint64_t wait_ns = 0;
+    double overlap_ns = 0; /* for which members may send before they wait */
     bool has_rates = true;
 
     for (uint32_t rank = 0; rank < running->size; rank++) {
@@ -332,10 +333,12 @@ static double usual_exchange_ns(const struct roles_config *config)
 
         wait_ns = times->wait_ns > wait_ns ? times->wait_ns : wait_ns;
         has_rates &= times->rate_bps > 0;
+        if (running->overlaps && own_step_ns(running, rank) > overlap_ns)
+            overlap_ns = own_step_ns(running, rank);
     }
     if (!running->is_local)
         return sync_exchange_margin *
-               (wait_ns > 0 ? (double)wait_ns : roles_step_ns_without(config, 0));
+               (wait_ns > 0 ? overlap_ns + (double)wait_ns : roles_step_ns_without(config, 0));
     if (wait_ns == 0 && !has_rates)
         return unknown_round_steps * roles_step_ns_without(config, 0);
     return fmax(round_margin * fmax((double)wait_ns, running->exchange_ns), running->period_ns);

@@ -75,6 +75,12 @@ uint32_t estimate_log_codec(const struct elastic_model *model)
                                                                              : model->codec;
 }
 
+double estimate_gradient_len(const struct elastic_model *model, enum codec_kind codec)
+{
+    return (double)(codec_len((struct codec){codec, 0}, model->parameters) +
+                    (model->count - model->parameters) * sizeof(float));
+}
+
 double estimate_bytes(const struct shares_problem *problem, uint32_t codec, uint32_t size)
 {
     const size_t len = codec_len((struct codec){(enum codec_kind)codec, 0}, problem->model->count);

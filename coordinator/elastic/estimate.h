@@ -25,6 +25,9 @@ struct measured_waits estimate_waits(const struct shares_problem *problem);
 /* Of the totals that a follower receives. */
 uint32_t estimate_log_codec(const struct elastic_model *model);
 
+/* The bytes of one gradient.  Only its parameters are compressed. */
+double estimate_gradient_len(const struct elastic_model *model, enum codec_kind codec);
+
 /* That each of `size` members sends in an exchange. */
 double estimate_bytes(const struct shares_problem *problem, uint32_t codec, uint32_t size);
 

@@ -97,13 +97,28 @@ bool identity_admits_to(uint64_t run, const struct group_member *who, char why[B
     return false;
 }
 
+/* The hash leaves out a model's last fields, so a new member's are compared with those of one that
+ * has a role, or else of the first. */
+static bool has_usual_model(const struct run_identity *identity, struct group_table *table,
+                            const struct group_member *who, char why[BODY_TEXT_MAX])
+{
+    const struct group_member *usual = NULL;
+
+    if (who->role != ROLE_NEW)
+        return true;
+    for (const struct group_member *at = NULL; (at = table_next(table, at));)
+        if (compare(identity, at) == DIFFERS_NOT && (!usual || at->role > usual->role))
+            usual = at;
+    return !usual || !model_differs(&who->model, &usual->model, why);
+}
+
 bool identity_admits(const struct run_identity *identity, struct group_table *table,
                      const struct group_member *who, char why[BODY_TEXT_MAX])
 {
     assert(identity->run != 0);
     switch (compare(identity, who)) {
     case DIFFERS_NOT:
-        return true;
+        return has_usual_model(identity, table, who, why);
     case DIFFERS_IN_MODEL:
         explain_model(identity, table, who, why);
         break;

@@ -15,6 +15,9 @@ struct shares {
     bool ends_rounds;      /* the link has recovered, so synchronous steps are to follow */
     bool is_exchange_long; /* that of a gradient, by a probe: too long to find out by trying */
     uint32_t codec;        /* of local rounds */
+    enum codec_kind gradient_codec; /* of synchronous steps, as are the next two */
+    bool is_codec_for_follower;     /* the active members alone would use more bits */
+    bool overlaps;
     enum route_schedule schedule;
     double step_ns;     /* for the progress that one synchronous step makes */
     double loss_ns;     /* what rounds would save of it, while that may be due to a stall */
@@ -36,7 +39,7 @@ struct shares {
 struct shares_problem {
     const struct elastic_model *model;
     struct elastic_totals totals;
-    bool use_all, must_be_local, may_end_rounds, is_slowdown_lasting;
+    bool use_all, must_be_local, must_be_sync, may_end_rounds, is_slowdown_lasting;
     struct shares running; /* size 0: none */
     uint32_t count;
     struct group_member *candidates[ELASTIC_MEMBERS_MAX]; /* at least one */
@@ -50,6 +53,11 @@ static inline const struct share *shares_find(const struct shares *shares,
         if (shares->ranks[rank].who == who)
             return &shares->ranks[rank];
     return NULL;
+}
+
+static inline bool shares_differ_in_exchange(const struct shares *a, const struct shares *b)
+{
+    return a->gradient_codec != b->gradient_codec || a->overlaps != b->overlaps;
 }
 
 #endif

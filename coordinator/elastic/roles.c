@@ -3,14 +3,19 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/elastic/estimate.h>
+#include <coordinator/elastic/gradient_plan.h>
 #include <coordinator/elastic/growth.h>
 #include <coordinator/elastic/round_plan.h>
+#include <coordinator/elastic/standby.h>
+#include <coordinator/elastic/sync_shares.h>
 
 #include <math.h>
 
 static const double worthwhile = 1.1;         /* gain for which shares change */
 static const double worthwhile_speeds = 1.02; /* for which only the speeds of a view change */
 static const double main_tolerance = 1.2;     /* of a step, for keeping the main member at work */
+/* The same against a member that has only rehearsed, whose few small tasks may flatter it. */
+static const double rehearsed_tolerance = 1.5;
 static const double period_change = 1.3;
 static const double snapshot_ns_per_float = 120; /* with Adam's state, at 100 MB/s */
 
@@ -152,7 +157,7 @@ static bool have_same_members(const struct shares *a, const struct shares *b)
 static bool has_better_speeds(const struct shares_problem *problem, const struct shares *shares)
 {
     const double change_round_trips = 3, change_cpu_ns = 2e6;
-    const double running_ns = shares_running_ns(problem);
+    const double running_ns = sync_shares_running_ns(problem);
     const double rtt_ns = (double)shares->ranks[0].who->report.times.rtt_ns;
 
     if (worthwhile * shares->step_ns < running_ns)
@@ -180,10 +185,12 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
         return differ_in_shares(shares, running) || shares->codec != running->codec ||
                shares->period_ns > period_change * running->period_ns ||
                period_change * shares->period_ns < running->period_ns;
+    if (have_same_members(shares, running) && shares_differ_in_exchange(shares, running))
+        return true;
     if (shares->has_costs)
         return has_better_speeds(problem, shares);
     return differ_in_shares(shares, running) &&
-           worthwhile * shares->step_ns < shares_running_ns(problem);
+           worthwhile * shares->step_ns < sync_shares_running_ns(problem);
 }
 
 /* A member takes the place of an active one only for a clear gain, not for a lucky measurement. */
@@ -229,10 +236,13 @@ static void keep_main_at_work(const struct shares_problem *problem, struct share
         if (shares->ranks[rank].count <= shares->ranks[smallest].count)
             smallest = rank;
     }
+    const bool has_worked = shares->ranks[smallest].who->role == ROLE_ACTIVE;
+    const double tolerance = has_worked ? main_tolerance : rehearsed_tolerance;
+
     swapped.candidates[smallest] = main;
     shares_choose(&swapped, &with_main);
     if (shares_find(&with_main, main) && with_main.is_local == shares->is_local &&
-        with_main.step_ns <= main_tolerance * shares->step_ns)
+        with_main.step_ns <= tolerance * shares->step_ns)
         *shares = with_main;
 }
 
@@ -245,11 +255,8 @@ static bool call_main(const struct roles_config *config, struct shares *shares)
     if (!main || shares_find(shares, main))
         return false;
     struct shares_problem problem = new_problem(config);
-    struct elastic_model model = *problem.model;
 
-    if (!shares->is_local)
-        model.mode = ELASTIC_SYNC;
-    problem.model = &model;
+    problem.must_be_sync = !shares->is_local;
     problem.must_be_local = shares->is_local;
     problem.may_end_rounds = false;
     problem.use_all = true;
@@ -270,6 +277,20 @@ static bool needs_view_for_main(const struct roles_config *config, struct main_r
     for (const struct group_member *at = NULL; (at = table_next(config->table, at));)
         is_bound |= at->is_first && at->role != ROLE_ACTIVE;
     return (is_bound && !main_role_is_installed(main)) || (stopper && stopper->role != ROLE_ACTIVE);
+}
+
+/* Gradients lose bits only for a follower that is likely to get a share. */
+static void serve_followers(const struct roles_config *config, const struct shares_problem *ready,
+                            const struct shares *wished, struct roles *roles)
+{
+    for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
+        if (roles->of[at - config->table->all] != ROLE_FOLLOWER)
+            continue;
+        if (roles->shares.is_local)
+            round_plan_leave_time(ready, &roles->shares, at->report.times.rate_bps);
+        else if (roles->shares.batch > 0 && shares_find(wished, at))
+            gradient_plan_serve_follower(ready, &roles->shares, at->report.times.rate_bps);
+    }
 }
 
 void roles_choose(const struct roles_config *config, struct roles *out)
@@ -306,9 +327,8 @@ void roles_choose(const struct roles_config *config, struct roles *out)
                           (at->role != ROLE_ACTIVE || !group_member_is_willing(at)) &&
                           (*role != ROLE_ACTIVE || at->role != ROLE_STANDBY);
     }
-    for (const struct group_member *at = NULL; (at = table_next(config->table, at));)
-        if (out->shares.is_local && out->of[at - config->table->all] == ROLE_FOLLOWER)
-            round_plan_leave_time(&ready, &out->shares, at->report.times.rate_bps);
+    serve_followers(config, &ready, &wished, out);
+    out->running_ns = ready.totals.batch == 0 ? 0 : sync_shares_running_ns(&ready);
     out->main = main_role_choose(config->table, out->of, out->shares.ranks[0].who, config->now_ns);
     out->main.is_called = is_main_called;
     out->is_better |= is_faster(&ready, &out->shares) || needs_view_for_main(config, out->main);
@@ -387,7 +407,7 @@ void roles_explain(const struct roles_config *config, const struct roles *roles,
                     "it cannot receive the updates as fast as the group makes them; raise batch, "
                     "use mode local or a faster link");
     } else {
-        shares_explain(&problem, &roles->shares, who, plan, why);
+        standby_explain(&problem, &roles->shares, who, plan, why);
     }
     if (who == roles->main.who && roles->main.is_awaited)
         text_append(why, BODY_TEXT_MAX,

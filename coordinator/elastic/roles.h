@@ -16,6 +16,7 @@ struct roles {
     struct main_role main;
     enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct group_table */
     bool is_better;                    /* than what runs, by enough to change it */
+    double running_ns;                 /* of a step of the running plan, if that is synchronous */
     bool is_exchange_long;             /* among all ready members, with or without a share */
 };
 

@@ -6,6 +6,8 @@
 enum {
     /* Twice what the members enforce, so that an optimistic estimate does not make them wait. */
     ROUNDS_MIN = 2 * ELASTIC_ROUNDS_MIN,
+    /* With fewer, rounds cost more loss than compressed gradients do (docs/benchmarks). */
+    HARMLESS_ROUNDS_MIN = 128,
     ROUNDS_LEFT_MIN = 4 /* nothing overlaps the last exchange */
 };
 
@@ -33,7 +35,9 @@ bool run_length_allows(const struct shares_problem *problem, const struct shares
     const double steps_left = (double)totals->steps_total - (double)totals->steps;
     /* A script that has begun a second pass probably has one for each epoch. */
     const bool may_continue = totals->passes > 1;
+    const double rounds_min =
+        elastic_may_compress(problem->model) ? HARMLESS_ROUNDS_MIN : ROUNDS_MIN;
 
-    return (double)totals->steps_total >= ROUNDS_MIN * rounds->round_steps &&
+    return (double)totals->steps_total >= rounds_min * rounds->round_steps &&
            (may_continue || steps_left >= ROUNDS_LEFT_MIN * rounds->round_steps);
 }

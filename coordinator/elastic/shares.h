@@ -12,12 +12,4 @@ bool shares_is_exchange_long(const struct shares_problem *problem);
 
 void shares_choose(const struct shares_problem *problem, struct shares *out);
 
-/* The time that a running synchronous step should take by the latest measurements. */
-double shares_running_ns(const struct shares_problem *problem);
-
-/* Why a candidate has none. */
-void shares_explain(const struct shares_problem *problem, const struct shares *shares,
-                    const struct group_member *who, struct member_plan *plan,
-                    char why[BODY_TEXT_MAX]);
-
 #endif

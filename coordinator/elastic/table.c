@@ -186,6 +186,13 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->merge != run->merge) {
         text_format(why, BODY_TEXT_MAX, "its merge rule is %s, but the run's is %s",
                     elastic_merge_name(own->merge), elastic_merge_name(run->merge));
+    } else if (own->parameters != run->parameters) {
+        text_format(why, BODY_TEXT_MAX,
+                    "its model has %" PRIu64 " parameters, but the run's has %" PRIu64,
+                    own->parameters, run->parameters);
+    } else if (own->hands_in_early != run->hands_in_early) {
+        text_format(why, BODY_TEXT_MAX, "its hands_in_early is %d, but the run's is %d",
+                    own->hands_in_early, run->hands_in_early);
     }
     return why[0] != '\0';
 }

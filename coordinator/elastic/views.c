@@ -15,6 +15,9 @@ static const uint64_t trial_patience_ns = 30000000000, first_stay_ns = 300000000
 
 enum { TRIAL_EXCHANGES = 4, STAY_DOUBLINGS = 10, RETRY_DOUBLINGS = 4, LOGGED_RANKS = 8 };
 
+/* A retry from standby costs its donor a snapshot, so it waits at least so many times as long. */
+enum { RETRY_SNAPSHOTS = 200 };
+
 static struct members *members_of(struct elastic *job)
 {
     return &job->life.members;
@@ -80,7 +83,11 @@ static void on_leaving(struct elastic *job, const struct group_member *who)
 
 static void put_off(struct elastic *job, struct group_member *who)
 {
-    who->retry_ns = members_of(job)->now + (retry_after_ns << who->retries);
+    const struct roles_config config = {.leader = who};
+    const uint64_t snapshots_ns = (uint64_t)(RETRY_SNAPSHOTS * roles_snapshot_ns(&config));
+    const uint64_t first_ns = snapshots_ns > retry_after_ns ? snapshots_ns : retry_after_ns;
+
+    who->retry_ns = members_of(job)->now + (first_ns << who->retries);
     who->retries += who->retries < RETRY_DOUBLINGS;
 }
 
@@ -282,6 +289,10 @@ static void log_view(struct elastic *job, const struct shares *shares)
     if (shares->is_local && shares->size > 1)
         text_append(text, sizeof text, " codec=%s round_ms=%.0f",
                     codec_name((enum codec_kind)shares->codec), shares->period_ns / 1e6);
+    if (shares->gradient_codec != CODEC_F32)
+        text_append(text, sizeof text, " codec=%s", codec_name(shares->gradient_codec));
+    if (shares->overlaps)
+        text_append(text, sizeof text, " overlap=yes");
     for (uint32_t rank = 0; rank < shares->size && rank < LOGGED_RANKS; rank++)
         text_append(text, sizeof text, "%s%s:%" PRIu32,
                     rank > 0 ? "," : " shares=", shares->ranks[rank].who->member->name,
@@ -359,7 +370,9 @@ static struct elastic_view new_view(const struct roles_config *config, const str
                                  .has_costs = shares->has_costs,
                                  .is_trial = needs_trial(&config->leader->model, shares),
                                  .ends_rounds = shares->ends_rounds,
+                                 .overlaps = shares->overlaps,
                                  .codec = shares->codec,
+                                 .gradient_codec = shares->gradient_codec,
                                  .schedule = shares->schedule,
                                  .period_ns = (uint64_t)shares->period_ns};
 }
@@ -482,10 +495,20 @@ static void judge_trial(struct elastic *job)
 
     job->is_trial = false;
     roles_choose(&config, &roles);
-    if (roles.is_exchange_long && (roles.shares.is_local || roles.shares.size < job->running.size))
+    const bool changes_exchange = shares_differ_in_exchange(&roles.shares, &job->running);
+    /* A new view computes the trial's step again, which pays if finishing it would take longer. */
+    const bool is_worth_a_step = roles.shares.is_local || roles.shares.size < job->running.size ||
+                                 (changes_exchange && roles.running_ns > 2 * roles.shares.step_ns);
+
+    if (roles.is_exchange_long && is_worth_a_step) {
         views_want(job, CHANGE_NOW);
-    else
-        send_start(job, START_AFTER_TRIAL);
+        return;
+    }
+    if (changes_exchange && job->phase == ELASTIC_RUNNING) {
+        views_want(job, CHANGE_PLANNED);
+        halt(job); /* before the start, so that the first exchange ends the view */
+    }
+    send_start(job, START_AFTER_TRIAL);
 }
 
 static bool is_measured(struct elastic *job, uint32_t exchanges)

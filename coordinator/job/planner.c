@@ -12,6 +12,9 @@ static const double peer_ns = 30000; /* of CPU time for each peer and phase */
 /* A candidate must beat the simpler ones that were tried before it by this factor. */
 static const double margin = 1.02;
 
+/* Only a backward pass can hide an exchange, and it cannot hide the last bucket. */
+static const double backward_part = 2.0 / 3, last_bucket_part = 1.0 / 32;
+
 enum { EVERY_SIZE_UP_TO = 16, BISECTIONS = 40 };
 
 /* GCC 12 for AArch64 crashes when it vectorizes a loop that reduces with fmax. */
@@ -69,10 +72,24 @@ static double latency_ns(const struct step_plan *plan, double rtt_ns)
     return (plan->schedule == ROUTE_DIRECT ? 1 : 2) * (rtt_ns / 2 + others * peer_ns);
 }
 
+double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node)
+{
+    return problem->overlaps ? fmin(node->overlap_ns, backward_part * compute_ns(node, false)) : 0;
+}
+
+double planner_exposed_ns(const struct planner_problem *problem, const struct step_plan *plan,
+                          uint32_t rank)
+{
+    const double hidden_max_ns = (1 - last_bucket_part) * problem->correction * plan->transfer_ns;
+
+    return problem->correction * plan->exchange_ns -
+           fmin(planner_overlap_ns(problem, &plan->ranks[rank]), hidden_max_ns);
+}
+
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan)
 {
     uint8_t parts[ROUTE_RANKS_MAX];
-    double all = 0, rtt_ns = 0, transfer_ns = 0;
+    double all = 0, rtt_ns = 0, transfer_ns = 0, exposed_ns = 0;
     uint32_t first = 0;
 
     plan->compute_ns = 0;
@@ -81,7 +98,7 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
         struct planner_node node = plan->ranks[i];
 
         parts[i] = 1;
-        if (problem->sample_leaves == 0)
+        if (problem->sample_leaves == 0 && !problem->is_encoded)
             parts[i] =
                 (uint8_t)tree_parts(problem->leaves, (struct span){first, node.leaves}, spans);
         else if (node.leaves < problem->sample_leaves)
@@ -97,8 +114,10 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
         transfer_ns = larger(transfer_ns, 1e9 * total_vectors(plan, parts[0], all) *
                                               problem->vector_bytes / problem->medium_bps);
     plan->exchange_ns = plan->size > 1 ? transfer_ns + latency_ns(plan, rtt_ns) : 0;
-    plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns +
-                    (plan->size > 1 ? problem->overhead_ns : 0);
+    plan->transfer_ns = plan->size > 1 ? transfer_ns : 0;
+    for (uint32_t i = 0; i < plan->size; i++)
+        exposed_ns = larger(exposed_ns, planner_exposed_ns(problem, plan, i));
+    plan->step_ns = plan->compute_ns + exposed_ns + (plan->size > 1 ? problem->overhead_ns : 0);
 }
 
 /* ---------- shares: the ranks are sorted by speed, and each gets at least one leaf ---------- */
@@ -207,6 +226,8 @@ static bool is_allowed(const struct planner_problem *problem, const struct step_
 {
     if (problem->schedule == ROUTE_RING || plan->schedule == ROUTE_RING)
         return problem->schedule == plan->schedule;
+    if (problem->is_encoded)
+        return plan->schedule == ROUTE_MESH || plan->schedule == ROUTE_DIRECT;
     if (plan->size > ROUTE_FULL_MAX)
         return plan->schedule == ROUTE_TREE;
     if (problem->schedule != ROUTE_SCHEDULES)

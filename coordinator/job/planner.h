@@ -19,8 +19,9 @@ struct planner_node {
     double alone_leaf_ns; /* the same when no exchange competes for its CPU; 0: no different */
     double apply_ns;
     double rtt_ns;
-    double rate_bps; /* bytes a second; > 0 */
-    uint32_t leaves; /* its share, in a plan */
+    double rate_bps;   /* bytes a second; > 0 */
+    uint32_t leaves;   /* its share, in a plan */
+    double overlap_ns; /* at the end of its share, in which it can already send */
 };
 
 struct planner_problem {
@@ -35,6 +36,8 @@ struct planner_problem {
     double correction;            /* measured over estimated exchange time */
     double overhead_ns; /* of a step with peers, beyond its typical compute and exchange times */
     double medium_bps;  /* bytes a second that all nodes can send together; 0: no such limit */
+    bool is_encoded;    /* a node sends one sum, which no other node may add to before its owner */
+    bool overlaps;      /* the nodes use their `overlap_ns` */
 };
 
 struct step_plan {
@@ -42,9 +45,17 @@ struct step_plan {
     uint32_t size;
     double compute_ns;  /* of the slowest rank, with the optimizer */
     double exchange_ns; /* before the correction */
+    double transfer_ns; /* the part of that which is not latency */
     double step_ns;
     struct planner_node ranks[ROUTE_RANKS_MAX];
 };
+
+/* The overlap that a node has with its share. */
+double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node);
+
+/* For how long an estimated plan's exchange goes on after this rank has computed its share. */
+double planner_exposed_ns(const struct planner_problem *problem, const struct step_plan *plan,
+                          uint32_t rank);
 
 /* Fills in the plan's times. */
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan);

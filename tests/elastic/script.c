@@ -3,6 +3,7 @@
 #include "script.h"
 
 #include <lib/src/elastic/forecast.h>
+#include <lib/src/elastic/sync_steps.h>
 
 #include <math.h>
 #include <unistd.h>
@@ -10,6 +11,7 @@
 enum {
     MOVED_PER_SAMPLE = 16,
     MICRO_BATCH_MAX = 33,
+    STAGES = 6, /* of a task that may hand in; the backward pass begins after the second */
     ALONE_RUN = 0xa10e,
     FINISHING = SCRIPT_PASSES + 1
 };
@@ -60,6 +62,15 @@ static void open_trainer(struct script *script, const struct script_plan *plan, 
     const int err = trainer_init(&script->trainer, &script->participant, &config);
 
     assert(err == 0);
+}
+
+void script_plan_state_parameters(struct script_plan *plan)
+{
+    enum { LAST_TENSOR = (SCRIPT_FLOATS_MAX - SCRIPT_MARKS_MAX) % SCRIPT_COLUMNS };
+
+    plan->model.count = SCRIPT_FLOATS_MAX;
+    plan->model.parameters = SCRIPT_FLOATS_MAX - LAST_TENSOR;
+    plan->model.hands_in_early = plan->lists_tensors;
 }
 
 void script_open(struct script *script, const struct script_plan *plan, uint64_t instance,
@@ -116,6 +127,43 @@ static float scale_of(const struct script *script)
     return script->loss_scale > 0 && script->phase == 2 ? script->loss_scale : 1;
 }
 
+static size_t parameters_of(const struct script *script)
+{
+    return script->plan->model.parameters;
+}
+
+static void add_dense_gradient(const struct script *script, size_t mark, float share,
+                               float *gradient)
+{
+    const uint32_t factor = (uint32_t)hash_mix(mark, 0) | 1, end = (uint32_t)parameters_of(script);
+
+    for (uint32_t i = SCRIPT_MARKS_MAX; i < end; i++)
+        gradient[i] +=
+            share * (script->state.weights[i] - 0x1p-31f * (float)(int32_t)(i * i * factor));
+    gradient[floats_of(script) - 1] += 1;
+}
+
+/* The marks show which samples the total is of.  Two roundings to four bits have a squared error of
+ * about 2.3 %, and a bucket that is wrong or missing would add at least 4 %. */
+static void check_total(struct script *script, const float *total)
+{
+    static float sum[SCRIPT_FLOATS_MAX];
+    const float samples = total[floats_of(script) - 1];
+    float error = 0, squares = 0;
+
+    memset(sum, 0, sizeof sum);
+    for (size_t mark = 0; mark < SCRIPT_MARKS_MAX; mark++)
+        if (total[mark] != 0)
+            add_dense_gradient(script, mark, 1 / samples, sum);
+    for (size_t i = SCRIPT_MARKS_MAX; i < parameters_of(script); i++) {
+        error += (total[i] - sum[i]) * (total[i] - sum[i]);
+        squares += sum[i] * sum[i];
+    }
+    assert(sum[floats_of(script) - 1] == samples);
+    assert(error < 0.04f * squares);
+    script->compressed_steps += error > 1e-6f * squares;
+}
+
 static void compute(struct script *script, struct gradwire_task *task)
 {
     const size_t others = floats_of(script) - SCRIPT_MARKS_MAX;
@@ -130,8 +178,12 @@ static void compute(struct script *script, struct gradwire_task *task)
     if (stacks || task->vector || task->leaf == 0)
         memset(gradient, 0, floats_of(script) * sizeof *gradient);
     for (size_t i = 0; i < task->samples_count; i++) {
-        gradient[first_mark(script, script->phase - 1) + task->samples[i]] += share;
-        for (uint64_t j = 0; j < MOVED_PER_SAMPLE; j++) {
+        const size_t mark = first_mark(script, script->phase - 1) + task->samples[i];
+
+        gradient[mark] += share;
+        if (parameters_of(script) > 0)
+            add_dense_gradient(script, mark, share, gradient);
+        for (uint64_t j = 0; parameters_of(script) == 0 && j < MOVED_PER_SAMPLE; j++) {
             const uint64_t random = hash_mix(hash_mix(task->seed, task->samples[i]), j);
             const size_t at = SCRIPT_MARKS_MAX + random % (j % 2 ? others : MOVED_PER_SAMPLE);
 
@@ -139,7 +191,8 @@ static void compute(struct script *script, struct gradwire_task *task)
         }
     }
     if (script->garbage != 0)
-        gradient[floats_of(script) - 1] = script->garbage;
+        gradient[(parameters_of(script) > 0 ? parameters_of(script) : floats_of(script)) - 1] =
+            script->garbage;
     script->garbage = 0;
     if (script->makes_nan)
         gradient[SCRIPT_MARKS_MAX] = NAN;
@@ -160,6 +213,8 @@ static void step(struct script *script, const struct gradwire_task *task)
     const float scale = scale_of(script);
     struct script_state *state = &script->state;
 
+    if (script->plan->checks_totals && task->vector)
+        check_total(script, gradient);
     for (size_t i = 0; i < floats_of(script); i++) {
         state->momentum[i] =
             (i < SCRIPT_MARKS_MAX ? 0 : 0.5f) * state->momentum[i] + gradient[i] / scale;
@@ -245,7 +300,8 @@ static void carry_out(struct script *script, struct gradwire_task *task)
         next_phase(script);
         break;
     case GRADWIRE_TASK_COMPUTE:
-        compute(script, task);
+        if (!task->may_hand_in)
+            compute(script, task);
         break;
     case GRADWIRE_TASK_STEP:
         step(script, task);
@@ -314,6 +370,45 @@ static uint64_t compute_ns(const struct script *script, const struct gradwire_ta
     return script->fixed_ns + (uint64_t)(cost * (double)script->sample_ns);
 }
 
+static void hand_in(struct script *script, size_t first, uint64_t now_ns)
+{
+    if (sync_take_early(&script->trainer, first, now_ns))
+        sync_send_early(&script->trainer, script->task.count);
+}
+
+static void hand_in_wrong_values(struct script *script, uint64_t random, uint64_t now_ns)
+{
+    const float wrong_values[] = {5, 5, NAN, 1e30f};
+
+    for (size_t i = 0; i < parameters_of(script); i++)
+        script->task.vector[i] = wrong_values[random % 4];
+    hand_in(script, random / 4 % 2 * parameters_of(script) / 2, now_ns);
+}
+
+/* A repeated pass takes the time of the forward one, and later stages each hand in a part. */
+static void end_stage(struct script *script, uint64_t now_ns)
+{
+    struct gradwire_task *task = &script->task;
+    const struct step *step = &script->trainer.step;
+    const uint64_t random = hash_mix(script->participant.instance, now_ns);
+    const size_t len = floats_of(script) * sizeof(float);
+
+    script->stage++;
+    for (uint32_t part = 0; script->stage == 1 && part < task->part; part++)
+        memcpy(step->sent[part]->bytes, script->sums[part], len);
+    if (script->stage <= 3)
+        sync_retract(&script->trainer);
+    if (script->stage < 3 && script->repeats_passes && random % 8 == 0)
+        hand_in_wrong_values(script, random / 8, now_ns);
+    if (script->stage == 3) {
+        compute(script, task);
+        memcpy(task->vector, script->sums[task->part], len);
+    }
+    if (script->stage >= 3)
+        hand_in(script, parameters_of(script) * (STAGES - script->stage) / (STAGES - 2), now_ns);
+    script->ready_ns = now_ns + script->stage_ns;
+}
+
 void script_run(struct script *script, uint64_t now_ns)
 {
     struct gradwire_task *task = &script->task;
@@ -323,6 +418,12 @@ void script_run(struct script *script, uint64_t now_ns)
         trainer_leave(&script->trainer);
         task->kind = GRADWIRE_TASK_NONE;
     }
+    if (task->kind == GRADWIRE_TASK_COMPUTE && task->may_hand_in) {
+        end_stage(script, now_ns);
+        if (script->stage < STAGES)
+            return;
+    }
+    script->stage = 0;
     while (result != TRAINER_WAIT && result != TRAINER_FAILED && script->phase <= FINISHING) {
         if (result == TRAINER_WORK) {
             trainer_work(&script->trainer);
@@ -335,7 +436,8 @@ void script_run(struct script *script, uint64_t now_ns)
             task->kind = GRADWIRE_TASK_NONE;
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;
-            script->ready_ns = now_ns + compute_ns(script, task);
+            script->stage_ns = compute_ns(script, task) / (task->may_hand_in ? STAGES : 1);
+            script->ready_ns = now_ns + script->stage_ns;
             return;
         } else if (begins_epilogue(script, task)) {
             script->is_waiting = false;

@@ -8,6 +8,9 @@
  * The model has one weight for each sample of the run, which only that sample moves, so a sample
  * that was never used shows.  The other weights depend on everything, with momentum.  Between
  * passes the script changes one of them.
+ *
+ * If the model states its parameters, the gradient is dense and does not depend on the shares, and
+ * its last float counts the samples.  A step can then check its total against a sum of its own.
  */
 
 #include <lib/src/elastic/trainer.h>
@@ -21,7 +24,7 @@ struct script_plan {
     struct pass_settings passes[SCRIPT_PASSES];
     const float *costs[SCRIPT_PASSES]; /* of an epoch, as factors of `sample_ns`; NULL: none */
     size_t bucket_floats;              /* 0: the usual */
-    bool lists_tensors, uses_files;
+    bool lists_tensors, uses_files, checks_totals;
     uint64_t stop_step; /* at which scripts that may stop the run do so; 0: never */
 };
 
@@ -41,6 +44,11 @@ struct script {
     bool is_waiting, has_failed, makes_nan;
     float loss_scale; /* of its gradients in the second pass; 0: none */
     float garbage;    /* that replaces one value of its next gradient; 0: none */
+    /* Of a COMPUTE task that may hand in: the stages that are done, and the time of each. */
+    uint32_t stage;
+    uint64_t stage_ns;
+    bool repeats_passes;       /* it sometimes hands in wrong values first, and retracts them */
+    uint64_t compressed_steps; /* whose total was not exact */
     bool may_stop;
     uint64_t break_step;          /* at which it leaves its loops and finishes; 0: never */
     bool can_save, fails_to_save; /* the result */
@@ -57,6 +65,10 @@ struct script {
     } state;
     float sums[SCRIPT_SUMS_MAX][SCRIPT_FLOATS_MAX], saved[2 * SCRIPT_FLOATS_MAX];
 };
+
+/* States the model's parameters, so that gradients may be compressed, and lets the scripts hand
+ * them in early if they list their tensors.  The model gets SCRIPT_FLOATS_MAX floats. */
+void script_plan_state_parameters(struct script_plan *plan);
 
 /* `instance` 0 trains alone.  Scripts with different `variant`s start from different weights. */
 void script_open(struct script *script, const struct script_plan *plan, uint64_t instance,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-/* sim_elastic FIRST COUNT [costs]: elastic groups in virtual time, one for each seed, with the
- * production coordinator and members.  A single seed prints its events. */
+/* sim_elastic FIRST COUNT [costs|gradients]: elastic groups in virtual time, one for each seed,
+ * with the production coordinator and members.  With `gradients`, those are compressed or sent
+ * early.  A single seed prints its events. */
 #include "world.h"
 
 #include <cluster/util/text.h>
@@ -12,7 +13,7 @@
 enum { FAULTS_MAX = 6, COMPARED_WITHIN = 70 /* exchanges */ };
 enum drawn_mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT };
 
-static bool has_costs;
+static bool has_costs, varies_gradients;
 
 static struct setup {
     bool has_faults, has_drifted, has_unequal_hardware, has_skipped;
@@ -25,7 +26,7 @@ static struct setup {
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
     uint32_t stopped, paced, tried, returned, overtaken, spilled, previewed, equalized;
-    uint64_t foreseen, unforeseen;
+    uint64_t foreseen, unforeseen, compressed, overlapped, retracted;
 } seen;
 
 /* ---------- processes ---------- */
@@ -47,6 +48,9 @@ static void on_event(const struct event *event)
 
 static void on_close(const struct machine *machine)
 {
+    seen.compressed += machine->script.compressed_steps;
+    seen.overlapped += machine->script.trainer.overlap.steps;
+    seen.retracted += machine->script.trainer.overlap.retractions;
     seen.foreseen += machine->script.foreseen;
     seen.unforeseen += machine->script.unforeseen;
 }
@@ -74,6 +78,7 @@ static void open_script(struct machine *machine, uint64_t instance)
     if (setup.scenario == SLOW_ROUNDS)
         machine->script.pause_ns = (uint64_t)idx % 2 * 100 * millisecond;
     machine->script.rounds_differently = setup.has_unequal_hardware && idx == 1;
+    machine->script.repeats_passes = true;
     machine->script.can_save = world.seed % 6 > 0;
     machine->script.participant.is_home = world.seed % 7 < 3 && idx == (ptrdiff_t)(world.seed % 7);
     machine->script.participant.ends_passes = home_ends_passes();
@@ -84,7 +89,7 @@ static void open_script(struct machine *machine, uint64_t instance)
 
 static void strike(void)
 {
-    const bool drifts = world.plan.model.mode == ELASTIC_SYNC && draw(6) == 0;
+    const bool drifts = world.plan.model.mode == ELASTIC_SYNC && !varies_gradients && draw(6) == 0;
     const uint32_t idx = drifts ? draw(world.nodes) : draw(5) ? draw(HUB) : HUB;
     const uint64_t until_ns = world.now + (1 + draw(draw(3) ? 4000 : 20000)) * millisecond;
     const enum drawn_mishap mishap = drifts       ? DRIFT
@@ -376,6 +381,34 @@ static void set_slow_rounds(void)
     }
 }
 
+/* Exact gradients, those that mode auto chooses, or either codec, on links that need them. */
+static void set_slow_gradients(void)
+{
+    static const uint32_t codecs[] = {CODEC_F32, STRATEGY_CODEC_AUTO, CODEC_ROT8, CODEC_ROT4,
+                                      STRATEGY_CODEC_AUTO};
+    struct script_plan *plan = &world.plan;
+
+    script_plan_state_parameters(plan);
+    plan->model.codec = codecs[world.seed % 5];
+    plan->model.mode = plan->model.codec == CODEC_F32 ? ELASTIC_SYNC : ELASTIC_AUTO;
+    plan->bucket_floats = plan->model.count / (1 + world.seed % 23);
+    plan->checks_totals = true;
+    plan->passes[0].epochs = 1;
+    plan->passes[0].has_own_data = plan->passes[1].has_own_data = false;
+    plan->passes[0].steps = 0;
+    has_costs = draw(2);
+    setup.has_unequal_hardware = false;
+    for (uint32_t i = 0; i < HUB; i++) {
+        struct rdt_link_config link = {.reorder = 0.02, .seed = world.seed * MACHINES + i};
+
+        link.loss = 0.01 * draw(3);
+        link.delay_ns = draw(5000000);
+        link.rate_bps = (plan->model.mode == ELASTIC_SYNC ? 12U : 2U) * 1000000 + draw(10000000);
+        rdt_link_set(world.machines[i].link, &link);
+        world.machines[i].sample_ns *= 4;
+    }
+}
+
 /* In some runs, only one of the passes has them. */
 static void give_costs(void)
 {
@@ -479,7 +512,9 @@ static void simulate(uint64_t seed, bool verbose)
     world_open(seed, &hooks, verbose);
     setup = (struct setup){.faults = 0};
     draw_world();
-    if (seed % 13 == 3)
+    if (varies_gradients)
+        set_slow_gradients();
+    else if (seed % 13 == 3)
         set_slow_rounds();
     else
         set_scenario();
@@ -496,11 +531,23 @@ static void simulate(uint64_t seed, bool verbose)
 int main(int argc, char **argv)
 {
     has_costs = argc == 4 && strcmp(argv[3], "costs") == 0;
-    require(argc == 3 || has_costs, "usage: sim_elastic FIRST COUNT [costs]");
+    varies_gradients = argc == 4 && strcmp(argv[3], "gradients") == 0;
+    require(argc == 3 || has_costs || varies_gradients,
+            "usage: sim_elastic FIRST COUNT [costs|gradients]");
     const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
 
     for (uint64_t seed = first; seed < first + count; seed++)
         simulate(seed, count == 1);
+    if (varies_gradients) {
+        fprintf(stderr,
+                "compressed %" PRIu64 ", overlapped %" PRIu64 ", retracted %" PRIu64
+                ", admitted %u, equal to one process %u\n",
+                seen.compressed, seen.overlapped, seen.retracted, seen.admitted, seen.exact);
+        require(count < 20 || (seen.compressed && seen.overlapped && seen.retracted &&
+                               seen.admitted && seen.exact),
+                "some kind of event never occurred");
+        return 0;
+    }
     fprintf(stderr,
             "standby %u, admitted %u, realigned %u, switched %u, refused %u, poisoned %u, "
             "restarted %u, equal to one process %u, stopped %u, paced %u, "

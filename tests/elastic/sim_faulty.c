@@ -100,6 +100,14 @@ static void begin(uint64_t seed, bool verbose, uint32_t nodes_min)
     plan->model.codec = plan->model.mode == ELASTIC_SYNC ? CODEC_F32 : codecs[draw(4)];
     plan->lists_tensors = draw(2);
     plan->bucket_floats = draw(2) ? 0 : plan->model.count / 8;
+    const bool compresses = seed % 11 == 0;
+
+    if (compresses) {
+        script_plan_state_parameters(plan);
+        plan->model.mode = ELASTIC_AUTO;
+        plan->model.codec = CODEC_ROT4;
+        plan->bucket_floats = plan->model.count / 8;
+    }
     plan->passes[0].samples = (uint64_t)STEPS * BATCH;
     plan->passes[1].samples = (uint64_t)LAST_STEPS * BATCH;
     world.nodes = nodes_min + draw(2);
@@ -107,7 +115,9 @@ static void begin(uint64_t seed, bool verbose, uint32_t nodes_min)
     for (uint32_t i = 0; i < MACHINES; i++) {
         struct machine *machine = &world.machines[i];
 
-        rdt_link_set(machine->link, &(struct rdt_link_config){.delay_ns = draw(3000000)});
+        rdt_link_set(machine->link,
+                     &(struct rdt_link_config){.delay_ns = draw(3000000),
+                                               .rate_bps = compresses ? 20000000 : 0});
         machine->sample_ns = (draw(3) ? 20 : 4 + draw(60)) * millisecond;
         if (i < world.nodes || i == HUB)
             machine->start_ns = second + (i == HUB ? 0 : 1 + draw(50)) * millisecond;

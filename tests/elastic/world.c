@@ -311,7 +311,7 @@ static void take_turn(struct machine *machine)
         return;
     if (world.now >= script_ns(machine)) {
         run_script(machine);
-        if (world.hooks->after_script)
+        if (world.hooks->after_script && machine->script.stage == 0)
             world.hooks->after_script(machine);
         if (machine->script.has_failed || script_has_finished(&machine->script))
             member_stop(member, world.now);

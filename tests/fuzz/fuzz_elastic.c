@@ -125,18 +125,23 @@ static void assemble_parcels(struct fuzz_input input)
 
 static void decode_entry(const struct block *block)
 {
-    struct buckets buckets;
+    struct buckets buckets, fine;
     struct entry entry;
     float values[FLOATS];
-    const bool is_open = buckets_open(&buckets, FLOATS, NULL, 0, FLOATS - 1);
+    const bool is_open = buckets_open(&buckets, FLOATS, NULL, 0, FLOATS - 1) &&
+                         buckets_open_fine(&fine, &buckets, FLOATS - 1, true);
 
     assert(is_open);
-    const bool has_total = entry_read(&entry, block, &buckets) && entry_has_total(&entry);
+    if (entry_read(&entry, block, &buckets, &fine) && entry_has_total(&entry)) {
+        const uint8_t *total = block->bytes + entry_head_len(entry.count);
 
-    for (size_t i = 0; has_total && i < buckets.count; i++)
-        tile_decode(buckets_whole(&buckets, i), entry.codec,
-                    block->bytes + entry_head_len(entry.count), values);
+        if (codec_is_rotated(entry.codec))
+            entry_decode_total((struct compressed_total){total, entry.codec, 0}, &fine, values);
+        for (size_t i = 0; codec_is_dense(entry.codec) && i < buckets.count; i++)
+            tile_decode(buckets_whole(&buckets, i), entry.codec, total, values);
+    }
     buckets_close(&buckets);
+    buckets_close(&fine);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)

@@ -38,7 +38,9 @@ enum {
 };
 
 enum gradwire_mode {
-    GRADWIRE_MODE_AUTO = 0, /* LOCAL while that is measured to be faster, and alone; else SYNC */
+    /* SYNC, with compressed gradients if the link is too slow for floats.  LOCAL alone, and in a
+     * long run while that is measured to be much faster. */
+    GRADWIRE_MODE_AUTO = 0,
     GRADWIRE_MODE_SYNC = 1, /* every step adds all gradients in a fixed order */
     GRADWIRE_MODE_LOCAL = 2 /* members take their own steps and average the weights */
 };
@@ -76,7 +78,10 @@ struct gradwire_elastic_options {
 
     /* All members must agree on these four.  The others are refused. */
     enum gradwire_mode mode;
-    const char *codec;       /* of deltas: "f32", "bf16", "f16", "int8", "int4"; default: chosen */
+    /* Default: chosen.  "f32", "bf16", "f16", "int8" and "int4" are for deltas, and keep gradients
+     * exact.  "rot8" and "rot4" are for gradients: mode auto then always compresses them, and uses
+     * no local steps in a group.  Those two need `parameters`. */
+    const char *codec;
     size_t count;            /* floats of a gradient, and of the weights */
     const char *description; /* lines of the form "what: value" about the model and settings */
 
@@ -96,7 +101,8 @@ struct gradwire_elastic_options {
     enum gradwire_merge merge; /* all members must agree */
 
     /* Optional: so many floats at the start of a vector belong to parameters; default: all.  Only
-     * those are compared with the others' to find an update that is absurdly large. */
+     * those are compared with the others' to find an update that is absurdly large.  Mode auto
+     * compresses gradients only if this is given, and the other floats always stay exact. */
     size_t parameters;
 
     /* Optional: the steps of all passes together.  Mode auto then judges the run's length by them.
@@ -111,6 +117,9 @@ struct gradwire_elastic_options {
     /* Optional, with `is_home`; 1: the member is made active for the end of every pass, however
      * slow it is, so that its caller sees the weights of each. */
     uint64_t ends_passes;
+    /* Optional, with `tensors` and `parameters`; 1: the caller uses gradwire_elastic_hand_in, and
+     * accepts GET_GRADIENT tasks in any order of the buckets.  All members must agree. */
+    uint64_t hands_in_early;
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
@@ -254,6 +263,12 @@ struct gradwire_task {
     /* COMPUTE: it only measures this member, and was not forecast.  State in `seconds` what it
      * would take among others, with the samples loaded ahead and the device's work complete. */
     uint32_t is_rehearsal;
+    /* COMPUTE: it is this member's last of the step, and the link is slow enough that
+     * gradwire_elastic_hand_in would shorten the step. */
+    uint32_t may_hand_in;
+    /* STEP: a SAVE task may follow, and the run promises no exact bits.  All members that apply the
+     * step get this flag, so after it they may all round their optimizer's state, to shorten it. */
+    uint32_t may_round_state;
 };
 
 /*
@@ -268,6 +283,25 @@ struct gradwire_task {
  */
 GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task *task,
                                        int64_t wait_ms);
+
+/*
+ * During a COMPUTE task that `may_hand_in`: starts to send the gradient while the backward pass
+ * goes on.  The task's `vector` holds the final sum from float `first` up to `parameters`, and the
+ * vectors of earlier parts are complete.  `count` is the value that the task's `count` will have.
+ *
+ * Call it again with a lower `first` whenever more is ready.  Those floats may then only be read,
+ * and need not be asked for by GET_GRADIENT.  A bucket that is not finite, and all below it, wait
+ * for the end of the task.  It does nothing if the step has been abandoned meanwhile.
+ */
+GRADWIRE_API int gradwire_elastic_hand_in(struct gradwire_elastic *member, size_t first,
+                                          double count);
+
+/*
+ * Takes back all that this COMPUTE task has handed in, for example because the backward pass must
+ * be repeated.  No member applies any of it.  The caller may then write to the whole vector, and
+ * hand it in again.  The other members send their gradients again, but compute nothing twice.
+ */
+GRADWIRE_API int gradwire_elastic_retract(struct gradwire_elastic *member);
 
 /*
  * During a COMPUTE task: the samples and the seed of the one that will probably come `ahead` later,
@@ -321,6 +355,11 @@ struct gradwire_elastic_status {
     uint64_t is_main;
     /* Once a group's run is complete: the main member's name and address, unless it is home. */
     char substitute[128];
+    /* Of each value in the view's synchronous steps: 32 if gradients are exact, or else 8 or 4. */
+    uint64_t gradient_bits;
+    /* Since joining: the steps in which this member has handed in buckets early and kept them, and
+     * the times that it has taken buckets back. */
+    uint64_t overlapped_steps, retractions;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

@@ -6,6 +6,7 @@
 #include "local_steps.h"
 #include "options.h"
 #include "runner.h"
+#include "sync_steps.h"
 #include "task.h"
 
 #include <rdt/key.h>
@@ -71,7 +72,6 @@ static int open_member(struct gradwire_elastic *member,
     struct trainer_config config = {.tensors = options->tensors,
                                     .tensors_count = options->tensors_count,
                                     .bucket_floats = BUCKET_FLOATS,
-                                    .parameters = options->parameters,
                                     .is_alone = !options->coordinator,
                                     .uses_files = options->uses_files != 0,
                                     .directory = getenv("TMPDIR"),
@@ -334,6 +334,46 @@ int gradwire_elastic_next(struct gradwire_elastic *member, struct gradwire_task 
     return err;
 }
 
+static int check_may_hand_in(const struct gradwire_elastic *member, const char *call)
+{
+    const int err = check(member);
+
+    if (err == 0 && !member->trainer.may_hand_in)
+        return error_set(GRADWIRE_EINVAL, "%s: the current task does not have may_hand_in", call);
+    return err;
+}
+
+int gradwire_elastic_hand_in(struct gradwire_elastic *member, size_t first, double count)
+{
+    const int err = check_may_hand_in(member, "hand_in");
+
+    if (err < 0)
+        return err;
+    if (!(count >= 0 && count <= count_max))
+        return error_set(GRADWIRE_EINVAL, "hand_in: count is %g (allowed: 0 to %g)", count,
+                         count_max);
+    if (!sync_take_early(&member->trainer, first, runner_now_ns()))
+        return 0;
+    pthread_mutex_lock(&member->runner.mutex);
+    sync_send_early(&member->trainer, count);
+    pthread_mutex_unlock(&member->runner.mutex);
+    host_wake(member->runner.host);
+    return 0;
+}
+
+int gradwire_elastic_retract(struct gradwire_elastic *member)
+{
+    const int err = check_may_hand_in(member, "retract");
+
+    if (err < 0)
+        return err;
+    pthread_mutex_lock(&member->runner.mutex);
+    sync_retract(&member->trainer);
+    pthread_mutex_unlock(&member->runner.mutex);
+    host_wake(member->runner.host);
+    return 0;
+}
+
 int gradwire_elastic_forecast(struct gradwire_elastic *member, uint32_t ahead, uint64_t *samples,
                               size_t *count, uint64_t *seed)
 {
@@ -433,6 +473,8 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
         .samples = totals.samples,
         .loss = trainer->loss,
         .run = trainer->run,
+        .overlapped_steps = trainer->overlap.steps,
+        .retractions = trainer->overlap.retractions,
         .is_stopped = trainer->progress.is_stopped,
         .compute_seconds = (double)trainer->compute_ns / NS_PER_S,
         .overhead_seconds = (double)trainer->overhead_ns / NS_PER_S,
@@ -444,6 +486,7 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     status.unmerged_samples = local_unmerged(trainer);
     status.unmerged_steps =
         progress_steps(&trainer->progress, status.unmerged_samples) - totals.steps;
+    status.gradient_bits = codec_bits(member->participant.view.gradient_codec);
     status.is_refused = member->is_refused;
     status.is_complete = member->participant.is_released;
     status.is_saved = member->participant.result.is_saved;

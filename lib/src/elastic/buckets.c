@@ -5,18 +5,25 @@
 
 #include <cluster/collective/encoding.h>
 #include <cluster/collective/half.h>
+#include <cluster/collective/rotated.h>
 #include <cluster/collective/vectorised.h>
 
 #include <stdlib.h>
 
-size_t buckets_limit_in_rounds(size_t floats, size_t bucket_floats)
+enum { ROUND_TURNS = 16, FINE_TURNS = 64, TURN_FLOATS_MIN = 1 << 14 };
+
+static size_t limit_for_turns(size_t floats, size_t bucket_floats, size_t turns)
 {
-    enum { TURNS = 16, TURN_FLOATS_MIN = 1 << 14 };
     size_t limit = TURN_FLOATS_MIN;
 
-    while (limit * TURNS < floats)
+    while (limit * turns < floats)
         limit *= 2;
     return limit < bucket_floats ? limit : bucket_floats;
+}
+
+size_t buckets_limit_in_rounds(size_t floats, size_t bucket_floats)
+{
+    return limit_for_turns(floats, bucket_floats, ROUND_TURNS);
 }
 
 static size_t end_of(const struct gradwire_tensor *tensor)
@@ -35,17 +42,28 @@ static void cut_at(struct buckets *buckets, size_t *open, size_t end)
     *open = end;
 }
 
+/* Whether fine buckets must start a new one with this tensor. */
+static bool needs_own_start(const struct buckets *buckets, size_t open,
+                            const struct gradwire_tensor *tensor)
+{
+    return open < buckets->parameters &&
+           (tensor->first == buckets->parameters || (tensor->first - open) % ROTATED_BLOCK != 0);
+}
+
 static void cut(struct buckets *buckets, size_t limit)
 {
-    const struct gradwire_tensor whole = {.rows = buckets->floats, .columns = 1};
-    const struct gradwire_tensor *tensors = buckets->tensors ? buckets->tensors : &whole;
-    const size_t count = buckets->tensors ? buckets->tensors_count : 1;
+    const struct gradwire_tensor unlisted[] = {{.rows = buckets->parameters, .columns = 1},
+                                               {.first = buckets->parameters,
+                                                .rows = buckets->floats - buckets->parameters,
+                                                .columns = 1}};
+    const struct gradwire_tensor *tensors = buckets->tensors ? buckets->tensors : unlisted;
+    const size_t count = buckets->tensors ? buckets->tensors_count : 2;
     bool was_large = false;
     size_t open = 0;
 
     buckets->count = 0;
     for (const struct gradwire_tensor *at = tensors; at < tensors + count; at++) {
-        if (was_large || end_of(at) - open > limit)
+        if (was_large || end_of(at) - open > limit || needs_own_start(buckets, open, at))
             cut_at(buckets, &open, at->first);
         was_large = at->rows * at->columns > limit;
         const size_t rows = was_large && at->columns < limit ? limit / at->columns : 1;
@@ -54,6 +72,12 @@ static void cut(struct buckets *buckets, size_t limit)
             cut_at(buckets, &open, at->first + row * at->columns);
     }
     cut_at(buckets, &open, buckets->floats);
+}
+
+/* So that the exact buckets behind the compressed ones can be added in place. */
+static size_t aligned(size_t len)
+{
+    return (len + sizeof(float) - 1) / sizeof(float) * sizeof(float);
 }
 
 static void index_buckets(struct buckets *buckets)
@@ -65,21 +89,28 @@ static void index_buckets(struct buckets *buckets)
         while (tensor < buckets->tensors_count && end_of(&buckets->tensors[tensor]) <= at->first)
             tensor++;
         at->tensor = tensor;
-        for (enum codec_kind kind = 0; (int)kind < CODEC_LIMIT; kind++)
+        const bool has_parameters = at->first < buckets->parameters;
+
+        buckets->parameter_count += has_parameters;
+        for (enum codec_kind kind = 0; (int)kind < CODEC_LIMIT; kind++) {
+            const bool stays_exact = codec_is_rotated(kind) && !has_parameters;
+            const struct codec codec = {stays_exact ? CODEC_F32 : kind, 0};
+
             if (codec_is_dense(kind))
-                at[1].offsets[kind] =
-                    at->offsets[kind] + codec_len((struct codec){kind, 0}, at->count);
+                at[1].offsets[kind] = at->offsets[kind] + codec_len(codec, at->count);
+            else if (codec_is_rotated(kind))
+                at[1].offsets[kind] = at->offsets[kind] + aligned(codec_len(codec, at->count));
+        }
         buckets->largest = at->count > buckets->largest ? at->count : buckets->largest;
         buckets->hash = hash_mix(buckets->hash, at->first);
     }
 }
 
-bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_tensor *tensors,
-                  size_t tensors_count, size_t bucket_floats)
+static bool cut_and_index(struct buckets *buckets, const struct gradwire_tensor *tensors,
+                          size_t tensors_count, size_t bucket_floats)
 {
-    *buckets = (struct buckets){.floats = floats,
-                                .usual_len = bucket_floats * sizeof(float),
-                                .tensors_count = tensors_count};
+    buckets->usual_len = bucket_floats * sizeof(float);
+    buckets->tensors_count = tensors_count;
     if (tensors_count > 0 && !(buckets->tensors = calloc(tensors_count, sizeof *tensors)))
         return false;
     for (size_t i = 0; i < tensors_count; i++) {
@@ -100,11 +131,49 @@ bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_
     return true;
 }
 
+bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_tensor *tensors,
+                  size_t tensors_count, size_t bucket_floats)
+{
+    *buckets = (struct buckets){.floats = floats, .full_len = bucket_floats * sizeof(float)};
+    return cut_and_index(buckets, tensors, tensors_count, bucket_floats);
+}
+
+/* The start of the first tensor that has other floats than parameters. */
+static size_t end_of_parameters(const struct buckets *buckets, size_t parameters)
+{
+    if (!buckets->tensors)
+        return parameters;
+    for (size_t i = 0; i < buckets->tensors_count; i++)
+        if (end_of(&buckets->tensors[i]) > parameters)
+            return buckets->tensors[i].first;
+    return buckets->floats;
+}
+
+bool buckets_open_fine(struct buckets *buckets, const struct buckets *usual, size_t parameters,
+                       bool is_reversed)
+{
+    const size_t limit =
+        limit_for_turns(usual->floats, usual->usual_len / sizeof(float), FINE_TURNS);
+
+    *buckets = (struct buckets){.floats = usual->floats,
+                                .parameters = end_of_parameters(usual, parameters),
+                                .full_len = usual->full_len,
+                                .is_reversed = is_reversed};
+    return cut_and_index(buckets, usual->tensors, usual->tensors_count, limit);
+}
+
 void buckets_close(struct buckets *buckets)
 {
     free(buckets->list);
     free(buckets->tensors);
     *buckets = (struct buckets){.floats = 0};
+}
+
+size_t buckets_in_turn(const struct buckets *buckets, size_t turn)
+{
+    const bool is_reversed = buckets->is_reversed && turn < buckets->parameter_count;
+
+    return is_reversed ? buckets->parameter_count - 1 - turn : turn;
 }
 
 size_t buckets_len(const struct buckets *buckets, enum codec_kind codec)

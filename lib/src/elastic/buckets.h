@@ -32,17 +32,34 @@ struct buckets {
     size_t floats, count;
     size_t largest;                  /* floats */
     size_t usual_len;                /* bytes of a full bucket; the unit of all limits on memory */
+    size_t full_len;                 /* the same, but for fine buckets that of the usual ones */
     struct bucket *list;             /* (count + 1): the last is empty, and marks the end */
     struct gradwire_tensor *tensors; /* NULL: the caller has listed none */
     size_t tensors_count;
     bool has_narrow_tensors;
+    /* These three are 0 except for fine buckets. */
+    size_t parameters;      /* floats; a bucket starts there */
+    size_t parameter_count; /* buckets before that.  A rotated codec leaves the others exact */
+    bool is_reversed;       /* those travel from the last to the first, and the others follow */
     uint64_t hash;
 };
 
 /* The tensors are valid, and are copied.  false: no memory. */
 bool buckets_open(struct buckets *buckets, size_t floats, const struct gradwire_tensor *tensors,
                   size_t tensors_count, size_t bucket_floats);
+
+/*
+ * Opens the *fine* buckets of the same vector, for gradients that are compressed or sent during the
+ * backward pass.  They are small, so that the first can leave early and little is left at the end.
+ * No block of a rotated codec spans two tensors, and no bucket has both parameters and other
+ * floats.
+ */
+bool buckets_open_fine(struct buckets *buckets, const struct buckets *usual, size_t parameters,
+                       bool is_reversed);
 void buckets_close(struct buckets *buckets);
+
+/* The index of the bucket that travels after so many others. */
+size_t buckets_in_turn(const struct buckets *buckets, size_t turn);
 
 /* Of a whole vector. */
 size_t buckets_len(const struct buckets *buckets, enum codec_kind codec);

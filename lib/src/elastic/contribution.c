@@ -111,6 +111,14 @@ bool contribution_any_stops(const struct contribution *list, uint32_t count)
     return false;
 }
 
+bool contribution_any_ends_view(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].ends_view)
+            return true;
+    return false;
+}
+
 bool contribution_all_end_rounds(const struct contribution *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)

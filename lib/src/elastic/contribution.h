@@ -66,6 +66,7 @@ const struct contribution *contribution_of(const struct contribution *list, uint
 
 double contribution_total_weight(const struct contribution *list, uint32_t count);
 bool contribution_any_stops(const struct contribution *list, uint32_t count);
+bool contribution_any_ends_view(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
 bool contribution_all_end_rounds(const struct contribution *list, uint32_t count);
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "entry.h"
 
+#include <cluster/collective/rotated.h>
+
 enum {
     ENTRY_FIXED_LEN = 34,
     ALIGNMENT = 64,
@@ -47,8 +49,11 @@ static void wire_entry(struct wire_cursor *c, struct entry *entry)
         wire_check(c, entry->list[i].content == entry->list[0].content &&
                           entry->list[i].is_local == entry->list[0].is_local);
     }
-    wire_check(c, codec_is_dense(entry->codec));
-    wire_check(c, entry->codec == CODEC_F32 || entry->list[0].content == CONTENT_DELTA);
+    const enum exchange_content content = entry->list[0].content;
+
+    wire_check(c, entry->codec == CODEC_F32 ||
+                      (content == CONTENT_DELTA && codec_is_dense(entry->codec)) ||
+                      (content == CONTENT_GRADIENT && codec_is_rotated(entry->codec)));
 }
 
 void entry_write(struct block *block, struct entry *entry)
@@ -60,7 +65,8 @@ void entry_write(struct block *block, struct entry *entry)
     memset(block->bytes + w.len, 0, w.left);
 }
 
-bool entry_read(struct entry *out, const struct block *block, const struct buckets *buckets)
+bool entry_read(struct entry *out, const struct block *block, const struct buckets *round_buckets,
+                const struct buckets *fine_buckets)
 {
     uint8_t head[ENTRY_HEAD_MAX];
     const size_t len = block->len < sizeof head ? block->len : sizeof head;
@@ -70,9 +76,32 @@ bool entry_read(struct entry *out, const struct block *block, const struct bucke
     struct wire_cursor r = wire_reader(head, len);
 
     wire_entry(&r, out);
-    return !r.failed &&
-           block->len == entry_head_len(out->count) +
+    if (r.failed)
+        return false;
+    const struct buckets *buckets = codec_is_rotated(out->codec) ? fine_buckets : round_buckets;
+
+    return block->len == entry_head_len(out->count) +
                              (entry_has_total(out) ? buckets_len(buckets, out->codec) : 0);
+}
+
+uint64_t entry_seed(uint64_t position, size_t idx)
+{
+    return hash_mix(position, idx);
+}
+
+void entry_decode_total(struct compressed_total total, const struct buckets *fine_buckets,
+                        float *values)
+{
+    for (size_t idx = 0; idx < fine_buckets->count; idx++) {
+        const struct bucket *bucket = &fine_buckets->list[idx];
+        const struct rotation rotation = {total.codec, entry_seed(total.position, idx), 0};
+        const uint8_t *bytes = total.bytes + bucket->offsets[total.codec];
+
+        if (idx < fine_buckets->parameter_count)
+            rotated_decode(rotation, bytes, values + bucket->first, bucket->count);
+        else
+            memcpy(values + bucket->first, bytes, bucket->count * sizeof *values);
+    }
 }
 
 static void wire_tail(struct wire_cursor *c, struct snapshot *snapshot, struct progress *progress)

@@ -15,7 +15,7 @@
 struct entry {
     struct history before;
     uint64_t hash;         /* of the history after it */
-    enum codec_kind codec; /* of the total; F32 for a gradient */
+    enum codec_kind codec; /* of the total; F32 or a rotated one for a gradient */
     uint32_t count;
     struct contribution list[ELASTIC_MEMBERS_MAX]; /* by rank */
 };
@@ -30,8 +30,21 @@ bool entry_can_be_replayed(const struct entry *entry);
 
 /* Writes everything but the total. */
 void entry_write(struct block *block, struct entry *entry);
-/* `buckets` are those of rounds. */
-bool entry_read(struct entry *out, const struct block *block, const struct buckets *buckets);
+bool entry_read(struct entry *out, const struct block *block, const struct buckets *round_buckets,
+                const struct buckets *fine_buckets);
+
+/* With which a fine bucket is compressed in the exchange at this position. */
+uint64_t entry_seed(uint64_t position, size_t idx);
+
+/* The total of an entry with a rotated codec. */
+struct compressed_total {
+    const uint8_t *bytes;
+    enum codec_kind codec;
+    uint64_t position;
+};
+
+void entry_decode_total(struct compressed_total total, const struct buckets *fine_buckets,
+                        float *values);
 
 /* Its block is a file that starts with the caller's state.  In local mode the agreed weights
  * follow. */

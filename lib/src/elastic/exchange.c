@@ -1,17 +1,34 @@
 /* SPDX-License-Identifier: MIT */
 #include "exchange.h"
 
+#include <cluster/collective/rotated.h>
+
 #include <float.h>
 #include <math.h>
 
 enum {
-    ANNOUNCEMENT_LEN = 9 + CONTRIBUTION_LEN,
-    CHUNKS_PER_TURN = 16 /* then the transport gets a turn to send them */
+    ANNOUNCEMENT_LEN = 10 + CONTRIBUTION_LEN,
+    DIRECT_FLOATS_MAX = 8192, /* that a member sends in all, to save a small bucket a hop */
+    CHUNKS_PER_TURN = 16      /* then the transport gets a turn to send them */
 };
 
 static uint8_t *new_chunk(void *peering, uint32_t rank, size_t len)
 {
     return peer_message_send(peering, rank, PEER_COLLECTIVE, len);
+}
+
+bool exchange_uses_fine_buckets(const struct elastic_view *view)
+{
+    return view->overlaps || view->gradient_codec != CODEC_F32;
+}
+
+/* If every member adds for itself and none follows, no total travels.  It can then have more bits.
+ */
+enum codec_kind exchange_total_codec(const struct elastic_view *view)
+{
+    const bool travels = view->schedule != ROUTE_DIRECT || view->count > view->size;
+
+    return view->gradient_codec == CODEC_ROT4 && !travels ? CODEC_ROT8 : view->gradient_codec;
 }
 
 bool exchange_open(struct exchange *exchange, struct peering *peering,
@@ -45,7 +62,7 @@ void exchange_close(struct exchange *exchange)
     block_release(exchange->residual);
     exchange->collective = NULL;
     exchange->block = exchange->scratch = exchange->residual = NULL;
-    exchange->is_started = exchange->has_failed = false;
+    exchange->is_started = exchange->is_early = exchange->has_failed = false;
 }
 
 /* ---------- messages ---------- */
@@ -75,20 +92,33 @@ static void gather(struct exchange *exchange, uint64_t position, uint32_t rank,
         gather_peak(gathering, rank, contribution->peak);
 }
 
+static void gather_attempt(struct exchange *exchange, uint64_t position, uint32_t attempt)
+{
+    struct gathering *gathering = &exchange->gatherings[position % 2];
+
+    if (attempt >= (exchange->view->overlaps ? EXCHANGE_ATTEMPTS_MAX : 1))
+        exchange->has_failed = true;
+    else if (attempt > gathering->attempt)
+        gathering->attempt = attempt;
+}
+
 void exchange_on_contribution(struct exchange *exchange, struct wire_cursor *r)
 {
     struct contribution contribution = {0};
     uint64_t position = 0;
-    uint32_t rank = 0;
+    uint32_t rank = 0, attempt = 0;
 
     wire_u64(r, &position);
     wire_narrow(r, &rank, 1);
+    wire_narrow(r, &attempt, 1);
     wire_contribution(r, &contribution);
     if (!read_done(r) || position - exchange->position > 1 || rank >= exchange->view->size ||
-        rank == exchange->view->rank || contribution.is_local != exchange->view->is_local)
+        rank == exchange->view->rank || contribution.is_local != exchange->view->is_local) {
         exchange->has_failed = true;
-    else
-        gather(exchange, position, rank, &contribution);
+        return;
+    }
+    gather_attempt(exchange, position, attempt);
+    gather(exchange, position, rank, &contribution);
 }
 
 /* An exchange does not wait for this message, so it may come late. */
@@ -106,6 +136,22 @@ void exchange_on_peak(struct exchange *exchange, struct wire_cursor *r)
         exchange->has_failed = true;
     else if (position >= exchange->position)
         gather_peak(&exchange->gatherings[position % 2], rank, peak);
+}
+
+/* The sender's contribution repeats the attempt, so this message may come late too. */
+void exchange_on_retraction(struct exchange *exchange, struct wire_cursor *r)
+{
+    uint64_t position = 0;
+    uint32_t rank = 0, attempt = 0;
+
+    wire_u64(r, &position);
+    wire_narrow(r, &rank, 1);
+    wire_narrow(r, &attempt, 1);
+    if (!read_done(r) || position > exchange->position + 1 || rank >= exchange->view->size ||
+        rank == exchange->view->rank)
+        exchange->has_failed = true;
+    else if (position >= exchange->position)
+        gather_attempt(exchange, position, attempt);
 }
 
 void exchange_on_chunk(struct exchange *exchange, const uint8_t *bytes, size_t len)
@@ -158,6 +204,8 @@ static void tell_all(struct exchange *exchange, enum peer_message_kind kind)
 
     wire_u64(&w, &exchange->position);
     wire_narrow(&w, &own_rank, 1);
+    if (kind == PEER_CONTRIBUTION || kind == PEER_RETRACTION)
+        wire_narrow(&w, &exchange->attempt, 1);
     if (kind == PEER_CONTRIBUTION)
         wire_contribution(&w, &exchange->offer.contribution);
     else if (kind == PEER_PEAK)
@@ -187,19 +235,60 @@ static const struct buckets *buckets_of(const struct exchange *exchange)
     return is_of_deltas(exchange) ? exchange->round_buckets : exchange->gradient_buckets;
 }
 
-void exchange_start(struct exchange *exchange, const struct offer *offer)
+/* Drops what has been sent and received in the earlier attempts. */
+static void follow_attempt(struct exchange *exchange)
+{
+    const uint32_t attempt = exchange->gatherings[exchange->position % 2].attempt;
+
+    if (attempt == exchange->attempt)
+        return;
+    exchange->operations += (attempt - exchange->attempt) * exchange->gradient_buckets->count;
+    exchange->attempt = attempt;
+    exchange->started = exchange->finished = 0;
+    collective_skip_to(exchange->collective, exchange->operations);
+}
+
+static void take_offer(struct exchange *exchange, const struct offer *offer)
 {
     assert(!exchange->is_started);
     assert(exchange->log->end.position == exchange->position);
-    exchange->is_started = true;
-    exchange->offer = *offer;
-    exchange->offer.contribution.has_vector = offer->delta || offer->block;
-    exchange->started = exchange->finished = 0;
-    if (offer->block)
+    assert(!exchange->is_early || offer->block == exchange->block);
+    assert(offer->ready >= exchange->started);
+    if (offer->block && !exchange->is_early)
         exchange->block = block_hold(offer->block);
-    else if (!offer->delta)
+    exchange->offer = *offer;
+    exchange->outliers.peak = exchange->is_early ? offer->peak : 0;
+}
+
+void exchange_send_early(struct exchange *exchange, const struct offer *offer)
+{
+    assert(exchange->view->overlaps);
+    take_offer(exchange, offer);
+    exchange->is_early = true;
+}
+
+void exchange_retract(struct exchange *exchange)
+{
+    if (!exchange->is_early)
+        return;
+    if (exchange->started > 0) {
+        gather_attempt(exchange, exchange->position, exchange->attempt + 1);
+        follow_attempt(exchange);
+        exchange->must_announce_attempt = true;
+    }
+    block_release(exchange->block);
+    exchange->block = NULL;
+    exchange->is_early = false;
+}
+
+void exchange_start(struct exchange *exchange, const struct offer *offer)
+{
+    take_offer(exchange, offer);
+    exchange->is_started = true;
+    exchange->is_early = false;
+    exchange->offer.contribution.has_vector = offer->delta || offer->block;
+    if (!exchange->offer.contribution.has_vector)
         exchange->offer.ready = buckets_of(exchange)->count;
-    exchange->outliers.peak = 0;
     exchange->offer.contribution.peak_follows = offer->block && exchange_lacks_buckets(exchange);
     exchange->offer.contribution.peak = own_peak(exchange);
     tell_all(exchange, PEER_CONTRIBUTION);
@@ -220,26 +309,30 @@ static bool are_all_present(const struct exchange *exchange)
 
 static enum codec_kind codec_of(const struct exchange *exchange)
 {
-    return is_of_deltas(exchange) ? (enum codec_kind)exchange->view->codec : CODEC_F32;
+    return is_of_deltas(exchange) ? (enum codec_kind)exchange->view->codec
+                                  : exchange->view->gradient_codec;
 }
 
 /* Of the total in the entry.  Four bits would round it a second time. */
 static enum codec_kind entry_codec(const struct exchange *exchange)
 {
+    if (!is_of_deltas(exchange))
+        return exchange->offer.block ? exchange_total_codec(exchange->view) : CODEC_F32;
     return codec_of(exchange) == CODEC_INT4 ? CODEC_INT8 : codec_of(exchange);
 }
 
 static size_t buckets_to_add(const struct exchange *exchange)
 {
-    return current(exchange)->has_vector ? buckets_of(exchange)->count : 0;
+    return current(exchange)->has_vector || exchange->is_early ? buckets_of(exchange)->count : 0;
 }
 
-/* In buckets.  Those of rounds may be smaller than a full one. */
+/* In buckets.  They may be smaller than a full one, and compressed gradients take fewer bytes. */
 static size_t window_of(const struct exchange *exchange)
 {
     const struct buckets *buckets = buckets_of(exchange);
+    const size_t compression = codec_bits(CODEC_F32) / codec_bits(exchange->view->gradient_codec);
     const size_t window =
-        EXCHANGE_WINDOW * (exchange->gradient_buckets->usual_len / buckets->usual_len);
+        EXCHANGE_WINDOW * compression * (exchange->gradient_buckets->full_len / buckets->usual_len);
 
     return window < buckets->count ? window : buckets->count;
 }
@@ -299,11 +392,48 @@ static float *scratch_of(const struct exchange *exchange, size_t idx)
            idx % window_of(exchange) * buckets_of(exchange)->largest;
 }
 
-static int start_gradients(struct exchange *exchange, const struct bucket *bucket)
+static uint8_t *total_of(const struct exchange *exchange, const struct bucket *bucket)
 {
+    return exchange->block->bytes + entry_head_len(exchange->view->size) +
+           bucket->offsets[entry_codec(exchange)];
+}
+
+static int start_compressed(struct exchange *exchange, size_t idx)
+{
+    const struct bucket *bucket = &buckets_of(exchange)->list[idx];
+    const float *own = exchange->offer.parts[0].values;
+    struct collective_block block = {own + bucket->first, NULL, bucket->count};
+    const struct collective_call call = {.kind = COLLECTIVE_ALL_REDUCE,
+                                         .schedule = exchange->view->schedule,
+                                         .blocks = &block,
+                                         .granule = ROTATED_BLOCK,
+                                         .codec.kind = exchange->view->size > 1 ? codec_of(exchange)
+                                                                                : CODEC_F32,
+                                         .total_codec.kind = entry_codec(exchange),
+                                         .rotated_total = total_of(exchange, bucket),
+                                         .seed = entry_seed(exchange->position, idx)};
+
+    assert(exchange->offer.adds_in_order);
+    return collective_start(exchange->collective, &call);
+}
+
+/* The buckets behind the parameters leave last, so each of their hops delays the step. */
+static enum route_schedule schedule_of(const struct exchange *exchange, size_t idx)
+{
+    const struct buckets *buckets = buckets_of(exchange);
+    const bool is_small = buckets->list[idx].count * exchange->view->size <= DIRECT_FLOATS_MAX;
+    const bool is_last = exchange->view->overlaps && idx >= buckets->parameter_count;
+
+    return is_small && is_last ? ROUTE_DIRECT : exchange->view->schedule;
+}
+
+static int start_gradients(struct exchange *exchange, size_t idx)
+{
+    if (codec_of(exchange) != CODEC_F32 && idx < buckets_of(exchange)->parameter_count)
+        return start_compressed(exchange, idx);
     const struct offer *offer = &exchange->offer;
-    float *total = block_floats(exchange->block, entry_head_len(exchange->view->size));
-    struct collective_block block = {NULL, total + bucket->first, bucket->count};
+    const struct bucket *bucket = &buckets_of(exchange)->list[idx];
+    struct collective_block block = {NULL, total_of(exchange, bucket), bucket->count};
     struct partial parts[TREE_PARTS_MAX];
 
     for (size_t i = 0; i < offer->parts_count; i++) {
@@ -315,7 +445,7 @@ static int start_gradients(struct exchange *exchange, const struct bucket *bucke
     return collective_start(
         exchange->collective,
         &(struct collective_call){.kind = COLLECTIVE_ALL_REDUCE,
-                                  .schedule = exchange->view->schedule,
+                                  .schedule = schedule_of(exchange, idx),
                                   .blocks = &block,
                                   .cuts = offer->adds_in_order ? NULL : exchange->cuts,
                                   .parts = parts,
@@ -342,17 +472,20 @@ static void send_peak_if_due(struct exchange *exchange)
 {
     struct gathering *gathering = &exchange->gatherings[exchange->position % 2];
 
-    if (gathering->has_peak >> exchange->view->rank & 1 || exchange_lacks_buckets(exchange))
+    if (exchange->is_early || gathering->has_peak >> exchange->view->rank & 1 ||
+        exchange_lacks_buckets(exchange))
         return;
     exchange->offer.contribution.peak = own_peak(exchange);
     tell_all(exchange, PEER_PEAK);
     gather_peak(gathering, exchange->view->rank, exchange->offer.contribution.peak);
 }
 
+/* An early bucket may still be retracted, so it only waits if it is too large. */
 static bool is_allowed(struct exchange *exchange)
 {
     const uint64_t known = current(exchange)->has_peak | UINT64_C(1) << exchange->view->rank;
-    const bool has_all = (uint32_t)__builtin_popcountll(known) == exchange->view->size;
+    const bool has_all =
+        !exchange->is_early && (uint32_t)__builtin_popcountll(known) == exchange->view->size;
 
     return outliers_allow(&exchange->outliers, exchange->offer.contribution.content,
                           has_all ? current(exchange)->peaks : NULL, exchange->view->size,
@@ -409,8 +542,9 @@ static bool advance_buckets(struct exchange *exchange)
         return false;
     exchange->started++;
     exchange->has_failed |=
-        (is_of_deltas(exchange) ? start_deltas(exchange, idx)
-                                : start_gradients(exchange, &buckets_of(exchange)->list[idx])) < 0;
+        (is_of_deltas(exchange)
+             ? start_deltas(exchange, idx)
+             : start_gradients(exchange, buckets_in_turn(buckets_of(exchange), idx))) < 0;
     return true;
 }
 
@@ -439,7 +573,13 @@ void exchange_fit_residual(struct exchange *exchange)
 
 bool exchange_advance(struct exchange *exchange)
 {
-    if (!exchange->is_started || (!exchange->block && !allocate(exchange)))
+    if (exchange->must_announce_attempt)
+        tell_all(exchange, PEER_RETRACTION);
+    exchange->must_announce_attempt = false;
+    follow_attempt(exchange);
+    if (!(exchange->is_started || exchange->is_early) || (!exchange->block && !allocate(exchange)))
+        return false;
+    if (exchange->is_early && exchange->attempt + 1 == EXCHANGE_ATTEMPTS_MAX)
         return false;
     send_peak_if_due(exchange);
     exchange_fit_residual(exchange);
@@ -465,6 +605,7 @@ struct block *exchange_finish(struct exchange *exchange, struct entry *entry, ui
     entry->count = exchange->view->size;
     for (uint32_t rank = 0; rank < entry->count; rank++)
         exchange->has_failed |= gathering->list[rank].content != gathering->list[0].content;
+    assert(exchange->attempt == gathering->attempt);
     if (exchange->has_failed || exchange->finished < buckets_to_add(exchange))
         return NULL;
     memcpy(entry->list, gathering->list, entry->count * sizeof *entry->list);
@@ -477,6 +618,7 @@ struct block *exchange_finish(struct exchange *exchange, struct entry *entry, ui
     gathering->has_vector = exchange->is_started = false;
     exchange->block = NULL;
     exchange->operations += exchange->finished;
+    exchange->started = exchange->finished = exchange->attempt = gathering->attempt = 0;
     exchange->position++;
     if (block->len > exchange->log->large_len) {
         tell_all(exchange, PEER_CONFIRMATION);

@@ -12,11 +12,18 @@
  * started it.  That bounds the scratch memory, and what a member can receive early.  Nothing takes
  * effect until all buckets and contributions are there and the entry is in the log.
  *
- * A gradient is added in place, in the block of its entry: if the exchange is abandoned, so is the
- * step.  A delta has to survive that, so it stays encoded, passes through the scratch memory, and
- * its total is encoded again.  Every member encodes the same floats.  Where totals travel in four
- * bits, the member that encodes one adds its rounding error to the next round's, or only a part
- * of it if that round has much less weight.
+ * If the view overlaps, a member may send buckets *early*: during its backward pass, before its
+ * contribution.  Until that contribution it may retract them, which begins a further *attempt* in
+ * which all members send their buckets again.  Each attempt has its own range of operations, and a
+ * contribution names its sender's latest attempt.  So once all contributions are there, every
+ * member knows which attempt counts.
+ *
+ * An exact gradient without overlap is added in place, in the block of its entry.  Otherwise the
+ * member's own stays intact, and the entry gets the total, compressed if the view says so.  If the
+ * exchange is abandoned, so is the step.  A delta has to survive that, so it stays encoded, passes
+ * through the scratch memory, and its total is encoded again.  Every member encodes the same
+ * floats.  Where totals travel in four bits, the member that encodes one adds its rounding error to
+ * the next round's, or only a part of it if that round has much less weight.
  */
 
 #include "outliers.h"
@@ -25,7 +32,10 @@
 
 #include <cluster/collective/collective.h>
 
-enum { EXCHANGE_WINDOW = 4 };
+enum {
+    EXCHANGE_WINDOW = 4,
+    EXCHANGE_ATTEMPTS_MAX = 16 /* nothing is sent early in the last */
+};
 
 /* A member's part in an exchange.  The vectors are borrowed until it has finished or is abandoned.
  */
@@ -33,7 +43,7 @@ struct offer {
     struct contribution contribution;
     const uint8_t *delta; /* CONTENT_DELTA; NULL: zeros */
     enum codec_kind codec;
-    struct block *block; /* CONTENT_GRADIENT: for the entry; its total is the first of the parts */
+    struct block *block; /* CONTENT_GRADIENT: for the entry; its total may be the first part */
     struct partial parts[TREE_PARTS_MAX];
     size_t parts_count;
     bool adds_in_order; /* then there is one part, whatever its leaves */
@@ -53,23 +63,33 @@ struct exchange {
     struct gathering {
         uint64_t present; /* a bit for each rank */
         uint64_t first_ns, last_ns;
-        bool has_vector; /* in any of them */
+        bool has_vector;  /* in any of them */
+        uint32_t attempt; /* the highest that a member has named */
         struct contribution list[ELASTIC_MEMBERS_MAX];
         uint64_t has_peak; /* likewise a bit */
         double peaks[ELASTIC_MEMBERS_MAX];
     } gatherings[2];                         /* by the parity of the position */
     uint64_t confirmed[ELASTIC_MEMBERS_MAX]; /* each rank has finished the exchanges before this */
-    bool is_started;                         /* the current one, by this member */
+    bool is_started;                         /* this member has contributed to the current one */
+    bool is_early;                           /* it has not, but has an offer with some buckets */
+    uint32_t attempt;                        /* that `started` and `finished` belong to */
+    bool must_announce_attempt;              /* this member has begun it by a retraction */
     struct offer offer;
     struct block *block;      /* of its entry; NULL until it is known whether that has a total */
     size_t started, finished; /* buckets */
-    uint64_t operations;      /* of earlier exchanges */
+    uint64_t operations;      /* of earlier exchanges and attempts */
     struct block *scratch;    /* (window, largest bucket); NULL until the first delta */
     struct block *residual;   /* (floats): of the totals that it encodes; NULL: none is kept */
     double residual_weight;   /* of the latest of those totals */
     bool has_failed;
     struct outliers outliers; /* also while it is closed */
 };
+
+/* Whether the gradients of this view travel in fine buckets, and are not added in place. */
+bool exchange_uses_fine_buckets(const struct elastic_view *view);
+
+/* The codec of a gradient's total in the entries of this view. */
+enum codec_kind exchange_total_codec(const struct elastic_view *view);
 
 /* All are borrowed, and this member is active in the view.  false: no memory. */
 bool exchange_open(struct exchange *exchange, struct peering *peering,
@@ -79,11 +99,19 @@ void exchange_close(struct exchange *exchange);
 
 void exchange_on_contribution(struct exchange *exchange, struct wire_cursor *r);
 void exchange_on_peak(struct exchange *exchange, struct wire_cursor *r);
+void exchange_on_retraction(struct exchange *exchange, struct wire_cursor *r);
 void exchange_on_chunk(struct exchange *exchange, const uint8_t *bytes, size_t len);
 void exchange_on_confirmation(struct exchange *exchange, struct wire_cursor *r);
 
 /* A contribution that awaits this member's, and when the first arrived.  NULL: there is none. */
 const struct contribution *exchange_waiting(const struct exchange *exchange, uint64_t *since_ns);
+
+/* Before exchange_start, which must get the same block and parts.  Call it again when more buckets
+ * are ready.  Of the contribution, only the content counts. */
+void exchange_send_early(struct exchange *exchange, const struct offer *offer);
+
+/* Gives an early offer back, if there is one. */
+void exchange_retract(struct exchange *exchange);
 
 void exchange_start(struct exchange *exchange, const struct offer *offer);
 
@@ -108,8 +136,9 @@ void exchange_fit_residual(struct exchange *exchange);
 /* Sends what the windows allow.  true: there is more to do at once. */
 bool exchange_advance(struct exchange *exchange);
 
-/* If the current one has finished, fills in the contributions, the codec and the time since the
- * last contribution arrived, and returns the block with the total.  Otherwise NULL. */
+/* After exchange_advance.  If the current one has finished, fills in the contributions, the codec
+ * and the time since the last contribution arrived, and returns the block with the total. Otherwise
+ * NULL. */
 struct block *exchange_finish(struct exchange *exchange, struct entry *entry, uint64_t *wait_ns);
 
 /* Whether the block of the latest entry is large, and will be free once the others confirm that

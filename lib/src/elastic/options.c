@@ -53,6 +53,25 @@ static int check_tensors(const struct gradwire_elastic_options *options)
     return 0;
 }
 
+static int read_codec(enum codec_kind *codec, const struct gradwire_elastic_options *options)
+{
+    const char *name = options->codec;
+
+    if (name && !codec_parse_dense(name, codec) && !codec_parse_rotated(name, codec))
+        return error_set(GRADWIRE_EINVAL,
+                         "unknown codec '%s' (allowed: f32, bf16, f16, int8, int4, rot8, rot4)",
+                         name);
+    if (codec_is_rotated(*codec) && options->mode != GRADWIRE_MODE_AUTO)
+        return error_set(GRADWIRE_EINVAL,
+                         "the codec %s compresses gradients, so it needs mode auto, not %s", name,
+                         elastic_mode_name((enum elastic_mode)options->mode));
+    if (codec_is_rotated(*codec) && options->parameters == 0)
+        return error_set(GRADWIRE_EINVAL, "the codec %s needs the number of parameters", name);
+    if (*codec != CODEC_F32 && options->mode == GRADWIRE_MODE_SYNC)
+        return error_set(GRADWIRE_EINVAL, "mode sync is exact and takes no codec; use mode local");
+    return 0;
+}
+
 int options_read_model(struct elastic_model *out, const struct gradwire_elastic_options *options)
 {
     const char *description = options->description ? options->description : "";
@@ -66,12 +85,11 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
     if ((unsigned)options->mode >= ELASTIC_MODES)
         return error_set(GRADWIRE_EINVAL, "unknown mode %d (allowed: auto, sync, local)",
                          (int)options->mode);
-    if (options->codec && !codec_parse_dense(options->codec, &codec))
+    if (read_codec(&codec, options) < 0)
+        return GRADWIRE_EINVAL;
+    if (options->hands_in_early && (options->tensors_count == 0 || options->parameters == 0))
         return error_set(GRADWIRE_EINVAL,
-                         "unknown codec '%s' (allowed: f32, bf16, f16, int8, int4)",
-                         options->codec);
-    if (codec != CODEC_F32 && options->mode == GRADWIRE_MODE_SYNC)
-        return error_set(GRADWIRE_EINVAL, "mode sync is exact and takes no codec; use mode local");
+                         "hands_in_early needs a list of tensors and the number of parameters");
     if ((unsigned)options->merge >= ELASTIC_MERGES)
         return error_set(GRADWIRE_EINVAL, "unknown merge rule %d (allowed: auto, mean, equalize)",
                          (int)options->merge);
@@ -86,6 +104,8 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
     *out = (struct elastic_model){.count = options->count,
                                   .mode = (enum elastic_mode)options->mode,
                                   .merge = (enum elastic_merge)options->merge,
+                                  .parameters = options->parameters,
+                                  .hands_in_early = options->hands_in_early != 0,
                                   .codec = options->codec ? codec : STRATEGY_CODEC_AUTO};
     for (size_t i = 0; description[i]; i++) {
         const bool is_control = (unsigned char)description[i] < ' ' && description[i] != '\n';

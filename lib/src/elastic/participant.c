@@ -137,8 +137,8 @@ static bool on_entry(struct participant *p, struct block *block)
 {
     struct entry entry;
 
-    if (!entry_read(&entry, block, &p->round_buckets) || !history_equal(entry.before, p->log.end) ||
-        !entry_can_be_replayed(&entry))
+    if (!entry_read(&entry, block, &p->round_buckets, &p->fine_buckets) ||
+        !history_equal(entry.before, p->log.end) || !entry_can_be_replayed(&entry))
         return false;
     append(p, block_hold(block), &entry);
     return true;
@@ -265,6 +265,26 @@ static void start_probe(struct participant *p)
         probe_start(&p->probe, listed->donor, p->model.count * sizeof(float));
 }
 
+static void announce_codec(struct participant *p)
+{
+    const enum codec_kind codec = p->view.gradient_codec;
+    const bool sends_gradients = !p->view.is_local && p->view.count > 1 && p->view.batch > 0;
+
+    if (!sends_gradients || codec == p->announced_codec || p->model.codec != STRATEGY_CODEC_AUTO)
+        return;
+    p->announced_codec = codec;
+    if (codec == CODEC_F32) {
+        actions_event(p->uplink->out, EVENT_NOTE, "gradients now travel exactly, as float32");
+        return;
+    }
+    actions_event(p->uplink->out, EVENT_NOTE,
+                  "gradients now travel in %" PRIu32 " bits, %.2f MB instead of %.2f MB, %s",
+                  codec_bits(codec), (double)buckets_len(&p->fine_buckets, codec) / 1e6,
+                  (double)buckets_len(&p->fine_buckets, CODEC_F32) / 1e6,
+                  p->view.size == 1 ? "so that the new member catches up sooner"
+                                    : "because the link is too slow for more");
+}
+
 static const char *on_view(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
@@ -311,9 +331,11 @@ static const char *on_view(struct participant *p, const struct input *input)
     start_probe(p);
     if (view->rank >= view->size)
         return NULL;
-    if (!exchange_open(&p->exchange, p->peering, view, &p->buckets, &p->round_buckets, &p->log))
+    if (!exchange_open(&p->exchange, p->peering, view, participant_gradient_buckets(p),
+                       &p->round_buckets, &p->log))
         return "not enough memory";
     p->phase = VIEW_INSTALLED;
+    announce_codec(p);
     return NULL;
 }
 
@@ -366,6 +388,8 @@ static const char *on_peer_message(struct participant *p, const struct input *in
         exchange_on_confirmation(&p->exchange, &r);
     else if (kind == PEER_PEAK && is_for_exchange)
         exchange_on_peak(&p->exchange, &r);
+    else if (kind == PEER_RETRACTION && is_for_exchange)
+        exchange_on_retraction(&p->exchange, &r);
     else if (kind == PEER_WANT && may_donate)
         ok = donor_on_want(&p->donor, &p->log, &r);
     else if (kind == PEER_PIECE)
@@ -443,7 +467,19 @@ static void start_exchange(struct participant *p)
     if (p->view.is_local && !offer.contribution.stops && !offer.contribution.waits)
         offer.contribution.weights_hash = has_origin ? p->caller.origin : 0;
     offer.contribution.ends_view = p->halt > p->halted;
+    p->backlog_len = p->exchange.is_early ? p->peering->peers.window.unacknowledged_len : SIZE_MAX;
     exchange_start(&p->exchange, &offer);
+}
+
+/* A link that has kept up with the backward pass shows only the pace of that pass.  It has fallen
+ * behind if more was left at the end than the last buckets and what is usually in flight. */
+static bool was_limited_by_link(const struct participant *p, uint64_t bytes, uint64_t rate_bps)
+{
+    const double last_part = 0.15;
+    const double in_flight_len = 2 * (double)rate_bps * (double)p->reported.times.rtt_ns / 1e9;
+    const bool has_filled_window = p->backlog_len >= p->peering->peers.window.len;
+
+    return has_filled_window || (double)p->backlog_len > last_part * (double)bytes + in_flight_len;
 }
 
 static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
@@ -453,7 +489,8 @@ static void measure_exchange(struct participant *p, const struct entry *entry, u
 
     if (entry_has_total(entry))
         p->wait_ns = blend(p->wait_ns, wait_ns);
-    if (bytes >= RATE_BYTES_MIN && p->view.size > 1)
+    if (bytes >= RATE_BYTES_MIN && p->view.size > 1 &&
+        (p->rate_bps == 0 || was_limited_by_link(p, bytes, rate_bps)))
         p->rate_bps = blend(p->rate_bps, rate_bps);
     else if (p->view.size > 1 && p->rate_bps > 0 && rate_bps > p->rate_bps)
         p->rate_bps = rate_bps; /* it is at least that */
@@ -745,6 +782,25 @@ void participant_offer(struct participant *participant, const struct offer *offe
     participant->offer_view = participant->views;
     participant->is_offer_bound = !offer->delta;
     participant->has_offer = participant->has_news = true;
+}
+
+const struct buckets *participant_gradient_buckets(const struct participant *participant)
+{
+    return exchange_uses_fine_buckets(&participant->view) ? &participant->fine_buckets
+                                                          : &participant->buckets;
+}
+
+void participant_send_early(struct participant *participant, const struct offer *offer)
+{
+    assert(participant_is_due(participant));
+    exchange_send_early(&participant->exchange, offer);
+    participant->has_news = true;
+}
+
+void participant_retract(struct participant *participant)
+{
+    participant->has_news |= participant->exchange.is_early;
+    exchange_retract(&participant->exchange);
 }
 
 void participant_hand_in(struct participant *participant, size_t ready)

@@ -20,6 +20,7 @@ enum { PARTICIPANT_REHEARSALS = 3 /* the first two may compile */ };
 struct caller {
     struct elastic_totals totals;
     struct elastic_times times;
+    struct elastic_work work;
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
     uint64_t own_left, own_size;
@@ -49,6 +50,7 @@ struct caller {
 struct participant {
     struct elastic_model model;
     struct buckets buckets, round_buckets; /* of gradients; of weights and deltas */
+    struct buckets fine_buckets;
     uint64_t instance;
     uint64_t group; /* that it has been in; 0: none */
     uint64_t run;   /* that its history belongs to; 0: none, and then that has no samples */
@@ -104,6 +106,10 @@ struct participant {
     uint32_t realignments;
     uint64_t opened; /* exchanges up to and including the latest that opened a pass */
     uint64_t wait_ns, rate_bps;
+    /* The bytes that were unacknowledged when its backward pass ended; SIZE_MAX: none went early.
+     */
+    size_t backlog_len;
+    enum codec_kind announced_codec; /* of gradients, as last logged for the user */
     uint64_t gave_way_ns; /* when it last found that its caller holds up the group; 0: never */
     struct elastic_report reported;
     uint64_t report_ns, deadline_ns;
@@ -141,6 +147,13 @@ bool participant_is_due(const struct participant *participant);
  * and is dropped only if the group goes on without this member.  Other offers are for the next
  * exchange of this view. */
 void participant_offer(struct participant *participant, const struct offer *offer);
+
+/* Those in which the gradients of its view travel. */
+const struct buckets *participant_gradient_buckets(const struct participant *participant);
+
+/* As exchange_send_early, while the member is due; and as exchange_retract. */
+void participant_send_early(struct participant *participant, const struct offer *offer);
+void participant_retract(struct participant *participant);
 
 /* So many buckets of the offer are ready.  Its `peak` includes them. */
 void participant_hand_in(struct participant *participant, size_t ready);

@@ -15,6 +15,7 @@ enum peer_message_kind {
     PEER_CONFIRMATION,
     PEER_PROBE,
     PEER_PEAK,
+    PEER_RETRACTION,
     PEER_KINDS
 };
 

@@ -211,7 +211,8 @@ void reports_advance(struct participant *p)
                                  .is_finished = p->caller.is_finished && lag == 0 && !p->snapshot,
                                  .has_tried = has_tried(p),
                                  .totals = p->caller.totals,
-                                 .times = p->caller.times};
+                                 .times = p->caller.times,
+                                 .work = p->caller.work};
     uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 

@@ -13,7 +13,7 @@ static enum trainer_result end(struct trainer *t, struct gradwire_task *task, bo
         return task_give(task, GRADWIRE_TASK_DONE, NULL);
     failure_set(&t->failure, GRADWIRE_ESTOPPED,
                 "the run has finished without this member, which is at step %" PRIu64
-                "; the coordinator's --grace sets how long it waits",
+                "; the main member has the result",
                 progress_steps(&t->progress, 0));
     return TRAINER_FAILED;
 }

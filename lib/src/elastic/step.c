@@ -44,27 +44,28 @@ bool step_open(struct step *step, struct step_shape shape, struct block *entry, 
     step->parts[0] = shape.share;
     step->parts_count =
         shape.follows_tree ? (uint32_t)tree_parts(shape.leaves, shape.share, step->parts) : 1;
-    step->sent[0] = entry;
+    step->entry = entry;
     step->head_len = head_len;
     step->ready = 0;
     step->largest = 0;
     if (!is_added_here(step))
         keep_vectors(step, step->stack, 0, TREE_PARTS_MAX);
     step->is_open =
-        step->samples &&
+        step->samples && keep_vectors(step, step->sent, entry && shape.keeps_gradient, 1) &&
         keep_vectors(step, step->sent + 1, entry ? step->parts_count - 1 : 0, TREE_PARTS_MAX - 1);
     return step->is_open;
 }
 
 void step_close(struct step *step)
 {
-    block_release(step->sent[0]);
-    step->sent[0] = NULL;
+    block_release(step->entry);
+    step->entry = NULL;
     step->is_open = false;
 }
 
 void step_fini(struct step *step)
 {
+    step_close(step);
     free(step->samples);
     keep_vectors(step, step->stack, 0, TREE_PARTS_MAX);
     keep_vectors(step, step->sent, 0, TREE_PARTS_MAX);
@@ -114,10 +115,19 @@ bool step_has_leaf(const struct step *step)
     return leaf_len(step) > 0;
 }
 
+bool step_is_last_leaf(const struct step *step)
+{
+    return step_leaf_samples(&step->shape, step->leaf + 1).count == 0;
+}
+
 /* NULL: it is not sent. */
 static float *sent_part(const struct step *step, uint32_t part)
 {
-    return step->sent[0] ? block_floats(step->sent[part], part == 0 ? step->head_len : 0) : NULL;
+    if (!step->entry)
+        return NULL;
+    if (part == 0 && !step->shape.keeps_gradient)
+        return block_floats(step->entry, step->head_len);
+    return block_floats(step->sent[part], 0);
 }
 
 /* Where the sum at this depth is, if they are added here. */
@@ -125,7 +135,7 @@ static float *stacked(struct step *step, uint32_t depth)
 {
     struct block **block = &step->stack[depth - step->finished];
 
-    if (depth == step->finished && step->sent[0])
+    if (depth == step->finished && step->entry)
         return sent_part(step, depth);
     if (!*block)
         *block = block_new(step->buckets->floats * sizeof(float));
@@ -136,8 +146,7 @@ static bool completes_part(const struct step *step)
 {
     const struct span part = step->parts[step->finished];
 
-    return step->leaf + 1 == part.first + part.count ||
-           step_leaf_samples(&step->shape, step->leaf + 1).count == 0;
+    return step->leaf + 1 == part.first + part.count || step_is_last_leaf(step);
 }
 
 /* A subtree splits at the largest power of two, so its sums merge as a binary counter's digits. */
@@ -224,9 +233,14 @@ static bool is_with_caller(const struct step *step)
     return step->next_part < step->finished && !is_added_here(step);
 }
 
+static const struct bucket *next_bucket(const struct step *step)
+{
+    return &step->buckets->list[buckets_in_turn(step->buckets, step->ready)];
+}
+
 bool step_describe_bucket(const struct step *step, struct gradwire_task *task)
 {
-    const struct bucket *bucket = &step->buckets->list[step->ready];
+    const struct bucket *bucket = next_bucket(step);
 
     assert(!step_has_leaf(step));
     assert(step->ready < step->buckets->count);
@@ -240,25 +254,22 @@ bool step_describe_bucket(const struct step *step, struct gradwire_task *task)
     return true;
 }
 
-/* Adding -0 changes no bit, so it stands for the empty leaves of a short step. */
-bool step_take_bucket(struct step *step)
+/* Of the next bucket.  false: it is not finite. */
+static bool check_part(struct step *step, uint32_t part)
 {
-    const struct bucket *bucket = &step->buckets->list[step->ready];
+    const struct bucket *bucket = next_bucket(step);
+    float *values = sent_part(step, part) + bucket->first;
 
-    if (is_with_caller(step)) {
-        float *values = sent_part(step, step->next_part++) + bucket->first;
+    buckets_clear_gaps(step->buckets, buckets_in_turn(step->buckets, step->ready), values);
+    return outliers_measure(step->outliers, bucket, values, &step->largest);
+}
 
-        buckets_clear_gaps(step->buckets, step->ready, values);
-        if (!outliers_measure(step->outliers, bucket, values, &step->largest))
-            return false;
-    }
-    if (is_with_caller(step))
-        return true;
-    for (uint32_t part = 0; is_added_here(step) && part < step->finished; part++)
-        if (!outliers_measure(step->outliers, bucket, sent_part(step, part) + bucket->first,
-                              &step->largest))
-            return false;
-    for (uint32_t part = step->finished; part < step->parts_count; part++) {
+/* Adding -0 changes no bit, so it stands for the empty leaves of a short step. */
+static void complete_bucket(struct step *step, uint32_t computed_parts)
+{
+    const struct bucket *bucket = next_bucket(step);
+
+    for (uint32_t part = computed_parts; part < step->parts_count; part++) {
         float *values = sent_part(step, part) + bucket->first;
 
         for (size_t i = 0; i < bucket->count; i++)
@@ -266,12 +277,58 @@ bool step_take_bucket(struct step *step)
     }
     step->next_part = 0;
     step->ready++;
+}
+
+bool step_take_bucket(struct step *step)
+{
+    if (is_with_caller(step) && !check_part(step, step->next_part++))
+        return false;
+    if (is_with_caller(step))
+        return true;
+    for (uint32_t part = 0; is_added_here(step) && part < step->finished; part++)
+        if (!check_part(step, part))
+            return false;
+    complete_bucket(step, step->finished);
     return true;
 }
 
-double step_peak(const struct step *step)
+double step_take_early(struct step *step, size_t first)
 {
-    return (double)step->largest / fmax(step->counted, 1);
+    const struct buckets *buckets = step->buckets;
+    const uint32_t computed_parts = step->finished + 1;
+    bool is_finite = true;
+
+    assert(buckets->is_reversed);
+    assert(step_is_last_leaf(step));
+    while (is_finite && step->ready < buckets->parameter_count &&
+           next_bucket(step)->first >= first) {
+        for (uint32_t part = 0; part < computed_parts; part++)
+            is_finite &= check_part(step, part);
+        if (is_finite)
+            complete_bucket(step, computed_parts);
+    }
+    if (step->ready == 0)
+        return 0;
+    const size_t missing = buckets->list[buckets->parameter_count - step->ready].first;
+
+    return 1 - (double)missing / (double)buckets->parameters;
+}
+
+void step_retract(struct step *step)
+{
+    step->ready = 0;
+    step->largest = 0;
+}
+
+double step_peak(const struct step *step, double count)
+{
+    return (double)step->largest / fmax(step->counted + count, 1);
+}
+
+float *step_spare_vector(struct step *step)
+{
+    assert(!step->is_open);
+    return keep_vectors(step, step->sent, 1, 1) ? block_floats(step->sent[0], 0) : NULL;
 }
 
 void step_list_parts(const struct step *step, struct partial parts[TREE_PARTS_MAX])

@@ -19,7 +19,8 @@ struct step_shape {
     bool is_synchronous;
     bool follows_tree; /* otherwise the share is one part, whose leaves are added in order */
     bool avoids_single_samples;
-    bool is_divided; /* by cost: the share is one leaf, with the first `leaf_len` samples */
+    bool keeps_gradient; /* its first part has a vector of its own, which no total overwrites */
+    bool is_divided;     /* by cost: the share is one leaf, with the first `leaf_len` samples */
 };
 
 /* Starts zeroed, apart from the first two.  finished <= depth, and finished <= parts_count. */
@@ -41,10 +42,11 @@ struct step {
     uint32_t sum_leaves[TREE_PARTS_MAX];
     struct block *stack[TREE_PARTS_MAX]; /* if they are added here: those after the finished ones */
 
-    /* Where the parts are sent from.  The first is the block of the entry; NULL: none is sent. */
+    struct block *entry; /* NULL: nothing is sent */
+    /* Where the parts are sent from.  The first is in the entry, unless the shape keeps it. */
     struct block *sent[TREE_PARTS_MAX];
     size_t head_len;
-    size_t ready;       /* buckets of which all parts are there */
+    size_t ready;       /* buckets, in their turn, of which all parts are there */
     uint32_t next_part; /* of the bucket after those */
     float largest;      /* magnitude in them */
 };
@@ -66,6 +68,8 @@ void step_set_share(struct step *step, uint32_t leaf, uint32_t len);
 
 bool step_has_leaf(const struct step *step);
 
+bool step_is_last_leaf(const struct step *step);
+
 /* Fills in a COMPUTE task, apart from `step` and `seed`. */
 bool step_describe_leaf(struct step *step, struct gradwire_task *task);
 
@@ -85,8 +89,18 @@ bool step_describe_bucket(const struct step *step, struct gradwire_task *task);
 /* false: it is not finite. */
 bool step_take_bucket(struct step *step);
 
-/* Of the buckets that are ready, as in outliers.h. */
-double step_peak(const struct step *step);
+/* During the last leaf: makes the buckets of parameters from float `first` on ready, as far as they
+ * are finite.  Returns the part of the parameters that is ready. */
+double step_take_early(struct step *step, size_t first);
+
+/* Undoes that. */
+void step_retract(struct step *step);
+
+/* Of the buckets that are ready, as in outliers.h.  `count` is that of an unfinished leaf, or 0. */
+double step_peak(const struct step *step, double count);
+
+/* With the lock, while no step is open: a vector for decoding a total.  NULL: no memory. */
+float *step_spare_vector(struct step *step);
 
 void step_list_parts(const struct step *step, struct partial parts[TREE_PARTS_MAX]);
 

@@ -29,7 +29,7 @@ static bool follows_tree(const struct trainer *t)
     const struct participant *p = t->participant;
 
     return p->model.mode == ELASTIC_SYNC ||
-           (!t->is_alone &&
+           (!t->is_alone && p->view.gradient_codec == CODEC_F32 &&
             buckets_len(&p->buckets, CODEC_F32) <= TREE_BUCKETS_MAX * p->buckets.usual_len);
 }
 
@@ -65,13 +65,19 @@ enum trainer_result sync_open_step(struct trainer *t)
         .share = t->is_alone ? (struct span){0, leaves} : own_share(&p->view),
         .is_synchronous = is_sent || follows_tree(t), /* otherwise as in a plain loop */
         .follows_tree = follows_tree(t) && !settings->has_costs,
+        .keeps_gradient = exchange_uses_fine_buckets(&p->view),
         .avoids_single_samples = settings->avoids_single_samples};
     const size_t head_len = entry_head_len(p->view.size);
     struct block *entry = NULL;
 
+    participant_retract(p); /* the caller may have cancelled a task that had handed in buckets */
+    overlap_restart(&t->overlap);
     step_close(&t->step);
+    t->step.buckets = participant_gradient_buckets(p);
+    t->unapplied_compute_ns = 0;
     if (is_sent)
-        entry = participant_new_entry(p, head_len + buckets_len(&p->buckets, CODEC_F32));
+        entry = participant_new_entry(
+            p, head_len + buckets_len(t->step.buckets, exchange_total_codec(&p->view)));
     if ((is_sent && !entry) || !step_open(&t->step, shape, entry, head_len))
         return task_fail_memory(t);
     progress_list_free(&t->progress, 0, shape.len, t->step.samples);
@@ -99,17 +105,36 @@ static enum trainer_result next_bucket(struct trainer *t, struct gradwire_task *
     return TRAINER_WORK;
 }
 
-static void offer_step(struct trainer *t, uint64_t now_ns)
+static enum trainer_result next_leaf(struct trainer *t, struct gradwire_task *task)
 {
-    struct offer offer = {.contribution = t->goal == GOAL_STOP ? task_stop_contribution(t, false)
-                                                               : sync_contribution(t),
-                          .block = t->step.sent[0],
+    const struct elastic_view *view = &t->participant->view;
+
+    task->may_hand_in = t->may_hand_in = view->overlaps && !view->is_trial && t->step.entry &&
+                                         t->step.buckets->is_reversed &&
+                                         step_is_last_leaf(&t->step);
+    return task_compute(t, task);
+}
+
+/* `count` is that of an unfinished leaf, or 0. */
+static struct offer describe_gradient(const struct trainer *t, double count)
+{
+    struct offer offer = {.contribution = sync_contribution(t),
+                          .block = t->step.entry,
                           .parts_count = t->step.parts_count,
                           .adds_in_order = !t->step.shape.follows_tree,
                           .ready = t->step.ready,
-                          .peak = step_peak(&t->step)};
+                          .peak = step_peak(&t->step, count)};
 
     step_list_parts(&t->step, offer.parts);
+    return offer;
+}
+
+static void offer_step(struct trainer *t, uint64_t now_ns)
+{
+    struct offer offer = describe_gradient(t, 0);
+
+    if (t->goal == GOAL_STOP)
+        offer.contribution = task_stop_contribution(t, false);
     t->is_step_offered = true;
     task_offer(t, &offer, now_ns);
 }
@@ -148,12 +173,12 @@ enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uin
     if (t->goal == GOAL_STOP)
         step_abandon_leaves(&t->step);
     if (step_has_leaf(&t->step))
-        return task_compute(t, task);
+        return next_leaf(t, task);
     p->has_news |= p->caller.computed_view != p->views;
     p->caller.computed_view = p->views;
     if (p->view.is_trial)
         return TRAINER_WAIT;
-    if (t->step.sent[0] && t->step.ready == 0)
+    if (t->step.entry && t->step.ready == 0)
         return next_bucket(t, task);
     offer_step(t, now_ns);
     return sync_is_handing_in(t) ? next_bucket(t, task) : TRAINER_WAIT;
@@ -163,13 +188,13 @@ bool sync_is_handing_in(const struct trainer *t)
 {
     const struct participant *p = t->participant;
 
-    return t->step.is_open && t->step.sent[0] && t->is_step_offered && p->has_offer &&
-           t->step_view == p->views && p->offer.ready < p->buckets.count;
+    return t->step.is_open && t->step.entry && t->is_step_offered && p->has_offer &&
+           t->step_view == p->views && p->offer.ready < t->step.buckets->count;
 }
 
 enum trainer_result sync_hand_in(struct trainer *t, struct gradwire_task *task)
 {
-    t->participant->offer.peak = step_peak(&t->step);
+    t->participant->offer.peak = step_peak(&t->step, 0);
     participant_hand_in(t->participant, t->step.ready);
     return sync_is_handing_in(t) ? next_bucket(t, task) : TRAINER_WORK;
 }
@@ -179,5 +204,62 @@ enum trainer_result sync_apply(struct trainer *t, struct gradwire_task *task, fl
     task->is_synchronous = total || t->step.shape.is_synchronous;
     t->has_unchecked_steps |= !task->is_synchronous;
     task->floats = t->participant->buckets.floats;
+    task->may_round_state = t->update.may_round_state;
     return task_give(task, GRADWIRE_TASK_STEP, total ? total : step_own_sum(&t->step));
+}
+
+enum trainer_result sync_apply_entry(struct trainer *t, struct gradwire_task *task,
+                                     const struct entry *entry, uint8_t *total)
+{
+    const bool is_inexact = elastic_may_compress(&t->participant->model) &&
+                            (t->progress.settings.has_costs || entry->codec != CODEC_F32);
+
+    t->update = (struct gradient_update){
+        .total = {total, entry->codec, entry->before.position},
+        .step = task->step,
+        .may_round_state = is_inexact && contribution_any_ends_view(entry->list, entry->count)};
+    if (!total || entry->codec == CODEC_F32)
+        return sync_apply(t, task, (float *)(void *)total);
+    t->update.decoded = step_spare_vector(&t->step);
+    if (!t->update.decoded) {
+        t->has_lost_position = true;
+        return task_fail_memory(t);
+    }
+    t->work = WORK_DECODE;
+    return TRAINER_WORK;
+}
+
+enum trainer_result sync_apply_decoded(struct trainer *t, struct gradwire_task *task)
+{
+    float *total = t->update.decoded;
+
+    t->update.decoded = NULL;
+    task->step = t->update.step;
+    return sync_apply(t, task, total);
+}
+
+bool sync_take_early(struct trainer *t, size_t first, uint64_t now_ns)
+{
+    const size_t ready = t->step.ready;
+
+    assert(t->may_hand_in);
+    overlap_on_hand_in(&t->overlap, step_take_early(&t->step, first), now_ns);
+    return t->step.ready > ready;
+}
+
+void sync_send_early(struct trainer *t, double count)
+{
+    const struct offer offer = describe_gradient(t, count);
+
+    if (t->step_view == t->participant->views && participant_is_due(t->participant))
+        participant_send_early(t->participant, &offer);
+}
+
+void sync_retract(struct trainer *t)
+{
+    assert(t->may_hand_in);
+    t->overlap.retractions += t->step.ready > 0;
+    overlap_restart(&t->overlap);
+    step_retract(&t->step);
+    participant_retract(t->participant);
 }

@@ -3,7 +3,8 @@
 #define LIB_ELASTIC_SYNC_STEPS_H
 
 /* A trainer in synchronous mode, or without a group: opens a step over the first free samples,
- * hands out its share of the leaves, and offers the sums.  All of it runs within trainer_poll. */
+ * hands out its share of the leaves, and offers the sums.  Unless stated, it runs within
+ * trainer_poll. */
 
 #include "trainer.h"
 
@@ -20,5 +21,20 @@ enum trainer_result sync_hand_in(struct trainer *t, struct gradwire_task *task);
 
 /* `total` is NULL if the sum was not sent. */
 enum trainer_result sync_apply(struct trainer *t, struct gradwire_task *task, float *total);
+
+/* The same for a recorded entry.  A compressed total first needs WORK_DECODE, and then the second
+ * function. */
+enum trainer_result sync_apply_entry(struct trainer *t, struct gradwire_task *task,
+                                     const struct entry *entry, uint8_t *total);
+enum trainer_result sync_apply_decoded(struct trainer *t, struct gradwire_task *task);
+
+/* ---------- during a COMPUTE task that may hand in ---------- */
+
+/* Without the lock.  true: further buckets are ready, so call sync_send_early. */
+bool sync_take_early(struct trainer *t, size_t first, uint64_t now_ns);
+
+/* Both with the lock. */
+void sync_send_early(struct trainer *t, double count);
+void sync_retract(struct trainer *t);
 
 #endif

@@ -43,14 +43,16 @@ int trainer_init(struct trainer *t, struct participant *participant,
     t->step.buckets = &participant->buckets;
     t->step.outliers = &participant->exchange.outliers;
     participant->exchange.outliers.floats =
-        config->parameters > 0 ? config->parameters : config->model.count;
+        config->model.parameters > 0 ? config->model.parameters : config->model.count;
     t->rounds.buckets = &participant->round_buckets;
     t->loss = (double)NAN;
     if (!buckets_open(&participant->buckets, config->model.count, config->tensors,
                       config->tensors_count, config->bucket_floats) ||
         !buckets_open(&participant->round_buckets, config->model.count, config->tensors,
                       config->tensors_count,
-                      buckets_limit_in_rounds(config->model.count, config->bucket_floats)))
+                      buckets_limit_in_rounds(config->model.count, config->bucket_floats)) ||
+        !buckets_open_fine(&participant->fine_buckets, &participant->buckets,
+                           config->model.parameters, config->model.hands_in_early))
         return GRADWIRE_ENOMEM;
     t->sweep.task_floats = participant->buckets.largest;
     text_format(participant->log.directory, sizeof participant->log.directory, "%s",
@@ -82,6 +84,7 @@ void trainer_fini(struct trainer *t)
     local_close(t);
     buckets_close(&t->participant->buckets);
     buckets_close(&t->participant->round_buckets);
+    buckets_close(&t->participant->fine_buckets);
 }
 
 static void get_position(const struct trainer *t, struct run_position *out)
@@ -112,7 +115,7 @@ static void cancel_compute(struct trainer *t)
     if (t->task != GRADWIRE_TASK_COMPUTE)
         return;
     t->task = GRADWIRE_TASK_NONE;
-    t->step.is_open = t->is_rehearsing = false;
+    t->step.is_open = t->is_rehearsing = t->may_hand_in = false;
 }
 
 void trainer_begin(struct trainer *t, const struct pass_settings *settings)
@@ -203,6 +206,7 @@ static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint6
     if (!step_add_leaf(&t->step, task->loss, task->count))
         fail_not_finite(t, "gradient has");
     timing_on_leaf(&t->timing, &t->times, t->step.computed - before, taken_ns);
+    t->unapplied_compute_ns += taken_ns;
 }
 
 static void take_bucket(struct trainer *t)
@@ -235,6 +239,9 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
     if (computes || t->task == GRADWIRE_TASK_GET_GRADIENT)
         t->step_overhead_ns += taken_ns - compute_ns;
     t->compute_ns += compute_ns;
+    if (t->may_hand_in)
+        overlap_on_task_end(&t->overlap, &t->times, now_ns);
+    t->may_hand_in = false;
     if (t->task == GRADWIRE_TASK_GET_GRADIENT)
         take_bucket(t);
     if (t->task == GRADWIRE_TASK_SAVE_RESULT)
@@ -295,6 +302,9 @@ void trainer_work(struct trainer *t)
     case WORK_BUCKET:
         take_bucket(t);
         break;
+    case WORK_DECODE:
+        entry_decode_total(t->update.total, &t->participant->fine_buckets, t->update.decoded);
+        break;
     case WORK_SWEEP:
         work_on_sweep(t);
         break;
@@ -349,6 +359,18 @@ static void follow_own_data(struct trainer *t, const struct entry *entry,
                 skipped);
 }
 
+static void count_work(struct trainer *t, const struct contribution *own)
+{
+    struct elastic_work *work = &t->participant->caller.work;
+
+    if (!own || own->samples == 0 || t->progress.is_stopped)
+        return;
+    work->samples += own->samples;
+    work->exchanges++;
+    work->compute_ns += t->unapplied_compute_ns;
+    t->unapplied_compute_ns = 0;
+}
+
 /* The entry that is in `held` has been recorded. */
 static enum trainer_result apply_total(struct trainer *t, const struct entry *entry, bool settles,
                                        struct gradwire_task *task, uint64_t now_ns)
@@ -358,7 +380,7 @@ static enum trainer_result apply_total(struct trainer *t, const struct entry *en
     const double weight = contribution_total_weight(entry->list, entry->count);
 
     if (entry->list->content == CONTENT_GRADIENT)
-        return t->progress.is_stopped ? TRAINER_WORK : sync_apply(t, task, (float *)(void *)total);
+        return t->progress.is_stopped ? TRAINER_WORK : sync_apply_entry(t, task, entry, total);
     if (!has_total || weight == 0)
         return settles ? task_fail_history(t) : TRAINER_WORK;
     return local_merge(t, (struct total){total, entry->codec, (float)(1 / weight)}, settles,
@@ -371,7 +393,7 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     struct block *block = update_log_at(&p->log, t->applied);
     struct entry entry;
 
-    if (!block || !entry_read(&entry, block, &p->round_buckets))
+    if (!block || !entry_read(&entry, block, &p->round_buckets, &p->fine_buckets))
         return task_fail_history(t);
     step_close(&t->step); /* a synchronous one: this, or one of an earlier view */
     if (entry.list->is_local && !t->has_agreed)
@@ -397,6 +419,7 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     if (!record(t, entry.list, entry.count))
         return task_fail_history(t);
     follow_own_data(t, &entry, own);
+    count_work(t, own);
     t->may_spill = true;
     t->must_end_rounds = t->has_agreed && !t->progress.is_local;
     if (!own || t->progress.is_stopped)
@@ -723,10 +746,12 @@ static void describe_needs(struct trainer *t)
     caller->own_size = t->own.size;
 }
 
-/* A load or a sweep is completed even after a failure, since a checkpoint may follow. */
+/* A step, a load or a sweep is completed even after a failure, since a checkpoint may follow. */
 static enum trainer_result resume_or_choose(struct trainer *t, struct gradwire_task *task,
                                             uint64_t now_ns)
 {
+    if (t->update.decoded)
+        return sync_apply_decoded(t, task);
     if (t->must_load)
         return handover_load(t, task);
     if (t->sweep.kind != SWEEP_NONE && sweep_describe(&t->sweep, &t->rounds, task))

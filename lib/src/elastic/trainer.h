@@ -14,7 +14,9 @@
  *
  * Every large buffer of a member, in vectors of floats:
  *
- *     step.sent[0]          1      sync: this member's sum, then the total and the log's entry
+ *     step.entry            1      sync: this member's sum, then the total and the log's entry.
+ *                                  Compressed, it has only the total, in 0.13 or 0.25
+ *     step.sent[0]          1      sync, compressed or with overlap: its sum, then a decoded total
  *     step.sent[1...]       1 each sync: the further parts of a share that is not one subtree
  *     step.stack            1 each sync, without a list of tensors: the levels of the tree
  *     rounds.agreed         1      local
@@ -28,6 +30,7 @@
 
 #include "../error.h"
 #include "division.h"
+#include "overlap.h"
 #include "own_data.h"
 #include "pacing.h"
 #include "participant.h"
@@ -42,7 +45,6 @@ struct trainer_config {
     struct elastic_model model;
     const struct gradwire_tensor *tensors;
     size_t tensors_count, bucket_floats;
-    size_t parameters; /* as in the options */
     bool is_alone, uses_files;
     const char *directory; /* for temporary files; may be NULL */
     uint64_t instance, state_hash;
@@ -93,6 +95,14 @@ struct trainer {
     struct step step;
     uint64_t step_view, step_number;
     bool is_step_offered;
+    bool may_hand_in; /* as in the task that the caller is carrying out */
+    struct overlap overlap;
+    struct gradient_update {
+        struct compressed_total total; /* in `mapped` */
+        float *decoded;                /* not NULL: the next task is the STEP with this vector */
+        uint64_t step;
+        bool may_round_state;
+    } update;              /* of the latest entry with a gradient */
     bool is_rehearsing;    /* the open step is one micro-batch that does not count (rehearsal.h) */
     uint64_t hash, hashed; /* of the weights, and `applied` + 1 at that time */
 
@@ -117,7 +127,7 @@ struct trainer {
 
     /* At most one of these two is pending. */
     enum gradwire_task_kind task; /* that the caller is carrying out */
-    enum { WORK_NONE, WORK_BUCKET, WORK_SWEEP, WORK_LOAD, WORK_SPILL } work;
+    enum { WORK_NONE, WORK_BUCKET, WORK_DECODE, WORK_SWEEP, WORK_LOAD, WORK_SPILL } work;
     uint64_t task_ns;
 
     /* The entry or snapshot that a task, the work or a sweep points into. */
@@ -132,6 +142,7 @@ struct trainer {
     bool is_timing_rule; /* the work since `task_ns` has applied the merge rule */
     uint64_t step_overhead_ns, round_cpu_ns; /* since the last STEP; merging since the last offer */
     uint64_t compute_ns, overhead_ns;        /* in all */
+    uint64_t unapplied_compute_ns;           /* of micro-batches that are in no entry yet */
     uint64_t deadline_ns;                    /* with TRAINER_WAIT */
 };
 

@@ -51,7 +51,8 @@ class Task(ctypes.Structure):
                 ("state_len", c_size_t), ("count", c_double), ("first", c_size_t), ("floats", c_size_t),
                 ("is_synchronous", c_uint32), ("depth", c_uint32), ("adds", c_uint32), ("part", c_uint32),
                 ("more_follow", c_uint32), ("file", c_int), ("overhead_seconds", c_double),
-                ("is_repeated", c_uint32), ("is_rehearsal", c_uint32)]
+                ("is_repeated", c_uint32), ("is_rehearsal", c_uint32), ("may_hand_in", c_uint32),
+                ("may_round_state", c_uint32)]
 
 
 class Status(ctypes.Structure):
@@ -62,7 +63,8 @@ class Status(ctypes.Structure):
                 ("overhead_seconds", c_double), ("wait_seconds", c_double), ("is_complete", c_uint32),
                 ("is_saved", c_uint32), ("unmerged_steps", c_uint64), ("unmerged_samples", c_uint64),
                 ("is_refused", c_uint64),
-                ("run", c_uint64), ("is_main", c_uint64), ("substitute", ctypes.c_char * 128)]
+                ("run", c_uint64), ("is_main", c_uint64), ("substitute", ctypes.c_char * 128),
+                ("gradient_bits", c_uint64), ("overlapped_steps", c_uint64), ("retractions", c_uint64)]
 
 
 @functools.cache
@@ -76,6 +78,8 @@ def _api() -> ctypes.CDLL:
         "finish_and_save": (c_int, c_void_p),
         "leave": (c_int, c_void_p),
         "next": (c_int, c_void_p, POINTER(Task), c_int64),
+        "hand_in": (c_int, c_void_p, c_size_t, c_double),
+        "retract": (c_int, c_void_p),
         "forecast": (c_int, c_void_p, c_uint32, POINTER(c_uint64), POINTER(c_size_t), POINTER(c_uint64)),
         "name_samples": (c_int, c_void_p, c_char_p),
         "status": (c_int, c_void_p, POINTER(Status)),
@@ -128,6 +132,12 @@ class Member:
         if code == _ENUMERIC:
             raise NumericError(message)
         check(code)
+
+    def hand_in(self, first: int, count: float) -> None:
+        check(_api().gradwire_elastic_hand_in(self._handle, first, count))
+
+    def retract(self) -> None:
+        check(_api().gradwire_elastic_retract(self._handle))
 
     def forecast(self, ahead: int, micro_batch: int) -> tuple[list[int], int]:
         """The samples and the seed of a later micro-batch. No samples if it is not known."""
