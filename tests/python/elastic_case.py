@@ -6,11 +6,15 @@ import os
 import subprocess
 import tempfile
 import time
+import types
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from children import LIMIT_S, free_port, start_script
 from gradwire._native import program
+
+SLOW_FOR_FLOATS = "rate=60mbit"  # a gradient of 100,000 floats is then sent during the backward pass
 
 
 def wait_for(name):
@@ -35,6 +39,25 @@ def pause_for_newcomer(marker):
         path.touch()
     age_s = time.time() - path.stat().st_mtime
     time.sleep(min(0.05 + abs(age_s) / 8, 1))
+
+
+@contextlib.contextmanager
+def watching_overlap():
+    """Yields the member's latest `status`, and the `steps` in which it may send during the backward pass.
+
+    The first of those comes once the coordinator has measured the link.
+    """
+    from gradwire.torch.elastic._member import Member
+    seen = types.SimpleNamespace(steps=set())
+
+    def next_task(member, original=Member.next):
+        original(member)
+        seen.status = member.status()
+        if member.task.may_hand_in:
+            seen.steps.add(member.task.step)
+
+    with mock.patch.object(Member, "next", next_task):
+        yield seen
 
 
 def local_address():

@@ -15,7 +15,7 @@ from unittest import mock
 
 import torch
 from children import LIMIT_S, Child, forked, free_port
-from elastic_case import GroupCase, local_address, pause_for_newcomer, wait_for
+from elastic_case import GroupCase, local_address, pause_for_newcomer, wait_for, watching_overlap
 from torch.nn.functional import cross_entropy
 from torch.testing import assert_close
 from trainer_case import (
@@ -547,6 +547,25 @@ class Group(TrainerCase):
         moved = [each.abs().max() for name, each in stock.result()["weights"].items() if "lora_B" in name]  # from 0
         self.assertGreater(max(moved), 3e-2)
         self.assertEqual(torch.load("saved/final.pt")["model"].keys(), stock.result()["weights"].keys())
+
+
+class Overlap(TrainerCase):
+    def test_the_last_backward_pass_of_a_share_overlaps_without_a_retraction(self):
+        def member(make, join):
+            with watching_overlap() as seen:
+                result = train(make, SYNC | {"join": join, "impair": "rate=20mbit"}, **arguments)
+            self.assertTrue(seen.status.overlapped_steps >= len(seen.steps) > 0, seen)
+            self.assertEqual(seen.status.retractions, 0)
+            return result
+
+        arguments = {"num_train_epochs": 4, "learning_rate": 0.03}
+        for kind in (transformers.Trainer, with_loss(lambda logits, _: logits[:, 0].square().mean())):
+            def make(kind=kind, **options):
+                return causal(llama(160), kind=kind, **options)
+
+            address, expected = self.coordinator(2), Child(self, train, make, **arguments)
+            members = [Child(self, member, make, address) for _ in range(2)]
+            self.assert_same(expected.result(), *(each.result() for each in members))
 
 
 class Division(TrainerCase):

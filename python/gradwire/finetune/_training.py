@@ -141,6 +141,10 @@ class MemberElastic(Elastic):
         self._joined().replica.leftovers.allow_rescaling()  # for float16
         return self
 
+    def announce_scaled(self, count: int, factor: float) -> None:
+        """Is like `announce_backward`, for gradients that the caller multiplies by `factor` after the pass."""
+        self._announce_backward(count, factor)
+
     def check_signals(self) -> None:
         self._signals.check()
 
@@ -178,7 +182,8 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
     with MemberElastic(whole, optimizer, settings, checkpoint, progress, monitor) as run:
         for batch in run.batches(samples.dataset(), batch=settings.batch, micro_batch=settings.micro_batch,
                                  shuffle=False, collate_fn=collate, costs=costs):
-            loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS))
+            loss, count = whole.loss(batch, spare_copies=_STEP_COPIES + (0 if optimizer.state else _MOMENTS),
+                                     announce=run.announce_scaled if run.members > 1 else None)
             tokens += whole.computed_tokens
             run.step(loss, count=count)
         seconds = run.times.compute

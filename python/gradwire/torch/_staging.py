@@ -103,6 +103,9 @@ class Download:
             stream.wait_event(computed)
             self._buffer, self._done = download(tensor), stream.record_event()
 
+    def is_done(self) -> bool:
+        return self._done is None or self._done.query()
+
     def result(self) -> Tensor:
         if self._done is not None:
             self._done.synchronize()

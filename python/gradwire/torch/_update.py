@@ -15,6 +15,8 @@ from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 from ..errors import InputError
 from ._internals import scheduler_parts
 
+_CLIP_EPSILON = 1e-6  # that PyTorch adds to the norm
+
 
 def _listed(given: Any) -> list[Any]:
     return [] if given is None else list(given) if isinstance(given, list | tuple) else [given]
@@ -59,6 +61,14 @@ def _plain_scheduler(scheduler: Any) -> LRScheduler:
 def with_parts(schedulers: Sequence[Any]) -> list[Any]:
     """Those, and the schedulers inside them."""
     return [part for scheduler in schedulers for part in (scheduler, *with_parts(scheduler_parts(scheduler)))]
+
+
+def _clip(parameters: list[Tensor], limit: float) -> Tensor:
+    """Has the result of `clip_grad_norm_`, but on the CPU it saves the pass that would multiply by 1."""
+    norm = torch.nn.utils.get_total_norm([each.grad for each in parameters if each.grad is not None])
+    if not (norm.is_cpu and limit / (norm + _CLIP_EPSILON) >= 1):
+        torch.nn.utils.clip_grads_with_norm_(parameters, limit, norm)
+    return norm
 
 
 class Update:
@@ -127,7 +137,7 @@ class Update:
             for optimizer in scaled:
                 scaler.unscale_(optimizer)
         if self.clip is not None:
-            self.norm = torch.nn.utils.clip_grad_norm_(list(filter(self.is_clipped, parameters)), self.clip)
+            self.norm = _clip(list(filter(self.is_clipped, parameters)), self.clip)
         self.is_stepping = True
         try:
             for optimizer in self.optimizers:

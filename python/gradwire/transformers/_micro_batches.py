@@ -65,21 +65,30 @@ class MicroBatches:
         counts = _counts_for(pieces, in_step * labels)
         losses: list[Any] = []
         scales: list[float] = []
+
+        def factor_and_count() -> tuple[float, float]:
+            """Until the run's first backward pass has shown otherwise, a count is assumed to be used."""
+            if count is not None and step.uses_count is not False:
+                return counts[0] / (labels or 1), labels
+            return in_step / sum(scales), sum(weights)
+
         for inputs, weight, own_count in zip(batches, weights, counts, strict=True):
             scale = 1.0
             if losses:
                 self._end_substep()
                 scale = own_count / counts[0] if step.uses_count else weight / weights[0]
+            scales.append(scale)
+            if len(scales) == len(batches):
+                factor, total = factor_and_count()
+                self._run.announce_scaled(factor, count=total)
             given_count = None if count is None else count * 0 + own_count  # with the trainer's type and device
             with self._scaling_gradients(scale), self._with_run_accumulation():
                 loss = step.backward(inputs, given_count, in_step=in_step)
             losses.append(loss.float() * scale)
-            scales.append(scale)
             trainer.current_flos += float(trainer.floating_point_ops(inputs))
             count_tokens(trainer, inputs)
-        if step.uses_count and count is not None:
-            return self._run.step_scaled(sum(losses), counts[0] / (labels or 1), count=labels)
-        return self._run.step_scaled(sum(losses), in_step / sum(scales), count=sum(weights))
+        factor, total = factor_and_count()
+        return self._run.step_scaled(sum(losses), factor, count=total)
 
     def compute(self, pieces: list[Piece], in_step: int) -> None:
         """Hands in the pieces of a step that has `in_step` micro-batches in the trainer's own loop."""

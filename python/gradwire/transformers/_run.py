@@ -159,6 +159,10 @@ class Run(Elastic):
         if self._session and self._session.checkpoints:
             self._session.checkpoints.timer.expire()
 
+    def announce_scaled(self, factor: float, *, count: float) -> None:
+        """Is like `announce_backward`, before a call of `step_scaled` with these arguments."""
+        self._announce_backward(count, factor)
+
     def step_scaled(self, loss: Tensor | float, factor: float, *, count: Tensor | float) -> bool:
         """As `step`, as if the loss had been multiplied by `factor` before its backward pass."""
         self._joined().replica.factor = factor

@@ -27,6 +27,7 @@ from ._rows import Arrangement, Pair, Pass
 from ._weights import Role, Storage
 
 _Result = TypeVar("_Result")
+Announce = Callable[[int, float], None]  # takes the number of targets, and the factor that will remove the loss scale
 
 
 class WholeModel:
@@ -130,8 +131,11 @@ class WholeModel:
         hidden, targets = with_targets(hidden.flatten(0, 1), targets.flatten())
         return loss_in_pieces(self._forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
 
-    def _mean_loss(self, batch: Pair, count: int, spare_copies: int) -> float:
+    def _mean_loss(self, batch: Pair, count: int, spare_copies: int, announce: Announce | None) -> float:
         passes = self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
+        # The exchange overlaps with the last pass. Without a planner, rounding must not depend on the members.
+        if announce and self.planner:
+            passes.sort(key=lambda part: part.inputs.numel())
         self.computed_tokens = sum(part.inputs.numel() for part in passes)
         while True:
             for parameter in self.parameters:
@@ -140,6 +144,8 @@ class WholeModel:
             for part in passes:
                 loss = self.loss_of_pass(part, 1 / max(count, 1))
                 if loss.requires_grad:
+                    if announce and part is passes[-1]:
+                        announce(count, 1 / self.arithmetic.scale)
                     loss.backward()
                 losses.append(loss.detach())
             mean = float(torch.stack(losses).sum())
@@ -155,13 +161,14 @@ class WholeModel:
         norm = nn.utils.get_total_norm([tensor.grad for tensor in self.parameters if tensor.grad is not None])
         return not math.isfinite(loss + float(norm)) and self.arithmetic.back_off(is_loss_finite=math.isfinite(loss))
 
-    def loss(self, batch: Pair, spare_copies: int = 0) -> tuple[float, int]:
+    def loss(self, batch: Pair, spare_copies: int = 0, announce: Announce | None = None) -> tuple[float, int]:
         """Returns the mean loss of the targets, and their number. Unless gradients are off, it sets the parameters'.
 
         It also makes sure of memory for `spare_copies` of the parameters, since an optimizer's step cannot be repeated.
+        It calls `announce` before the last backward pass of each attempt.
         """
         count = int((batch[1] != IGNORED).sum())
-        return self._attempt(lambda: self._mean_loss(batch, count, spare_copies)), count
+        return self._attempt(lambda: self._mean_loss(batch, count, spare_copies, announce)), count
 
     def _last_logits(self, tokens: list[int], cache: dict[str, Any] | None) -> Tensor:
         inputs = torch.tensor([tokens[-1:] if cache else tokens]).to(self.model.device)

@@ -31,8 +31,8 @@ def _checked(costs: Any, count: int) -> NDArray[np.float32]:
     return values.astype(np.float32)
 
 
-def add_costs(settings: Pass, costs: Any, samples: Samples) -> None:
-    """Checks the script's `costs`, which follow the data set's indices, and stores them in `settings`."""
+def add_costs(settings: Pass, costs: Any, samples: Samples) -> NDArray[np.float32]:
+    """Checks the script's `costs`, which follow the data set's indices, stores them in `settings`, and returns them."""
     values = _checked(costs, samples.count)
     epoch_steps = math.ceil(samples.epoch_len / settings.batch)
     epochs = math.ceil(settings.steps / epoch_steps) if settings.steps else settings.epochs
@@ -44,6 +44,7 @@ def add_costs(settings: Pass, costs: Any, samples: Samples) -> None:
     for epoch in range(listed_epochs):
         listed[epoch] = values[samples.epoch_indices(epoch)]
     _store(settings, listed)
+    return values
 
 
 def add_equal_costs(settings: Pass) -> None:

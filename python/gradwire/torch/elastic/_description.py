@@ -66,5 +66,6 @@ def describe_member(description: str, weights: Weights, state_names: Iterable[st
     """Adds what a checkpoint compares by itself, and can therefore name. Members may differ in their frozen types."""
     frozen = _frozen_line(weights, hash_without_types(weights.compared))
     first, *rest = (frozen if line.startswith(_FROZEN) else line for line in description.split("\n"))
+    orders = [weights.names(), list(map(weights.name_of, weights.layout.parameters))]
     return _joined([first, f"state: {', '.join(sorted(state_names)) or None}", *rest,
-                    f"names and order of the parameters: hash {checksum(weights.names()):08x}"])
+                    f"names and order of the parameters: hash {checksum(orders):08x}"])

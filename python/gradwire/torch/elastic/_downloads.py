@@ -21,9 +21,10 @@ class Downloads:
             first, source, target = self._waiting.popleft()
             self._in_flight.append((first, Download(source), target))
 
-    def _finish_oldest(self) -> None:
+    def finish_oldest(self) -> None:
         _, download, target = self._in_flight.popleft()
         target.copy_(download.result())
+        self._start_waiting()
 
     def queue(self, pieces: Iterable[Piece], vector: Tensor) -> None:
         """Does not wait for a device."""
@@ -34,14 +35,27 @@ class Downloads:
         """Waits for an earlier piece if the ring is full."""
         assert not self._waiting
         if len(self._in_flight) == PIECES_IN_FLIGHT:
-            self._finish_oldest()
+            self.finish_oldest()
         self.queue([piece], vector)
 
-    def complete(self, end: int) -> None:
-        """The pieces that start before that float, if they were queued in order. Later ones are started."""
-        while self._in_flight and self._in_flight[0][0] < end:
-            self._finish_oldest()
-            self._start_waiting()
+    def poll(self) -> None:
+        """Finishes the pieces that have arrived, without waiting for a device."""
+        while self._in_flight and self._in_flight[0][1].is_done():
+            self.finish_oldest()
+
+    def _pending(self) -> list[range]:
+        """Returns the floats of each unfinished piece, from the oldest."""
+        return [range(first, first + target.numel()) for first, _, target in (*self._in_flight, *self._waiting)]
+
+    def pending_end(self) -> int:
+        """Returns the float from which the vector awaits no piece."""
+        return max((piece.stop for piece in self._pending()), default=0)
+
+    def complete(self, first: int, end: int) -> None:
+        """Finishes the pieces that reach into that range, and those that were queued before them."""
+        places = [place for place, piece in enumerate(self._pending(), 1) if piece.start < end and piece.stop > first]
+        for _ in range(max(places, default=0)):
+            self.finish_oldest()
 
     def cancel(self) -> None:
         self._waiting.clear()

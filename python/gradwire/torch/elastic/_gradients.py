@@ -12,6 +12,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from ...errors import InputError
+from .._common._console import Warnings
 from .._internals import copy_all
 from .._staging import Uploads
 from ._downloads import Downloads
@@ -71,9 +72,9 @@ class Gradients:
     and to embeddings with `max_norm` is undone, sent along, and repeated on every member.
     """
 
-    def __init__(self, model: nn.Module, weights: Weights, notes: int) -> None:
-        self._weights, self._parameters = weights, weights.parameters
-        trainable = set(map(id, self._parameters))
+    def __init__(self, model: nn.Module, weights: Weights, notes: int, warnings: Warnings) -> None:
+        self._weights = weights
+        trainable = set(map(id, weights.parameters))
         self._embeddings = [module for module in model.modules() if isinstance(module, nn.Embedding | nn.EmbeddingBag)
                             and module.max_norm is not None and id(module.weight) in trainable]
         self._rows = [len(module.weight) for module in self._embeddings]
@@ -82,9 +83,9 @@ class Gradients:
         self._extras = Packing([[count] for count in (len(trainable), len(trainable), len(Tally()), 1, _LIMBS * notes,
                                                       sum(self._rows))])
         weights.lay_out(self._extras.count)
-        self._layout = weights.layout
+        self._layout, self._parameters = weights.layout, weights.layout.parameters
         self._sums, self._downloads, self._uploads = SumStack(self._layout), Downloads(), Uploads()
-        self._speculation = Speculation(self._parameters, self._layout, self._sums, self._downloads)
+        self.speculation = Speculation(self._layout, self._sums, self._downloads, warnings)
         self._mean, self._tally = RunningMean(self._parameters), Tally()
         self._anchor = HeapAnchor(self._parameters)
 
@@ -124,9 +125,7 @@ class Gradients:
         self.start_forward(is_synchronous=bool(task.is_synchronous))
         if task.is_synchronous:
             self._sums.keep(task.depth)
-            self._downloads.complete(self._layout.count)  # of an earlier part, which frees its memory on the device
-            if task.vector and not task.more_follow:
-                self._speculation.start(self._layout.flat(task.vector), task.weight, task.adds)
+            self._downloads.complete(0, self._layout.count)  # of an earlier part, which frees its memory on the device
 
     def start_forward(self, *, is_synchronous: bool) -> None:
         self.clear()
@@ -139,7 +138,7 @@ class Gradients:
 
     def undo_forward(self) -> None:
         """Of a micro-batch of a synchronous step."""
-        self._speculation.cancel()
+        self.speculation.cancel()
         if self._must_restore:
             self._must_restore = False
             with torch.no_grad():
@@ -186,19 +185,21 @@ class Gradients:
             self._split_extras(extras).overflow[:] = 1
         terms.append(extras)
         vector = self._layout.flat(task.vector) if task.vector else None
-        self._sums.add(terms, tally.weight, share, task.adds, vector if task.depth == task.part else None)
-        self._speculation.is_weight_known = not tally.counted
+        delivered = self.speculation.settle(terms, tally.weight, tally.counts if tally.counted else None,
+                                            is_exception=overflows or not tally.weight)
+        self._sums.add(terms, tally.weight, share, task.adds, vector if task.depth == task.part else None,
+                       delivered=delivered)
         if vector is not None and not task.more_follow:
-            pieces = self._sums.pieces_to_send()
-            self._downloads.queue(self._speculation.missing(pieces, is_exception=overflows or not tally.weight), vector)
+            pieces = self._sums.pieces_to_send(vector, delivered)
+            self._downloads.queue(reversed(pieces) if task.may_hand_in else pieces, vector)  # as the library will ask
         self.undo_forward()
 
     def is_sum_finite(self) -> bool:
         return are_finite(self._sums.bottom())
 
-    def deliver(self, end: int) -> None:
-        """Afterwards the library's vectors hold this member's sums, up to that float."""
-        self._downloads.complete(end)
+    def deliver(self, first: int, end: int) -> None:
+        """Afterwards the library's vectors hold this member's sums in that range of floats."""
+        self._downloads.complete(first, end)
 
     def _total_extras(self, address: int | None) -> _Extras:
         return self._split_extras(self._layout.blocks[-1].within(self._layout.flat(address)) if address
@@ -227,17 +228,21 @@ class Gradients:
         own = [] if address else self._sums.bottom()
         self.clear()
         self._forget()
-        # One block at a time, so that each is freed if its gradients are not views of it.
-        totals = (self._uploads.copy(block.within(layout.flat(address)), block.device) if address else own.pop(0)
-                  for block in layout.blocks)
-        for block, total in zip(layout.parameter_blocks, totals, strict=False):
+
+        def next_total(block: Block, divisor: float) -> Tensor:
+            """One block at a time, so that each is freed if its gradients are not views of it."""
+            if address and block.device.type == "cpu":
+                return block.within(layout.flat(address)) / divisor  # copies it in the same pass
+            total = self._uploads.copy(block.within(layout.flat(address)), block.device) if address else own.pop(0)
+            return total if divisor == 1 else total.div_(divisor)
+
+        for block in layout.parameter_blocks:
+            mean = next_total(block, divisor)
             if extras.overflow[0] > 0:
-                total.fill_(math.inf)  # so that every member's GradScaler skips the step
-            elif divisor != 1:
-                total.div_(divisor)
-            self._set_gradients(block, total, used, dense)
-        for group, change in zip(self._weights.buffers, totals, strict=False):
-            group.add_change(change)
+                mean.fill_(math.inf)  # so that every member's GradScaler skips the step
+            self._set_gradients(block, mean, used, dense)
+        for group, block in zip(self._weights.buffers, layout.blocks[len(layout.parameter_blocks):-1], strict=True):
+            group.add_change(next_total(block, 1))
         if self._embeddings:
             self._renorm(torch.from_numpy(extras.renormed))
 

@@ -52,7 +52,7 @@ class Packing:
 class Vector(NamedTuple):
     """Views of the weights in one vector."""
 
-    parameters: list[Tensor]
+    parameters: list[Tensor]  # in the order in which the layout was given them
     buffers: list[Tensor]  # flat, one for each group of buffers
 
 
@@ -85,8 +85,13 @@ class Layout:
     """
 
     def __init__(self, parameters: Sequence[Tensor], buffers: Sequence[tuple[int, torch.device]],
-                 extras_count: int, tables: Sequence[Tensor] = ()) -> None:
-        """`tables` are parameters whose rows are looked up. They are exempt from the merge rule."""
+                 extras_count: int, tables: Sequence[Tensor], order: Sequence[int]) -> None:
+        """`tables` are parameters whose rows are looked up. They are exempt from the merge rule.
+
+        `order` lists the indices of the parameters as they follow each other in the vector.
+        """
+        self.parameters = parameters = [parameters[index] for index in order]  # blocks have indices into this list
+        self._places = sorted(range(len(order)), key=order.__getitem__)  # the inverse of `order`
         others, real = [*buffers, (extras_count, _CPU)], as_real(parameters)
         self._packing = packing = Packing([*(tensor.shape for tensor in real), *([count] for count, _ in others)])
         self._devices = [*(tensor.device for tensor in real), *(device for _, device in others)]
@@ -143,4 +148,4 @@ class Layout:
 
     def at(self, address: int) -> Vector:
         views = self._packing.views(self.flat(address))
-        return Vector(views[:self._parameters_count], views[self._parameters_count:-1])
+        return Vector([views[place] for place in self._places], views[self._parameters_count:-1])

@@ -39,7 +39,8 @@ class Replica:
         self.drift = Drift(weights, Hyperparameters(update.optimizers), self.script, self.warnings, self._unshared)
         self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
         self.discovery = Discovery(model, weights, update, self.script, self.warnings)
-        self._gradients = Gradients(model, weights, self.drift.notes_count)
+        self._gradients = Gradients(model, weights, self.drift.notes_count, self.warnings)
+        self.speculation = self._gradients.speculation
         self.state = State(model, weights, update, self.script)
         self.state.check_loadable()
         self.devices = {tensor.device for tensor in weights.parameters + weights.frozen}
@@ -64,7 +65,7 @@ class Replica:
     def move(self, task: Task) -> None:
         """Carries out a task that copies weights or gradients."""
         if task.kind == Kind.GET_GRADIENT:
-            self._gradients.deliver(task.first + task.floats)
+            self._gradients.deliver(task.first, task.first + task.floats)
         elif task.kind == Kind.GET_WEIGHTS:
             self.weights.buckets.get(task.first, floats_at(task.vector, task.floats), bool(task.more_follow))
         else:

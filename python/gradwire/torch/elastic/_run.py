@@ -36,6 +36,7 @@ from ._sampler import Arguments, MicroBatch, Sampler, describe_samples
 from ._session import Session
 
 _COUNT_MAX = 1e12
+_GRADIENT_CODECS = (b"rot8", b"rot4")  # the others are for the deltas of local steps
 _NOTE_LEN_MAX = 2000
 _REFRESH_MAX_MS = 2**32 - 1
 
@@ -56,6 +57,13 @@ def _number(name: str, value: Any) -> float:
     if not isinstance(number, numbers.Real):
         raise InputError(f"{name} is {value!r}; expected a number")
     return float(number)
+
+
+def _checked_count(count: Tensor | float | None) -> float | None:
+    number = None if count is None else _number("count", count)
+    if number is not None and not 0 <= number <= _COUNT_MAX:
+        raise InputError(f"count is {count}; expected a number from 0 to {_COUNT_MAX:g}")
+    return number
 
 
 class Times(NamedTuple):
@@ -146,6 +154,11 @@ class Elastic:
         return MODES[self._status().mode]
 
     @property
+    def gradient_bits(self) -> int:
+        """The bits in which each value of a gradient travels in mode "sync": 32 if it is exact, or else 8 or 4."""
+        return int(self._status().gradient_bits) or 32
+
+    @property
     def role(self) -> str:
         """One of "waiting", "active", "catching up" and "standby"."""
         return ROLES[self._status().role]
@@ -221,7 +234,7 @@ class Elastic:
         if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):
             if MODES[options.mode] == "auto" and not options.codec and MERGES[options.merge] != "equalize":
                 options.mode = MODES.index("sync")
-            elif MODES[options.mode] != "sync":
+            elif MODES[options.mode] != "sync" and options.codec not in _GRADIENT_CODECS:
                 log("warning: this optimizer keeps weights of its own, which local steps do not average, so the "
                     "members' models will differ after its eval(); use mode sync")
         self._resume(session)
@@ -232,6 +245,7 @@ class Elastic:
         replica.describe_vector(options)
         last = replica.weights.layout.parameter_blocks[-1]
         options.parameters = last.first + last.floats
+        options.hands_in_early = options.parameters > 0
         if placement.address:  # it reads all frozen weights again
             description = describe_member(description, replica.weights, replica.script.objects)
         options.description = description.encode()
@@ -392,6 +406,8 @@ class Elastic:
                     self._hand_in_nothing(session)
                     self._advance()
                 else:
+                    if not session.has_dry_run:
+                        session.replica.speculation.watch(session.member, self._sampler.contents_of(self._batch))
                     yield self._batch.data
                     self._check_current(loop)
                 self._end_body(session)
@@ -502,6 +518,25 @@ class Elastic:
         if not session.loops.behind and session.loops.is_open() and status.passes > session.loops.next_pass:
             session.complete_loop()
 
+    def announce_backward(self, count: Tensor | float | None = None) -> None:
+        """States that the next backward pass is this micro-batch's last, and that `step` will get this count.
+
+        On a slow link, the gradient is then sent during that pass. Call it again before repeating the pass. It is
+        optional, since a regular loop is predicted, and a wrong statement costs only time.
+        """
+        self._announce_backward(count, 1)
+
+    def _announce_backward(self, count: Tensor | float | None, factor: float) -> None:
+        """With a count, the gradients that the pass leaves will be multiplied by `factor` before they are added."""
+        session = self._joined()
+        if self._started is None:
+            raise InputError("run.announce_backward() belongs in the loop over run.batches(), before run.step()")
+        counted = _checked_count(count)
+        if counted is None and not self._gives_counts:
+            counted = self._batch.samples
+        with self._signals:
+            session.replica.speculation.announce(counted, factor)
+
     def step(self, loss: Tensor | float | None = None, *, count: Tensor | float | None = None) -> bool:
         """Hands in the gradient of the micro-batch. Returns whether the optimizer has run since.
 
@@ -513,9 +548,7 @@ class Elastic:
         if self._started is None:
             raise InputError("run.step() must be called once for each micro-batch of run.batches()")
         value = None if loss is None else _number("loss", loss)
-        counted = None if count is None else _number("count", count)
-        if counted is not None and not 0 <= counted <= _COUNT_MAX:
-            raise InputError(f"count is {count}; expected a number from 0 to {_COUNT_MAX:g}")
+        counted = _checked_count(count)
         session.loops.forget_reports()
         self._is_batch_open = False
         with self._signals:

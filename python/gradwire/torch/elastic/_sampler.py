@@ -6,6 +6,8 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
 from torch.utils.data import default_collate
 
 from ...errors import InputError, MismatchError
@@ -15,6 +17,7 @@ from .._common._settings import integer
 from . import _stream
 from ._batch_sampler import Drawn, check_batch_sampler, needs_replay, signature_of, state_holder
 from ._costs import add_costs, add_equal_costs
+from ._counts import Contents
 from ._loops import Settings
 from ._member import SAMPLES_TEXT_MAX, Pass
 from ._pieces import SamplesInPieces
@@ -156,6 +159,7 @@ class Sampler:
         self._own_data = owner is not None
         self._source: _Indexed | _Streamed | None = None
         self._first_positions: list[int] = []
+        self._costs: NDArray[np.float32] | None = None  # by the indices of the data set
         self.mismatch_advice = ""  # from a caller whose user does not call batches() itself
         self.fetched: list[list[Any]] = []  # the indices of each of this member's micro-batches of the latest step
         self._lengths = _ByIdentity()  # of streams that have been counted
@@ -169,7 +173,7 @@ class Sampler:
         loops = self._session.loops
         if self._drawn and self._drawn[0] != loops.next_pass:
             self._drawn = None
-        samples = None
+        samples = self._costs = None
         if arguments.batch_sampler is not None:
             settings, old_hash = self._open_drawn(arguments, 2 if avoids_single_samples else 1)
         elif _stream.is_stream(arguments.dataset):
@@ -183,7 +187,7 @@ class Sampler:
         opened = Pass(own_data=self._own_data, number=loops.next_pass + 1, avoids_single_samples=avoids_single_samples,
                       **{key: settings[key] for key in _OF_PASS})
         if samples and arguments.costs is not None:
-            add_costs(opened, arguments.costs, samples)
+            self._costs = add_costs(opened, arguments.costs, samples)
         elif self._drawn and self._drawn[2].by_sample:
             add_equal_costs(opened)
         if opened.costs_count:
@@ -371,6 +375,11 @@ class Sampler:
         if isinstance(self._source, _Indexed):
             return self._source.fetch(self._positions(), self._announce)
         return self._source.fetch(self._positions())
+
+    def contents_of(self, batch: MicroBatch) -> Contents:
+        """Describes the micro-batch that `fetch` has just returned for a COMPUTE task."""
+        cost = None if self._costs is None else float(self._costs[self.fetched[-1]].sum(dtype=np.float64))
+        return Contents(batch.data, batch.samples or self._session.member.task.samples_count, cost)
 
     def close(self) -> None:
         if self._source:

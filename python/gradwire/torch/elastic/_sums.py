@@ -8,7 +8,7 @@ missing term is +0, and is added too, since that turns -0 into +0. The library d
 A sum is one flat tensor for each block of the layout. A term is scaled in a small scratch tensor, one piece at a time,
 and is never changed, unless nothing else can see it. Then it becomes the sum's block.
 """
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 import torch
 from torch import Tensor
@@ -17,6 +17,7 @@ from .._internals import copy_all, is_unshared
 from ._layout import Block, Layout, piece_floats
 
 Piece = tuple[int, Tensor]  # its first float in the vector, and its values
+_NO_SUM = torch.empty(0, device="cpu")
 
 
 def _scaled(term: Tensor, factor: float, out: Tensor) -> Tensor:
@@ -36,6 +37,23 @@ def _real(tensor: Tensor) -> Tensor:
 
 def _new(floats: int, device: torch.device) -> Tensor:
     return torch.empty(floats, dtype=torch.float32, device=device)
+
+
+def _scale_each(block: Block, terms: Sequence[Tensor | None], factor: float, flat: Tensor,
+                views: Sequence[Tensor]) -> Tensor:
+    """Fills `flat` through its views. Unlike scaling after flattening, that takes one pass over the values."""
+    if block.has_gaps:
+        flat.zero_()
+    for term, view in zip(terms, views, strict=True):
+        if term is None:
+            view.zero_()
+        else:
+            _scaled(_real(term).cpu(), factor, view)
+    return flat
+
+
+def _lies_in(vector: Tensor, block: Block, flat: Tensor) -> bool:
+    return flat.is_cpu and flat.data_ptr() == vector.data_ptr() + block.first * vector.itemsize
 
 
 class SumStack:
@@ -94,16 +112,22 @@ class SumStack:
             count = piece.numel()
             target.add_(_scaled(piece, factor, scratch if count == scratch.numel() else scratch[:count]))
 
-    def add(self, terms: list[Tensor | None], weight: float, share: float, adds: int, vector: Tensor | None) -> None:
+    def add(self, terms: list[Tensor | None], weight: float, share: float, adds: int, vector: Tensor | None, *,
+            delivered: Container[int]) -> None:
         """Pushes a dense term for each tensor of the layout, and then `adds` times replaces the top two by their sum.
 
         Parameters are multiplied by `weight`, and buffers by `share`. The list is emptied as they are used, to free
-        them early. If `vector` is given, a new sum keeps its blocks on the CPU there.
+        them early. If `vector` is given, a new sum keeps its blocks on the CPU there. The blocks that are `delivered`
+        are left out, since the library has their result already.
         """
         stack, pushed = self._stack, []
         buffers_count = len(self._blocks) - self._parameter_blocks_count - 1
         factors = [weight] * self._parameter_blocks_count + [share] * buffers_count + [1]
         for number, (block, factor) in enumerate(zip(self._blocks, factors, strict=True)):
+            if number in delivered:
+                del terms[:len(block.indices)]
+                pushed.append(_NO_SUM)
+                continue
             term = self._flatten(block, terms[:len(block.indices)])
             del terms[:len(block.indices)]
             if not adds:
@@ -117,21 +141,45 @@ class SumStack:
         else:
             stack.append(pushed)
 
+    def _add_earlier(self, piece: Tensor, number: int, offset: int, adds: int) -> Tensor:
+        for level in range(1, adds + 1):
+            piece.add_(self._stack[-level][number][offset:offset + piece.numel()])
+        return piece
+
     def preview(self, number: int, terms: Sequence[Tensor | None], weight: float, adds: int) -> Iterator[Piece]:
-        """What `add` would leave in that block of parameters, in new tensors. It changes nothing."""
+        """Yields what `add` would leave in that block of parameters, and changes nothing.
+
+        A piece on a device is a new tensor. One on the CPU is valid only until the next.
+        """
         block = self._blocks[number]
+        if not block.floats:
+            return
+        if block.device.type == "cpu" and len(terms) > 1:
+            scaled = _scale_each(block, terms, weight, *self._scratch_of(block))
+            yield block.first, self._add_earlier(scaled, number, 0, adds)
+            return
         offset = 0
         for piece in _pieces(block, self._flatten(block, terms)):
             count = piece.numel()
-            result = _scaled(piece, weight, _new(count, block.device))
-            for level in range(1, adds + 1):
-                result.add_(self._stack[-level][number][offset:offset + count])
-            yield block.first + offset, result
+            out = self._scratch_of(block)[0][:count] if piece.is_cpu else _new(count, block.device)
+            yield block.first + offset, self._add_earlier(_scaled(piece, weight, out), number, offset, adds)
             offset += count
 
-    def pieces_to_send(self) -> list[Piece]:
-        """Gives up the top sum, which is complete. Its blocks on the CPU are in the library's vector already."""
-        blocks, self._stack[-1] = self._stack[-1], []
-        return [(block.first + index * piece_floats(block.device), piece)
-                for block, flat in zip(self._blocks, blocks, strict=True) if not flat.is_cpu and block.floats
-                for index, piece in enumerate(_pieces(block, flat))]
+    def preview_into(self, vector: Tensor, number: int, terms: Sequence[Tensor | None], weight: float,
+                     adds: int) -> None:
+        """Writes the preview of a block on the CPU to the vector. A sum that lies there is first moved away."""
+        block = self._blocks[number]
+        if adds and _lies_in(vector, block, earlier := self._stack[-adds][number]):
+            self._stack[-adds][number] = earlier.clone()
+        flat = block.within(vector)
+        self._add_earlier(_scale_each(block, terms, weight, flat, block.views(flat)), number, 0, adds)
+
+    def pieces_to_send(self, vector: Tensor, delivered: Container[int]) -> list[Piece]:
+        """Gives up the top sum, which is complete. Returns the pieces of it that the vector lacks."""
+        sums, self._stack[-1] = self._stack[-1], []
+        pieces: list[Piece] = []
+        for number, (block, flat) in enumerate(zip(self._blocks, sums, strict=True)):
+            if block.floats and number not in delivered and not _lies_in(vector, block, flat):
+                pieces += [(block.first + index * piece_floats(block.device), piece)
+                           for index, piece in enumerate(_pieces(block, flat))]
+        return pieces

@@ -53,10 +53,20 @@ class Weights:
         self._frozen_at_start = fingerprints(self.frozen)
         self.moved: list[Tensor] = []  # as `find_moved` last found them
 
+    def _forward_order(self) -> list[int]:
+        """Returns the parameters' indices in the order in which a forward pass probably uses them.
+
+        The vector is sent from its end during the backward pass, so one late gradient there would hold back all others.
+        The optimizer's order does not serve, since a group such as the biases spans all layers.
+        """
+        places = {key: place for place, key in enumerate(self._names)}
+        places |= {id(table): -1 for table in self._tables}
+        return sorted(range(len(self.parameters)), key=lambda index: places[id(self.parameters[index])])
+
     def lay_out(self, extras_count: int) -> None:
         buffers = [(group.count, group.device) for group in self.buffers]
-        self.layout = Layout(self.parameters, buffers, extras_count, self._tables)
-        self.buckets = WeightBuckets(self.layout, self.parameters, self.buffers)
+        self.layout = Layout(self.parameters, buffers, extras_count, self._tables, self._forward_order())
+        self.buckets = WeightBuckets(self.layout, self.layout.parameters, self.buffers)
 
     def leave_uncompared(self, tensors: Sequence[Tensor]) -> None:
         left_out = set(map(id, tensors))
