@@ -40,6 +40,19 @@ bool roles_is_any_working(struct group_table *table)
     return false;
 }
 
+/* A follower does not know of the totals that are still on their way, for which the group would
+ * have to wait.  Reports differ in age, so a fraction of a second is allowed. */
+static bool has_long_backlog(const struct roles_config *config, const struct group_member *who)
+{
+    const double allowed_s = 0.5, rate_bps = (double)who->report.times.rate_bps;
+    const double missing =
+        (double)config->leader->report.history.position - (double)who->report.history.position;
+    const double total_len = estimate_gradient_len(&who->model, config->running->gradient_codec);
+
+    return !config->running->is_local && rate_bps > 0 &&
+           (missing - 1) * total_len > allowed_s * rate_bps;
+}
+
 static bool is_ready(const struct roles_config *config, const struct group_member *who)
 {
     const struct history own = who->report.history, run = config->leader->report.history;
@@ -53,7 +66,8 @@ static bool is_ready(const struct roles_config *config, const struct group_membe
         return own.position + 1 >= run.position;
     if (!is_held_up && own.position + 1 >= run.position)
         return true;
-    return who->role == ROLE_FOLLOWER && who->transfer != 0 && who->report.is_caught_up;
+    return who->role == ROLE_FOLLOWER && who->transfer != 0 && who->report.is_caught_up &&
+           !(is_held_up && has_long_backlog(config, who));
 }
 
 /* The running shares count only while all their members are present. */

@@ -181,9 +181,9 @@ static void compute(struct script *script, struct gradwire_task *task)
         const size_t mark = first_mark(script, script->phase - 1) + task->samples[i];
 
         gradient[mark] += share;
-        if (parameters_of(script) > 0)
+        if (script->plan->checks_totals)
             add_dense_gradient(script, mark, share, gradient);
-        for (uint64_t j = 0; parameters_of(script) == 0 && j < MOVED_PER_SAMPLE; j++) {
+        for (uint64_t j = 0; !script->plan->checks_totals && j < MOVED_PER_SAMPLE; j++) {
             const uint64_t random = hash_mix(hash_mix(task->seed, task->samples[i]), j);
             const size_t at = SCRIPT_MARKS_MAX + random % (j % 2 ? others : MOVED_PER_SAMPLE);
 

@@ -9,13 +9,18 @@
  * that was never used shows.  The other weights depend on everything, with momentum.  Between
  * passes the script changes one of them.
  *
- * If the model states its parameters, the gradient is dense and does not depend on the shares, and
+ * If the plan checks totals, the gradient is dense and does not depend on the shares, and
  * its last float counts the samples.  A step can then check its total against a sum of its own.
  */
 
 #include <lib/src/elastic/trainer.h>
 
-enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = 20000 };
+/* A simulator whose links must have realistic rates is built with a larger model. */
+#ifndef SCRIPT_SCALE
+#define SCRIPT_SCALE 1
+#endif
+
+enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = SCRIPT_SCALE * 20000 };
 enum { SCRIPT_SUMS_MAX = 10, SCRIPT_COLUMNS = 50 };
 enum { SCRIPT_EDITED = SCRIPT_MARKS_MAX - 1 /* the weight that it sets, and the value */ };
 
