@@ -15,12 +15,32 @@ bool estimate_is_measured(const struct group_member *who)
     return sample_ns > 0 && sample_ns != who->stale_sample_ns;
 }
 
+/* A follower measures its rate on its donor's link.  If the group must compress its gradients, that
+ * link is busy, so a rate of a third of the donor's is no sign of a slower link. */
+static uint64_t rate_of(const struct shares_problem *problem, const struct group_member *who)
+{
+    const struct shares *running = &problem->running;
+    const uint64_t own_bps = who->report.times.rate_bps;
+
+    if (who->role != ROLE_FOLLOWER || running->size < 2 || running->gradient_codec == CODEC_F32)
+        return own_bps;
+    for (uint32_t rank = 0; rank < running->size; rank++) {
+        const struct group_member *donor = running->ranks[rank].who;
+        const uint64_t donor_bps = donor->report.times.rate_bps;
+
+        if (donor->member->id == who->donor_id && own_bps < donor_bps && 3 * own_bps > donor_bps)
+            return donor_bps;
+    }
+    return own_bps;
+}
+
 struct elastic_times estimate_times(const struct shares_problem *problem,
                                     const struct group_member *who)
 {
     struct elastic_times times = who->report.times;
     uint64_t measured = 0, sample_ns = 0, leaf_ns = 0, apply_ns = 0, slowest_bps = 0;
 
+    times.rate_bps = rate_of(problem, who);
     if (estimate_is_measured(who) && times.rate_bps > 0)
         return times;
     for (uint32_t i = 0; i < problem->count; i++) {

@@ -49,7 +49,6 @@ static void set_links(uint32_t gradient_ms)
         const struct rdt_link_config link = {.delay_ns = millisecond,
                                              .rate_bps = 1000 * gradient_bits / gradient_ms,
                                              .loss = 0.001,
-                                             .queue_bytes = 64 << 10,
                                              .seed = world.seed * MACHINES + i};
 
         rdt_link_set(world.machines[i].link, &link);
