@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "tests/cluster/random.h"
+#include <coordinator/elastic/identity.h>
 #include <coordinator/elastic/roles.h>
 
 #define MS UINT64_C(1000000)
@@ -334,6 +335,107 @@ START_TEST(length__a_short_run_takes_int4_before_its_members_wait)
 }
 END_TEST
 
+/* ---------- compressed gradients ---------- */
+
+static void plan_compressible_adapter(struct adapter_run run)
+{
+    plan_adapter(run);
+    running = (struct shares){.size = 0};
+    for (struct group_member *at = table.all; at->member; at++) {
+        at->role = ROLE_ACTIVE;
+        at->model.parameters = at->model.count;
+        at->model.hands_in_early = true;
+        at->report.totals.has_costs = true;
+        at->report.totals.micro_batch = 8;
+    }
+    install();
+    install();
+}
+
+START_TEST(gradients__are_compressed_unless_rounds_gain_much_in_a_long_run)
+{
+    static const struct {
+        struct adapter_run run;
+        bool is_local;
+        uint32_t size;
+        enum codec_kind codec;
+    } cases[] = {
+        {{2, 30, 2700, 1000}, false, 2, CODEC_F32}, {{2, 30, 2700, 40}, false, 2, CODEC_ROT8},
+        {{2, 30, 2700, 10}, false, 2, CODEC_ROT4},  {{2, 9000, 2700, 10}, false, 2, CODEC_ROT4},
+        {{2, 300, 2700, 3}, false, 1, CODEC_F32},   {{2, 9000, 2700, 3}, true, 2, CODEC_F32}};
+
+    plan_compressible_adapter(cases[_i].run);
+    ck_assert_int_eq(running.is_local, cases[_i].is_local);
+    ck_assert_uint_eq(running.size, cases[_i].size);
+    ck_assert_int_eq(running.gradient_codec, cases[_i].codec);
+    ck_assert(!review());
+}
+END_TEST
+
+START_TEST(gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 50});
+    if (_i == 0)
+        table.all[0].model.mode = ELASTIC_SYNC;
+    else
+        table.all[0].model.codec = CODEC_F32;
+    install();
+    ck_assert_uint_eq(running.size, 2);
+    ck_assert_int_eq(running.gradient_codec, CODEC_F32);
+    ck_assert(running.overlaps);
+}
+END_TEST
+
+static void make_second_follow(void)
+{
+    table.all[0].report.is_home = table.all[0].is_first = true;
+    table.all[1].role = ROLE_FOLLOWER;
+    table.all[1].transfer = 1;
+    install();
+    table.all[1].report.is_caught_up = true;
+}
+
+START_TEST(follower__gets_no_share_while_totals_are_on_their_way)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 10});
+    make_second_follow();
+    table.all[1].report.history.position -= 4;
+    install();
+    ck_assert_int_eq(table.all[1].role, ROLE_FOLLOWER);
+    table.all[1].report.history.position += 3;
+    install();
+    ck_assert_int_eq(table.all[1].role, ROLE_ACTIVE);
+}
+END_TEST
+
+START_TEST(follower__replaces_the_home_member_only_if_it_is_clearly_faster)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 1});
+    make_second_follow();
+    table.all[1].report.times.sample_ns =
+        table.all[0].report.times.sample_ns / 4 * (_i == 0 ? 3 : 2);
+    install();
+    ck_assert_uint_eq(running.size, 1);
+    ck_assert_ptr_eq(running.ranks[0].who, &table.all[_i]);
+}
+END_TEST
+
+START_TEST(identity__refuses_a_member_that_would_cut_its_gradient_differently)
+{
+    const struct run_identity identity = {.run = 1};
+    char why[BODY_TEXT_MAX];
+
+    reset(2, 16);
+    table.all[0].role = ROLE_NEW;
+    ck_assert(identity_admits(&identity, &table, &table.all[0], why));
+    table.all[0].model.parameters = _i == 0 ? 5 : 0;
+    table.all[0].model.hands_in_early = _i == 1;
+    ck_assert(identity_admits(&identity, &table, &table.all[1], why));
+    ck_assert(!identity_admits(&identity, &table, &table.all[0], why));
+    ck_assert_ptr_nonnull(strstr(why, _i == 0 ? "has 5 parameters" : "hands_in_early is 1"));
+}
+END_TEST
+
 /* ---------- shares ---------- */
 
 START_TEST(shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small)
@@ -496,6 +598,15 @@ int main(void)
     tcase_add_loop_test(tcase, length__decides_whether_auto_leaves_sync, 0, 11);
     tcase_add_loop_test(tcase, length__only_mode_local_takes_fewer_steps, 0, 2);
     tcase_add_loop_test(tcase, length__a_short_run_takes_int4_before_its_members_wait, 0, 2);
+    tcase_add_loop_test(tcase, gradients__are_compressed_unless_rounds_gain_much_in_a_long_run, 0,
+                        6);
+    tcase_add_loop_test(tcase, gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas, 0,
+                        2);
+    tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);
+    tcase_add_loop_test(tcase, follower__replaces_the_home_member_only_if_it_is_clearly_faster, 0,
+                        2);
+    tcase_add_loop_test(tcase, identity__refuses_a_member_that_would_cut_its_gradient_differently,
+                        0, 2);
     tcase_add_test(tcase, shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small);
     tcase_add_loop_test(tcase, shares__grow_with_the_root_of_the_fixed_cost_and_then_stay, 0, 2);
     tcase_add_loop_test(tcase, shares__do_not_grow_for_a_small_gain_or_with_own_data, 0, 2);

@@ -463,6 +463,25 @@ START_TEST(offer__is_damped_as_the_others_run_out_of_samples)
 }
 END_TEST
 
+START_TEST(buckets__fine_ones_keep_blocks_within_tensors_and_the_counts_exact)
+{
+    static const struct gradwire_tensor listed[] = {{.first = 0, .rows = 2, .columns = 128},
+                                                    {.first = 256, .rows = 3, .columns = 7},
+                                                    {.first = 277, .rows = 1, .columns = 128},
+                                                    {.first = 405, .rows = 1, .columns = 3}};
+    const size_t firsts_in_turn[] = {277, 0, 405};
+    struct buckets fine;
+
+    ck_assert(buckets_open(&buckets, 408, listed, 4, BUCKET_FLOATS));
+    ck_assert(buckets_open_fine(&fine, &buckets, 406, true)); /* within the last tensor */
+    ck_assert_uint_eq(fine.count, 3);
+    for (size_t turn = 0; turn < 3; turn++)
+        ck_assert_uint_eq(fine.list[buckets_in_turn(&fine, turn)].first, firsts_in_turn[turn]);
+    ck_assert_uint_eq(buckets_len(&fine, CODEC_ROT4), 148 + 68 + 3 * sizeof(float));
+    buckets_close(&fine);
+}
+END_TEST
+
 START_TEST(exchange__keeps_a_short_round_from_magnifying_the_last_error)
 {
     static const struct elastic_view view = {.size = 1, .is_local = true};
@@ -556,6 +575,7 @@ int main(void)
     tcase_add_test(tcase, merge_rule__blends_most_in_short_rounds_of_many);
     tcase_add_test(tcase, merge_rule__damps_only_matrices);
     tcase_add_loop_test(tcase, offer__is_damped_as_the_others_run_out_of_samples, 0, 4);
+    tcase_add_test(tcase, buckets__fine_ones_keep_blocks_within_tensors_and_the_counts_exact);
     tcase_add_test(tcase, exchange__keeps_a_short_round_from_magnifying_the_last_error);
     tcase_add_loop_test(tcase, rounds__send_later_what_the_codec_rounded_off, 0, 2);
     tcase_add_loop_test(tcase, rounds__add_up_updates_below_the_precision_of_the_weights, 0, 2);
