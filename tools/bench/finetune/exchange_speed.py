@@ -106,10 +106,19 @@ def window(side: str) -> tuple[int, int]:
     name, _, setting = side.partition(":")
     if name in ("streaming", "diloco"):
         return 0, int(setting)
-    return {"sync": (3, 4), "local": (4, 24), "fp16": (1, 4), "bf16": (1, 4)}.get(name, (2, 10))
+    return {"sync": (3, 4), "local": (4, 24), "fp16": (1, 4), "bf16": (1, 4)}.get(name, (2, 8))
 
 
-def measure(case: Case, side: str, args: argparse.Namespace) -> records.Record:
+def bucket_counts(side: str, given: list[int] | None) -> list[int]:
+    """More buckets overlap better, but each costs round trips, especially with PowerSGD."""
+    if side.startswith("powersgd"):
+        return given or [1, 4]
+    if side in ("fp16", "bf16"):
+        return given or [4]
+    return [0]
+
+
+def measure(case: Case, side: str, buckets: int, args: argparse.Namespace) -> records.Record:
     draw = random.Random(0)
     lengths = [1 + int(draw.weibullvariate(_WEIBULL_TOKENS, _WEIBULL_SHAPE)) for _ in range(case.records)]
     speeds = case.speeds[:1] if side == "alone" else case.speeds
@@ -130,7 +139,7 @@ def measure(case: Case, side: str, args: argparse.Namespace) -> records.Record:
         torch.manual_seed(rank)
         card = Card(lengths, speeds[rank], args.scale, add_tokens)
         job = exchange_sides.Job(card, torch.optim.AdamW(card.parameters(), fused=True), None, lengths, lengths,
-                                 default_batch(case.records), speeds, args.buckets, is_timed=True)
+                                 default_batch(case.records), speeds, buckets, is_timed=True)
         exchanges: collections.Counter[str] = collections.Counter()
         start = None
         for upcoming in exchange_sides.train(job, side, rank):
@@ -147,7 +156,7 @@ def measure(case: Case, side: str, args: argparse.Namespace) -> records.Record:
 
     timeout_s = _TIMEOUT_FACTOR * sum(lengths) * alone_token_s
     group = exchange_group.Group(len(speeds), case.link, timeout_s, () if side in ELASTIC else None)
-    return exchange_group.run(group, member, args.keep)
+    return exchange_group.run(group, member, args.keep) | ({"buckets": buckets} if buckets else {})
 
 
 def main() -> int:
@@ -158,7 +167,8 @@ def main() -> int:
                         help=f"default: {' '.join(SIDES)}")
     parser.add_argument("--whole", action="store_true", help="time the whole job on every side")
     parser.add_argument("--scale", type=int, choices=(1, 2, 4, 8, 16, 32, 64), default=8, help="default: 8")
-    parser.add_argument("--buckets", type=int, default=4, help="of DDP (default: 4)")
+    parser.add_argument("--buckets", type=int, nargs="+",
+                        help="of DDP; the fastest number counts (default: 4, and for PowerSGD also 1)")
     parser.add_argument("--keep", action="store_true", help="keep the logs, and print their directories")
     args = parser.parse_args()
     torch.set_num_threads(1)
@@ -168,7 +178,8 @@ def main() -> int:
         row = {"Case": name, "Limit": f"{sum(case.speeds) / case.speeds[0]:g}"}
         for side in args.sides:
             try:
-                result = measure(case, side, args)
+                results = [measure(case, side, buckets, args) for buckets in bucket_counts(side, args.buckets)]
+                result = max(results, key=lambda one: one["speed_up"])
                 row[side] = f"{result['speed_up']:.2f}"
             except RunFailed as error:
                 result, row[side] = {"error": error}, "failed"
