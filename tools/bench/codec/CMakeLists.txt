@@ -1,0 +1,5 @@
+# SPDX-License-Identifier: MIT
+add_executable(codec-bench codec_bench.c)
+target_compile_definitions(codec-bench PRIVATE _GNU_SOURCE)
+target_include_directories(codec-bench PRIVATE ${PROJECT_SOURCE_DIR})
+target_link_libraries(codec-bench PRIVATE collective gradwire_options)
