@@ -5,6 +5,7 @@
 add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
+  elastic/remedy.c elastic/tally.c elastic/tally_text.c
   elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c
   elastic/elastic.c elastic/ending.c elastic/estimate.c elastic/furthest.c elastic/growth.c elastic/identity.c
   elastic/local_shares.c elastic/lost_work.c elastic/roles.c elastic/round_plan.c
@@ -34,7 +35,7 @@ target_link_libraries(coordinator_listen PUBLIC cluster nn
 
 add_library(coordinator_store STATIC store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
   store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
-  store/group_files.c store/summary.c)
+  store/group_files.c store/group_work.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC cluster nn PRIVATE gradwire_options m)
 

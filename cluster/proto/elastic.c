@@ -199,6 +199,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_u64(c, &report->work.samples);
     wire_u64(c, &report->work.exchanges);
     wire_u64(c, &report->work.compute_ns);
+    wire_u64(c, &report->work.held_ns);
     wire_lines(c, report->repeated, sizeof report->repeated);
     for (const char *at = report->repeated; !c->failed && *at; at++)
         wire_check(c, elastic_is_quotable(*at));

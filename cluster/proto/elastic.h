@@ -142,6 +142,7 @@ struct elastic_work {
     uint64_t samples;
     uint64_t exchanges;  /* steps or rounds to which it has added samples */
     uint64_t compute_ns; /* of their micro-batches */
+    uint64_t held_ns;    /* for which its caller has waited for the group, or moved a state */
 };
 
 /* What a member is doing at this moment. */

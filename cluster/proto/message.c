@@ -122,6 +122,7 @@ static const struct {
     [MSG_GROUP_END] = {"GROUP_END", CHANNEL_CONTROL},
     [MSG_SPLIT_REPORT] = {"SPLIT_REPORT", CHANNEL_CONTROL},
     [MSG_SPLIT_VIEW] = {"SPLIT_VIEW", CHANNEL_CONTROL},
+    [MSG_GROUP_NOTE] = {"GROUP_NOTE", CHANNEL_CONTROL},
 };
 
 bool message_is_known(unsigned kind)

@@ -88,6 +88,7 @@ enum message_kind {
     MSG_GROUP_END = 155,      /* coordinator: the run is over (aux: enum elastic_end) */
     MSG_SPLIT_REPORT = 156,   /* rank of a split model: its stage */
     MSG_SPLIT_VIEW = 157,     /* coordinator: the ranks */
+    MSG_GROUP_NOTE = 158,     /* coordinator: a line for the member's log */
 
     MSG_KIND_END
 };

@@ -47,6 +47,7 @@ const struct event_type event_types[EVENT_KINDS] = {
     [EVENT_REPLAYED] = {.name = "replayed", .printed = PRINTED_ALWAYS},
     [EVENT_STOPPING] = {.name = "stopping"},
     [EVENT_STOPPED_EARLY] = {.name = "stopped-early"},
+    [EVENT_SUMMARY] = {.name = "summary", .printed = PRINTED_ALWAYS},
     [EVENT_BEGIN] = {.name = "begin"},
     [EVENT_MEASURED] = {.name = "measured"},
     [EVENT_WRONG] = {.name = "wrong"},

@@ -53,6 +53,7 @@ enum event_kind {
     EVENT_REPLAYED,
     EVENT_STOPPING,
     EVENT_STOPPED_EARLY,
+    EVENT_SUMMARY, /* "summary sentence" */
     /* Matrix multiplication */
     EVENT_BEGIN,
     EVENT_MEASURED,

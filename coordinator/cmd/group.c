@@ -9,6 +9,7 @@
 #include <coordinator/launch/launcher.h>
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/store/group_files.h>
+#include <coordinator/store/group_work.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/store/text_file.h>
 
@@ -24,8 +25,8 @@ static const uint64_t second_ns = 1000000000;
 
 static struct {
     bool use_all_nodes, show_launcher;
-    const char *run, *default_run;
-    uint32_t dead_ms, grace_s, port_fd;
+    const char *run, *default_run, *finetune;
+    uint32_t dead_ms, grace_s, port_fd, finetune_rank, prefix_percent;
 } given;
 
 static const struct option options[] = {
@@ -36,6 +37,9 @@ static const struct option options[] = {
     {"--port-fd", .number = &given.port_fd, .min = 3, .max = INT32_MAX},
     {"--run", .text = &given.run},
     {"--default-run", .text = &given.default_run},
+    {"--finetune", .text = &given.finetune},
+    {"--finetune-rank", .number = &given.finetune_rank, .max = INT32_MAX},
+    {"--finetune-prefix", .number = &given.prefix_percent, .max = INT32_MAX},
     {.name = NULL}};
 
 struct group_run {
@@ -48,14 +52,17 @@ struct group_run {
     bool is_restart;              /* the members were at work before this process */
     struct elastic_memory stored; /* in the directory */
     uint64_t store_ns;            /* the furthest history is not written again before then */
-    bool has_failed_to_store;
+    bool has_failed_to_store, has_stored_work;
 };
 
 static void log_event(struct group_run *run, const struct event *event)
 {
+    /* That command prints the summary later, with its result. */
+    const bool is_left_to_finetune = event->kind == EVENT_SUMMARY && given.finetune;
+
     rundir_event(&run->dir, event->text);
     monitor_event(run->monitor, event);
-    if (event_types[event->kind].printed != PRINTED_NEVER)
+    if (event_types[event->kind].printed != PRINTED_NEVER && !is_left_to_finetune)
         progress_event(&run->progress, event_types[event->kind].name, event->text);
 }
 
@@ -100,6 +107,19 @@ static void store_furthest(struct group_run *run, uint64_t now_ns)
     check_stored(run, group_files_write_step(dirfd(run->dir.handle), &run->stored));
 }
 
+static void store_work(struct group_run *run)
+{
+    const bool is_new = run->job.is_summarized && !run->has_stored_work;
+    struct event event;
+
+    run->has_stored_work = run->job.is_summarized;
+    if (!is_new || group_work_write(dirfd(run->dir.handle), &run->job.tally))
+        return;
+    event_format(&event, EVENT_WARNING_TEXT, "cannot write %s/" GROUP_WORK_NAME ": %s",
+                 run->dir.path, strerror(errno));
+    log_event(run, &event);
+}
+
 static void on_event(void *context, const struct event *event)
 {
     struct group_run *run = context;
@@ -120,6 +140,11 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
     monitor_record(run->monitor, record);
 }
 
+static uint32_t gradient_bits(const struct shares *running)
+{
+    return running->size > 1 && !running->is_local ? codec_bits(running->gradient_codec) : 0;
+}
+
 static void update_status(struct group_run *run)
 {
     struct status_model *model = status_board_lock(monitor_board(run->monitor));
@@ -130,6 +155,7 @@ static void update_status(struct group_run *run)
 
     if (!keeps_logged_mode)
         text_format(model->strategy, sizeof model->strategy, "%s", mode);
+    model->gradient_bits = gradient_bits(&run->job.running);
     /* No record tells of the steps before a restart or a checkpoint, or of going back. */
     if (model->step != run->job.life.step)
         status_model_rewind(model, run->job.life.step);
@@ -144,6 +170,7 @@ static void on_turn(void *context, uint64_t now_ns)
 
     store_identity(run);
     store_furthest(run, now_ns);
+    store_work(run);
     update_status(run);
 }
 
@@ -197,6 +224,7 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
         log_event(run, &event);
     }
     unlinkat(dirfd(dir->handle), "status.json", 0);
+    unlinkat(dirfd(dir->handle), GROUP_WORK_NAME, 0);
     run->monitor = monitor_open(dir->path);
     if (!run->monitor) {
         text_format(why, COMMAND_WHY_MAX, "cannot monitor the run: %s", strerror(errno));
@@ -260,6 +288,14 @@ static uint64_t parse_run(const char *text)
     return is_number ? strtoull(text, NULL, 16) : 0;
 }
 
+static struct finetune given_finetune(void)
+{
+    return (struct finetune){.is_used = given.finetune != NULL,
+                             .has_steps = given.finetune && strcmp(given.finetune, "steps") == 0,
+                             .rank = given.finetune_rank,
+                             .prefix_samples = given.prefix_percent / 100.0};
+}
+
 static int coordinate(struct group_run *run, const struct args *args, char why[COMMAND_WHY_MAX])
 {
     const struct config_cluster cluster = {
@@ -284,7 +320,8 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
         .run = parse_run(given.run),
         .default_run = parse_run(given.default_run),
         .is_new_run = is_new_run(),
-        .memory = run->stored};
+        .memory = run->stored,
+        .finetune = given_finetune()};
     char text[ACTION_TEXT_MAX];
 
     elastic_init(&run->job, &lifecycle, &config);
@@ -345,6 +382,8 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
     if (given.default_run && (given.run || parse_run(given.default_run) == 0))
         return command_misused("--default-run", " takes 16 hexadecimal digits, and excludes --run",
                                why);
+    if (given.finetune && !given_finetune().has_steps && strcmp(given.finetune, "epochs") != 0)
+        return command_misused("--finetune", " takes 'epochs' or 'steps'", why);
     struct group_run *run = calloc(1, sizeof *run);
 
     if (!run) {
@@ -393,6 +432,10 @@ const struct command group_command = {
             "  --use-all-nodes      admit every member at once, even if it slows the run\n"
             "  --port-fd N          share the port of --listen through this inherited\n"
             "                       socket, as under the host of a ticket\n"
+            "  --finetune UNIT      word advice for gradwire finetune, whose length is\n"
+            "                       given in 'epochs' or 'steps'\n"
+            "  --finetune-rank N    its LoRA rank, if advice may lower that\n"
+            "  --finetune-prefix N  its shared prefix, in percent of the rest of a sample\n"
             "  --show-launcher      print the rank, size and rank 0's address under srun,\n"
             "                       mpirun or torchrun as JSON (otherwise null), and exit\n",
     .runs_job = true,

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/elastic/backoff.h>
+#include <coordinator/elastic/tally_text.h>
 #include <coordinator/elastic/views.h>
 #include <nn/nn.h>
 
@@ -29,6 +30,75 @@ static struct stages_config stages_config(struct elastic *job)
                                   .step_ns = job->step_ns};
 }
 
+/* ---------- the summary ---------- */
+
+static bool close_tally(struct elastic *job)
+{
+    const struct elastic_totals totals = roles_totals(&job->table);
+
+    return tally_close(&job->tally, &totals, job->table.finetune.prefix_samples,
+                       members_of(job)->now);
+}
+
+static void send_note(struct elastic *job, const struct group_member *who, const char *text)
+{
+    struct members *members = members_of(job);
+    const struct message head = {.kind = MSG_GROUP_NOTE};
+    uint8_t body[BODY_REFUSE_MAX];
+
+    actions_copy_body(members->out, member_send(members, who->member, head), body,
+                      body_refuse_encode(text, body));
+}
+
+static void send_part(struct elastic *job, const struct group_member *who)
+{
+    const struct tally_entry *entry = tally_find(&job->tally, who);
+    char part[BODY_TEXT_MAX], text[BODY_TEXT_MAX];
+
+    if (!entry)
+        return;
+    tally_text_part(&job->tally, entry, part);
+    text_format(text, sizeof text, "this member %s", part);
+    send_note(job, who, text);
+}
+
+/* The home member is sent nothing, since its user has the coordinator's log. */
+static void summarize(struct elastic *job)
+{
+    const struct tally *tally = &job->tally;
+    struct actions *out = members_of(job)->out;
+    char text[BODY_TEXT_MAX];
+
+    job->is_summarized = close_tally(job);
+    if (!job->is_summarized)
+        return;
+    for (const struct tally_entry *at = tally->entries; at < tally->entries + tally->count; at++) {
+        tally_text_part(tally, at, text);
+        actions_event(out, EVENT_SUMMARY, "%s %s", at->name, text);
+        if (at->standby[0])
+            actions_event(out, EVENT_SUMMARY, "%s stood by: %s", at->name, at->standby);
+    }
+    tally_text_saving(tally, text);
+    actions_event(out, EVENT_SUMMARY, "%s", text);
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));) {
+        if (at->report.is_home || at->report.is_leaving)
+            continue;
+        send_part(job, at);
+        send_note(job, at, text);
+    }
+}
+
+static void count_work(struct elastic *job, struct group_member *who, bool was_leaving)
+{
+    if (ending_has_begun(&job->ending))
+        return;
+    if (who->role == ROLE_ACTIVE)
+        who->standby_reason[0] = '\0';
+    tally_on_report(&job->tally, who, &job->running, job->life.step);
+    if (who->report.is_leaving && !was_leaving && !who->report.is_home && close_tally(job))
+        send_part(job, who);
+}
+
 /* ---------- members ---------- */
 
 static void welcome(void *state, struct member *member, struct action *action)
@@ -42,6 +112,7 @@ static void welcome(void *state, struct member *member, struct action *action)
 /* Whoever depends on it needs a new view. */
 static void forget(struct elastic *job, struct group_member *who)
 {
+    tally_on_departure(&job->tally, who, TALLY_LOST, job->life.step);
     lost_work_on_loss(&job->lost_work, who, job->view, members_of(job)->out);
     if (who->role >= ROLE_FOLLOWER || who->is_first || who->transfer != 0)
         views_want(job, who->role <= ROLE_FOLLOWER ? CHANGE_PLANNED : CHANGE_NOW);
@@ -80,10 +151,12 @@ static void member_down(void *state, struct member *member, enum member_end end,
     struct elastic *job = state;
     struct group_member *who = table_find(&job->table, member);
 
-    (void)end;
     text_append(details, ACTION_TEXT_MAX, " step=%" PRIu64, job->life.step);
-    if (who)
-        forget(job, who);
+    if (!who)
+        return;
+    if (end == MEMBER_LEFT)
+        tally_on_departure(&job->tally, who, TALLY_LEFT, job->life.step);
+    forget(job, who);
 }
 
 /* It keeps its connection, and comes back as a new member with the history that it has. */
@@ -168,6 +241,8 @@ static void forget_unused_run(struct elastic *job)
             return;
     job->identity = (struct run_identity){.group = job->identity.group};
     job->furthest = (struct furthest){.steps = 0};
+    job->tally.count = 0;
+    job->tally.begun_ns = 0;
 }
 
 /* ---------- messages ---------- */
@@ -252,6 +327,7 @@ static void on_report(struct elastic *job, struct group_member *who,
         return;
     if (job->identity.run != 0)
         note_history(job, who, &before);
+    count_work(job, who, before.is_leaving);
     views_judge_report(job, who, &before);
     if (who->role != ROLE_ACTIVE || report->installed != job->view)
         return;
@@ -325,6 +401,10 @@ static void advance_views(struct elastic *job)
         return;
     if (job->identity.run == 0)
         choose_run(job);
+    const struct group_member *leader = table_leader(&job->table);
+
+    if (job->tally.begun_ns == 0 && leader)
+        tally_begin(&job->tally, &leader->report, members_of(job)->now);
     views_install(job);
 }
 
@@ -372,10 +452,13 @@ static void advance(void *state)
     if (ending_has_begun(&job->ending)) {
         const struct elastic_totals totals = roles_totals(&job->table);
 
-        if (!was_ending)
+        if (!was_ending) {
             record_steps(job, &totals);
+            summarize(job);
+        }
         return;
     }
+    job->is_summarized = false;
     if (was_ending) /* the members that were asked to save have left their view */
         views_want(job, CHANGE_ALL);
     (job->is_split ? advance_stages : advance_views)(job);
@@ -441,6 +524,7 @@ void elastic_init(struct elastic *job, const struct lifecycle_config *lifecycle,
                                          .interrupt = interrupt};
 
     job->use_all = config->use_all;
+    job->table.finetune = config->finetune;
     job->is_restart = config->is_restart;
     job->identity = config->memory.identity;
     if (job->identity.group == 0)

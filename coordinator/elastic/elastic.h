@@ -18,6 +18,7 @@
 #include <coordinator/elastic/roles.h>
 #include <coordinator/elastic/slowdown.h>
 #include <coordinator/elastic/stages.h>
+#include <coordinator/elastic/tally.h>
 
 /* What a restarted coordinator cannot learn from the members that are still there. */
 struct elastic_memory {
@@ -34,6 +35,7 @@ struct elastic_config {
     uint64_t default_run;         /* the number of a run that resumes none; 0: that of the group */
     bool is_new_run;              /* they may resume none */
     struct elastic_memory memory; /* zeroed: none */
+    struct finetune finetune;
 };
 
 struct elastic {
@@ -52,7 +54,9 @@ struct elastic {
     struct lost_work lost_work;
     struct deadlines deadlines;
     struct slowdown slowdown;
-    bool is_split; /* by the latest members that were present */
+    struct tally tally;
+    bool is_summarized; /* the tally is closed, and has something to say */
+    bool is_split;      /* by the latest members that were present */
     struct stages stages;
 
     /* Of the latest view.  Its ranks are the members with ROLE_ACTIVE, unless one has left since;

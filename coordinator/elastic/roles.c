@@ -416,13 +416,8 @@ void roles_explain(const struct roles_config *config, const struct roles *roles,
     else if ((who->report.is_stalled && !who->is_behind) ||
              (who->backoff.miss != MISS_NONE && who->backoff.miss != MISS_GAIN))
         explain_miss(config, who, why);
-    else if (who->is_behind) {
-        text_format(why, BODY_TEXT_MAX,
-                    "it cannot receive the updates as fast as the group makes them; raise batch, "
-                    "use mode local or a faster link");
-    } else {
-        standby_explain(&problem, &roles->shares, who, plan, why);
-    }
+    else
+        standby_explain(config->table, &problem, &roles->shares, who, why);
     if (who == roles->main.who && roles->main.is_awaited)
         text_append(why, BODY_TEXT_MAX,
                     "; it stays the main member, so the others wait for it before their loop ends");

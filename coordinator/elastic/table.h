@@ -6,6 +6,7 @@
  * it from them again. */
 
 #include <cluster/proto/split.h>
+#include <coordinator/elastic/finetune.h>
 #include <coordinator/membership/members.h>
 
 enum role {
@@ -64,6 +65,7 @@ struct group_member {
     bool needs_state;         /* on standby: it is to follow once, to be tried or as a spare copy */
     uint64_t stale_sample_ns; /* a measurement that no longer counts */
 
+    char standby_reason[BODY_TEXT_MAX]; /* why the plan cannot use it; "" if it is only late */
     struct backoff backoff;
     struct stalls stalls;
     double uplink_delay_ns; /* the longest of its recent reports */
@@ -88,6 +90,7 @@ struct group_member {
 struct group_table {
     struct group_member all[SPLIT_RANKS_MAX];
     uint32_t extra; /* of those entries have ever been used */
+    struct finetune finetune;
 };
 
 /* No later entry is in use. */

@@ -227,6 +227,8 @@ static const char *send_less(const struct status_model *model)
 {
     if (model->is_service)
         return "keep operands on the nodes or compute locally";
+    if (model->gradient_bits > 0 && model->gradient_bits < 32) /* it is in mode auto already */
+        return "raise batch or train fewer values";
     if (model->is_group)
         return strcmp(model->strategy, "sync") == 0 ? "raise batch or use mode auto"
                                                     : "raise batch";

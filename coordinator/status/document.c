@@ -166,6 +166,7 @@ json_t *status_document(const struct status_model *model, unsigned parts)
         {"time", number(model->time)},
         {"seconds", number(model->seconds)},
         {"strategy", string(model->strategy)},
+        {"gradient_bits", model->gradient_bits > 0 ? number(model->gradient_bits) : json_null()},
         {"step", number((double)model->step)},
         {"steps", number(model->steps)},
         {"epoch", number(model->epoch)},

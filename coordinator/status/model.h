@@ -56,6 +56,7 @@ struct status_model {
     enum run_state state;
     char write_error[ACTION_TEXT_MAX]; /* why the run is paused; "": it is not */
     uint32_t pid, nodes_needed;
+    uint32_t gradient_bits; /* of a value that a group exchanges; 0: it exchanges no gradients */
     uint64_t step, departures;
     double time, seconds, samples, steps, epoch, epochs;
     double loss, test_loss, test_accuracy, throughput, step_s;

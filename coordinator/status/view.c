@@ -85,6 +85,7 @@ static void write_results(const json_t *document, char *out)
                  test = status_number(document, "test_loss");
 
     text_format(out, VIEW_LINE_MAX, "%s", status_text(document, "strategy"));
+    append_known(out, "  ", status_number(document, "gradient_bits"), 0, "-bit gradients");
     if (!isnan(rate))
         text_append(out, VIEW_LINE_MAX, "%s%.*f %s", out[0] ? "  " : "", rate < 10, rate,
                     status_text(document, "throughput_unit"));

@@ -207,7 +207,8 @@ static const char *const names[MSG_KIND_END] = {"unknown",
                                                 "GROUP_START",
                                                 "GROUP_END",
                                                 "SPLIT_REPORT",
-                                                "SPLIT_VIEW"};
+                                                "SPLIT_VIEW",
+                                                "GROUP_NOTE"};
 
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {

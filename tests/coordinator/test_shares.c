@@ -297,11 +297,7 @@ START_TEST(length__decides_whether_auto_leaves_sync)
         const uint32_t asked = running.is_local ? cases[_i].run.members : 4;
         const struct group_member *last = &table.all[asked - 1];
 
-        assert_reason_has(last, running.is_local ? "too few samples" : "use a faster link");
-        assert_reason_has(last, running.is_local
-                                    ? "accept some cost in loss with Elastic's mode local"
-                                    : "a longer run would use it too, as would Elastic's mode "
-                                      "local at some cost in loss");
+        assert_reason_has(last, running.is_local ? "too few samples" : "Mbit/s costs more");
     }
 }
 END_TEST

@@ -147,6 +147,21 @@ START_TEST(bottleneck__names_what_a_group_waits_for)
 }
 END_TEST
 
+START_TEST(gradient_bits__are_shown_while_a_group_exchanges_gradients)
+{
+    char line[VIEW_LINE_MAX];
+
+    make_cluster(2, 0.9, 0.1);
+    model->gradient_bits = _i == 0 ? 0 : 4;
+    json_t *document = status_document(model, 0);
+
+    view_summary(document, 1, 80, line);
+    ck_assert(json_is_null(json_object_get(document, "gradient_bits")) == (_i == 0));
+    ck_assert(_i == 0 ? !strstr(line, "gradients") : strstr(line, " 4-bit gradients") != NULL);
+    json_decref(document);
+}
+END_TEST
+
 START_TEST(advice__is_that_of_an_active_member)
 {
     static const char *const remedies[] = {[GROWTH_BATCH] = "small; raise batch",
@@ -244,6 +259,7 @@ int main(void)
     tcase_add_test(tcase, bottleneck__bad_links_are_traced_to_their_common_end);
     tcase_add_test(tcase, bottleneck__other_causes);
     tcase_add_test(tcase, bottleneck__names_what_a_group_waits_for);
+    tcase_add_loop_test(tcase, gradient_bits__are_shown_while_a_group_exchanges_gradients, 0, 2);
     tcase_add_loop_test(tcase, advice__is_that_of_an_active_member, GROWTH_BATCH, GROWTH_LINK + 1);
     tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
     tcase_add_test(tcase, document__text_keeps_only_printable_utf8);

@@ -62,6 +62,15 @@ class Plans(Case):
         self.assertTrue(plan(LARGE, gpu(7), precision="bfloat16")[1].streamed_bytes)
         self.assertEqual(plan(LARGE, gpu(23))[0].settings.precision, "auto")
 
+    def test_mode_local_rules_out_split_and_may_be_taken_up_by_an_unfinished_run(self):
+        with mock.patch.object(_choice, "_is_pipeline_faster", return_value=True):
+            self.assertRegex(plan(SMALL, gpu(7), gpu(7), mode="local")[2], "(?s)^Elastic.*mode local")
+        earlier, task = plan(SMALL, gpu(7))[0].settings, _choice.Task(cards.config_of(SMALL), 400, 2048, [gpu(7)])
+        wanted = earlier._replace(mode="local")
+        self.assertEqual(_choice._resume(wanted, task, earlier).settings, wanted)
+        with self.assertRaisesRegex(InputError, "leave out --mode"):
+            _choice._resume(wanted, task, earlier._replace(split=True))
+
     def test_the_expected_time_includes_loading_and_both_validations(self):
         choice = plan(LARGE, gpu(23))[0]
         task = _choice.Task(cards.config_of(LARGE), 400, 2048, [gpu(23)], measuring_samples=80)

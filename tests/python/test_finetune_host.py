@@ -133,6 +133,28 @@ class Preparing(Case):
         self.assertIn("out holds the result of an earlier run", self.command("base chats.jsonl --lr 0.1", 4, {}))
         self.assertEqual({path: path.read_bytes() for path in before}, before)
 
+    def test_a_run_resumes_in_a_new_mode_and_then_keeps_it(self):
+        checkpoint, group = ".gradwire/job/state/step-3.safetensors", "coordinator/group.id"
+        self.command("base chats.jsonl --mode sync", 4, {checkpoint: "", group: ""})
+        for option, mode in (("", "sync"), ("--mode local", "local"), ("", "local")):
+            self.assertIn("resuming the run", self.command(f"base chats.jsonl {option}", 4, {}))
+            self.assertEqual(json.loads(Path("out/.gradwire/job/settings.json").read_text())["mode"], mode)
+            self.assertTrue(Path("out", checkpoint).exists())
+            self.assertEqual(Path("out", group).exists(), mode == "sync")
+        self.assertIn("--split divides it", self.command("base chats.jsonl --mode local --split", 2))
+
+    def test_the_work_of_further_machines_is_printed_and_added_to_the_report(self):
+        members = [{"name": "desk-1", "home": True, "text": "computed all", "standby_reason": ""},
+                   {"name": "attic-2", "home": False, "text": "computed no samples", "standby_reason": "try --rank 4"}]
+        work = {"members": members, "text": "saved no time"}
+        self.write({"coordinator/work.json": json.dumps(work)}, "host/out")
+        self.assertRegex(self.command("base chats.jsonl", 0),
+                         r"desk-1 \(this machine\) computed all\n  attic-2 computed no.*\n.*--rank 4\n.*saved no time")
+        self.assertEqual(json.loads(Path("out/report.json").read_text())["group"], work)
+        Path("out/coordinator/work.json").unlink()
+        self.assertNotIn("each machine", self.command("base chats.jsonl", 0))
+        self.assertNotIn("group", json.loads(Path("out/report.json").read_text()))
+
     def test_a_plan_needs_no_weights_and_changes_no_run(self):
         self.stop_after_steps("base chats.jsonl")
         before = {path: path.lstat().st_mtime_ns for path in Path("out").rglob("*")}

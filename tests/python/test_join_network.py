@@ -263,6 +263,9 @@ class NetworkTest(JoinCase):
         host.expect(0, "step 100/100", "saved the adapter")
         report = json.loads((self.root / "host/tuned/report.json").read_text())
         self.assertLess(report["after"]["loss"], report["before"]["loss"])
+        self.assertEqual({member["home"]: member["state"] == "present" for member in report["group"]["members"]},
+                         {True: True, False: False})
+        self.assertRegex(host.log(), r"(?s)what each machine did:.*\(this machine\) computed .*resumed at step")
 
     def test_a_run_survives_kills_of_the_host_and_of_a_machine_behind_nat(self):
         start = self.start

@@ -369,6 +369,14 @@ static const char *on_end(struct participant *p, const struct input *input)
     return NULL;
 }
 
+static void on_note(const struct participant *p, const struct input *input)
+{
+    char text[BODY_TEXT_MAX];
+
+    if (body_refuse_decode(text, input->body, input->body_len))
+        actions_event(p->uplink->out, EVENT_NOTE, "%s", text);
+}
+
 static const char *on_peer_message(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
@@ -409,6 +417,8 @@ static const char *on_message(void *state, const struct input *input)
         return on_view(p, input);
     if (input->head.kind == MSG_GROUP_END)
         return on_end(p, input);
+    if (input->head.kind == MSG_GROUP_NOTE)
+        on_note(p, input);
     if (input->head.kind == MSG_GROUP_HALT)
         on_halt(p, &input->head);
     if (input->head.kind == MSG_GROUP_START && input->head.aux == START_AFTER_TRIAL)
@@ -742,6 +752,7 @@ void participant_note_activity(struct participant *participant, enum gradwire_ta
 {
     struct caller *caller = &participant->caller;
 
+    caller->work = reports_work(caller, now_ns);
     if (caller->is_waiting || caller->is_moving_state || caller->resumed_ns == 0 ||
         kind == GRADWIRE_TASK_STEP)
         caller->resumed_ns = now_ns;

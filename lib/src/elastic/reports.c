@@ -16,6 +16,16 @@ uint64_t reports_unapplied(const struct participant *p)
     return p->snapshot ? p->log.end.position - p->log.count : p->caller.totals.applied;
 }
 
+struct elastic_work reports_work(const struct caller *caller, uint64_t now_ns)
+{
+    const bool is_held = caller->is_waiting || caller->is_moving_state;
+    struct elastic_work work = caller->work;
+
+    if (is_held && now_ns > caller->busy_ns)
+        work.held_ns += now_ns - caller->busy_ns;
+    return work;
+}
+
 /* At most. */
 static double usual_task_ns(const struct caller *caller)
 {
@@ -212,7 +222,7 @@ void reports_advance(struct participant *p)
                                  .has_tried = has_tried(p),
                                  .totals = p->caller.totals,
                                  .times = p->caller.times,
-                                 .work = p->caller.work};
+                                 .work = reports_work(&p->caller, p->uplink->now)};
     uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 

@@ -9,6 +9,9 @@
 /* The position from which the trainer still needs entries. */
 uint64_t reports_unapplied(const struct participant *p);
 
+/* Includes the caller's present wait. */
+struct elastic_work reports_work(const struct caller *caller, uint64_t now_ns);
+
 /* Sends a report if one is due, or if the coordinator waits for what has changed. */
 void reports_advance(struct participant *p);
 

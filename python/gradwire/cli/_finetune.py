@@ -18,6 +18,7 @@ from typing import Any
 from .._terminal import counted, log, plain
 from ..errors import InputError
 from ..finetune import PACKAGES
+from ..finetune._group_work import add_group_work, group_work_notes
 from ..finetune._identity import commit_in, upgraded
 from ..finetune._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
 from ..finetune._result import Prepared, complete
@@ -89,9 +90,13 @@ def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
     return Preparation(args, _revision(args, begun), identity if kind == FINETUNE else None)
 
 
-def _complete(args: argparse.Namespace, out: Path, prepared: Prepared, settings: Settings) -> None:
-    complete(args, out, prepared, has_4_bits=settings.precision == "nf4")
-    write_metrics(out, has_adapter=not args.full)
+def _coordinator_options(args: argparse.Namespace, settings: Settings, mean_len: float) -> list[str]:
+    """With these, advice names this command's options, and the shared prefix does not count as time saved."""
+    prefix_len = settings.footprint.get("opening", 0) if settings.shares_openings else 0
+    prefix_percent = round(100 * prefix_len / max(mean_len - prefix_len, 1))
+    rank = 0 if settings.continues_adapter else settings.rank
+    return ["--finetune", "steps" if args.steps else "epochs", "--finetune-rank", str(rank),
+            "--finetune-prefix", str(prefix_percent)]
 
 
 def _advice_on_length(args: argparse.Namespace, settings: Settings) -> list[str]:
@@ -214,6 +219,11 @@ class _Command:
         if precision != "nf4":  # the 4-bit form is offered only with the job
             host.offer_model(_below("model", self._preparation.call("files_at_hand")))
 
+    def _complete(self, args: argparse.Namespace, prepared: Prepared, settings: Settings, own_members: int) -> None:
+        complete(args, self._out, prepared, has_4_bits=settings.precision == "nf4")
+        write_metrics(self._out, has_adapter=not args.full)
+        add_group_work(self._out, self._stored.coordinator, own_members)
+
     def fine_tune(self) -> int:
         args, out = self._args, self._out
         with Host(args, FINETUNE, out, self._open_model(), _ANNOUNCED, self._upgrade) as host:
@@ -233,18 +243,21 @@ class _Command:
             prepared: Prepared = self._preparation.call("gather_files", host.scratch)
             base_name, adapter_files = self._preparation.call("starting_point")
             args = argparse.Namespace(**{**vars(args), "model": base_name})
+            options = _coordinator_options(args, settings, self._preparation.call("mean_sample_len"))
             self._head_start.adopt(self._preparation)
             usable = Usable(self._machine, FINETUNE, settings._asdict())
             self._head_start.keep_only([] if host.has_trained() else usable.indices)
 
             files = _below("model", prepared.model_files) | _below("data", prepared.data_files) | adapter_files
-            job = Job(settings._asdict(), files, complete=lambda: _complete(args, out, prepared, settings),
-                      takeover=self._head_start.take)
+            job = Job(settings._asdict(), files, options, takeover=self._head_start.take,
+                      complete=lambda: self._complete(args, prepared, settings, len(usable.indices)))
             if code := host.run(job):
                 return code
         if args.merge and settings.precision == "nf4":
             log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
+        for note in group_work_notes(out):
+            log(note)
         for warning in (*closing_notes(out, has_adapter=not args.full), *advice, *prepared.reminders):
             log(warning)
         best = out / BEST if (out / BEST).exists() and not args.full else None

@@ -166,6 +166,9 @@ class Preparation:
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
         return choice.settings, bool(choice.fits), explain(choice, task)
 
+    def mean_sample_len(self) -> float:
+        return float(self._training.mean_len)
+
     def starting_point(self) -> tuple[str, dict[str, Path]]:
         """Returns the name of the base model, and the job's files of an earlier adapter."""
         return self._base_name, {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}

@@ -61,7 +61,11 @@ function draw() {
 function showRun(run) {
   shownRuns = [run];
   showHeading(run.name, run.state);
-  const details = [run.strategy && `strategy ${run.strategy}`, run.time && `updated ${dateTime(run.time)}`];
+  const details = [
+    run.strategy && `strategy ${run.strategy}`,
+    run.gradientBits && `${run.gradientBits}-bit gradients`,
+    run.time && `updated ${dateTime(run.time)}`,
+  ];
   setText(byId("subtitle"), details.filter(Boolean).join(" · "));
   draw();
 }

@@ -63,6 +63,7 @@ export function readRun(status) {
     hasEnded: ["done", "stopped", "failed", "interrupted"].includes(status.state),
     isService: status.job === "serve",
     strategy: asText(status.strategy),
+    gradientBits: asNumber(status.gradient_bits),
     time: asNumber(status.time),
     seconds: asNumber(status.seconds),
     step: asNumber(status.step),
