@@ -55,8 +55,10 @@ def grid(sides: Sequence[str], models: Sequence[str] = ("MiniLM",), steps: Seque
     return [run.baseline() if run.side == "alone" else run for run in runs]
 
 
-STUDY = [*grid(["rot4"], ["MiniLM", "distilgpt2"], steps=[30]), *grid(["rot4"], ["MiniLM", "distilgpt2"], steps=[150]),
-         *grid([POWERSGD, TORCHFT, "local"]), *grid(["local"], steps=[600]),
+_TWO_MODELS, _OTHER_SIDES = ("MiniLM", "distilgpt2"), (POWERSGD, TORCHFT, "local")
+STUDY = [*grid(["rot4"], _TWO_MODELS, members=[4]), *grid(["rot4"], _TWO_MODELS, members=[2]),
+         *grid(_OTHER_SIDES, members=[4]), *grid(["local"], steps=[600], members=[4]),
+         *grid(_OTHER_SIDES, members=[2]), *grid(["local"], steps=[600], members=[2]),
          *grid(["rot4"], ["SmolLM2"], steps=[30], members=[4])]
 
 
