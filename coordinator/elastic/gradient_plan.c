@@ -16,6 +16,10 @@ static const double tolerance = 1.03, running_tolerance = 1.06;
 /* A group returns to more bits only if it could hide so many times their bytes. */
 static const double return_margin = 1.5;
 
+/* A short probe may show only this part of a link's rate.  Trying a member for a few compressed
+ * steps costs little, whereas its return from standby would cost a transfer of the state. */
+static const double probed_margin = 0.6;
+
 /* A follower catches up while the group goes on, so a total may take only this part of a step. */
 static const double followed_part = 0.125;
 
@@ -81,7 +85,7 @@ static bool is_short_enough(const struct shares_problem *problem, const struct s
     return cautious.step_ns <= tolerance * least_ns;
 }
 
-void gradient_plan_choose(const struct shares_problem *problem, struct shares *out)
+static void choose_codec(const struct shares_problem *problem, struct shares *out)
 {
     const struct elastic_model *model = problem->model;
     const bool is_in_use = problem->running.gradient_codec != CODEC_F32;
@@ -102,6 +106,29 @@ void gradient_plan_choose(const struct shares_problem *problem, struct shares *o
             return;
     }
     *out = fewest;
+}
+
+/* Whether the running members have only probed their links, as in a trial. */
+static bool has_only_probes(const struct shares *running)
+{
+    for (uint32_t rank = 0; rank < running->size; rank++)
+        if (running->ranks[rank].who->report.work.exchanges > 0)
+            return false;
+    return running->size > 1;
+}
+
+void gradient_plan_choose(const struct shares_problem *problem, struct shares *out)
+{
+    choose_codec(problem, out);
+    if (!elastic_may_compress(problem->model) || problem->model->codec != STRATEGY_CODEC_AUTO ||
+        out->size >= problem->running.size || !has_only_probes(&problem->running))
+        return;
+    struct shares hopeful = *out;
+
+    plan_with(problem, by_falling_bits[CODECS_COUNT - 1], probed_margin, &hopeful);
+    if (hopeful.size > out->size && running_tolerance * hopeful.step_ns < out->step_ns &&
+        has_slow_link(problem, &hopeful, compression_from_ns, false))
+        *out = hopeful;
 }
 
 /* Until its probe has ended, only a pass with costs is compressed, since that promises no bits. */

@@ -16,6 +16,7 @@ static const double worthwhile_speeds = 1.02; /* for which only the speeds of a 
 static const double main_tolerance = 1.2;     /* of a step, for keeping the main member at work */
 /* The same against a member that has only rehearsed, whose few small tasks may flatter it. */
 static const double rehearsed_tolerance = 1.5;
+static const double harmful = 1.03; /* by which members on a slow link may lengthen a step */
 static const double period_change = 1.3;
 static const double snapshot_ns_per_float = 120; /* with Adam's state, at 100 MB/s */
 
@@ -200,6 +201,10 @@ static bool is_faster(const struct shares_problem *problem, const struct shares 
                shares->period_ns > period_change * running->period_ns ||
                period_change * shares->period_ns < running->period_ns;
     if (have_same_members(shares, running) && shares_differ_in_exchange(shares, running))
+        return true;
+    if (running->gradient_codec != CODEC_F32 && shares->size < running->size &&
+        estimate_waits(problem).are_known &&
+        harmful * shares->step_ns < sync_shares_running_ns(problem))
         return true;
     if (shares->has_costs)
         return has_better_speeds(problem, shares);

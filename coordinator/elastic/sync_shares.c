@@ -134,10 +134,8 @@ static void keep_main_in_steps(const struct shares_problem *problem,
     }
 }
 
-/* The members divide each step by these speeds (lib/src/elastic/division.h).  A member with
- * a short backward pass hides less of the exchange, so it must finish its share sooner. */
-static void list_speeds(const struct planner_problem *steps, const struct step_plan *plan,
-                        struct shares *out)
+/* The members divide each step by these speeds (lib/src/elastic/division.h). */
+static void list_speeds(const struct step_plan *plan, struct shares *out)
 {
     double slowest_ns = 0;
 
@@ -147,12 +145,10 @@ static void list_speeds(const struct planner_problem *steps, const struct step_p
     for (uint32_t rank = 0; rank < plan->size; rank++) {
         const struct planner_node *node = &plan->ranks[rank];
         const double mean_samples = (double)node->leaves / ELASTIC_MEAN_COST;
-        const double fixed_ns =
-            node->apply_ns + (steps->overlaps ? planner_exposed_ns(steps, plan, rank) : 0);
 
         out->speeds[rank] = (struct elastic_speed){
             .unit_time = (uint32_t)ceil(node->leaf_ns / slowest_ns * ELASTIC_UNIT_TIME_MAX),
-            .fixed_cost = (uint32_t)fmin(fixed_ns / node->leaf_ns, UINT32_MAX)};
+            .fixed_cost = (uint32_t)fmin(node->apply_ns / node->leaf_ns, UINT32_MAX)};
         out->costs[rank] = node->leaves;
         out->ranks[rank].count = (uint32_t)fmax(round(mean_samples), 1);
     }
@@ -177,7 +173,7 @@ void sync_shares_choose(const struct shares_problem *problem, double margin, str
         out->ranks[rank] =
             (struct share){problem->candidates[plan.ranks[rank].id], plan.ranks[rank].leaves};
     if (out->has_costs)
-        list_speeds(&steps, &plan, out);
+        list_speeds(&plan, out);
 }
 
 double sync_shares_running_ns(const struct shares_problem *problem)

@@ -77,19 +77,29 @@ double planner_overlap_ns(const struct planner_problem *problem, const struct pl
     return problem->overlaps ? fmin(node->overlap_ns, backward_part * compute_ns(node, false)) : 0;
 }
 
-double planner_exposed_ns(const struct planner_problem *problem, const struct step_plan *plan,
-                          uint32_t rank)
+/* Two nodes that exchange directly take turns in waiting, so the mean of their overlaps counts.
+ * Otherwise all wait for the totals of the node with the least. */
+static double hidden_ns(const struct planner_problem *problem, const struct step_plan *plan,
+                        double transfer_ns)
 {
-    const double hidden_max_ns = (1 - last_bucket_part) * problem->correction * plan->transfer_ns;
+    const double most_ns = (1 - last_bucket_part) * problem->correction * transfer_ns;
+    double least_ns = most_ns, sum_ns = 0;
 
-    return problem->correction * plan->exchange_ns -
-           fmin(planner_overlap_ns(problem, &plan->ranks[rank]), hidden_max_ns);
+    if (!problem->overlaps || plan->size == 1)
+        return 0;
+    for (uint32_t i = 0; i < plan->size; i++) {
+        const double own_ns = fmin(planner_overlap_ns(problem, &plan->ranks[i]), most_ns);
+
+        least_ns = own_ns < least_ns ? own_ns : least_ns;
+        sum_ns += own_ns;
+    }
+    return plan->size == 2 && plan->schedule == ROUTE_DIRECT ? sum_ns / 2 : least_ns;
 }
 
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan)
 {
     uint8_t parts[ROUTE_RANKS_MAX];
-    double all = 0, rtt_ns = 0, transfer_ns = 0, exposed_ns = 0;
+    double all = 0, rtt_ns = 0, transfer_ns = 0;
     uint32_t first = 0;
 
     plan->compute_ns = 0;
@@ -114,10 +124,9 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
         transfer_ns = larger(transfer_ns, 1e9 * total_vectors(plan, parts[0], all) *
                                               problem->vector_bytes / problem->medium_bps);
     plan->exchange_ns = plan->size > 1 ? transfer_ns + latency_ns(plan, rtt_ns) : 0;
-    plan->transfer_ns = plan->size > 1 ? transfer_ns : 0;
-    for (uint32_t i = 0; i < plan->size; i++)
-        exposed_ns = larger(exposed_ns, planner_exposed_ns(problem, plan, i));
-    plan->step_ns = plan->compute_ns + exposed_ns + (plan->size > 1 ? problem->overhead_ns : 0);
+    plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns -
+                    hidden_ns(problem, plan, transfer_ns) +
+                    (plan->size > 1 ? problem->overhead_ns : 0);
 }
 
 /* ---------- shares: the ranks are sorted by speed, and each gets at least one leaf ---------- */

@@ -45,17 +45,12 @@ struct step_plan {
     uint32_t size;
     double compute_ns;  /* of the slowest rank, with the optimizer */
     double exchange_ns; /* before the correction */
-    double transfer_ns; /* the part of that which is not latency */
     double step_ns;
     struct planner_node ranks[ROUTE_RANKS_MAX];
 };
 
 /* The overlap that a node has with its share. */
 double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node);
-
-/* For how long an estimated plan's exchange goes on after this rank has computed its share. */
-double planner_exposed_ns(const struct planner_problem *problem, const struct step_plan *plan,
-                          uint32_t rank);
 
 /* Fills in the plan's times. */
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan);

@@ -306,6 +306,9 @@ static const char *on_view(struct participant *p, const struct input *input)
     p->uplink->view = p->view_number = input->head.view;
     p->exchanges = 0;
     p->wait_ns = 0;
+    /* Its rate was that of the link to an earlier peer.  A follower measures the present one. */
+    if (view->size == 1 && view->rank == 0 && view->count > 1)
+        p->rate_bps = 0;
     p->active_ns = was_active ? p->active_ns : p->uplink->now;
     connect_peers(p);
     plan_proof(p);
@@ -499,8 +502,12 @@ static void measure_exchange(struct participant *p, const struct entry *entry, u
 
     if (entry_has_total(entry))
         p->wait_ns = blend(p->wait_ns, wait_ns);
-    if (bytes >= RATE_BYTES_MIN && p->view.size > 1 &&
-        (p->rate_bps == 0 || was_limited_by_link(p, bytes, rate_bps)))
+    const bool has_overlapped = p->backlog_len != SIZE_MAX;
+    const bool is_lower_bound =
+        has_overlapped && p->rate_bps > 0 &&
+        (rate_bps > p->rate_bps || !was_limited_by_link(p, bytes, rate_bps));
+
+    if (bytes >= RATE_BYTES_MIN && p->view.size > 1 && !is_lower_bound)
         p->rate_bps = blend(p->rate_bps, rate_bps);
     else if (p->view.size > 1 && p->rate_bps > 0 && rate_bps > p->rate_bps)
         p->rate_bps = rate_bps; /* it is at least that */
