@@ -16,11 +16,13 @@ from gradwire.finetune._settings import Settings
 from gradwire.finetune._tokens import POSITION, TOKENS, TRAINING, WORD, TokenSamples
 from gradwire.finetune._training import train_whole
 from gradwire.torch._common._console import Progress
+from gradwire.torch._lm._adapter import default_lora
 from gradwire.torch.elastic import _layout
 from gradwire.torch.elastic._session import Session
 from torch.testing import assert_close
 
 STEPS, BATCH = 12, 8
+RANK = 96  # an exchange of less than 256 KiB would not measure the link
 
 
 def train(path, has_faults):
@@ -32,7 +34,7 @@ def train(path, has_faults):
 
     def join(session, options, original=Session.join):
         sessions.append(session)
-        options.impair = b"rate=4mbit"
+        options.impair = b"rate=12mbit"
         original(session, options)
 
     def on_gradient(gradient):
@@ -46,19 +48,20 @@ def train(path, has_faults):
         return torch.cat([each.detach().cpu().flatten() for each in whole.parameters])
 
     whole.parameters[0].register_hook(on_gradient)
-    start, settings = weights(), Settings(STEPS * BATCH, BATCH, micro_batch=1, lr=1e-3, rank=2, mode="sync")
-    with (mock.patch.object(Session, "join", join), mock.patch.object(_layout, "PIECE_FLOATS", 1 << 12),
+    start, settings = weights(), Settings(STEPS * BATCH, BATCH, micro_batch=1, lr=1e-3, rank=RANK, mode="sync")
+    with (mock.patch.object(Session, "join", join), mock.patch.object(_layout, "PIECE_FLOATS", 1 << 14),
           watching_overlap() as seen):
         train_whole(whole, TokenSamples(Path(), TRAINING, 96), settings, False, Progress(False), lambda: None)
     return weights() - start, seen.status.overlapped_steps >= len(seen.steps), seen.status.retractions
 
 
 class Overlap(GroupCase):
+    @mock.patch("lm_case.lora_for", lambda _: default_lora(RANK, None))
     def test_passes_that_are_repeated_overlap_and_give_the_result_of_one_machine(self):
         starts = 12 * np.arange(STEPS * BATCH)
         np.save(TOKENS, np.random.default_rng(0).integers(2, 96, 12 * len(starts)).astype(WORD))
         np.save(TRAINING, np.stack([starts, starts + 8 + starts % 5], 1).astype(POSITION))
-        path, group = saved("llama", intermediate_size=3072), {"GRADWIRE_JOIN": self.coordinator(2)}
+        path, group = saved("llama"), {"GRADWIRE_JOIN": self.coordinator(2)}
         alone = Child(self, train, path, False)
         members = [Child(self, train, path, has_faults, environment=group) for has_faults in (True, False)]
         faulty, sound = (member.result() for member in members)
