@@ -1,9 +1,14 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with releases 0.1.0, 0.2.0, ed2dce32 and 0.3.0; see README.md.
+# Compatibility with releases 0.1.0, 0.2.0, ed2dce32, 0.3.0 and 0.4.0; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
+endfunction()
+
+function(compat_torch_test case)
+  gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration ${ARGN}
+    COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
@@ -14,18 +19,23 @@ endforeach()
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
 endforeach()
-foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0)
+foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0 headers_0_4_0)
   compat_test(${case} checks)
 endforeach()
 # Programs built without a sanitizer cannot load libraries built with one.
 if(NOT GRADWIRE_SANITIZE)
-  foreach(case libgradwire blocking_rdt python elastic_c group_directory elastic_c_0_3_0 tickets flags)
+  foreach(case libgradwire blocking_rdt python elastic_c group_directory elastic_c_0_3_0 tickets flags
+      python_0_4_0 elastic_c_0_4_0 group_directory_0_4_0 flags_0_4_0 stored_status)
     compat_test(${case} e2e)
   endforeach()
+  compat_test(tickets_0_4_0 e2e long)
   foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4
-      run_and_join trainer elastic_0_3_0 split_0_3_0)
-    gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration
-      COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
+      run_and_join trainer elastic_0_3_0 split_0_3_0 finetune_nf4_0_4_0)
+    compat_torch_test(${case})
+  endforeach()
+  foreach(case finetune_elastic_0_4_0 finetune_split_0_4_0 finetune_full chat merge continued_adapter
+      pool elastic_0_4_0 run_and_join_0_4_0 trainer_0_4_0 split_0_4_0)
+    compat_torch_test(${case} long)
   endforeach()
 endif()
 gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of release 0.3.0 that run the `gradwire` command and a Trainer script as a user does."""
+"""Cases of releases 0.3.0 and 0.4.0 that run the `gradwire` command and a Trainer script as a user does."""
 import contextlib
 import hashlib
 import json
@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import socket
+import subprocess
 import sys
 import zlib
 
@@ -16,14 +17,24 @@ from cases import free_address, shape
 from programs import python_environment
 from workspace import TIMEOUT_S, finish
 
-FINETUNE, RUN, TICKETS, TRAINER = "0.3.0/finetune", "0.3.0/run", "0.3.0/tickets", "0.3.0/trainer"
+FINETUNE = "0.3.0/finetune"  # later releases use the same model and data
 MODEL = f"{FINETUNE}/llama"
+POOL = "0.4.0/pool"  # has a run/ like that of a release
 MODEL_TIME_S = 1_700_000_000  # a run resumes only if the model's files have the same modification times
-FINETUNE_ARGUMENTS = {
+FINETUNE_0_3_0 = {
     "elastic": f"{FINETUNE}/chat.jsonl --epochs 2 --batch 4 --rank 2 --lr 0.01 --merge",
     "split": f"{FINETUNE}/chat.jsonl --steps 10 --batch 4 --micro-batch 2 --rank 2 --lr 0.01 --split --out out",
     "nf4": f"{FINETUNE}/text.txt --steps 10 --context 12 --validation 2 --rank 2 --lr 0.01 --frozen-nf4 --out out",
 }
+# These validate once during training, after step 5.  Whether a second validation takes place would depend on timing.
+TRACKED = f"{FINETUNE}/chat.jsonl --steps 10 --batch 4 --validation 2 --lr 0.01"
+FINETUNE_0_4_0 = {
+    "elastic": f"{TRACKED} --rank 2 --alpha 3 --targets q_proj,v_proj,down_proj --seed 5 --system plum --merge",
+    "split": f"{TRACKED} --rank 2 --micro-batch 2 --split --out out",
+    "nf4": f"{TRACKED} --rank 2 --frozen-nf4 --out out",
+    "full": f"{FINETUNE}/text.txt --steps 10 --batch 4 --context 12 --validation 2 --lr 0.01 --full --out out",
+}
+FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0}
 HOST_FLAGS = "--nodes 2 --out out --listen :7171 --address localhost --address [::1]:7000"
 COMMAND_LINES = (
     "",
@@ -36,6 +47,20 @@ COMMAND_LINES = (
     "check --device cuda:1",
 )
 MISTAKES = ("unknown", "finetune", "finetune MODEL DATA --steps 0", "run missing.py", "join not-a-ticket")
+HOST_FLAGS_0_4_0 = "--pool lab-1 --http :8080 --http-token-file token"
+COMMAND_LINES_0_4_0 = (
+    f"finetune MODEL DATA MORE {HOST_FLAGS_0_4_0} --revision main --plan --memory 6GiB --validation-data A "
+    "--validation-data B --fields a+b,c --system TEXT --template plain --alpha 0.5 --targets all-linear --seed 0",
+    f"run {HOST_FLAGS_0_4_0} -m --project . --include 'data/*' --exclude '*.log' --env A --env B=1",
+    "join TICKET --address localhost:7171 --stay --doctor --memory 6GiB",
+    "chat OUT --base --system TEXT --max-tokens 8 --memory 6GiB",
+    "merge OUT --out DIR",
+    "status RUN",
+    "top RUN",
+    "stop RUN",
+    "check",
+)
+MISTAKES_0_4_0 = ("chat", "merge", "status missing", "stop", "run --pool a/b train.py")
 # PyTorch's kernels round differently on other CPUs and in other builds.  The last step changes a weight by about 1e-3.
 TOLERANCE = {"rtol": 1e-4, "atol": 2e-5}
 
@@ -49,9 +74,10 @@ def free_port_pair():
             return port
 
 
-def gradwire(work, arguments, **variables):
+def gradwire(work, arguments, stdin=subprocess.DEVNULL, **variables):
     python = os.environ.get("GRADWIRE_PYTHON") or sys.executable  # `flags` and `tickets` need no PyTorch
-    return work.start(python, "-m", "gradwire", *shlex.split(arguments), env=python_environment(work) | variables)
+    return work.start(python, "-m", "gradwire", *shlex.split(arguments), stdin=stdin,
+                      env=python_environment(work) | variables)
 
 
 def assert_same_tensors(path, released_path):
@@ -65,41 +91,48 @@ def assert_same_tensors(path, released_path):
 
 # ---------- gradwire finetune ----------
 
-def finetune_out(work, name):
+def finetune_out(work, release, name):
     """The default name holds a hash of the data's absolute path, so it differs in each workspace."""
-    if "--out" in FINETUNE_ARGUMENTS[name]:
+    if "--out" in FINETUNE_ARGUMENTS[release][name]:
         return work.path / "out"
     place = hashlib.sha256(os.fsencode(f"{MODEL}\0{work.path}/{FINETUNE}/chat.jsonl")).hexdigest()
     return work.path / f"runs/llama-chat-{place[:6]}"
 
 
-def start_finetune(work, name, port, **variables):
+def start_finetune(work, release, name, port, **variables):
     for path in (work.path / MODEL).iterdir():
         os.utime(path, (MODEL_TIME_S, MODEL_TIME_S))
-    return gradwire(work, f"finetune {MODEL} {FINETUNE_ARGUMENTS[name]} --listen 127.0.0.1:{port}", **variables)
+    arguments = FINETUNE_ARGUMENTS[release][name]
+    return gradwire(work, f"finetune {MODEL} {arguments} --listen 127.0.0.1:{port}", **variables)
 
 
-def resume_finetune(work, name):
+def resume_finetune(work, release, name):
     """Repeats the interrupted command, and returns its --out."""
-    out, port = finetune_out(work, name), free_port_pair()
-    unfinished.restore(work, f"{FINETUNE}/stopped/{name}", out)
+    out, port = finetune_out(work, release, name), free_port_pair()
+    unfinished.restore(work, f"{release}/finetune/stopped/{name}", out)
     ticket = unfinished.move_to_port(out, port)
-    printed, log = finish(start_finetune(work, name, port))
+    printed, log = finish(start_finetune(work, release, name, port))
     assert f"gradwire join {ticket}" in printed.splitlines(), f"the run did not keep its ticket:\n{printed}{log}"
     return out
 
 
-def finetune(work, name):
-    out, released = resume_finetune(work, name), work.path / FINETUNE / "finished" / name
+def assert_same_result(out, released):
     weights = sorted(released.glob("*/*.safetensors"))
     assert weights, f"{released} has no result"
     for path in weights:
         assert_same_tensors(out / path.relative_to(released), path)
 
     report = json.loads((out / "report.json").read_text())
-    for moment, measured in json.loads((released / "report.json").read_text()).items():
-        np.testing.assert_allclose(report[moment]["loss"], measured["loss"], **TOLERANCE, err_msg=f"the loss {moment}")
+    released_report = json.loads((released / "report.json").read_text())
+    for moment in ("before", "after"):
+        np.testing.assert_allclose(report[moment]["loss"], released_report[moment]["loss"], **TOLERANCE,
+                                   err_msg=f"the loss {moment}")
 
+
+def finetune(work, name):
+    out = resume_finetune(work, "0.3.0", name)
+    assert_same_result(out, work.path / FINETUNE / "finished" / name)
+    report = json.loads((out / "report.json").read_text())
     adapter = json.loads((out / "adapter/adapter_config.json").read_text())
     files = sorted(str(path.relative_to(out)) for path in (*out.glob("adapter/*"), *out.glob("model/*")))
     return {"report": shape(report, {"answer"}), "files": dict.fromkeys(files, True),
@@ -121,14 +154,14 @@ def finetune_nf4(work):
 
 # ---------- gradwire run and gradwire join ----------
 
-def run_out(work):
+def run_out(work, release):
     """The default name holds a hash of the script's absolute path and its arguments."""
-    identity = ascii([f"{work.path}/{RUN}/folder/train.py", ["data.json"]])
+    identity = ascii([f"{work.path}/{release}/run/folder/train.py", ["data.json"]])
     return work.path / f"runs/train-run-{zlib.crc32(identity.encode()):08x}"
 
 
-def start_run(work, port, **variables):
-    return gradwire(work, f"run --nodes 2 --listen 127.0.0.1:{port} {RUN}/folder/train.py data.json",
+def start_run(work, release, options, **variables):
+    return gradwire(work, f"run --nodes 2 {options} {release}/run/folder/train.py data.json",
                     GRADWIRE_CACHE=str(work.path / "cache-of-host"), **variables)
 
 
@@ -136,25 +169,62 @@ def start_join(work, ticket, **variables):
     return gradwire(work, f"join --yes --wait {TIMEOUT_S:.0f} {ticket}", **variables)
 
 
-def cached_copies(work):
+def cached_copies(work, release):
     """Identifies the files in the joiner's cache that have the contents of the job's data."""
-    content = (work.path / RUN / "folder/data.json").read_bytes()
+    content = (work.path / release / "run/folder/data.json").read_bytes()
     files = (path for path in (work.path / "cache").rglob("*") if path.is_file())
     return {(path.stat().st_ino, path.stat().st_mtime_ns) for path in files if path.read_bytes() == content}
 
 
-def run_and_join(work):
-    """A host and a joiner repeat their commands.  The script's arithmetic is exact, so the results must be equal."""
-    out, port = run_out(work), free_port_pair()
-    unfinished.restore(work, f"{RUN}/out", out)
-    unfinished.restore(work, f"{RUN}/cache", work.path / "cache")
-    ticket, copies = unfinished.move_to_port(out, port), cached_copies(work)
-    for process in (start_run(work, port), start_join(work, ticket)):
+def printed_ticket(host):
+    line = host.stdout.readline()
+    assert line, f"the host printed no ticket:\n{host.stderr.read()}"
+    return line.removeprefix("gradwire join ").strip()
+
+
+def finish_run(work, release, options, ticket):
+    """Returns what the script wrote on the host and on the joiner."""
+    copies = cached_copies(work, release)
+    host = start_run(work, release, options)
+    assert printed_ticket(host) == ticket, "the run did not keep its ticket"
+    for process in (start_join(work, ticket), host):
         finish(process)
-    assert cached_copies(work) <= copies, "the joiner received a file that was in its cache"
+    assert cached_copies(work, release) <= copies, "the joiner received a file that was in its cache"
+    return {"host": json.loads(work.text(f"{release}/run/folder/result.json")),
+            "joiner": [json.loads(path.read_text()) for path in run_out(work, release).glob("from-*/result.json")]}
+
+
+def run_and_join(work, release="0.3.0"):
+    """A host and a joiner repeat their commands.  The script's arithmetic is exact, so the results must be equal."""
+    out, port = run_out(work, release), free_port_pair()
+    unfinished.restore(work, f"{release}/run/out", out)
+    unfinished.restore(work, f"{release}/run/cache", work.path / "cache")
+    ticket = unfinished.move_to_port(out, port)
+    seen = finish_run(work, release, f"--listen 127.0.0.1:{port}", ticket)
     finish(start_join(work, ticket))  # the cache remembers that the run has finished
-    return {"host": json.loads(work.text(f"{RUN}/folder/result.json")),
-            "joiner": [json.loads(path.read_text()) for path in out.glob("from-*/result.json")]}
+    return seen
+
+
+def run_and_join_0_4_0(work):
+    return run_and_join(work, "0.4.0")
+
+
+def pool(work):
+    """The pool's interrupted run resumes, and its next run has the same ticket.  Neither command names the port."""
+    out, port = run_out(work, POOL), free_port_pair()
+    unfinished.restore(work, f"{POOL}/run/out", out)
+    unfinished.restore(work, f"{POOL}/run/cache", work.path / "cache")
+    unfinished.restore(work, f"{POOL}/state", work.path / "state")
+    unfinished.move_to_port(out, port)
+    ticket = unfinished.move_pool_to_port(work.path / "state/gradwire/pools/lab", port)
+    seen = finish_run(work, POOL, "--pool lab", ticket)
+
+    (work.path / "folder").mkdir()
+    (work.path / "folder/empty.py").touch()
+    host = gradwire(work, "run --pool lab folder/empty.py")
+    assert printed_ticket(host) == ticket, "the pool's next run has a different ticket"
+    finish(host)
+    return seen
 
 
 def exit_code(process):
@@ -162,10 +232,10 @@ def exit_code(process):
     return process.returncode
 
 
-def tickets(work):
+def tickets(work, release="0.3.0"):
     """The ticket has an IPv4 address, an IPv6 address and a name.  The cache says that its run has finished."""
-    unfinished.restore(work, f"{TICKETS}/cache", work.path / "cache")
-    ticket = work.text(f"{TICKETS}/ticket").strip()
+    unfinished.restore(work, f"{release}/tickets/cache", work.path / "cache")
+    ticket = work.text(f"{release}/tickets/ticket").strip()
     forms = {"as printed": ticket, "in capitals": ticket.upper(), "wrapped": f"{ticket[:40]}\n {ticket[40:]}",
              "with the command": f"gradwire join {ticket}", "truncated": ticket[:-9]}
     seen = {form: exit_code(gradwire(work, f"join '{text}'")) for form, text in forms.items()}
@@ -176,31 +246,43 @@ def tickets(work):
     return seen
 
 
-def flags(work):
+def tickets_0_4_0(work):
+    return tickets(work, "0.4.0")
+
+
+def flags(work, lines=COMMAND_LINES, mistakes=MISTAKES):
     """Values are checked as they are read, so a final --help shows that they are accepted without starting a run."""
     seen = {}
-    for line in COMMAND_LINES:
+    for line in lines:
         usage = finish(gradwire(work, f"{line} --help"))[0]
-        listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", usage, re.M)
+        listed = re.findall(r"^  (?:-\w, )?(--?[\w-]+)", usage, re.M)
         seen[line.partition(" ")[0] or "gradwire"] = dict.fromkeys(listed, True)
     seen["version"] = re.sub(r"\d+", "N", finish(gradwire(work, "--version"))[0])
-    seen["exit_codes"] = {line: exit_code(gradwire(work, line)) for line in MISTAKES}
+    seen["exit_codes"] = {line: exit_code(gradwire(work, line)) for line in mistakes}
     return seen
+
+
+def flags_0_4_0(work):
+    return flags(work, COMMAND_LINES_0_4_0, MISTAKES_0_4_0)
 
 
 # ---------- make_elastic ----------
 
-def start_trainer(work, **variables):
-    return work.start(os.environ["GRADWIRE_PYTHON"], f"{TRAINER}/train.py", MODEL,
+def start_trainer(work, release, **variables):
+    return work.start(os.environ["GRADWIRE_PYTHON"], f"{release}/trainer/train.py", MODEL,
                       env=python_environment(work) | variables)
 
 
-def resume_trainer(work):
-    unfinished.restore(work, f"{TRAINER}/stopped", work.path / "out")
-    finish(start_trainer(work))
+def resume_trainer(work, release):
+    unfinished.restore(work, f"{release}/trainer/stopped", work.path / "out")
+    finish(start_trainer(work, release))
     return work.path / "out/model.safetensors"
 
 
-def trainer(work):
-    assert_same_tensors(resume_trainer(work), work.path / TRAINER / "finished/model.safetensors")
+def trainer(work, release="0.3.0"):
+    assert_same_tensors(resume_trainer(work, release), work.path / release / "trainer/finished/model.safetensors")
     return json.loads(work.text("result.json"))
+
+
+def trainer_0_4_0(work):
+    return trainer(work, "0.4.0")

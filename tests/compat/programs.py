@@ -14,6 +14,7 @@ HEADERS = ("rdt/rdt.h", "rdt/link.h", "rdt/trace.h", "rdt/uring.h", "rdt/key.h",
            "gradwire/gradwire.h", "gradwire/cluster.h")
 HEADERS_ED2DCE32 = (*HEADERS, "nn/tuning.h", "gradwire/elastic.h")
 HEADERS_0_3_0 = (*HEADERS_ED2DCE32, "gradwire/stages.h")
+HEADERS_0_4_0 = (*HEADERS_0_3_0, "rdt/tcp.h", "rdt/sharing.h")
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
@@ -33,6 +34,10 @@ def headers_ed2dce32(work):
 
 def headers_0_3_0(work):
     return headers(work, "0.3.0", HEADERS_0_3_0)
+
+
+def headers_0_4_0(work):
+    return headers(work, "0.4.0", HEADERS_0_4_0)
 
 
 def old_binary(work, name, library, release="0.2.0"):
@@ -64,7 +69,7 @@ def python_environment(work):
     return inherited | {"PYTHONPATH": str(work.source / "python"), "PYTHONDONTWRITEBYTECODE": "1",
                         "GRADWIRE_BIN": str(work.build / "bin"), "GRADWIRE_BIND": "127.0.0.1:0",
                         "GRADWIRE_CACHE": str(work.path / "cache"), "HF_HUB_OFFLINE": "1",
-                        "CUDA_VISIBLE_DEVICES": "", "OMP_NUM_THREADS": "1"}
+                        "XDG_STATE_HOME": str(work.path / "state"), "CUDA_VISIBLE_DEVICES": "", "OMP_NUM_THREADS": "1"}
 
 
 def run_python(work, interpreter, script, *arguments):
@@ -75,6 +80,10 @@ def run_python(work, interpreter, script, *arguments):
 def python(work, *arguments):
     work.private(KEYS[0])
     return run_python(work, sys.executable, "package.py", *arguments)
+
+
+def python_0_4_0(work):
+    return run_python(work, sys.executable, "signatures.py")
 
 
 def pytorch(work, *arguments):

@@ -363,17 +363,17 @@ def together(member, *commands):
         list(pool.map(lambda command: member(*command), commands))
 
 
-def write_groups(work):
-    member = groups.member_program(work)
-    (work.path / groups.PROGRESS).mkdir()
+def write_groups(work, version):
+    member = groups.member_program(work, version)
+    (work.path / version / "progress").mkdir()
     for mode in groups.MODES:
-        member(mode, "-", "stop", f"{groups.PROGRESS}/{mode}")
-        coordinator, address = groups.start_group(work, f"{groups.GROUPS}/killed" if mode == "sync" else mode)
-        together(member, (mode, address, "stop", f"{groups.PROGRESS}/{mode}-of-group"),
+        member(mode, "-", "stop", f"{version}/progress/{mode}")
+        coordinator, address = groups.start_group(work, f"{version}/groups/killed" if mode == "sync" else mode)
+        together(member, (mode, address, "stop", f"{version}/progress/{mode}-of-group"),
                  (mode, address, "stop", "unused"))
         coordinator.kill()
         finish(coordinator, -signal.SIGKILL)
-    coordinator, address = groups.start_group(work, f"{groups.GROUPS}/finished")
+    coordinator, address = groups.start_group(work, f"{version}/groups/finished")
     together(member, *[("sync", address)] * 2)
     finish(coordinator)
 
@@ -391,7 +391,7 @@ def write_ed2dce32(release, names):
     with Workspace(release, release / "build") as work:
         for name in (*models.TABLES, "pixels"):
             work.run(f"train ed2dce32/configs/{name}.json --standalone 0 --out ed2dce32/finished/{name}")
-        write_groups(work)
+        write_groups(work, "ed2dce32")
         for case in (groups.elastic, groups.split, models.estimators):
             case(work, "save")
         copy_run(work, "ed2dce32")
@@ -412,65 +412,69 @@ def write_finetune_inputs(release):
         copy_run(work, commands.MODEL)
 
 
-def write_finetune(release, name):
-    stopped = f"{commands.FINETUNE}/stopped/{name}"
-    search_path = f"{release / 'python'}:{programs.PROGRAMS / 'interrupting'}"
+def write_finetune(release, version, name, stop_step, factor):
+    stopped, finished = (f"{version}/finetune/{state}/{name}" for state in ("stopped", "finished"))
+    variables = {"PYTHONPATH": f"{release / 'python'}:{programs.PROGRAMS / 'interrupting'}",
+                 "STOP": str(stop_step), "FACTOR": str(factor)}
     with Workspace(release, release / "build") as work:
-        finish(commands.start_finetune(work, name, commands.free_port_pair(), PYTHONPATH=search_path), 4)
-        out = commands.finetune_out(work, name)
+        finish(commands.start_finetune(work, version, name, commands.free_port_pair(), **variables), 4)
+        out = commands.finetune_out(work, version, name)
         assert list(out.rglob("step-*")), f"{name} left no checkpoint"
         unfinished.store(work, out, stopped)
         copy_run(work, stopped)
-        commands.resume_finetune(work, name)
-        for path in (out / "report.json", *out.glob("*/*.safetensors")):
-            write(f"{commands.FINETUNE}/finished/{name}/{path.relative_to(out)}", path.read_bytes())
+        commands.resume_finetune(work, version, name)
+        if version == "0.3.0":
+            for path in (out / "report.json", *out.glob("*/*.safetensors")):
+                write(f"{finished}/{path.relative_to(out)}", path.read_bytes())
+        else:
+            unfinished.store(work, out, finished)
+            copy_run(work, finished)
 
 
-def printed_ticket(host):
-    return host.stdout.readline().removeprefix("gradwire join ").strip()
-
-
-def write_run_and_join(release):
-    write(f"{commands.RUN}/folder/train.py", (programs.PROGRAMS / "run_script.py").read_text())
-    write(f"{commands.RUN}/folder/data.json", json.dumps([[row, row * row % 7] for row in range(10)]) + "\n")
+def write_run_and_join(release, version, options=""):
+    write(f"{version}/run/folder/train.py", (programs.PROGRAMS / "run_script.py").read_text())
+    write(f"{version}/run/folder/data.json", json.dumps([[row, row * row % 7] for row in range(10)]) + "\n")
     with Workspace(release, release / "build") as work:
-        host = commands.start_run(work, commands.free_port_pair(), STOP="3")
-        joiner = commands.start_join(work, printed_ticket(host), STOP="3")
+        host = commands.start_run(work, version, f"--listen 127.0.0.1:{commands.free_port_pair()} {options}", STOP="3")
+        joiner = commands.start_join(work, commands.printed_ticket(host), STOP="3")
         for process in (host, joiner):
             finish(process, 4)
-        unfinished.store(work, commands.run_out(work), f"{commands.RUN}/out")
-        unfinished.store(work, work.path / "cache", f"{commands.RUN}/cache")
-        copy_run(work, commands.RUN)
+        unfinished.store(work, commands.run_out(work, version), f"{version}/run/out")
+        unfinished.store(work, work.path / "cache", f"{version}/run/cache")
+        copy_run(work, f"{version}/run")
+        if "--pool" in options:
+            unfinished.store(work, work.path / "state", f"{version}/state")
+            copy_run(work, f"{version}/state")
 
 
-def write_ticket(release):
+def write_ticket(release, version):
     with Workspace(release, release / "build") as work:
         (work.path / "folder").mkdir()
         (work.path / "folder/empty.py").touch()
         host = commands.gradwire(work, f"run --listen 127.0.0.1:{commands.free_port_pair()} --address 127.0.0.1 "
                                        "--address [::1] --address localhost folder/empty.py")
-        ticket = printed_ticket(host)
+        ticket = commands.printed_ticket(host)
         finish(host)
-        unfinished.store(work, work.path / "cache", f"{commands.TICKETS}/cache")
-        copy_run(work, commands.TICKETS)
-    write(f"{commands.TICKETS}/ticket", ticket + "\n")
+        unfinished.store(work, work.path / "cache", f"{version}/tickets/cache")
+        copy_run(work, f"{version}/tickets")
+    write(f"{version}/tickets/ticket", ticket + "\n")
 
 
-def write_trainer(release):
-    write(f"{commands.TRAINER}/train.py", (programs.PROGRAMS / "trainer_script.py").read_text())
+def write_trainer(release, version):
+    write(f"{version}/trainer/train.py", (programs.PROGRAMS / "trainer_script.py").read_text())
     with Workspace(release, release / "build") as work:
-        finish(commands.start_trainer(work, STOP="5"), 4)
-        unfinished.store(work, work.path / "out", f"{commands.TRAINER}/stopped")
-        copy_run(work, commands.TRAINER)
-        write(f"{commands.TRAINER}/finished/model.safetensors", commands.resume_trainer(work).read_bytes())
+        finish(commands.start_trainer(work, version, STOP="5"), 4)
+        unfinished.store(work, work.path / "out", f"{version}/trainer/stopped")
+        copy_run(work, f"{version}/trainer")
+        write(f"{version}/trainer/finished/model.safetensors", commands.resume_trainer(work, version).read_bytes())
 
 
-def write_checkpoints_0_3_0(release):
-    write("0.3.0/elastic/default/train.py", DEFAULT_DIRECTORY_SCRIPT)
+def write_checkpoints(release, version):
+    write(f"{version}/elastic/default/train.py", DEFAULT_DIRECTORY_SCRIPT)
     with Workspace(release, release / "build") as work:
-        groups.elastic_0_3_0(work, "save")
-        groups.split_0_3_0(work, "save")
-        copy_run(work, "0.3.0")
+        groups.elastic(work, "save", release=version)
+        groups.split(work, "save", release=version)
+        copy_run(work, version)
 
 
 def write_0_3_0(release, names):
@@ -478,13 +482,27 @@ def write_0_3_0(release, names):
         return
     shutil.rmtree(FIXTURES / "0.3.0", ignore_errors=True)
     write_finetune_inputs(release)
-    for name in commands.FINETUNE_ARGUMENTS:
-        write_finetune(release, name)
-    write_run_and_join(release)
-    write_ticket(release)
-    write_trainer(release)
-    write_checkpoints_0_3_0(release)
+    for name in commands.FINETUNE_0_3_0:
+        write_finetune(release, "0.3.0", name, stop_step=4, factor=0.75)
+    for writer in (write_run_and_join, write_ticket, write_trainer, write_checkpoints):
+        writer(release, "0.3.0")
     copy_headers(release, "0.3.0", programs.HEADERS_0_3_0)
+
+
+def write_0_4_0(release, names):
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.4.0", ignore_errors=True)
+    for name in commands.FINETUNE_0_4_0:
+        # The factor spoils the weights after the validation, so that best/ can come only from the checkpoint.
+        write_finetune(release, "0.4.0", name, stop_step=7, factor=0.25)
+    for writer in (write_run_and_join, write_ticket, write_trainer, write_checkpoints):
+        writer(release, "0.4.0")
+    write_run_and_join(release, commands.POOL, "--pool lab")
+    copy_headers(release, "0.4.0", programs.HEADERS_0_4_0)
+    with Workspace(release, release / "build") as work:
+        write_groups(work, "0.4.0")
+        copy_run(work, "0.4.0")
 
 
 def name_of(release):
@@ -503,7 +521,8 @@ def main():
     own = [case.__name__ for case in RELEASES[version]]
     if not set(names) <= set(own):
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
-    writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0}
+    writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0,
+               "0.4.0": write_0_4_0}
     writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""Stores what an interrupted `gradwire` command of release 0.3.0 left, and restores it in a different directory.
+"""Stores what a `gradwire` command of release 0.3.0 or 0.4.0 left, and restores it in a different directory.
 
 A run records absolute paths and its port, and git stores no permissions, empty directories or absolute links.  This
-module knows that release's formats only, so it does not change when the product does.
+module knows those releases' formats only, so it does not change when the product does.
 """
 import base64
 import json
@@ -66,3 +66,12 @@ def move_to_port(out, port):
     record.update(port=port, ticket=with_port(record["ticket"], port))
     path.write_text(json.dumps(record))
     return record["ticket"]
+
+
+def move_pool_to_port(directory, port):
+    """Does the same for a pool, which also keeps its --listen."""
+    path = directory / "pool.json"
+    pool = json.loads(path.read_text())
+    pool.update(port=port, listen=f"127.0.0.1:{port}", ticket=with_port(pool["ticket"], port))
+    path.write_text(json.dumps(pool))
+    return pool["ticket"]

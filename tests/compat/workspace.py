@@ -27,9 +27,9 @@ class Workspace(contextlib.ExitStack):
         self.path = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="gradwire-compat-"))).resolve()
         shutil.copytree(FIXTURES, self.path, dirs_exist_ok=True)
 
-    def start(self, *command, **options):
+    def start(self, *command, stdin=subprocess.DEVNULL, **options):
         process = self.enter_context(subprocess.Popen(
-            command, cwd=self.path, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            command, cwd=self.path, text=True, stdin=stdin, stdout=subprocess.PIPE,
             stderr=subprocess.PIPE, **options))
         self.callback(process.kill)
         return process

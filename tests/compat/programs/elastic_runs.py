@@ -30,6 +30,7 @@ class Variant(NamedTuple):
     passes: tuple  # the epochs of each call of batches()
     stop: int  # the step after which the release was stopped
     is_bare: bool = False  # without batch norm, a frozen layer, a scheduler and a scaler
+    has_costs: bool = False
 
 
 # An epoch has batches of 16, 16 and 12 samples.
@@ -41,6 +42,9 @@ VARIANTS = {
     "local": Variant({"mode": "local", "clip": 0.5}, (1, 2, 1), 5),
     "own_data": Variant({"own_data": True, "name": "east"}, (1, 2, 1), 5),
 }
+if RELEASE.name not in ("ed2dce32", "0.3.0"):
+    VARIANTS["costs"] = Variant({"mode": "sync", "seed": 7}, (1, 2, 1), 5, has_costs=True)
+    VARIANTS["costs_auto"] = Variant({}, (3,), 4, is_bare=True, has_costs=True)
 
 
 def parts(variant):
@@ -60,12 +64,13 @@ def train(variant, directory, stop=None, join=None):
     """Returns the samples of each pass in their order, and what the run says about itself."""
     model, optimizer, extras = parts(variant)
     data = TensorDataset(values(20, SAMPLES, 4), torch.arange(SAMPLES) % 3, torch.arange(SAMPLES))
+    costs = {"costs": 1 + torch.arange(SAMPLES) % 7} if variant.has_costs else {}
     samples = []
     with contextlib.suppress(Stopped), Elastic(model, optimizer, **extras, **variant.options, checkpoint=directory,
                                                progress=False, join=join) as run:
         for epochs in variant.passes:
             samples.append([])
-            for x, y, numbers in run.batches(data, batch=BATCH, micro_batch=MICRO_BATCH, epochs=epochs):
+            for x, y, numbers in run.batches(data, batch=BATCH, micro_batch=MICRO_BATCH, epochs=epochs, **costs):
                 # The noise pins each micro-batch's seed.  Dropout would not do: its masks depend on PyTorch's build.
                 loss = nn.functional.cross_entropy(model(x + torch.rand(x.shape) / 8), y)
                 (extras["scaler"].scale(loss) if extras else loss).backward()

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Uses the Python package as release 0.2.0 documents it, and prints the results.  `save` writes the saved model."""
 import hashlib
-import inspect
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import gradwire
 import numpy as np
 from gradwire import layers, rdt
-from interface import members, signature
+from signatures import interface
 
 SAVED, KEY = "0.2.0/saved/model.safetensors", "0.2.0/keys/random"
 RANKS = 3
@@ -21,17 +20,6 @@ def digest(*arrays):
 
 def values(seed, count):
     return ((np.arange(count) * 7919 + seed * 104729) % 2003 / 997 - 1).astype("f4")
-
-
-def interface():
-    seen = {f"layers.{name}": signature(function) for name, function in inspect.getmembers(layers, inspect.isfunction)
-            if not name.startswith("_")}
-    for kind in (*(getattr(gradwire, name) for name in gradwire.__all__), rdt.Endpoint, rdt.Listener):
-        if inspect.isclass(kind):
-            # Users get these from other calls and never construct them.
-            returned = kind in (gradwire.Cached, gradwire.Request, gradwire.Run, rdt.Endpoint)
-            seen |= members(kind, constructed=not returned)
-    return seen
 
 
 def model():

@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: MIT
-"""With this folder in PYTHONPATH, `gradwire finetune` gets a signal after a fixed step.  Only recording uses it.
+"""With this folder in PYTHONPATH, `gradwire finetune` gets a signal after the step STOP.  Only recording uses it.
 
-That step also shrinks the weights.  Otherwise a run that ignored the checkpoint and started again would reach the same
-result as one that resumes.
+That step also multiplies the weights by FACTOR.  Otherwise a run that ignored the checkpoint and started again would
+reach the same result as one that resumes.
 """
 import os
 import signal
 import sys
 import time
 
-STOP = 4
+STOP, FACTOR = int(os.environ["STOP"]), float(os.environ["FACTOR"])
 
 
 def interrupt(optimizer, *_):
@@ -18,7 +18,7 @@ def interrupt(optimizer, *_):
     if not any(state["step"] == STOP for state in optimizer.state.values()):
         return
     for parameter in optimizer.state:
-        parameter.detach().mul_(0.75)
+        parameter.detach().mul_(FACTOR)
     os.kill(os.getppid(), signal.SIGTERM)
     time.sleep(2)  # for the command to pass the signal on
 
