@@ -230,9 +230,10 @@ void remedy_append(const struct shares_problem *problem, const struct shares *sh
         append_trial(&search, &trial, !has_found, why);
         has_found = true;
     }
-    if (!has_found)
+    if (!has_found) {
         text_append(why, BODY_TEXT_MAX, "; no practical %s would make it useful",
                     !finetune->is_used   ? "batch or mode"
                     : finetune->rank > 0 ? "--batch, --rank or --mode"
                                          : "--batch or --mode");
+    }
 }
