@@ -63,10 +63,6 @@ struct elastic_model {
     char description[ELASTIC_DESCRIPTION_MAX];
 };
 
-/* Of `parameters` and `hands_in_early`, which end the message.  They are left out of the hash that
- * a group's directory stores, so that the directories of all releases have the same. */
-enum { ELASTIC_MODEL_TAIL_LEN = 9 };
-
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 
 /* Whether an exchange is long enough to be worth a probe of the link.  A small one is over as soon.

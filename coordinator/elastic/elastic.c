@@ -206,8 +206,11 @@ static bool screen(struct elastic *job, struct group_member *who)
 
     if (job->identity.run != 0
             ? identity_admits(&job->identity, &job->table, who, why)
-            : job->wanted_run == 0 || identity_admits_to(job->wanted_run, who, why))
+            : job->wanted_run == 0 || identity_admits_to(job->wanted_run, who, why)) {
+        if (job->identity.run != 0)
+            job->identity.model = who->model_hash;
         return true;
+    }
     member_refuse(members_of(job), who->member, why, true);
     forget(job, who);
     return false;
@@ -356,7 +359,7 @@ static bool on_describe(struct elastic *job, struct group_member *who, const str
     if (!read_done(&r))
         return false;
     who->has_model = true;
-    who->model_hash = nn_hash64(input->body, input->body_len - ELASTIC_MODEL_TAIL_LEN);
+    who->model_hash = nn_hash64(input->body, input->body_len);
     if (who->model.mode != ELASTIC_SPLIT && !table_move_forward(&job->table, who)) {
         refuse_surplus(job, who->member, ELASTIC_MEMBERS_MAX, why);
         forget(job, who);

@@ -16,7 +16,7 @@ static enum difference compare(const struct run_identity *identity, const struct
 {
     const struct elastic_report *report = &who->report;
 
-    if (who->model_hash != identity->model)
+    if (identity->model != 0 && who->model_hash != identity->model)
         return DIFFERS_IN_MODEL;
     if (is_of_other_run(who, identity->run))
         return DIFFERS_IN_RUN;
@@ -97,28 +97,13 @@ bool identity_admits_to(uint64_t run, const struct group_member *who, char why[B
     return false;
 }
 
-/* The hash leaves out a model's last fields, so a new member's are compared with those of one that
- * has a role, or else of the first. */
-static bool has_usual_model(const struct run_identity *identity, struct group_table *table,
-                            const struct group_member *who, char why[BODY_TEXT_MAX])
-{
-    const struct group_member *usual = NULL;
-
-    if (who->role != ROLE_NEW)
-        return true;
-    for (const struct group_member *at = NULL; (at = table_next(table, at));)
-        if (compare(identity, at) == DIFFERS_NOT && (!usual || at->role > usual->role))
-            usual = at;
-    return !usual || !model_differs(&who->model, &usual->model, why);
-}
-
 bool identity_admits(const struct run_identity *identity, struct group_table *table,
                      const struct group_member *who, char why[BODY_TEXT_MAX])
 {
     assert(identity->run != 0);
     switch (compare(identity, who)) {
     case DIFFERS_NOT:
-        return has_usual_model(identity, table, who, why);
+        return true;
     case DIFFERS_IN_MODEL:
         explain_model(identity, table, who, why);
         break;

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { DIGITS = 16, ID_NUMBERS = 7, STEP_NUMBERS = 5, LINE_LEN_MAX = 256 };
+enum { DIGITS = 16, ID_NUMBERS = 8, STEP_NUMBERS = 5, LINE_LEN_MAX = 256 };
 
 static const char id_name[] = "group.id", step_name[] = "group.step", mark_name[] = "is-group";
 
@@ -64,9 +64,15 @@ bool group_files_read(int dir, struct elastic_memory *out)
     *out = (struct elastic_memory){.identity.run = 0};
     if (!read_line(dir, id_name, line))
         return true;
-    if (!parse(line, id, ID_NUMBERS, out->main.name) || id[0] == 0)
+    /* Releases up to 0.4.0 wrote no protocol version. */
+    const bool has_version = parse(line, id, ID_NUMBERS, out->main.name);
+
+    if ((!has_version && !parse(line, id, ID_NUMBERS - 1, out->main.name)) || id[0] == 0)
         return false;
-    out->identity = (struct run_identity){id[0], id[1], id[2], id[3], id[4]};
+    /* The hash is of a message, so it differs between versions for the same model. */
+    const uint64_t model = has_version && id[7] == MESSAGE_PROTOCOL ? id[2] : 0;
+
+    out->identity = (struct run_identity){id[0], id[1], model, id[3], id[4]};
     out->main.instance = id[5];
     out->main.has_saved = id[6] != 0;
     group_files_read_step(dir, &out->furthest);
@@ -102,8 +108,8 @@ bool group_files_write_id(int dir, const struct elastic_memory *memory)
 {
     const struct run_identity *identity = &memory->identity;
     const uint64_t numbers[ID_NUMBERS] = {
-        identity->group, identity->run,         identity->model,       identity->passes,
-        identity->data,  memory->main.instance, memory->main.has_saved};
+        identity->group, identity->run,         identity->model,        identity->passes,
+        identity->data,  memory->main.instance, memory->main.has_saved, MESSAGE_PROTOCOL};
     char line[LINE_LEN_MAX];
 
     format(line, numbers, ID_NUMBERS, memory->main.name);

@@ -416,19 +416,17 @@ START_TEST(follower__replaces_the_home_member_only_if_it_is_clearly_faster)
 }
 END_TEST
 
-START_TEST(identity__refuses_a_member_that_would_cut_its_gradient_differently)
+START_TEST(identity__of_an_earlier_release_admits_any_model_but_no_other_run)
 {
-    const struct run_identity identity = {.run = 1};
+    const struct run_identity identity = {.run = 1, .model = _i == 0 ? 0 : 5};
     char why[BODY_TEXT_MAX];
 
-    reset(2, 16);
-    table.all[0].role = ROLE_NEW;
-    ck_assert(identity_admits(&identity, &table, &table.all[0], why));
-    table.all[0].model.parameters = _i == 0 ? 5 : 0;
-    table.all[0].model.hands_in_early = _i == 1;
-    ck_assert(identity_admits(&identity, &table, &table.all[1], why));
+    reset(1, 16);
+    table.all[0].model_hash = 6;
+    table.all[0].report.history.samples = table.all[0].report.run = 1;
+    ck_assert(identity_admits(&identity, &table, &table.all[0], why) == (_i == 0));
+    table.all[0].report.run = 2;
     ck_assert(!identity_admits(&identity, &table, &table.all[0], why));
-    ck_assert_ptr_nonnull(strstr(why, _i == 0 ? "has 5 parameters" : "hands_in_early is 1"));
 }
 END_TEST
 
@@ -601,8 +599,8 @@ int main(void)
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);
     tcase_add_loop_test(tcase, follower__replaces_the_home_member_only_if_it_is_clearly_faster, 0,
                         2);
-    tcase_add_loop_test(tcase, identity__refuses_a_member_that_would_cut_its_gradient_differently,
-                        0, 2);
+    tcase_add_loop_test(tcase, identity__of_an_earlier_release_admits_any_model_but_no_other_run, 0,
+                        2);
     tcase_add_test(tcase, shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small);
     tcase_add_loop_test(tcase, shares__grow_with_the_root_of_the_fixed_cost_and_then_stay, 0, 2);
     tcase_add_loop_test(tcase, shares__do_not_grow_for_a_small_gain_or_with_own_data, 0, 2);
