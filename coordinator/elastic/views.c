@@ -405,6 +405,16 @@ static void announce_going_back(struct elastic *job, const struct roles_config *
         job->life.step = config->leader->report.totals.steps;
 }
 
+/* The rates alone would recall a member whose measured steps did not pay.  On a link that needs
+ * compression that is expensive, so its first miss counts as a repeated one. */
+static void note_lack_of_gain(const struct roles_config *config, struct group_member *who)
+{
+    if (who->role == ROLE_ACTIVE && who->report.exchanges >= TRIAL_EXCHANGES &&
+        config->running->gradient_codec != CODEC_F32 && !who->is_first)
+        who->backoff.forgotten_ns = UINT64_MAX;
+    backoff_on_miss(config, who, MISS_GAIN);
+}
+
 void views_install(struct elastic *job)
 {
     const struct roles_config config = roles_config(job);
@@ -431,7 +441,7 @@ void views_install(struct elastic *job)
         if ((at->role == ROLE_ACTIVE || at->role == ROLE_FOLLOWER) &&
             roles.of[at - job->table.all] == ROLE_STANDBY && group_member_is_willing(at) &&
             !job->use_all && !roles.main.is_called)
-            backoff_on_miss(&config, at, MISS_GAIN);
+            note_lack_of_gain(&config, at);
         change_role(job, at, roles.of[at - job->table.all], reasons[at - job->table.all]);
         if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR || refresh_is_wanted(&config, at))
             ranked[view.count++] = at;

@@ -281,8 +281,8 @@ static void announce_codec(struct participant *p)
                   "gradients now travel in %" PRIu32 " bits, %.2f MB instead of %.2f MB, %s",
                   codec_bits(codec), (double)buckets_len(&p->fine_buckets, codec) / 1e6,
                   (double)buckets_len(&p->fine_buckets, CODEC_F32) / 1e6,
-                  p->view.size == 1 ? "so that the new member catches up sooner"
-                                    : "because the link is too slow for more");
+                  p->view.count > p->view.size ? "while a member catches up"
+                                               : "because the link is too slow for more");
 }
 
 static const char *on_view(struct participant *p, const struct input *input)
