@@ -60,6 +60,10 @@ bool elastic_is_large(const struct elastic_model *model)
 
 bool elastic_is_probed(const struct elastic_model *model)
 {
+    enum { SYNC_PROBED_COUNT_MIN = 1 << 20 }; /* finding a slow link by steps would take long */
+
+    if (model->mode == ELASTIC_SYNC)
+        return model->count >= SYNC_PROBED_COUNT_MIN;
     return model->mode == ELASTIC_AUTO && elastic_is_large(model);
 }
 

@@ -69,7 +69,7 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
  */
 bool elastic_is_large(const struct elastic_model *model);
 
-/* Whether the first members probe their links before the first exchange, to choose the mode. */
+/* Whether the first members probe their links before the first exchange, to choose the plan. */
 bool elastic_is_probed(const struct elastic_model *model);
 
 /* Whether the group's settings allow compressed gradients. */

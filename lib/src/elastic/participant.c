@@ -251,7 +251,7 @@ static void plan_proof(struct participant *p)
     p->upload_bps = 0;
 }
 
-/* Of the active members, only those in mode auto have a choice that cannot wait for an exchange. */
+/* Of the active members, only those in a trial have a choice that cannot wait for an exchange. */
 static void start_probe(struct participant *p)
 {
     const struct elastic_view *view = &p->view;
