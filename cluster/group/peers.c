@@ -607,7 +607,7 @@ static uint8_t *send_counted(struct peers *peers, const struct peers_message *me
     if (link)
         count_on_link(link);
     if (traffic->unacknowledged++ == 0)
-        traffic->busy_since_ns = peers->now_ns;
+        traffic->busy_since_ns = traffic->delivery_since_ns = peers->now_ns;
     traffic->bytes += message->len;
     window_on_sent(&peers->window, message->len);
     return body;
@@ -658,8 +658,21 @@ void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *t
 {
     count_release(peers, conn);
     window_on_released(&peers->window, len);
-    if (to && to->traffic.unacknowledged > 0 && --to->traffic.unacknowledged == 0)
-        to->traffic.busy_ns += peers->now_ns - to->traffic.busy_since_ns;
+    if (to)
+        peers_on_delivered(peers, to, len);
+}
+
+void peers_on_delivered(const struct peers *peers, struct peer *to, size_t len)
+{
+    struct peer_traffic *traffic = &to->traffic;
+
+    if (traffic->unacknowledged == 0)
+        return;
+    traffic->delivered.bytes += len;
+    traffic->delivered.taken_ns += peers->now_ns - traffic->delivery_since_ns;
+    traffic->delivery_since_ns = peers->now_ns;
+    if (--traffic->unacknowledged == 0)
+        traffic->busy_ns += peers->now_ns - traffic->busy_since_ns;
 }
 
 bool peers_has_capacity(struct peers *peers)
@@ -688,15 +701,20 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
     *bytes = 0;
     for (uint32_t i = 0; i < peers->count; i++) {
         struct peer_traffic *traffic = &peers->list[i].traffic;
-        const uint64_t busy_ns =
-            traffic->busy_ns +
-            (traffic->unacknowledged ? peers->now_ns - traffic->busy_since_ns : 0);
-        const double rate = busy_ns > 0 ? 1e9 * (double)traffic->bytes / (double)busy_ns : 0;
+        const double seconds =
+            (double)(traffic->delivered.taken_ns + traffic->carried.taken_ns) / 1e9;
+        const double timed_bytes = (double)(traffic->delivered.bytes + traffic->carried.bytes);
+        const double rate = seconds > 0 ? timed_bytes / seconds : 0;
 
-        used += traffic->bytes > 0;
-        *bytes += traffic->bytes;
+        used += timed_bytes > 0;
+        *bytes += traffic->delivered.bytes;
         fastest = rate > fastest ? rate : fastest;
         traffic->bytes = traffic->busy_ns = 0;
+        if (traffic->unacknowledged == 0)
+            traffic->carried = (struct deliveries){0};
+        else if (2 * traffic->delivered.bytes >= traffic->carried.bytes) /* a few say less */
+            traffic->carried = traffic->delivered;
+        traffic->delivered = (struct deliveries){0};
         traffic->busy_since_ns = peers->now_ns;
     }
     return (uint64_t)(fastest * used);

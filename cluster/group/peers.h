@@ -92,6 +92,13 @@ struct peer {
     struct peer_traffic {
         uint32_t unacknowledged;                /* messages */
         uint64_t bytes, busy_ns, busy_since_ns; /* sent; time with unacknowledged messages */
+        /* The time of a delivery counts from the previous one, or from the end of a pause. */
+        uint64_t delivery_since_ns;
+        /* Messages in flight share the link, so the time of one may have been counted for another.
+         * If peers_take_rate finds any, it therefore uses its deliveries again in the next call. */
+        struct deliveries {
+            uint64_t bytes, taken_ns;
+        } delivered, carried;
     } traffic;
 };
 
@@ -214,15 +221,18 @@ uint8_t *peers_send_on(struct peers *peers, const struct peer_link *link, uint32
 void peers_on_forwarding(struct peer_link *link);
 void peers_on_forwarded(struct peers *peers, struct rdt_conn conn);
 
-/* A message was acknowledged or dropped.  `to` is NULL if the view has changed since it was sent.
- */
+/* A message was acknowledged or dropped.  `to` is NULL if the view has changed since it was sent,
+ * or if the user will report its delivery itself. */
 void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *to, size_t len);
+
+/* A message of this view has reached the peer. */
+void peers_on_delivered(const struct peers *peers, struct peer *to, size_t len);
 
 /* Whether the window allows more bulk data. */
 bool peers_has_capacity(struct peers *peers);
 
-/* Returns this member's sending rate in bytes a second, and stores the bytes sent.  Both cover the
- * time since the previous call or view. */
+/* Returns this member's sending rate in bytes a second, and stores the bytes delivered.  Both
+ * cover the time since the previous call or view.  Messages in flight count in the next call. */
 uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes);
 
 #endif

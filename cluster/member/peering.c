@@ -30,7 +30,8 @@ static uint8_t *new_message(void *context, const struct peers_message *message)
     struct uplink *uplink = context;
     struct action *action =
         uplink_send(uplink, (struct message){.kind = kinds[message->tag],
-                                             .first = message->to ? message->to->id : 0});
+                                             .first = message->to ? message->to->id : 0,
+                                             .count = message->is_relayed ? uplink->id : 0});
 
     action->conn = message->conn;
     action->user = message->to;
@@ -240,6 +241,34 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     return false;
 }
 
+static bool is_relayed_chunk(const struct message *head)
+{
+    return head->kind == MSG_CHUNK && head->count != 0;
+}
+
+bool peering_on_hub_message(struct peering *peering, const struct input *input)
+{
+    const struct message *head = &input->head;
+
+    if (is_relayed_chunk(head)) {
+        const struct message receipt = {.kind = MSG_RECEIPT,
+                                        .run_id = head->run_id,
+                                        .view = head->view,
+                                        .first = head->count,
+                                        .aux = input->body_len};
+
+        actions_send(peering->uplink->out, input->conn, receipt);
+    }
+    if (head->kind != MSG_RECEIPT)
+        return true;
+    struct peers *peers = current(peering);
+    struct peer *receiver = peers_by_id(peers, head->count);
+
+    if (receiver && head->view == peering->uplink->view && head->aux <= UINT32_MAX)
+        peers_on_delivered(peers, receiver, head->aux);
+    return false;
+}
+
 uint8_t *peering_message(void *context, uint32_t rank, size_t len)
 {
     struct peers *peers = current(context);
@@ -256,16 +285,21 @@ bool peering_has_capacity(void *context)
 void peering_on_released(struct peering *peering, const struct input *input)
 {
     const bool is_of_view = input->head.view == peering->uplink->view;
+    const bool is_delivery = is_of_view && !is_relayed_chunk(&input->head);
 
-    peers_on_released(current(peering), input->conn, is_of_view ? input->user : NULL,
+    peers_on_released(current(peering), input->conn, is_delivery ? input->user : NULL,
                       input->head.body_len);
 }
 
 void peering_report(struct peering *peering, struct status *status)
 {
     struct peers *peers = current(peering);
+    uint64_t delivered_bytes;
 
-    status->rate_bps = peers_take_rate(peers, &status->exchange_bytes);
+    status->exchange_bytes = 0;
+    for (uint32_t i = 0; i < peers->count; i++)
+        status->exchange_bytes += peers->list[i].traffic.bytes;
+    status->rate_bps = peers_take_rate(peers, &delivered_bytes);
     status->links_count = peers->count;
     for (uint32_t i = 0; i < peers->count; i++) {
         const struct peer_link *link = peers->list[i].link;

@@ -46,6 +46,12 @@ uint64_t peering_deadline(const struct peering *peering);
 /* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK. */
 bool peering_on_input(struct peering *peering, const struct input *input);
 
+/* Takes a message on the coordinator's connection.  false: it needs no further handling.
+ *
+ * The transport acknowledges a relayed CHUNK only for the first hop, which is often loopback.  So
+ * the receiver answers with a RECEIPT, and only that counts as the delivery. */
+bool peering_on_hub_message(struct peering *peering, const struct input *input);
+
 /* Both have a struct peering as their context.  The first sends a CHUNK, and returns its body for
  * filling, or NULL. */
 uint8_t *peering_message(void *context, uint32_t rank, size_t len);

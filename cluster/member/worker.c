@@ -658,7 +658,8 @@ static void on_uplink(struct worker *worker, const struct input *input)
         dialer_add_address(&worker->dialer, &input->peer);
     } else if (input->kind == IN_MESSAGE && worker->state != WORKER_CLOSING) {
         watch_coordinator(worker);
-        on_message(worker, input);
+        if (peering_on_hub_message(&worker->peering, input))
+            on_message(worker, input);
     }
 }
 

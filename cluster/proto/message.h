@@ -58,6 +58,7 @@ enum message_kind {
     MSG_FEED = 38,        /* coordinator: send records for newcomers, up to `aux` pieces */
     MSG_PIECE = 39,       /* either: part of such a record (first: enum piece_kind) */
     MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, and has reached `step` */
+    MSG_RECEIPT = 41,     /* node `count` to node `first`: a relayed chunk of `aux` bytes arrived */
 
     MSG_WANT_CONSTANTS = 45, /* node, before READY: it lacks those that WELCOME names */
     MSG_CONSTANTS = 46,      /* coordinator: frozen tensors and class weights, in pieces */

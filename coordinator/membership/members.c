@@ -345,6 +345,17 @@ static enum member_news heard_addresses(struct members *members, struct member *
     return MEMBER_NEWS_NONE;
 }
 
+static enum member_news forward_receipt(struct members *members, const struct member *from,
+                                        struct message receipt)
+{
+    const struct member *to = members_ready_by_id(members, receipt.first);
+
+    receipt.count = from->id;
+    if (to && to->has_peers)
+        actions_send(members->out, to->conn, receipt);
+    return MEMBER_NEWS_NONE;
+}
+
 enum member_news member_heard(struct members *members, struct member *member,
                               const struct input *input, struct body_ready *ready)
 {
@@ -362,6 +373,8 @@ enum member_news member_heard(struct members *members, struct member *member,
         return heard_addresses(members, member, input);
     if (kind == MSG_METRICS && member->state == MEMBER_READY)
         return heard_metrics(members, member, input);
+    if (kind == MSG_RECEIPT && member->state == MEMBER_READY)
+        return forward_receipt(members, member, input->head);
     if (kind != MSG_LEAVE)
         return member->state == MEMBER_READY ? MEMBER_NEWS_MESSAGE : MEMBER_NEWS_NONE;
     heard_leave(members, member, input);

@@ -315,6 +315,26 @@ START_TEST(peers__the_window_follows_the_round_trip_time)
 }
 END_TEST
 
+START_TEST(peers__the_rate_counts_only_delivered_bytes)
+{
+    enum { LEN = 50000, MESSAGES = 4 };
+    uint64_t bytes;
+
+    for (int i = 0; i < MESSAGES; i++)
+        peers_send(&peers, lower, PEERS_TAG_USER, LEN);
+    /* One arrives in each second, and the rate is also taken just before that. */
+    for (uint64_t second = 1; second <= MESSAGES; second++) {
+        dials_at(1000 * second - 1);
+        ck_assert_uint_le(peers_take_rate(&peers, &bytes), LEN);
+        ck_assert_uint_eq(bytes, 0);
+        dials_at(1000 * second);
+        peers_on_released(&peers, peers.hub, lower, LEN);
+        ck_assert_uint_eq(peers_take_rate(&peers, &bytes), LEN);
+        ck_assert_uint_eq(bytes, LEN);
+    }
+}
+END_TEST
+
 START_TEST(window__counts_early_data_only_while_ahead)
 {
     struct window window = {0};
@@ -380,6 +400,7 @@ int main(void)
     tcase_add_test(tcase, peers__connections_outlive_views_and_ranks);
     tcase_add_test(tcase, peers__an_unfinished_handshake_expires);
     tcase_add_test(tcase, peers__the_window_follows_the_round_trip_time);
+    tcase_add_test(tcase, peers__the_rate_counts_only_delivered_bytes);
     tcase_add_test(tcase, window__counts_early_data_only_while_ahead);
     tcase_add_test(tcase, relay__takes_only_messages_that_name_their_true_path);
     tcase_add_test(tcase, relay__a_peer_has_left_when_its_last_connection_closes);

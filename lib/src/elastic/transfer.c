@@ -138,7 +138,9 @@ void donor_replace(struct donor *donor, const struct block *block, struct block 
 static bool send_piece(struct outgoing *out, const struct update_log *log, struct peering *peering)
 {
     const size_t left = out->block->len - out->sent_len;
-    const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
+    const bool must_announce = left > PIECE_LEN_MAX && !out->is_announced;
+    const size_t len_max = must_announce ? 0 : PIECE_LEN_MAX;
+    const size_t len = left < len_max ? left : len_max;
     struct piece piece = {
         out->transfer,   out->number, out->block->len, out->sent_len, log->end.position - out->next,
         out->is_snapshot};
@@ -151,6 +153,7 @@ static bool send_piece(struct outgoing *out, const struct update_log *log, struc
     peering->uplink->out->failed |=
         !block_read(out->block, out->sent_len, bytes + PIECE_HEADER, len);
     out->sent_len += len;
+    out->is_announced = len < left;
     if (len == left) {
         block_release(out->block);
         out->block = NULL;
@@ -233,7 +236,8 @@ uint64_t donor_needed(const struct donor *donor)
 struct incoming {
     struct incoming *next;
     struct block *block;
-    uint64_t number, backlog, started_ns;
+    uint64_t number, backlog;
+    uint64_t started_ns; /* 0: its first piece to arrive was not the announcement */
     size_t missing_len;
     bool is_snapshot;
 };
@@ -284,7 +288,7 @@ void follower_advance(struct follower *follower, struct history history, struct 
 }
 
 static struct incoming *new_incoming(const struct piece *piece, const struct update_log *log,
-                                     uint64_t now_ns)
+                                     uint64_t started_ns)
 {
     struct incoming *incoming = malloc(sizeof *incoming);
     struct block *block = piece->is_snapshot || update_log_prefers_file(log, piece->len)
@@ -298,7 +302,7 @@ static struct incoming *new_incoming(const struct piece *piece, const struct upd
     }
     *incoming = (struct incoming){.block = block,
                                   .number = piece->number,
-                                  .started_ns = now_ns,
+                                  .started_ns = started_ns,
                                   .missing_len = piece->len,
                                   .is_snapshot = piece->is_snapshot};
     return incoming;
@@ -308,12 +312,12 @@ static void measure(struct follower *follower, const struct incoming *incoming, 
 {
     const size_t len = incoming->block->len;
 
-    if (len <= follower->measured_len || now_ns == incoming->started_ns ||
+    if (len <= follower->measured_len || incoming->started_ns == 0 ||
+        now_ns == incoming->started_ns ||
         (len < MEASURED_LEN_MIN && now_ns - incoming->started_ns < measured_min_ns))
         return;
     follower->measured_len = len;
-    follower->rate_bps =
-        (uint64_t)(1e9 * (double)(len - PIECE_LEN_MAX) / (double)(now_ns - incoming->started_ns));
+    follower->rate_bps = (uint64_t)(1e9 * (double)len / (double)(now_ns - incoming->started_ns));
 }
 
 bool follower_on_piece(struct follower *follower, const struct update_log *log,
@@ -326,12 +330,16 @@ bool follower_on_piece(struct follower *follower, const struct update_log *log,
         return false;
     if (piece.transfer != follower->transfer || follower->transfer == 0)
         return true;
+    const bool is_announcement = r->left == 0 && piece.len > 0;
+
+    if (is_announcement && piece.number < follower->number) /* its block has overtaken it */
+        return true;
     if (piece.number - follower->number >= UPDATE_LOG_ENTRIES_MAX)
         return false;
     struct incoming **at = find_incoming(follower, piece.number);
 
     if (!*at)
-        *at = new_incoming(&piece, log, now_ns);
+        *at = new_incoming(&piece, log, is_announcement ? now_ns : 0);
     if (!*at || (*at)->block->len != piece.len || r->left > (*at)->missing_len)
         return false;
     follower->want_ns = UINT64_MAX;

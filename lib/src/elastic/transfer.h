@@ -13,6 +13,9 @@
  * the large blocks in files.  If that happens repeatedly the link is too slow, and the donor gives
  * up.
  *
+ * The transport interleaves the pieces in flight, so they all arrive at about the same time.  An
+ * empty piece therefore announces a block of several, and the follower times the block from that.
+ *
  *     unasked -> sending -> over
  *        |        ^   |
  *        v        |   v
@@ -40,7 +43,7 @@ struct donor {
         struct block *block;  /* being sent */
         uint64_t number;      /* of that block */
         size_t sent_len;
-        bool is_snapshot;
+        bool is_snapshot, is_announced;
         uint64_t snapshot_len; /* of the latest; 0: none has been sent */
         uint32_t overtaken;    /* times since the follower last had everything */
     } list[ELASTIC_MEMBERS_MAX];
