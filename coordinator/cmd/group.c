@@ -24,13 +24,14 @@ enum { DEFAULT_WAIT_S = 24 * 3600, DEFAULT_GRACE_S = 30, STUCK_S = 60, RUN_DIGIT
 static const uint64_t second_ns = 1000000000;
 
 static struct {
-    bool use_all_nodes, show_launcher;
+    bool use_all_nodes, release_idle, show_launcher;
     const char *run, *default_run, *finetune;
     uint32_t dead_ms, grace_s, port_fd, finetune_rank, prefix_percent;
 } given;
 
 static const struct option options[] = {
     {"--use-all-nodes", .given = &given.use_all_nodes},
+    {"--release-idle", .given = &given.release_idle},
     {"--show-launcher", .given = &given.show_launcher},
     {"--dead-ms", .number = &given.dead_ms, .min = 100, .max = 3600000},
     {"--grace", .number = &given.grace_s, .min = 1, .max = DEFAULT_WAIT_S},
@@ -325,6 +326,7 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     char text[ACTION_TEXT_MAX];
 
     elastic_init(&run->job, &lifecycle, &config);
+    run->job.ending.releases_idle = given.release_idle;
     publish_status(run);
     int code = driver_open(&driver, why, COMMAND_WHY_MAX);
 
@@ -426,6 +428,7 @@ const struct command group_command = {
             "                       work (default 2500)\n"
             "  --grace SECONDS      time that a finished run waits for a member that is busy\n"
             "                       or behind (default 30); 60 times that for the main one\n"
+            "  --release-idle       end without sending the result to members on standby\n"
             "  --run new|ID         refuse all checkpoints, or those of other runs (default:\n"
             "                       resume the run that the first members bring)\n"
             "  --default-run ID     the ID that the run gets unless it resumes a checkpoint\n"

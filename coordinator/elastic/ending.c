@@ -5,6 +5,12 @@
 #include <coordinator/elastic/main_role.h>
 
 #include <inttypes.h>
+#include <math.h>
+
+/* Sending the result to an idle member may take this part of the grace or of the run. */
+static const double idle_grace_part = 0.1, idle_run_part = 0.02;
+static const double idle_overrun = 3; /* times that, after which the run ends without it */
+static const double state_bytes_per_float = 12; /* with Adam's */
 
 enum { SAVE_DOUBLINGS = 10 };
 
@@ -37,6 +43,52 @@ static bool has_result(const struct group_member *who, struct history result)
            history_equal(who->report.history, result);
 }
 
+/* By what its caller has applied: the log of a hung one grows too. */
+static bool lags(const struct group_member *who, struct history result)
+{
+    const struct elastic_totals *totals = &who->report.totals;
+
+    return history_is_longer(
+        result, (struct history){.position = totals->applied, .samples = totals->samples});
+}
+
+/* ---------- idle members ---------- */
+
+static bool is_idle(const struct group_member *who, struct history result)
+{
+    return who->role != ROLE_ACTIVE && !who->is_first && !who->report.is_home && lags(who, result);
+}
+
+/* A member whose link has not been measured yet probes it when it begins to follow. */
+static bool is_worth_waiting(const struct ending *ending, const struct group_member *idle,
+                             uint64_t now_ns)
+{
+    if (ending->needs_idle)
+        return true;
+    if (ending->releases_idle)
+        return false;
+    const uint64_t since_ns = ending->until_ns != 0 ? ending->until_ns - ending->grace_ns : now_ns;
+    const double grace_ns = (double)ending->grace_ns;
+    const double run_ns = (double)(since_ns - ending->began_ns);
+    const double affordable_ns =
+        fmin(grace_ns, fmax(idle_grace_part * grace_ns, idle_run_part * run_ns));
+    const double state_bytes = state_bytes_per_float * (double)idle->model.count;
+    const double rate_bps = (double)idle->report.times.rate_bps;
+    const bool needs_snapshot = idle->role != ROLE_FOLLOWER || !idle->report.is_caught_up;
+
+    if (needs_snapshot && rate_bps > 0 && 1e9 * state_bytes / rate_bps > affordable_ns)
+        return false;
+    return (double)(now_ns - since_ns) < idle_overrun * affordable_ns;
+}
+
+static bool could_idle_member_save(const struct ending *ending, struct group_table *table)
+{
+    for (const struct group_member *at = NULL; (at = table_next(table, at));)
+        if (is_idle(at, ending->history))
+            return !ending->needs_idle;
+    return false;
+}
+
 /* ---------- whether the run is over ---------- */
 
 /* The finished member with the longest history.  NULL: there is none, or the run goes further. */
@@ -60,7 +112,7 @@ enum wait { WAIT_NOT, WAIT_FOR_GRACE, WAIT_FOR_MAIN, WAIT_WITHOUT_LIMIT };
  * an evaluation, may still turn out to want some, and so may one that was cut off while at work.
  * Scripts give such work to the main member, which cannot be told from one that hangs there. */
 static enum wait wait_for(const struct ending *ending, const struct group_member *who,
-                          const struct elastic_report *result)
+                          const struct elastic_report *result, uint64_t now_ns)
 {
     const struct elastic_report *report = &who->report;
 
@@ -68,11 +120,7 @@ static enum wait wait_for(const struct ending *ending, const struct group_member
         return who->member && (who->is_missed || report->is_home) ? WAIT_FOR_GRACE : WAIT_NOT;
     if (has_result(who, result->history) || report->is_leaving)
         return WAIT_NOT;
-    /* By what its caller has applied: the log of a hung one grows too. */
-    const bool is_behind =
-        history_is_longer(result->history, (struct history){.position = report->totals.applied,
-                                                            .samples = report->totals.samples});
-
+    const bool is_behind = lags(who, result->history);
     const bool wants_work = result->totals.is_in_pass ? is_behind || report->wants_work
                                                       : !is_behind && report->wants_work;
 
@@ -83,6 +131,8 @@ static enum wait wait_for(const struct ending *ending, const struct group_member
 
     if (report->is_home || (who->is_first && is_busy_with_result))
         return WAIT_FOR_MAIN;
+    if (is_idle(who, result->history) && !is_worth_waiting(ending, who, now_ns))
+        return WAIT_NOT;
     return is_behind && is_hung(ending, who) ? WAIT_NOT : WAIT_FOR_GRACE;
 }
 
@@ -122,7 +172,7 @@ static bool is_over(struct ending *ending, struct members *members, struct group
     enum wait wait = result ? WAIT_NOT : WAIT_WITHOUT_LIMIT;
 
     for (uint32_t i = 0; result && i < table_size(table); i++) {
-        const enum wait own = wait_for(ending, &table->all[i], &result->report);
+        const enum wait own = wait_for(ending, &table->all[i], &result->report, now);
 
         awaited = own > wait ? &table->all[i] : awaited;
         wait = own > wait ? own : wait;
@@ -192,7 +242,10 @@ static void ask_to_save(struct ending *ending, struct members *members, struct g
 
 static void reopen(struct ending *ending, struct group_table *table)
 {
-    *ending = (struct ending){.grace_ns = ending->grace_ns};
+    *ending = (struct ending){.grace_ns = ending->grace_ns,
+                              .releases_idle = ending->releases_idle,
+                              .needs_idle = ending->needs_idle,
+                              .began_ns = ending->began_ns};
     for (uint32_t i = 0; i < table_size(table); i++)
         table->all[i].is_asked_to_save = false;
 }
@@ -221,6 +274,9 @@ static void advance_saving(struct ending *ending, struct lifecycle *life, struct
         return;
     if (next && (next->report.can_save || !has_failed || is_pending)) {
         ask_to_save(ending, members, next);
+    } else if (has_failed && could_idle_member_save(ending, table)) {
+        ending->needs_idle = true;
+        reopen(ending, table);
     } else if (has_failed) {
         lifecycle_finish(life, EXIT_OTHER,
                          "no member could write the result; their logs have the reason. Fix that, "
@@ -258,6 +314,8 @@ static void release(const struct ending *ending, struct lifecycle *life, struct 
         if (!group_member_is_present(at) || has_result(at, result.history))
             continue;
         has_stragglers = true;
+        if (ending->releases_idle && is_idle(at, result.history))
+            continue;
         actions_event(life->members.out, EVENT_WARNING,
                       "node=%s reason=\"the run ends without it; it is at step %" PRIu64 "\"",
                       at->member->name, at->report.totals.steps);
@@ -300,6 +358,8 @@ void ending_advance(struct ending *ending, struct lifecycle *life, struct group_
 {
     struct members *members = &life->members;
 
+    if (ending->began_ns == 0)
+        ending->began_ns = members->now;
     if (!ending_has_begun(ending)) {
         note_stranded(ending, table, furthest, members->out);
         ending->is_saving = is_over(ending, members, table, furthest);

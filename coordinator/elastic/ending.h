@@ -12,6 +12,9 @@
  * whenever those fail, disappear or take long.  The first to succeed is named the main member.
  * If all fail, so does the run.  A home member is waited for, and is asked first.
  *
+ * Any other member that has neither a share nor the result is *idle*.  The run waits for it only if
+ * that costs little, or if the others have failed to save.
+ *
  * DESIGN: if the main member does not confirm its name, it may or may not have received it.  Naming
  * a second could leave two, and releasing the others could leave none.  So the run then fails.
  */
@@ -26,9 +29,12 @@ struct main_member {
     bool has_saved;
 };
 
-/* Starts zeroed, apart from `grace_ns` and, after a restart, `main`. */
+/* Starts zeroed, apart from `grace_ns`, `releases_idle` and, after a restart, `main`. */
 struct ending {
-    uint64_t grace_ns; /* for a straggler, a first save and the main member's confirmation */
+    uint64_t grace_ns;  /* for a straggler, a first save and the main member's confirmation */
+    bool releases_idle; /* idle members have no use for the result */
+    bool needs_idle;    /* no member with the result could save it */
+    uint64_t began_ns;  /* of the run, or of this coordinator's part in it */
     struct main_member main;
     bool is_saving;
     uint32_t asked;         /* members so far; each gets twice as long as the one before */

@@ -330,12 +330,14 @@ class Host:
         # A script keeps its checkpoints where it likes, and may resume one that is older than the ticket.
         may_be_older = self._kind == RUN or self._stored.record.get("has_own_group")
         identity = ["--default-run" if may_be_older else "--run", self.ticket.run]
+        # Only a script has code after its training, for which a member on standby needs the final weights.
+        ending = ["--release-idle"] if self._kind == FINETUNE else []
         port_fd = self._coordinator_end.fileno()
         with self._notes.path.open("w") as errors:
             # If it were stopped rather than killed with this process, it would stop the other machines' members.
             return self._processes.start(
                 [program("coordinator"), "group", "--listen", str(self._listen), "--token-file", self._key_file,
-                 "--out", self._stored.coordinator, "--nodes", str(members), "--json", *identity,
+                 "--out", self._stored.coordinator, "--nodes", str(members), "--json", *identity, *ending,
                  "--port-fd", str(port_fd), *_dashboard_options(self._args), *job.coordinator_options],
                 signal.SIGKILL, stdout=subprocess.DEVNULL, stderr=errors, pass_fds=[port_fd])
 
