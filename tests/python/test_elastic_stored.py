@@ -416,11 +416,11 @@ class Checkpoints(GroupCase):
 
     def test_a_member_with_a_full_disk_still_sends_its_state(self):
         def member(join, seed):
-            def write_state(*arguments):
+            def write_state(*arguments, **options):
                 if not Path("failed").exists():
                     Path("failed").touch()
                     raise OSError
-                return _stored.write_state(*arguments)
+                return _stored.write_state(*arguments, **options)
 
             _session.write_state = write_state
             return train(seed_of_model=seed, mode="sync", join=join, checkpoint=False)

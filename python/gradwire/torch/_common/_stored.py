@@ -8,12 +8,14 @@ from typing import Any
 import torch
 
 from ...errors import InputError
+from ._halves import can_halve, halved, widened
 from ._pieces import Deferred, memory_of
 from ._safetensors import DTYPES, OpenFile, contents, parse_header, write_from_start
 from ._structure import Decoder, Encoder, Namer
 
 _VERSION = "1"
 _VERSION_KEY, _STRUCTURE, _CHECKSUM = "gradwire.version", "gradwire.structure", "gradwire.crc32"
+_HALVED = "gradwire.halved/"  # before the name of a float32 tensor that is stored as bfloat16
 _INLINE_MAX = 1 << 24  # a longer structure is a tensor of bytes, since the size of a header is limited
 
 
@@ -22,8 +24,11 @@ def check_storable(value: Any, name: str) -> None:
     Encoder(name).encode(value)
 
 
-def write_state(descriptor: int, state: Any, namer: Namer | None = None) -> int:
-    """Writes to the start of the file, and returns the length. An InputError names what cannot be stored."""
+def write_state(descriptor: int, state: Any, namer: Namer | None = None, *, halves: bool = False) -> int:
+    """Writes to the start of the file, and returns the length. An InputError names what cannot be stored.
+
+    With `halves`, tensors get 16 bits where that loses nothing. Their names change, so it is not for checkpoints.
+    """
     encoder = Encoder("the training state", namer)
     text = json.dumps(encoder.encode(state), separators=(",", ":"))
     metadata = {_VERSION_KEY: _VERSION, _CHECKSUM: str(zlib.crc32(text.encode()))}
@@ -31,6 +36,9 @@ def write_state(descriptor: int, state: Any, namer: Namer | None = None) -> int:
         metadata[_STRUCTURE] = text
     else:
         encoder.tensors[_STRUCTURE] = Deferred.of(torch.frombuffer(bytearray(text.encode()), dtype=torch.uint8))
+    for name, tensor in list(encoder.tensors.items()):
+        if halves and can_halve(tensor):
+            encoder.tensors[_HALVED + name] = halved(encoder.tensors.pop(name))
     size, pieces = contents(encoder.tensors, metadata, DTYPES)
     write_from_start(descriptor, pieces)
     return size
@@ -46,6 +54,9 @@ def read_state(file: OpenFile) -> Any:
     tensors = {name: Deferred(DTYPES[spec.dtype], torch.Size(spec.shape), tuple(range(len(spec.shape))),
                               functools.partial(file.pieces, spec.nbytes, offset))
                for name, (spec, offset) in entries.items()}
+    for name, tensor in list(tensors.items()):
+        if name.startswith(_HALVED) and tensor.dtype == torch.bfloat16:
+            tensors[name.removeprefix(_HALVED)] = widened(tensor)
     if _STRUCTURE in metadata or _STRUCTURE not in tensors:
         text = str(metadata.get(_STRUCTURE)).encode(errors="replace")
     else:

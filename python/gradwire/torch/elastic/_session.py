@@ -296,6 +296,8 @@ class Session:
             step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
         self.replica.apply(task, step)
         task.seconds = time.perf_counter() - start
+        if task.may_round_state:
+            self.replica.state.round_moments()
         self.loops.behind = self._held = None
         self.updates += 1
 
@@ -306,7 +308,7 @@ class Session:
                  "loss": float(self.status().loss)}
         try:
             try:
-                task.state_len = write_state(task.file, state, self.replica.state.namer())
+                task.state_len = write_state(task.file, state, self.replica.state.namer(), halves=True)
             except InputError as error:
                 task.state_len = write_state(task.file, {"error": str(error)})
         except OSError:

@@ -7,7 +7,8 @@ import torch
 from torch import Tensor, nn
 
 from .._common._console import log
-from .._common._pieces import Deferred
+from .._common._halves import round_to_upper_half
+from .._common._pieces import Deferred, is_dense
 from .._common._stored import check_storable
 from .._common._structure import Keys, Namer, optimizer_name
 from .._update import Update
@@ -17,6 +18,9 @@ from ._loading import Filler, copy_into, load_module, loaded
 from ._script_state import ScriptState
 from ._serialization import Origin, StateDict, mismatch, plain
 from ._weights import Weights, optimized_by, plain_name
+
+_MOMENTS = ("exp_avg", "exp_avg_sq", "max_exp_avg_sq")
+_ROUNDED_MIN_BYTES = 1 << 20  # of all moments; fewer travel quickly as they are
 
 
 def _packed(states: list[Any]) -> Any:
@@ -58,6 +62,18 @@ class State:
             check_storable(value, name)
         for optimizer in self._optimizers():
             check_storable(optimizer["param_groups"], "the optimizer's param_groups")
+
+    def round_moments(self) -> None:
+        """Rounds Adam's moments to bfloat16, which halves them in a snapshot. All members must do so at the same step.
+
+        They are running means of noisy gradients, so one error of up to 0.4% is small, and it decays.
+        """
+        adams = [each for each in self._update.optimizers if type(each) in (torch.optim.Adam, torch.optim.AdamW)]
+        entries = [state.get(name) for adam in adams for state in adam.state.values() for name in _MOMENTS]
+        moments = [entry for entry in entries if is_dense(entry) and entry.dtype == torch.float32]
+        if sum(moment.nbytes for moment in moments) >= _ROUNDED_MIN_BYTES:
+            for moment in moments:
+                round_to_upper_half(moment)
 
     def namer(self) -> Namer:
         """Stores the model's tensors under their names, and an optimizer's under those of their parameters."""
