@@ -5,7 +5,7 @@ from pathlib import Path
 from .._coordinator import parse_event
 from .._terminal import log
 
-_SHOWN = ("dashboard", "refused", "standby", "warning")
+_SHOWN = ("dashboard", "refused", "standby", "summary", "warning")
 
 
 class Notes:
