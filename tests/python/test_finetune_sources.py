@@ -180,6 +180,21 @@ class FourBits(Case):
         self.host("nf4")
         self.assertEqual(self.obtain(), files)
 
+    def test_nothing_is_converted_while_the_hosts_member_loads(self):
+        offer, workers = self.roster.model_offer, []
+        lacks_any = _model_offer._Conversions.lacks_any
+
+        def finish_loading_later(conversions, names):
+            if names:
+                workers.append(self.worker.call_count)
+                offer.is_host_loading = len(workers) < 3
+            return lacks_any(conversions, names)
+
+        offer.is_host_loading = True
+        with mock.patch.object(_model_offer._Conversions, "lacks_any", finish_loading_later):
+            self.assertEqual(self.are_packed(), [True, True])
+        self.assertEqual(workers, [0, 0, 0])
+
     def test_an_original_that_has_nearly_arrived_is_completed(self):
         data, self.hub_rate = self.shards[0].read_bytes(), 0
         self.write({f"{digest_of(data)}.partial": data[:-1000]}, "cache")

@@ -136,6 +136,10 @@ class _Conversions:
                     self._ready = model_shards(self._manifest) | self._ready
                     self._unasked, self._queue, self._running = set(), [], None
 
+    def lacks_any(self, names: list[str]) -> bool:
+        with self._lock:
+            return not self._unasked.isdisjoint(names)
+
     def request(self, names: list[str]) -> None:
         with self._lock:
             self._queue += [name for name in dict.fromkeys(names) if name in self._unasked]
@@ -171,6 +175,7 @@ class ModelOffer:
         self._lock = threading.Lock()
         self._conversions: _Conversions | None = None
         self.revision = Revision("", "")
+        self.is_host_loading = False  # a conversion would compete with it for the cores and the disk
 
     def _open_conversions(self, settings: dict[str, Any], manifest: Manifest) -> _Conversions | None:
         if settings.get("precision") != "nf4":
@@ -186,6 +191,8 @@ class ModelOffer:
         conversions = self._open_conversions(*job) if job else None
         packed: Manifest | None = {}
         if conversions:
+            while self.is_host_loading and conversions.lacks_any(names):
+                link.poll(POLL_S)
             conversions.request(names)
             while (packed := conversions.ready(names)) is None:
                 link.poll(POLL_S)  # raises if the joiner has gone

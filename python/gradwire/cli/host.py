@@ -393,6 +393,8 @@ class Host:
             self._notes.show_new()
             if self._notes.has_begun:
                 SESSION.note_coordinator()
+            if self._notes.has_had_member:
+                self._roster.model_offer.is_host_loading = False
             self._announce_saver()
             if join_deadline and time.monotonic() > join_deadline:
                 self._warn_if_none_joined(f"the script has not joined the group after {_JOIN_S} s")
@@ -429,6 +431,8 @@ class Host:
         coordinator, code = self._start_coordinator(job), 1
         try:
             self._start_members(job, members)
+            starts_alone = bool(members.all) and self._args.nodes == len(self._machines) == 1
+            self._roster.model_offer.is_host_loading = starts_alone
             manifest = self._offer_job(job)
             encode("job", settings=job.settings, files=manifest, peers=[])  # raises here if it is too long
             self._roster.job = job.settings, manifest
