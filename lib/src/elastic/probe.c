@@ -2,11 +2,12 @@
 #include "probe.h"
 
 static const uint64_t duration_ns = 500000000, stall_min_ns = 50000000;
-static const uint64_t relayed_duration_ns = 2000000000;
+static const uint64_t long_duration_ns = 2000000000;
 
 enum {
     MESSAGE_LEN = 32000,
     MESSAGES_MIN = 4,
+    MESSAGES_WANTED = 24, /* fewer may all meet the same burst of other traffic */
     MESSAGES_MAX = 512,
     IN_FLIGHT_MAX = 64,
     REPEATS_MAX = 2,
@@ -30,7 +31,10 @@ bool probe_is_running(const struct probe *probe)
 
 static bool has_more_to_send(const struct probe *probe, uint64_t now_ns)
 {
-    return probe->sent < MESSAGES_MIN || (probe->sent < probe->limit && now_ns < probe->end_ns);
+    const uint64_t end_ns =
+        probe->sent < MESSAGES_WANTED ? probe->began_ns + long_duration_ns : probe->end_ns;
+
+    return probe->sent < MESSAGES_MIN || (probe->sent < probe->limit && now_ns < end_ns);
 }
 
 static void note_pause(struct probe *probe, uint64_t acknowledged, uint64_t now_ns)
@@ -60,7 +64,7 @@ static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
         return 0;
     if (probe->sent == 0) {
         probe->began_ns = now;
-        probe->end_ns = now + (peer->link ? duration_ns : relayed_duration_ns);
+        probe->end_ns = now + (peer->link ? duration_ns : long_duration_ns);
         probe->older.at_ns = probe->newer.at_ns = probe->latest.at_ns = now;
     }
     const uint64_t in_flight = peer->traffic.unacknowledged;

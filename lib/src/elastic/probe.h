@@ -4,10 +4,11 @@
 
 /*
  * Measures the rate to one peer before the first exchange, by sending it padding for half a second
- * at most.  The number of messages in flight doubles with each round trip, so a slow link is not
+ * usually.  The number of messages in flight doubles with each round trip, so a slow link is not
  * left with a long queue.  The rate is that of the later acknowledgements, after the transport has
  * found its own.  If a single pause took most of the time, a machine has stalled, and the probe is
  * repeated.  A relayed path gets two seconds, because a TCP stream on it starts slowly too.
+ * So does a path that has carried only a few messages.
  */
 
 #include "peer_message.h"
