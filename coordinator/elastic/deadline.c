@@ -349,6 +349,21 @@ static bool is_unusual(const struct roles_config *config, struct slow_link link)
     return link.sending_ns > noticed_ns && link.sending_ns > usual_exchange_ns(config);
 }
 
+/* Either of two members can go on alone, so the home member stays unless it is clearly slower. */
+static uint32_t rank_to_drop(const struct roles_config *config, uint32_t suspect)
+{
+    const double home_tolerance = 1.2;
+    const struct group_member *who = config->running->ranks[suspect].who;
+
+    if (config->running->size != 2 || !who->report.is_home || silence_ns(config, who) > noticed_ns)
+        return suspect;
+    const uint32_t other = 1 - suspect;
+    const double home_ns = roles_step_ns_without(config, bit_of(other));
+
+    return home_ns <= home_tolerance * roles_step_ns_without(config, bit_of(suspect)) ? other
+                                                                                      : suspect;
+}
+
 static bool check_link(const struct roles_config *config, const struct punctual *punctual,
                        struct slow_link link)
 {
@@ -358,7 +373,7 @@ static bool check_link(const struct roles_config *config, const struct punctual 
     if (!is_unusual(config, link) ||
         fmax(link.sending_ns, idle_ns) <= deadline_ns(config, punctual, bit_of(link.rank)))
         return false;
-    backoff_on_miss(config, config->running->ranks[link.rank].who, MISS_LINK);
+    backoff_on_miss(config, config->running->ranks[rank_to_drop(config, link.rank)].who, MISS_LINK);
     return true;
 }
 

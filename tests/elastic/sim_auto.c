@@ -44,7 +44,7 @@ static void open_script(struct machine *machine, uint64_t instance)
 
 static void on_event(const struct event *event)
 {
-    const bool is_local = strstr(event->text, "mode=local") != NULL;
+    const bool is_local = event->kind == EVENT_PLAN && strstr(event->text, "mode=local");
 
     run.has_rounds |= is_local;
     if (event->kind == EVENT_PLAN && strstr(event->text, " step=0 "))
