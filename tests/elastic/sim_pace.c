@@ -244,8 +244,9 @@ static void check_own_data(void)
 
         require(i == BAD || script_has_finished(script), "a healthy member has no result");
         require(i == BAD || !story.members[i].has_skipped, "a healthy member has skipped samples");
+        /* A member that catches up after its release leaves a note that no hook has seen. */
         require(!script_has_finished(script) || script->computed >= samples ||
-                    story.members[i].has_skipped,
+                    story.members[i].has_skipped || script->trainer.note[0],
                 "samples were left out silently");
     }
 }
