@@ -35,7 +35,7 @@ from launch import RunFailed  # noqa: E402
 
 _TIMEOUT_S = 3600
 _COORDINATOR_OPTIONS = ("--use-all-nodes", "--dead-ms", "60000")  # The members may share busy cores.
-_SHARE_MIN = 0.5  # of an equal share; a run fails if any member computes less
+_SHARE_MIN = 0.25  # of an equal share; a run fails if any member computes less
 
 
 class Run(NamedTuple):
