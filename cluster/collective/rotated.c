@@ -9,10 +9,13 @@
  * only if the transformed values are close to normal, which fails when one value dominates a block.
  * Dither is unbiased for any input, and needs no sum whose order would have to be fixed.
  *
- * The transform also spreads the error over the block.  Adam would turn that noise into full steps
- * wherever the true gradient is zero, as in unused rows of an embedding or under a pruning mask.
- * So a block that has a zero is *plain*: it is not transformed, and is rounded up or down at random
- * to levels that include zero.
+ * The transform also spreads the error evenly over the block, whereas Adam divides each value by
+ * its own usual size.  Where the true gradient is zero, as in unused rows of an embedding, Adam
+ * would turn the error into full steps.  Where it is far smaller than its neighbours, as beside an
+ * input that is not normalized, the weight would stop learning.  Such a block is *logarithmic*
+ * instead: it is not transformed, and each magnitude is rounded up or down at random, to zero or to
+ * one of a geometric series.  That has a larger error in all, but each value's is in proportion to
+ * its size.
  *
  * The loops have fixed lengths and no branches, so the compiler vectorises them.
  */
@@ -26,9 +29,24 @@ enum {
     BLOCK = ROTATED_BLOCK,
     HALF_BLOCK = BLOCK / 2,
     SCALE_LEN = 2,
-    PLAIN_FLAG = HALF_SIGN,           /* in a block's scale */
     F32_SATURATED = (127 + 110) << 23 /* so that the transform cannot overflow */
 };
+
+/* The header of a logarithmic block is a bf16 whose sign is set.  It holds the largest magnitude,
+ * except that its low bits give the range down to the smallest. */
+enum {
+    LOGARITHMIC_FLAG = HALF_SIGN,
+    RANGE_MASK = 15,
+    RANGE_MAX = 12,  /* octaves with four bits, and pairs of them with eight */
+    OCTAVE = 1 << 23 /* the bits of a float are a piecewise linear logarithm */
+};
+
+/* A block is logarithmic if so many values are below the transform's error, or below an eighth of
+ * it.  Of normal values with four bits, 11 and 1 are. */
+enum { SMALL_VALUES_MAX = 56, TINY_VALUES_MAX = 18, TINY_OCTAVES = 3 };
+
+/* The standard deviation of that error over the scale: 1 / sqrt(12 * BLOCK). */
+static const float error_per_scale = 0.0255F;
 
 /* ---------- random numbers ---------- */
 
@@ -118,13 +136,86 @@ static void transform_back(float in[restrict BLOCK], float out[restrict BLOCK])
     combine_distant(out, 8);
 }
 
-/* ---------- one block ---------- */
-
-/* A plain block leaves the last level unused, so that its middle level is a whole number. */
-static int32_t top_level(enum codec_kind kind, bool is_plain)
+static int32_t top_level(enum codec_kind kind)
 {
-    return (kind == CODEC_ROT4 ? 15 : UINT8_MAX) - is_plain;
+    return kind == CODEC_ROT4 ? 15 : UINT8_MAX;
 }
+
+/* ---------- logarithmic blocks ---------- */
+
+/* A level is twice the index of a magnitude, plus its sign.  Index 0 is zero, and the bits of the
+ * others are base + index * step. */
+struct series {
+    uint32_t base, step;
+};
+
+static struct series series_of(enum codec_kind kind, uint32_t header)
+{
+    const uint32_t last = (uint32_t)top_level(kind) / 2;
+    const uint32_t octaves = (header & RANGE_MASK) * (kind == CODEC_ROT4 ? 1 : 2);
+    const uint32_t step = octaves * OCTAVE / (last - 1);
+    const uint32_t largest = (header & (HALF_MAGNITUDE - RANGE_MASK)) << 16;
+
+    return (struct series){largest - last * step, step};
+}
+
+static uint32_t series_bits(struct series series, uint32_t idx)
+{
+    return idx == 0 ? 0 : series.base + idx * series.step;
+}
+
+/* About the geometric mean of the magnitudes up to `limit`, without the zeros.  Both are bf16. */
+static int32_t mean_magnitude(const float values[restrict BLOCK], int32_t limit)
+{
+    int32_t sum = 0, count = 0;
+
+    for (size_t i = 0; i < BLOCK; i++) {
+        const int32_t size = magnitude(values[i]) >> 16;
+        const int32_t counted = size <= limit ? size : 0;
+
+        sum += counted;
+        count += counted > 0;
+    }
+    return count > 0 ? sum / count : limit;
+}
+
+/* The series reaches down to a typical one of the smaller values. */
+static uint32_t choose_series(const float values[restrict BLOCK], int32_t largest)
+{
+    const int32_t bounded = largest < F32_TINY        ? F32_TINY
+                            : largest < F32_SATURATED ? largest
+                                                      : F32_SATURATED;
+    const int32_t top = (((bounded + UINT16_MAX) >> 16) + RANGE_MASK) & ~RANGE_MASK;
+    const int32_t bottom = mean_magnitude(values, mean_magnitude(values, top));
+    const int32_t octaves = (top - bottom) / (OCTAVE >> 16);
+    const int32_t range = octaves < 1 ? 1 : octaves < RANGE_MAX ? octaves : RANGE_MAX;
+
+    return (uint32_t)(LOGARITHMIC_FLAG | top | range);
+}
+
+static void round_to_series(enum codec_kind kind, uint32_t header,
+                            const float values[restrict BLOCK],
+                            const uint32_t words[restrict BLOCK], uint8_t levels[restrict BLOCK])
+{
+    const struct series series = series_of(kind, header);
+    const float inverse = 1 / (float)series.step;
+    const int32_t last = top_level(kind) / 2;
+
+    for (size_t i = 0; i < BLOCK; i++) {
+        const int32_t size = magnitude(values[i]);
+        const int32_t steps = (int32_t)((float)(size - (int32_t)series.base) * inverse);
+        const int32_t bounded = steps < last ? steps : last - 1;
+        const uint32_t below = bounded > 0 ? (uint32_t)bounded : 0;
+        const float lower = float_of(series_bits(series, below));
+        const float upper = float_of(series.base + (below + 1) * series.step);
+        const uint32_t goes_up =
+            float_of((uint32_t)size) - lower > dither_of(words[i]) * (upper - lower);
+
+        levels[i] = (uint8_t)(2 * (below + goes_up) + (bits_of(values[i]) >> 31));
+    }
+}
+
+/* ---------- one block ---------- */
 
 /* Returns the scale as bf16. */
 static uint32_t round_to_levels(const float values[restrict BLOCK],
@@ -148,11 +239,26 @@ static uint32_t round_to_levels(const float values[restrict BLOCK],
     return scale;
 }
 
-/* Returns the scale, with its flag. */
+static bool would_lose_small_values(enum codec_kind kind, const float values[restrict BLOCK],
+                                    uint32_t scale)
+{
+    /* Both kinds of block gain alike from more bits, so the error of four bits always decides. */
+    const float coarseness = (float)top_level(kind) / (float)top_level(CODEC_ROT4);
+    const int32_t error = magnitude(error_per_scale * coarseness * from_bf16(scale));
+    int32_t small = 0, tiny = 0;
+
+    for (size_t i = 0; i < BLOCK; i++) {
+        small += magnitude(values[i]) < error;
+        tiny += magnitude(values[i]) < error - TINY_OCTAVES * OCTAVE;
+    }
+    return small >= SMALL_VALUES_MAX || tiny >= TINY_VALUES_MAX;
+}
+
+/* Returns the block's header. */
 static uint32_t encode_levels(struct rotation rotation, const float values[restrict BLOCK],
                               uint8_t levels[restrict BLOCK])
 {
-    float limited[BLOCK], transformed[BLOCK];
+    float limited[BLOCK], flipped[BLOCK], transformed[BLOCK];
     uint32_t words[BLOCK];
     int32_t smallest = F32_INF, largest = 0;
 
@@ -169,26 +275,34 @@ static uint32_t encode_levels(struct rotation rotation, const float values[restr
         return BF16_NAN;
     }
     draw_words(rotation.seed, rotation.first, words);
-    if (smallest < F32_TINY)
-        return PLAIN_FLAG | round_to_levels(limited, words, top_level(rotation.kind, true), levels);
-    for (size_t i = 0; i < BLOCK; i++)
-        limited[i] = with_random_sign(limited[i], words[i]);
-    transform(limited, transformed);
-    return round_to_levels(transformed, words, top_level(rotation.kind, false), levels);
+    if (smallest >= F32_TINY) {
+        for (size_t i = 0; i < BLOCK; i++)
+            flipped[i] = with_random_sign(limited[i], words[i]);
+        transform(flipped, transformed);
+        const uint32_t scale =
+            round_to_levels(transformed, words, top_level(rotation.kind), levels);
+
+        if (!would_lose_small_values(rotation.kind, limited, scale))
+            return scale;
+    }
+    const uint32_t header = choose_series(limited, largest);
+
+    round_to_series(rotation.kind, header, limited, words, levels);
+    return header;
 }
 
-static void decode_levels(struct rotation rotation, uint32_t flagged_scale,
+static void decode_levels(struct rotation rotation, uint32_t header,
                           const uint8_t levels[restrict BLOCK], float values[restrict BLOCK])
 {
-    const bool is_plain = flagged_scale & PLAIN_FLAG;
-    const float scale = from_bf16(flagged_scale & HALF_MAGNITUDE);
-    const float middle = (float)top_level(rotation.kind, is_plain) / 2;
+    const float scale = from_bf16(header), middle = (float)top_level(rotation.kind) / 2;
     float transformed[BLOCK], restored[BLOCK];
     uint32_t words[BLOCK];
 
-    if (is_plain) {
+    if (header & LOGARITHMIC_FLAG) {
+        const struct series series = series_of(rotation.kind, header);
+
         for (size_t i = 0; i < BLOCK; i++)
-            values[i] = ((float)levels[i] - middle) * scale;
+            values[i] = float_of((uint32_t)levels[i] << 31 | series_bits(series, levels[i] >> 1U));
         return;
     }
     draw_words(rotation.seed, rotation.first, words);
@@ -244,7 +358,7 @@ VECTORISED static void decode_block(struct rotation rotation, const uint8_t *res
 void rotated_encode(struct rotation rotation, const float *values, size_t count, uint8_t *bytes)
 {
     const size_t block_len = codec_len((struct codec){rotation.kind, 0}, BLOCK);
-    float padded[BLOCK] = {0}; /* the zeros make a short block plain */
+    float padded[BLOCK] = {0}; /* the zeros make a short block logarithmic */
 
     assert(codec_is_rotated(rotation.kind));
     assert(rotation.first % BLOCK == 0 || count == 0);

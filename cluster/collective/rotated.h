@@ -6,8 +6,8 @@
  * CODEC_ROT8 and CODEC_ROT4, the codecs for gradients.  They are unbiased: over all seeds, the mean
  * of a decoded value is the value.  So the sender keeps no residual, and the errors of different
  * senders and steps average out.  The squared error is about 1.1 % of the values' squares with four
- * bits, and 0.004 % with eight.  A value that is zero stays zero, which doubles the error of its
- * block, or more if that has outliers.
+ * bits, and 0.004 % with eight.  In a block that has a zero, or values of very different sizes, the
+ * error is instead in proportion to each value: 3 to 35 % of its square with four bits.
  *
  * As in codec.h, the output is the same on every CPU, magnitudes below 2^-100 count as zero, and a
  * block with a NaN or an infinity decodes to NaN.  Finite values saturate at 2^110.

@@ -10,12 +10,11 @@
 #include <cluster/collective/rotated.h>
 
 enum { COUNT = 16 * ROTATED_BLOCK };
-enum shape { NORMAL, ONE_OUTLIER, CONSTANT, WITH_ZEROS, SHAPES };
+enum shape { NORMAL, ONE_OUTLIER, CONSTANT, WITH_ZEROS, MANY_OUTLIERS, SOME_TINY, SHAPES };
 
 static const enum codec_kind kinds[] = {CODEC_ROT4, CODEC_ROT8};
-static const double error_max[] = {0.014, 0.00005}; /* squared, and relative */
 
-static float values[COUNT], decoded[COUNT];
+static float values[COUNT], usual_sizes[COUNT], decoded[COUNT];
 static uint8_t bytes[2 * COUNT];
 
 static void draw_values(enum shape shape)
@@ -28,8 +27,13 @@ static void draw_values(enum shape shape)
         for (int term = 0; term < 12; term++)
             sum += (int)random_below(&state, 2001) - 1000;
         values[i] = shape == CONSTANT ? 3 : ((float)sum + 0.5F) / 2048;
-        if (shape == ONE_OUTLIER && i % ROTATED_BLOCK == 5)
-            values[i] = 300;
+        usual_sizes[i] = 1;
+        if ((shape == ONE_OUTLIER && i % ROTATED_BLOCK == 5) ||
+            (shape == MANY_OUTLIERS && i % 8 == 0))
+            usual_sizes[i] = 300;
+        if (shape == SOME_TINY && i % 4 == 0)
+            usual_sizes[i] = 0.004F;
+        values[i] *= usual_sizes[i];
         if (shape == WITH_ZEROS && i / 48 % 2 == 0)
             values[i] = 0;
     }
@@ -41,7 +45,7 @@ static void round_trip(enum codec_kind kind, uint64_t seed, size_t count)
     rotated_decode((struct rotation){kind, seed, 0}, bytes, decoded, count);
 }
 
-/* Of the mean of so many round trips. */
+/* Of the mean of so many round trips.  Each value is divided by its usual size, as Adam does. */
 static double relative_error(enum codec_kind kind, uint32_t seeds)
 {
     double means[COUNT] = {0}, error = 0, squares = 0;
@@ -52,19 +56,21 @@ static double relative_error(enum codec_kind kind, uint32_t seeds)
             means[i] += (double)decoded[i] / seeds;
     }
     for (size_t i = 0; i < COUNT; i++) {
-        error += pow(means[i] - (double)values[i], 2);
-        squares += pow((double)values[i], 2);
+        error += pow((means[i] - (double)values[i]) / (double)usual_sizes[i], 2);
+        squares += pow((double)(values[i] / usual_sizes[i]), 2);
     }
     return error / squares;
 }
 
 START_TEST(rotated__the_error_is_small_whatever_the_shape)
 {
-    const enum shape shape = (enum shape)(_i / 2);
+    static const double limits[SHAPES][2] = {
+        [NORMAL] = {0.014, 0.00005},     [ONE_OUTLIER] = {0.25, 0.003},
+        [CONSTANT] = {0.014, 0.00005},   [WITH_ZEROS] = {0.035, 0.0004},
+        [MANY_OUTLIERS] = {0.35, 0.004}, [SOME_TINY] = {0.35, 0.004}};
 
-    draw_values(shape);
-    ck_assert_double_lt(relative_error(kinds[_i % 2], 1),
-                        (shape == WITH_ZEROS ? 2.2 : 1) * error_max[_i % 2]);
+    draw_values((enum shape)(_i / 2));
+    ck_assert_double_lt(relative_error(kinds[_i % 2], 1), limits[_i / 2][_i % 2]);
 }
 END_TEST
 
@@ -74,7 +80,7 @@ START_TEST(rotated__the_errors_of_different_seeds_average_out)
 
     draw_values((enum shape)(_i / 2));
     ck_assert_double_lt(relative_error(kinds[_i % 2], SEEDS),
-                        1.3 * relative_error(kinds[_i % 2], 1) / SEEDS);
+                        1.4 * relative_error(kinds[_i % 2], 1) / SEEDS);
 }
 END_TEST
 
@@ -102,7 +108,7 @@ START_TEST(rotated__any_count_stays_within_its_bytes)
         round_trip(kinds[_i], count, count);
         ck_assert_uint_eq(bytes[codec_len((struct codec){kinds[_i], 0}, count)], 0xee);
         ck_assert_float_eq(decoded[count], 77);
-        ck_assert_float_eq_tol(decoded[count - 1], values[count - 1], _i == 0 ? 0.6F : 0.04F);
+        ck_assert_float_eq_tol(decoded[count - 1], values[count - 1], _i == 0 ? 1.5F : 0.2F);
     }
 }
 END_TEST
@@ -137,7 +143,7 @@ START_TEST(rotated__the_bytes_and_the_values_are_golden)
         hash = add_to_hash(hash, bytes, codec_len((struct codec){kinds[i % 2], 0}, COUNT - 3));
         hash = add_to_hash(hash, decoded, (COUNT - 3) * sizeof *decoded);
     }
-    ck_assert_uint_eq(hash, UINT64_C(10709071289075216006));
+    ck_assert_uint_eq(hash, UINT64_C(17591298777378301417));
 }
 END_TEST
 

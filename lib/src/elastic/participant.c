@@ -278,7 +278,8 @@ static void announce_codec(struct participant *p)
         return;
     }
     actions_event(p->uplink->out, EVENT_NOTE,
-                  "gradients now travel in %" PRIu32 " bits, %.2f MB instead of %.2f MB, %s",
+                  "gradients now travel in %" PRIu32
+                  " bits, %.2f MB instead of %.2f MB, %s; mode sync would keep them exact",
                   codec_bits(codec), (double)buckets_len(&p->fine_buckets, codec) / 1e6,
                   (double)buckets_len(&p->fine_buckets, CODEC_F32) / 1e6,
                   p->view.count > p->view.size ? "while a member catches up"
