@@ -25,8 +25,11 @@ static const double followed_part = 0.125;
 
 enum {
     CODECS_COUNT = 3,
-    EXACT_OVERLAP_FLOATS_MAX = 1 << 27, /* that overlap costs a further copy of the gradient */
-    UNMEASURED_FLOATS_MAX = 1 << 20     /* that a follower gets exactly, whatever its link may be */
+    /* Overlap costs a further copy of an exact gradient, or two if a share has several
+       micro-batches. */
+    EXACT_OVERLAP_FLOATS_MAX = 1 << 24,
+    EXACT_OVERLAP_WITH_COSTS_FLOATS_MAX = 1 << 27,
+    UNMEASURED_FLOATS_MAX = 1 << 20 /* that a follower gets exactly, whatever its link may be */
 };
 
 static const enum codec_kind by_falling_bits[CODECS_COUNT] = {CODEC_F32, CODEC_ROT8, CODEC_ROT4};
@@ -55,10 +58,11 @@ static void plan_with(const struct shares_problem *problem, enum codec_kind code
 {
     const struct elastic_model *model = problem->model;
     const bool is_in_use = problem->running.overlaps;
+    const uint64_t exact_max =
+        problem->totals.has_costs ? EXACT_OVERLAP_WITH_COSTS_FLOATS_MAX : EXACT_OVERLAP_FLOATS_MAX;
 
     out->gradient_codec = codec;
-    out->overlaps =
-        model->hands_in_early && (codec != CODEC_F32 || model->count <= EXACT_OVERLAP_FLOATS_MAX);
+    out->overlaps = model->hands_in_early && (codec != CODEC_F32 || model->count <= exact_max);
     sync_shares_choose(problem, margin, out);
     if (!out->overlaps || has_slow_link(problem, out, overlap_from_ns, is_in_use))
         return;

@@ -13,6 +13,7 @@ from torch.testing import assert_close
 
 SLOW_LINK = "rate=8mbit"  # a gradient takes 0.4 s
 SAMPLE_S = 0.02
+EXACT_OR_ROUNDS = {"codec": "int8"}  # a codec for deltas rules out compressed gradients
 torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
 
@@ -39,9 +40,18 @@ class Auto(GroupCase):
         members = [Child(self, train, lambda run, _: run.steps >= 6, join=address) for _ in range(2)]
         self.assertEqual([member.result()["modes"] for member in members], [["sync"]] * 2)
 
-    def test_a_slow_link_never_carries_a_gradient(self):
+    def test_a_slow_link_gets_compressed_gradients(self):
         address = self.coordinator(2)
-        members = [Child(self, train, lambda _, modes: modes, join=address, impair=SLOW_LINK) for _ in range(2)]
+        members = [Child(self, train, lambda run, _: run.steps >= 3, join=address, impair=SLOW_LINK) for _ in range(2)]
+        first, second = (member.result() for member in members)
+        self.assertEqual(first["modes"], ["sync"])
+        self.assertRegex(members[0].log(), "gradients now travel in [48] bits")
+        assert_close(first["weights"], second["weights"], rtol=0, atol=0)
+
+    def test_a_slow_link_never_carries_an_exact_gradient(self):
+        address = self.coordinator(2)
+        members = [Child(self, train, lambda _, modes: modes, join=address, impair=SLOW_LINK, **EXACT_OR_ROUNDS)
+                   for _ in range(2)]
         first, second = (member.result() for member in members)
         self.assertEqual({*first["modes"], *second["modes"]}, {"local"})
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
@@ -50,7 +60,7 @@ class Auto(GroupCase):
         def member(address):
             model, state, shared = nn.ParameterList([torch.zeros(17 << 10, 1 << 10)]), {"steps": 0}, 0
             with Elastic(model, torch.optim.SGD(model.parameters(), 1), join=address, state={"own": state},
-                         checkpoint=False, progress=False) as run:
+                         checkpoint=False, progress=False, **EXACT_OR_ROUNDS) as run:
                 for _ in run.batches(torch.ones(4000), batch=4, micro_batch=2):
                     model[0][-1].sum().backward()
                     if run.step():
@@ -78,9 +88,9 @@ class Auto(GroupCase):
                 raise SystemExit(7)
 
         address = self.coordinator(2, use_all=False)
-        members = [Child(self, train, has_returned, 2.5 * SAMPLE_S, join=address) for _ in range(2)]
+        members = [Child(self, train, has_returned, 2.5 * SAMPLE_S, join=address, **EXACT_OR_ROUNDS) for _ in range(2)]
         wait_for("started")
-        self.assertEqual(Child(self, train, leaves, join=address, impair="rate=12mbit").exit_code(), 7)
+        self.assertEqual(Child(self, train, leaves, join=address, impair="rate=12mbit", **EXACT_OR_ROUNDS).exit_code(), 7)
         first, second = (member.result() for member in members)
         self.assertEqual(first["modes"], ["sync", "local", "sync"])
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
