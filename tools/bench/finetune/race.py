@@ -31,14 +31,14 @@ _TIMEOUT_S = 7200
 _DROP_UDP = 'table inet race { chain in { type filter hook input priority 0; iif != "lo" meta l4proto udp drop; }; }'
 
 
-def _shell_lines(side: str, is_ready: bool) -> list[str]:
+def _shell_lines(side: str, is_ready: bool, is_cached: bool) -> list[str]:
     """Returns the command of each machine."""
     kind, count = side.split(":")
     if kind == "trl":
         return [shlex.join([sys.executable, str(_HERE / "trl_peer.py"), count])]
     gradwire = shlex.join([sys.executable, "-m", "gradwire"])
     wait = "until line=$(grep -som1 'gradwire join [^ ]*' 0.log); do sleep .2; done"
-    hub_cache = "" if is_ready else "HF_HOME=$PWD/hf$RACE_MACHINE "
+    hub_cache = "" if is_ready or is_cached else "HF_HOME=$PWD/hf$RACE_MACHINE "
     joiners = [f"{wait}; {hub_cache}{gradwire} ${{line#gradwire }}"] * (int(count) - 1)
     host = f"{gradwire} finetune {chats.MODEL} chats.jsonl --out out" + (f" --nodes {count}" if is_ready else "")
     firewall = f"nft {shlex.quote(_DROP_UDP)} || exit; " if kind == "tcp" else ""
@@ -70,7 +70,7 @@ def _group_figures(out: Path, began: float) -> tables.Row:
 
 
 def _run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
-    lines, cores = _shell_lines(side, args.ready), sorted(os.sched_getaffinity(0))
+    lines, cores = _shell_lines(side, args.ready, args.cached), sorted(os.sched_getaffinity(0))
     if len(lines) == 1:
         lines.append("true")  # the emulator needs two nodes
     command = ["timeout", str(_TIMEOUT_S), str(_HERE.parents[1] / "netem/net"), "run", "--nodes", str(len(lines)),
@@ -115,6 +115,7 @@ def main() -> None:
     parser.add_argument("sides", nargs="+")
     parser.add_argument("--link", default="wifi", help="a profile or a link of tools/netem")
     parser.add_argument("--ready", action="store_true", help="all have the weights, and the host waits for them")
+    parser.add_argument("--cached", action="store_true", help="all have the weights, but the host does not wait")
     args = parser.parse_args()
     records, directories, rows = chats.load(args), [], []
     for side in args.sides:
