@@ -43,6 +43,7 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_lines(c, model->description, sizeof model->description);
     wire_u64(c, &model->parameters);
     wire_bool(c, &model->hands_in_early);
+    wire_bool(c, &model->is_fine_tuning);
     wire_check(c, model->parameters <= model->count);
     wire_check(c, model->count > 0 && model->count < count_max);
     wire_check(c, model->mode < ELASTIC_MODES || model->mode == ELASTIC_SPLIT);

@@ -60,6 +60,7 @@ struct elastic_model {
     enum elastic_merge merge;
     uint64_t parameters; /* floats at the start of a gradient that may be compressed */
     bool hands_in_early; /* the callers can send a gradient during its backward pass */
+    bool is_fine_tuning;
     char description[ELASTIC_DESCRIPTION_MAX];
 };
 

@@ -6,7 +6,7 @@
 enum {
     /* Twice what the members enforce, so that an optimistic estimate does not make them wait. */
     ROUNDS_MIN = 2 * ELASTIC_ROUNDS_MIN,
-    /* With fewer, rounds cost more loss than compressed gradients do (docs/benchmarks). */
+    /* About as many as in the run from scratch in which rounds cost little (docs/benchmarks). */
     HARMLESS_ROUNDS_MIN = 128,
     ROUNDS_LEFT_MIN = 4 /* nothing overlaps the last exchange */
 };
@@ -30,6 +30,8 @@ bool run_length_allows(const struct shares_problem *problem, const struct shares
     const struct elastic_totals *totals = &problem->totals;
     const bool is_asked_for = problem->use_all && steps->size < rounds->size;
 
+    if (problem->model->is_fine_tuning && elastic_may_compress(problem->model))
+        return is_asked_for;
     if (!is_limited(problem) || is_asked_for)
         return true;
     const double steps_left = (double)totals->steps_total - (double)totals->steps;

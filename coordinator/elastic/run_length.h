@@ -4,7 +4,8 @@
 
 /*
  * What the length of a run allows mode auto to do.  Local rounds cost loss if there are few of
- * them.  Mode local has none of these limits.
+ * them, and have done so in every measured run of fine-tuning.  Mode local has none of these
+ * limits.
  *
  * The length is the number of steps that the script has planned, or else that at the end of the
  * current pass.

@@ -193,6 +193,9 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->hands_in_early != run->hands_in_early) {
         text_format(why, BODY_TEXT_MAX, "its hands_in_early is %d, but the run's is %d",
                     own->hands_in_early, run->hands_in_early);
+    } else if (own->is_fine_tuning != run->is_fine_tuning) {
+        text_format(why, BODY_TEXT_MAX, "its is_fine_tuning is %d, but the run's is %d",
+                    own->is_fine_tuning, run->is_fine_tuning);
     }
     return why[0] != '\0';
 }

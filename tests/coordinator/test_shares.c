@@ -368,6 +368,16 @@ START_TEST(gradients__are_compressed_unless_rounds_gain_much_in_a_long_run)
 }
 END_TEST
 
+START_TEST(gradients__of_fine_tuning_never_give_way_to_rounds)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 3});
+    table.all[0].model.is_fine_tuning = _i == 0;
+    table.all[0].report.totals.steps_total = 9000;
+    install();
+    ck_assert_int_eq(running.is_local, _i == 1);
+}
+END_TEST
+
 START_TEST(gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas)
 {
     plan_compressible_adapter((struct adapter_run){2, 30, 2700, 50});
@@ -596,6 +606,7 @@ int main(void)
                         6);
     tcase_add_loop_test(tcase, gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas, 0,
                         2);
+    tcase_add_loop_test(tcase, gradients__of_fine_tuning_never_give_way_to_rounds, 0, 2);
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);
     tcase_add_loop_test(tcase, follower__replaces_the_home_member_only_if_it_is_clearly_faster, 0,
                         2);

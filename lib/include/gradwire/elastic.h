@@ -120,6 +120,9 @@ struct gradwire_elastic_options {
     /* Optional, with `tensors` and `parameters`; 1: the caller uses gradwire_elastic_hand_in, and
      * accepts GET_GRADIENT tasks in any order of the buckets.  All members must agree. */
     uint64_t hands_in_early;
+    /* Optional; 1: the model is pretrained.  Local steps then cost much more loss than compressed
+     * gradients, so mode auto takes none if it may compress.  All members must agree. */
+    uint64_t is_fine_tuning;
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */

@@ -106,6 +106,7 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
                                   .merge = (enum elastic_merge)options->merge,
                                   .parameters = options->parameters,
                                   .hands_in_early = options->hands_in_early != 0,
+                                  .is_fine_tuning = options->is_fine_tuning != 0,
                                   .codec = options->codec ? codec : STRATEGY_CODEC_AUTO};
     for (size_t i = 0; description[i]; i++) {
         const bool is_control = (unsigned char)description[i] < ' ' && description[i] != '\n';

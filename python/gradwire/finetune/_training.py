@@ -123,6 +123,7 @@ class MemberElastic(Elastic):
                          clip=_CLIP, checkpoint=checkpoint, seed=settings.seed, state=state)
         self._monitor = monitor
         self._options.ends_passes = False  # its only loop ends with the run
+        self._options.is_fine_tuning = True
         self._progress = progress  # unlike the loop's body, it is also called while this member waits
         if is_job:
             self._writes_copies = False

@@ -55,6 +55,7 @@ class Run(Elastic):
         self._options.planned_steps = 0 if self._own_data else data.total_steps
         self._has_advised = False
         self._checkpoint_parent, self._uncompared = Path(output_dir, CHECKPOINTS), random_copies(model)
+        self._options.is_fine_tuning = True
         self._options.ends_passes = False  # every member evaluates, and the record keeps the best weights
         self._writes_copies = False  # scripts read the trainer's own checkpoints
         of_model = set(map(id, model.parameters()))

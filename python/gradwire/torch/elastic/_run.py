@@ -246,6 +246,7 @@ class Elastic:
         last = replica.weights.layout.parameter_blocks[-1]
         options.parameters = last.first + last.floats
         options.hands_in_early = options.parameters > 0
+        options.is_fine_tuning |= bool(replica.weights.frozen)
         if placement.address:  # it reads all frozen weights again
             description = describe_member(description, replica.weights, replica.script.objects)
         options.description = description.encode()
