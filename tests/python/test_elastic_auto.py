@@ -7,6 +7,7 @@ from pathlib import Path
 import torch
 from children import Child
 from elastic_case import GroupCase, wait_for
+from gradwire.errors import InputError
 from gradwire.torch import Elastic
 from torch import nn
 from torch.testing import assert_close
@@ -35,6 +36,11 @@ def train(is_done, sample_s=SAMPLE_S, **options):
 
 
 class Auto(GroupCase):
+    def test_a_codec_for_gradients_needs_mode_auto(self):
+        for mode in ("sync", "local"):
+            with self.assertRaisesRegex(InputError, f"rot4 compresses gradients, so it needs mode auto, not {mode}"):
+                train(None, mode=mode, codec="rot4")
+
     def test_a_fast_link_keeps_synchronous_steps(self):
         address = self.coordinator(2)
         members = [Child(self, train, lambda run, _: run.steps >= 6, join=address) for _ in range(2)]
