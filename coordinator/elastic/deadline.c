@@ -364,6 +364,19 @@ static uint32_t rank_to_drop(const struct roles_config *config, uint32_t suspect
                                                                                       : suspect;
 }
 
+/* A member that is dropped needs a snapshot.  On a link that needs compression that takes many
+ * steps, in which the group has about half its speed. */
+static double return_cost_ns(const struct shares *running, uint32_t rank)
+{
+    const double snapshot_bytes_per_float = 12; /* with Adam's state */
+    const struct group_member *who = running->ranks[rank].who;
+    const double rate_bps = (double)who->report.times.rate_bps;
+
+    if (running->gradient_codec == CODEC_F32 || rate_bps == 0)
+        return 0;
+    return 1e9 * snapshot_bytes_per_float * (double)who->model.count / rate_bps / 2;
+}
+
 static bool check_link(const struct roles_config *config, const struct punctual *punctual,
                        struct slow_link link)
 {
@@ -371,6 +384,7 @@ static bool check_link(const struct roles_config *config, const struct punctual 
     const double idle_ns = fmin(punctual->idle_ns, link.sending_ns + pause_ns);
 
     if (!is_unusual(config, link) ||
+        link.sending_ns <= return_cost_ns(config->running, link.rank) ||
         fmax(link.sending_ns, idle_ns) <= deadline_ns(config, punctual, bit_of(link.rank)))
         return false;
     backoff_on_miss(config, config->running->ranks[rank_to_drop(config, link.rank)].who, MISS_LINK);

@@ -34,6 +34,31 @@ static uint64_t rate_of(const struct shares_problem *problem, const struct group
     return own_bps;
 }
 
+/* A follower's time for a step is extrapolated from two small tasks, so noise can halve it.  Unless
+ * its last task was faster than the home member's would be, its step is taken to be as long. */
+static void temper_rehearsal(const struct shares_problem *problem, struct elastic_times *times)
+{
+    const double clear_gain = 1.2, noise_max = 3;
+    const uint64_t step_cost = (uint64_t)problem->totals.batch * ELASTIC_MEAN_COST;
+    const double task_ns = elastic_cost_ns(times, times->task_cost);
+    const double step_ns = elastic_cost_ns(times, step_cost);
+
+    for (uint32_t rank = 0; times->task_cost < step_cost && rank < problem->running.size; rank++) {
+        const struct elastic_report *home = &problem->running.ranks[rank].who->report;
+        const double home_step_ns = elastic_cost_ns(&home->times, step_cost);
+        const bool is_proven =
+            clear_gain * task_ns < elastic_cost_ns(&home->times, times->task_cost);
+
+        if (!home->is_home || is_proven || step_ns >= home_step_ns ||
+            noise_max * step_ns < home_step_ns)
+            continue;
+        const double unit_ns = (home_step_ns - task_ns) / (double)(step_cost - times->task_cost);
+
+        times->sample_ns = (uint64_t)(unit_ns * ELASTIC_MEAN_COST) + 1;
+        times->leaf_ns = (uint64_t)fmax(task_ns - unit_ns * (double)times->task_cost, 0);
+    }
+}
+
 struct elastic_times estimate_times(const struct shares_problem *problem,
                                     const struct group_member *who)
 {
@@ -41,6 +66,8 @@ struct elastic_times estimate_times(const struct shares_problem *problem,
     uint64_t measured = 0, sample_ns = 0, leaf_ns = 0, apply_ns = 0, slowest_bps = 0;
 
     times.rate_bps = rate_of(problem, who);
+    if (who->role == ROLE_FOLLOWER && times.task_cost > 0)
+        temper_rehearsal(problem, &times);
     if (estimate_is_measured(who) && times.rate_bps > 0)
         return times;
     for (uint32_t i = 0; i < problem->count; i++) {

@@ -19,6 +19,7 @@ static const double return_margin = 1.5;
 /* A short probe may show only this part of a link's rate.  Trying a member for a few compressed
  * steps costs little, whereas its return from standby would cost a transfer of the state. */
 static const double probed_margin = 0.6;
+static const double probed_gain = 1.25; /* that the member must then promise */
 
 /* A follower catches up while the group goes on, so a total may take only this part of a step. */
 static const double followed_part = 0.125;
@@ -130,7 +131,7 @@ void gradient_plan_choose(const struct shares_problem *problem, struct shares *o
     struct shares hopeful = *out;
 
     plan_with(problem, by_falling_bits[CODECS_COUNT - 1], probed_margin, &hopeful);
-    if (hopeful.size > out->size && running_tolerance * hopeful.step_ns < out->step_ns &&
+    if (hopeful.size > out->size && probed_gain * hopeful.step_ns < out->step_ns &&
         has_slow_link(problem, &hopeful, compression_from_ns, false))
         *out = hopeful;
 }

@@ -144,6 +144,9 @@ static bool must_follow(const struct roles *roles, const struct shares *wished,
     if (who->role == ROLE_NEW || who->needs_state ||
         (who->role == ROLE_FOLLOWER && !who->report.is_caught_up))
         return true;
+    /* The main member has just handed its work to a member that has turned out no faster. */
+    if (main_role_is_bound_to(who) && who->role == ROLE_DONOR && shares_find(wished, who))
+        return true;
     return shares_find(wished, who) &&
            (who->role == ROLE_FOLLOWER ? 1 : worthwhile) * wished->step_ns < roles->shares.step_ns;
 }

@@ -426,6 +426,37 @@ START_TEST(follower__replaces_the_home_member_only_if_it_is_clearly_faster)
 }
 END_TEST
 
+START_TEST(follower__is_not_taken_for_faster_by_a_noisy_fixed_cost)
+{
+    struct elastic_times *times = &table.all[1].report.times;
+
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 10});
+    make_second_follow();
+    times->task_cost = ELASTIC_MEAN_COST; /* which has taken as long as on the home member */
+    times->sample_ns /= 3;
+    times->leaf_ns = 2 * times->sample_ns;
+    install();
+    ck_assert_uint_eq(running.size, 2);
+    assert_shares(4, 4);
+}
+END_TEST
+
+START_TEST(follower__that_turns_out_equal_gives_the_work_back_to_the_home_member)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 1});
+    make_second_follow();
+    table.all[0].role = ROLE_DONOR;
+    table.all[1].role = ROLE_ACTIVE;
+    table.all[1].report.history.position++;
+    running.ranks[0].who = &table.all[1];
+    struct roles_config now = config();
+
+    now.leader = &table.all[1];
+    roles_choose(&now, &roles);
+    ck_assert_int_eq(roles.of[0], ROLE_FOLLOWER);
+}
+END_TEST
+
 START_TEST(identity__of_an_earlier_release_admits_any_model_but_no_other_run)
 {
     const struct run_identity identity = {.run = 1, .model = _i == 0 ? 0 : 5};
@@ -607,6 +638,8 @@ int main(void)
     tcase_add_loop_test(tcase, gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas, 0,
                         2);
     tcase_add_loop_test(tcase, gradients__of_fine_tuning_never_give_way_to_rounds, 0, 2);
+    tcase_add_test(tcase, follower__is_not_taken_for_faster_by_a_noisy_fixed_cost);
+    tcase_add_test(tcase, follower__that_turns_out_equal_gives_the_work_back_to_the_home_member);
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);
     tcase_add_loop_test(tcase, follower__replaces_the_home_member_only_if_it_is_clearly_faster, 0,
                         2);

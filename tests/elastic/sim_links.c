@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 enum { BATCH = 16, STEPS = 60, SAMPLE_MS = 100, CHANGE_STEP = 12, TIMED_STEP = 40 };
+enum { STALLING_MS = 5000 }; /* a link this slow also stalls in CHANGE_STEP */
 
 /* One member takes 1600 ms for a step.  Two can send for 400 ms of theirs, and four for 200 ms. */
 static const struct story {
@@ -24,7 +25,8 @@ static const struct story {
                {"floats are hidden", ELASTIC_AUTO, 2, 150, 150, false, CODEC_F32, 1.8},
                {"eight bits are hidden", ELASTIC_AUTO, 2, 800, 800, false, CODEC_ROT8, 1.75},
                {"four bits are hidden", ELASTIC_AUTO, 2, 2400, 2400, false, CODEC_ROT4, 1.65},
-               {"four bits are not hidden", ELASTIC_AUTO, 2, 5000, 5000, false, CODEC_ROT4, 1.35},
+               {"four bits are not hidden", ELASTIC_AUTO, 2, STALLING_MS, STALLING_MS, false,
+                CODEC_ROT4, 1.35},
                {"four members", ELASTIC_AUTO, 4, 900, 900, false, CODEC_ROT4, 3},
                {"a newcomer", ELASTIC_AUTO, 2, 2400, 2400, true, CODEC_ROT4, 1.65},
                {"a third member", ELASTIC_AUTO, 3, 1200, 1200, true, CODEC_ROT4, 2.3},
@@ -74,6 +76,10 @@ static void after_script(struct machine *machine)
     run.began_ns[run.step] = world.now;
     if (run.step == CHANGE_STEP)
         set_links(run.story->later_ms);
+    if (run.story->first_ms == STALLING_MS && run.step >= CHANGE_STEP) {
+        set_links(run.step == CHANGE_STEP ? 7 * STALLING_MS : STALLING_MS);
+        require(view->size == 2, "one slow exchange has cost a member its state");
+    }
     require(!view->is_local, "a short run has rounds");
     require(run.step < TIMED_STEP || view->gradient_codec == run.story->codec,
             "gradients have the wrong codec");
