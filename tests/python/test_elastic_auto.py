@@ -96,7 +96,8 @@ class Auto(GroupCase):
         address = self.coordinator(2, use_all=False)
         members = [Child(self, train, has_returned, 2.5 * SAMPLE_S, join=address, **EXACT_OR_ROUNDS) for _ in range(2)]
         wait_for("started")
-        self.assertEqual(Child(self, train, leaves, join=address, impair="rate=12mbit", **EXACT_OR_ROUNDS).exit_code(), 7)
+        newcomer = Child(self, train, leaves, join=address, impair="rate=12mbit", **EXACT_OR_ROUNDS)
+        self.assertEqual(newcomer.exit_code(), 7)
         first, second = (member.result() for member in members)
         self.assertEqual(first["modes"], ["sync", "local", "sync"])
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
