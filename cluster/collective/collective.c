@@ -231,6 +231,7 @@ static void deliver_rotated(struct collective *c, struct operation *op, struct c
     const struct rotation rotation = {op->totals.codec.kind, op->call.seed, chunk->range.first};
     uint8_t *bytes = rotated_total_of(op, chunk);
 
+    assert(bytes);
     rotated_encode(rotation, total, chunk->range.count, bytes);
     deliver_encoded(c, op, chunk, bytes, encoding_len(&op->totals, chunk->range));
 }
