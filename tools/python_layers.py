@@ -13,6 +13,11 @@ ROOT = Path("python")
 # parts of lower layers. Parts of one layer must not import each other.
 LAYERS = (
     ("gradwire",),
+    ("gradwire._hosting.local",),
+    ("gradwire._hosting.net",),
+    ("gradwire._hosting.files",),
+    ("gradwire._hosting",),
+    ("gradwire._hosting.host", "gradwire._hosting.joiner"),
     ("gradwire.torch._internals",),
     ("gradwire.torch._common",),
     ("gradwire.torch",),
@@ -20,6 +25,13 @@ LAYERS = (
     ("gradwire.torch.elastic", "gradwire.torch.split", "gradwire.torch.diloco"),
     ("gradwire.transformers",),
     ("gradwire.finetune",),
+    ("gradwire.finetune.data",),
+    ("gradwire.finetune.result",),
+    ("gradwire.finetune.train",),
+    ("gradwire.finetune.plan",),
+    ("gradwire.finetune.inference",),
+    ("gradwire.finetune.job", "gradwire.finetune._script", "gradwire._script_job"),
+    ("gradwire._check",),
     ("gradwire.cli",),
     ("gradwire.__main__",),
 )
@@ -36,6 +48,11 @@ _EXPORTS = {
 _ENTRY_POINTS = {
     "gradwire.torch.__init__": set(_EXPORTS.values()),
     "gradwire._entry_points": {"gradwire.torch", "gradwire.torch._internals"},
+    # These still branch on the kind of job.
+    "gradwire._hosting._kinds": {"gradwire._script_job"},
+    "gradwire._hosting.host._host": {"gradwire.finetune.job"},
+    "gradwire._hosting.host._roster": {"gradwire.finetune.job"},
+    "gradwire._hosting.joiner._consent": {"gradwire._script_job"},
 }
 
 

@@ -6,6 +6,7 @@ import re
 import sys
 import time
 
+_SHOWN_LEN = 300
 _REDRAW_S, _LINE_S = 0.2, 5  # between progress reports on a terminal, and in a log
 
 
@@ -63,3 +64,10 @@ class Meter:
     def clear(self) -> None:
         if self._is_terminal and self._shown > self._start:
             write("\x1b[K")
+
+
+def printable(text: str) -> str:
+    """Returns the text on one line and without escape sequences, shortened in the middle."""
+    if len(text) > _SHOWN_LEN:
+        text = f"{text[:_SHOWN_LEN // 2]} ... {text[-_SHOWN_LEN // 2:]}"
+    return plain(text)

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: MIT
 """The exceptions that this package raises."""
 
+STOPPED = 4  # The exit code of a command or member that was stopped, and can resume.
+
 
 class Error(RuntimeError):
     """The base class. `exit_code` is set if one of the programs failed."""

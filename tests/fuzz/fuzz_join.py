@@ -11,9 +11,12 @@ import zlib
 
 from gradwire import InputError
 from gradwire import _terminal
-from gradwire.cli import (_inspection, _job_files, _kinds, _manifest, _messages, _references, _shared_validation,
-                          _variables)
-from gradwire.cli._ticket import Address, Ticket
+from gradwire._hosting.net import _inspection, _messages
+from gradwire._hosting.files import _job_files, _manifest
+from gradwire._hosting import _kinds
+from gradwire._script_job import _references, _variables
+from gradwire.finetune.job import _shared_validation
+from gradwire._hosting.net._ticket import Address, Ticket
 
 TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])
 FILES = {"t.py": ["a" * 64, 1], "d/x.json": ["b" * 64, 0]}

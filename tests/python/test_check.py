@@ -19,11 +19,11 @@ os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_
 
 import standin
 import torch
-from gradwire.cli import _check_language
-from gradwire.cli._check_job import OUT, write_job
-from gradwire.cli._check_language import LanguageChecks
-from gradwire.cli._check_reference import Reference
-from gradwire.cli._check_results import (
+from gradwire._check import _language as _check_language
+from gradwire._check._job import OUT, write_job
+from gradwire._check._language import LanguageChecks
+from gradwire._check._reference import Reference
+from gradwire._check._results import (
     FAILED,
     GRADIENT_CHECKS,
     GROUP_CHECKS,

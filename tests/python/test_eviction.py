@@ -10,7 +10,7 @@ from unittest import mock
 
 from gradwire import InputError
 from gradwire._eviction import Lease
-from gradwire.cli._processes import try_lock
+from gradwire._hosting.local._processes import try_lock
 from join_case import JoinCase
 
 A, B, C, D, NEW = (digit * 64 for digit in "dcba0")  # from the oldest to the newest

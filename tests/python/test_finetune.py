@@ -34,17 +34,22 @@ import torch
 import transformers
 from children import forked
 from gradwire import InputError, cli
-from gradwire.cli import _finetune, _kinds
+from gradwire.cli import _finetune
+from gradwire._hosting import _kinds
 from gradwire._devices import Device
-from gradwire.finetune import _choice, _formats, _member, _result, _script
-from gradwire.finetune._chat import Chat
-from gradwire.finetune._job_data import open_data
-from gradwire.finetune._prepare import Reading, prepare, prepare_files, text_tokens
-from gradwire.finetune._records import Layouts
+from gradwire.finetune.plan import _choice
+from gradwire.finetune.data import _formats
+from gradwire.finetune.train import _member
+from gradwire.finetune.result import _result
+from gradwire.finetune import _script
+from gradwire.finetune.data._chat import Chat
+from gradwire.finetune.data._job_data import open_data
+from gradwire.finetune.data._prepare import Reading, prepare, prepare_files, text_tokens
+from gradwire.finetune.data._records import Layouts
 from gradwire.finetune._settings import Settings, checked
-from gradwire.finetune._splits import divide
-from gradwire.finetune._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
-from gradwire.finetune._values import BadRecord
+from gradwire.finetune.data._splits import divide
+from gradwire.finetune.data._tokens import NO_TARGET, TOKENS, TRAINING, VALIDATION, TokenSamples, Windows, collate
+from gradwire.finetune.data._values import BadRecord
 from gradwire.torch._lm import _export, _files
 from gradwire.torch.split import _profile
 from join_case import LOOPBACK, InThisProcess
@@ -664,7 +669,7 @@ class Command(Case):
         chats = [chat(prompt, answer[:3 + 2 * index]) for index, (prompt, answer) in enumerate(PAIRS)] * 9
         words = torch.tensor(self.prepare("chats.jsonl", lines(chats))[1])
         with (mock.patch.object(_member, "main", lambda job, main=_member.main: main(job, share)),
-              mock.patch.multiple("gradwire.finetune._validation", _PIECE_TOKENS=1, _PIECE_SAMPLES=0.5)):
+              mock.patch.multiple("gradwire.finetune.train._validation", _PIECE_TOKENS=1, _PIECE_SAMPLES=0.5)):
             report, adapted = self.train_alone("base")
         held_out = [words[start:end] for start, end in np.load(f"data/{VALIDATION}")]
         padded = torch.nn.utils.rnn.pad_sequence(held_out, batch_first=True, padding_value=NO_TARGET)

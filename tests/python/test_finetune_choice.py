@@ -13,10 +13,10 @@ from lm_case import Case, lora_for, saved
 import transformers
 from gradwire import InputError
 from gradwire._devices import Device
-from gradwire.finetune import _choice
-from gradwire.finetune._context import fitting_context
+from gradwire.finetune.plan import _choice
+from gradwire.finetune.plan._context import fitting_context
 from gradwire.finetune._settings import Settings, checked, why_unusable
-from gradwire.finetune._training import planner_of
+from gradwire.finetune.train._training import planner_of
 from gradwire.torch._lm import _footprint
 from gradwire.torch._lm._files import read_config
 from gradwire.torch.split import Estimate

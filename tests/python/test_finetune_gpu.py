@@ -11,7 +11,7 @@ import sys
 import threading
 import unittest
 
-from gradwire.cli._machine import installed_version
+from gradwire._hosting.local._machine import installed_version
 
 if not all(map(installed_version, ("torch", "transformers", "peft"))):
     print("skipped: this Python lacks torch, transformers or peft")
@@ -20,8 +20,8 @@ os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_
 os.environ.pop("USE_HUB_KERNELS", None)
 
 import standin  # noqa: F401  # compiles the device before any command's time limit runs
-from gradwire.cli._check_job import ARGUMENTS, MODEL, OUT, STEPS, write_job
-from gradwire.cli._check_reference import Reference
+from gradwire._check._job import ARGUMENTS, MODEL, OUT, STEPS, write_job
+from gradwire._check._reference import Reference
 from join_case import JoinCase, wait_until
 from standin_cards import Card, environment
 
@@ -67,7 +67,7 @@ def watch_steps(_):
     register_optimizer_step_post_hook(after_step)
 
 gc.set_threshold(200_000)  # speeds up the imports
-after_import("gradwire.cli.host", ignore_timing)
+after_import("gradwire._hosting.host._host", ignore_timing)
 after_import("gradwire.torch.split._profile", equalize_layers)
 after_import("torch", watch_steps)
 '''

@@ -25,11 +25,12 @@ os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", H
                   TOKENIZERS_PARALLELISM="false", CUDA_VISIBLE_DEVICES="")
 
 from gradwire import Error, InputError, cli
-from gradwire.cli import _finetune, _kinds
-from gradwire.cli._head_start import HeadStart
-from gradwire.cli._worker import Worker
+from gradwire.cli import _finetune
+from gradwire._hosting import _kinds
+from gradwire.finetune.job._head_start import HeadStart
+from gradwire._hosting.local._worker import Worker
 from gradwire.cli.host import Host
-from gradwire.finetune import _identity, _preparation
+from gradwire.finetune.plan import _identity, _preparation
 from gradwire.finetune._settings import Settings
 from gradwire.torch._lm._files import ModelFiles
 from join_case import LISTEN, LOOPBACK, InThisProcess, JoinCase, wait_until
@@ -43,8 +44,8 @@ WEIGHTS = "model.safetensors"
 DEMANDING = """
 import sys
 
-if "gradwire.cli._worker" in " ".join(sys.orig_argv):
-    from gradwire.finetune._preparation import Preparation
+if "gradwire._hosting.local._worker" in " ".join(sys.orig_argv):
+    from gradwire.finetune.plan._preparation import Preparation
 
     def plan(self, devices, earlier, plan=Preparation.plan):
         usable = [device for device in devices if device.memory >= 200 << 20]
@@ -56,7 +57,7 @@ if "gradwire.cli._worker" in " ".join(sys.orig_argv):
     Preparation.plan = plan
 """
 WITHOUT_QUANTIZER = """
-from gradwire.cli import _consent
+from gradwire._hosting.joiner import _consent
 
 installed = _consent.installed_version
 _consent.installed_version = lambda name: None if name == "bitsandbytes" else installed(name)
@@ -353,7 +354,8 @@ class Preparing(Case):
             wait_until(lambda: not host._roster.joiners())
 
         args = mock.Mock(listen=LISTEN, address=[])
-        with (mock.patch.object(Host, "_print_ticket"), mock.patch("gradwire.cli._link.Link.serve", serve_nothing),
+        with (mock.patch.object(Host, "_print_ticket"),
+              mock.patch("gradwire._hosting.net._link.Link.serve", serve_nothing),
               Host(args, "finetune", Path("out")) as host):
             host.offer_model({f"model/{WEIGHTS}": Path("base", WEIGHTS)})
             joiner = self.start("a", "join", "--memory", "1M", host.ticket.word())

@@ -13,8 +13,8 @@ import torch
 from children import Child
 from elastic_case import GroupCase, watching_overlap
 from gradwire.finetune._settings import Settings
-from gradwire.finetune._tokens import POSITION, TOKENS, TRAINING, WORD, TokenSamples
-from gradwire.finetune._training import train_whole
+from gradwire.finetune.data._tokens import POSITION, TOKENS, TRAINING, WORD, TokenSamples
+from gradwire.finetune.train._training import train_whole
 from gradwire.torch._common._console import Progress
 from gradwire.torch._lm._adapter import default_lora
 from gradwire.torch.elastic import _layout

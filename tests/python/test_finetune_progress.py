@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-from gradwire.finetune import _progress
+from gradwire.finetune.train import _progress
 from gradwire.torch._common import _console
 from gradwire.torch._common._console import Position, Progress
 from gradwire.torch.elastic._member import MODES, ROLES, Status

@@ -22,11 +22,11 @@ import tokenizers
 import torch
 import transformers
 from gradwire import InputError, _devices, cli
-from gradwire.finetune._metrics import keep_foreign_best
-from gradwire.finetune._origin import ORIGIN, Origin, read_origin
-from gradwire.finetune._result import Prepared, complete
-from gradwire.finetune._training import save
-from gradwire.finetune._usage import usage_text
+from gradwire.finetune.result._metrics import keep_foreign_best
+from gradwire.finetune.result._origin import ORIGIN, Origin, read_origin
+from gradwire.finetune.result._result import Prepared, complete
+from gradwire.finetune.train._training import save
+from gradwire.finetune.result._usage import usage_text
 from gradwire.torch._lm import _export, _opening
 from gradwire.torch._lm._files import find_files, read_config
 from safetensors.torch import load_file, save_file
@@ -270,7 +270,7 @@ class Chatting(ResultCase):
 
     def test_old_turns_make_way_and_a_question_that_cannot_fit_is_refused(self):
         publish("llama")
-        with mock.patch("gradwire.finetune._dialogue.context_max", return_value=16):
+        with mock.patch("gradwire.finetune.inference._dialogue.context_max", return_value=16):
             found = self.command("chat base --max-tokens 4", "w1 w2\n" * 2 + "w1 " * 20, code=2)
         self.assertEqual(found, answers(pretrained("base"), "", "w1 w2") * 2)
         self.assertRegex(self.log.getvalue(), "(?s)leaving out 1 earlier question.*the prompt has 25 tokens")

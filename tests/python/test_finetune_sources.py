@@ -17,11 +17,14 @@ from lm_case import pretrained, saved
 import torch
 from bitsandbytes.functional import quantize_4bit
 from gradwire import InputError
-from gradwire.cli import _fetch, _kinds, _link, _model_offer
-from gradwire.cli._hub_files import HubLink, Revision
-from gradwire.cli._job_files import JobFiles, Network
-from gradwire.cli._manifest import offer_all
-from gradwire.cli._roster import Roster, Welcome
+from gradwire._hosting.files import _fetch
+from gradwire._hosting import _kinds
+from gradwire._hosting.net import _link
+from gradwire.finetune.job import _model_offer
+from gradwire._hosting.files._hub_files import HubLink, Revision
+from gradwire._hosting.files._job_files import JobFiles, Network
+from gradwire._hosting.files._manifest import offer_all
+from gradwire._hosting.host._roster import Roster, Welcome
 from gradwire.torch._lm._packed import Packed, read_shard
 from gradwire.torch._lm._packing import Packing
 from huggingface_hub import constants

@@ -23,14 +23,15 @@ import transformers
 from children import Child, forked, free_port
 from gradwire import InputError
 from gradwire._native import program
-from gradwire.cli import _finetune, _kinds
-from gradwire.finetune import _history, _member
-from gradwire.finetune._chart import loss_chart
-from gradwire.finetune._earlier_adapter import parse_config
-from gradwire.finetune._metrics import parse_history
+from gradwire.cli import _finetune
+from gradwire._hosting import _kinds
+from gradwire.finetune.train import _history, _member
+from gradwire.finetune.result._chart import loss_chart
+from gradwire.finetune.plan._earlier_adapter import parse_config
+from gradwire.finetune.result._metrics import parse_history
 from gradwire.finetune._settings import Settings
-from gradwire.finetune._tokens import TRAINING, VALIDATION, TokenSamples
-from gradwire.finetune._validation import plan_tracking
+from gradwire.finetune.data._tokens import TRAINING, VALIDATION, TokenSamples
+from gradwire.finetune.train._validation import plan_tracking
 from join_case import InThisProcess
 from safetensors.torch import load_file
 from torch.testing import assert_close

@@ -15,12 +15,18 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gradwire import InputError, PeerError
-from gradwire.cli import _consent, _fetch, _folder, _join, _kinds, _link, _machine, _manifest
-from gradwire.cli._job_directory import JobDirectory
-from gradwire.cli._ledger import Ledger
-from gradwire.cli._roster import Joiner, Roster
-from gradwire.cli._shared_validation import share_through_host
-from gradwire.cli._ticket import Address, Ticket
+from gradwire._hosting.joiner import _consent
+from gradwire._hosting.files import _fetch, _manifest
+from gradwire._script_job import _folder
+from gradwire.cli import _join
+from gradwire._hosting import _kinds
+from gradwire._hosting.net import _link
+from gradwire._hosting.local import _machine
+from gradwire._hosting.joiner._job_directory import JobDirectory
+from gradwire._hosting.host._ledger import Ledger
+from gradwire._hosting.host._roster import Joiner, Roster
+from gradwire.finetune.job._shared_validation import share_through_host
+from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire.cli.host import Host, Job
 from gradwire.finetune._pieces import Figure
 from gradwire.finetune._settings import Settings
@@ -377,7 +383,7 @@ class ResultTest(JoinCase):
         self.out, self.name = self.root / "out", _machine.this_machine().name
         own = {"PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}", "GRADWIRE_CACHE": f"{self.root}/cache",
                "TEST_ROOT": str(self.root)}
-        for context in (mock.patch.dict(os.environ, own), mock.patch("gradwire.cli.host._RESULT_S", 0),
+        for context in (mock.patch.dict(os.environ, own), mock.patch("gradwire._hosting.host._host._RESULT_S", 0),
                         contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO())):
             self.enterContext(context)
 
@@ -402,7 +408,7 @@ class ResultTest(JoinCase):
         (self.out / directory).unlink()
 
     def deliver_again(self, kind, directory):
-        with mock.patch("gradwire.cli.host._RESULT_S", 60):
+        with mock.patch("gradwire._hosting.host._host._RESULT_S", 60):
             self.assertEqual(self.attempt(kind, "second"), 0)
         self.joiner.expect(0)
         self.assertEqual((self.out / directory / "adapter/adapter_config.json").read_text(), "first")

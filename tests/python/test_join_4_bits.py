@@ -4,7 +4,7 @@ import os
 import sys
 import unittest
 
-from gradwire.cli._machine import installed_version
+from gradwire._hosting.local._machine import installed_version
 
 if not all(map(installed_version, ("torch", "transformers", "peft", "bitsandbytes"))):
     print("skipped: this Python lacks torch, transformers, peft or bitsandbytes")
@@ -12,8 +12,8 @@ if not all(map(installed_version, ("torch", "transformers", "peft", "bitsandbyte
 os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_THREADS="1", CUDA_VISIBLE_DEVICES="",
                   GRADWIRE_BIND="127.0.0.1:0")
 
-from gradwire.cli._check_job import ARGUMENTS, MODEL, OUT, write_job
-from gradwire.cli._check_reference import Reference
+from gradwire._check._job import ARGUMENTS, MODEL, OUT, write_job
+from gradwire._check._reference import Reference
 from join_case import LOOPBACK, JoinCase
 
 

@@ -9,7 +9,7 @@ import sys
 import unittest
 from pathlib import Path
 
-from gradwire.cli._ticket import Ticket
+from gradwire._hosting.net._ticket import Ticket
 from join_case import JoinCase, wait_until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -61,7 +61,7 @@ print(f"last loss {loss}", flush=True)
 PACE = """
 import os, sys, time
 
-if "gradwire.cli._" in " ".join(sys.orig_argv):
+if any(name in " ".join(sys.orig_argv) for name in ("._worker", "._member_program")):
     from torch.optim.optimizer import register_optimizer_step_post_hook
 
     def pace(optimizer, *_):

@@ -17,7 +17,7 @@ import standin
 import torch
 from gradwire import InputError
 from gradwire.finetune._settings import Settings
-from gradwire.finetune._training import MemberSplit
+from gradwire.finetune.train._training import MemberSplit
 from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import observe_operations, tensors_in
 from gradwire.torch._lm import _arithmetic, _frozen, _loss

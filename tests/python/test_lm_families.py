@@ -32,7 +32,7 @@ import standin
 import torch
 import transformers
 from gradwire import InputError
-from gradwire.finetune._training import save
+from gradwire.finetune.train._training import save
 from gradwire.torch._lm import _footprint, _opening
 from gradwire.torch._lm._architecture import check_config
 from gradwire.torch._lm._export import merge

@@ -16,10 +16,10 @@ import numpy as np
 import standin
 import torch
 import transformers
-from gradwire.finetune import _tokens
+from gradwire.finetune.data import _tokens
 from gradwire.finetune._settings import Settings, default_batch, default_rate
-from gradwire.finetune._tokens import collate
-from gradwire.finetune._training import MemberSplit, _adamw, _schedule
+from gradwire.finetune.data._tokens import collate
+from gradwire.finetune.train._training import MemberSplit, _adamw, _schedule
 from gradwire.torch._lm import _attention, _kernels
 from gradwire.torch._lm._files import read_config
 from gradwire.torch._lm._row_check import why_no_rows

@@ -11,8 +11,8 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from gradwire.cli import _gpus
-from gradwire.cli._machine import device_environments, this_machine
+from gradwire._hosting.local import _gpus
+from gradwire._hosting.local._machine import device_environments, this_machine
 from standin_cards import Card, environment
 
 GIB = 1 << 30
@@ -65,7 +65,7 @@ class WithoutUsableGpu(Case):
 
     def test_the_memory_of_a_cpu_obeys_the_setting_and_the_limits_of_the_process(self):
         os.environ["CUDA_VISIBLE_DEVICES"] = ""
-        ask = "from gradwire.cli._machine import this_machine; print(this_machine().devices[0].memory)"
+        ask = "from gradwire._hosting.local._machine import this_machine; print(this_machine().devices[0].memory)"
         ask += "; import sys; assert 'torch' not in sys.modules"
         self.assertEqual(int(output_of(ask, {"GRADWIRE_MEMORY": "3MiB"})), 3 << 20)
         limit = f"import gradwire, resource; resource.setrlimit({resource.RLIMIT_DATA}, ({GIB}, {GIB}))"

@@ -10,12 +10,14 @@ import unittest
 from unittest import mock
 
 from gradwire import Error, InputError
-from gradwire.cli import _slot, _stored_run, host
-from gradwire.cli._machine import Device, Machine
-from gradwire.cli._phase import Event, JoinerPhase, Phase, after, recovered
-from gradwire.cli._slot import Slot
-from gradwire.cli._stored_run import StoredRun
-from gradwire.cli._ticket import Address, Ticket
+from gradwire._hosting.joiner import _slot
+from gradwire._hosting.host import _stored_run
+from gradwire.cli import host
+from gradwire._hosting.local._machine import Device, Machine
+from gradwire._hosting._phase import Event, JoinerPhase, Phase, after, recovered
+from gradwire._hosting.joiner._slot import Slot
+from gradwire._hosting.host._stored_run import StoredRun
+from gradwire._hosting.net._ticket import Address, Ticket
 from join_case import LISTEN, JoinCase
 
 TICKET = Ticket(bytes(32), "0123456789abcdef", [Address("127.0.0.1", 7171)]).word()

@@ -11,9 +11,9 @@ from pathlib import Path
 from unittest import mock
 
 from gradwire import InputError
-from gradwire.cli import _pool
-from gradwire.cli._session import Session
-from gradwire.cli._ticket import Address, Ticket
+from gradwire._hosting.host import _pool
+from gradwire._hosting.local._session import Session
+from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire.cli.host import Host
 from join_case import LISTEN, LOOPBACK, JoinCase
 

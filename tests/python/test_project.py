@@ -12,9 +12,9 @@ from pathlib import Path
 from unittest import mock
 
 from gradwire import InputError
-from gradwire.cli._project import Project, module_project, script_project
-from gradwire.cli._shipment import Shipment
-from gradwire.cli._variables import Variables, parse_env_options
+from gradwire._script_job._project import Project, module_project, script_project
+from gradwire._script_job._shipment import Shipment
+from gradwire._script_job._variables import Variables, parse_env_options
 from join_case import LOOPBACK, JoinCase
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))

@@ -12,13 +12,16 @@ import unittest
 from unittest import mock
 
 from gradwire import InputError
-from gradwire.cli import _doctor, _forwarding, _join, _roster
-from gradwire.cli._dialling import redirected
-from gradwire.cli._fetch import NoSpace
-from gradwire.cli._job_directory import JobDirectory
-from gradwire.cli._job_files import JobFiles
-from gradwire.cli._manifest import Entry
-from gradwire.cli._ticket import Address, Ticket
+from gradwire._hosting.joiner import _doctor
+from gradwire._hosting.net import _forwarding
+from gradwire.cli import _join
+from gradwire._hosting.host import _roster
+from gradwire._hosting.net._dialling import redirected
+from gradwire._hosting.files._fetch import NoSpace
+from gradwire._hosting.joiner._job_directory import JobDirectory
+from gradwire._hosting.files._job_files import JobFiles
+from gradwire._hosting.files._manifest import Entry
+from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire.cli.host import Host
 from join_case import LISTEN, JoinCase
 

@@ -12,8 +12,8 @@ import unittest
 from unittest import mock
 
 from gradwire import cli
-from gradwire.cli._machine import this_machine
-from gradwire.cli._notes import Notes
+from gradwire._hosting.local._machine import this_machine
+from gradwire._hosting.host._notes import Notes
 from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
 
 PRINTING = """

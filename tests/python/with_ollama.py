@@ -15,8 +15,8 @@ from pathlib import Path
 
 import transformers
 import trl
-from gradwire.finetune._chat import add_plain_template
-from gradwire.finetune._side_files import write_side_files
+from gradwire.finetune.data._chat import add_plain_template
+from gradwire.finetune.result._side_files import write_side_files
 from gradwire.torch._lm._files import ModelFiles
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Sequence
 
 from .._terminal import log
-from ..errors import Error, InputError, NumericError, PeerError
+from ..errors import STOPPED, Error, InputError, NumericError, PeerError
 
 # Each module has add_arguments(parser) and main(args), which returns the exit code.
 _COMMANDS = {
@@ -22,7 +22,6 @@ _COMMANDS = {
 }
 _LASTING = ("finetune", "run", "join")  # these outlive their terminal
 _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
-STOPPED = 4
 
 
 def _parse(words: Sequence[str]) -> argparse.Namespace:
@@ -57,14 +56,14 @@ def _exit_code(action: Callable[[], int]) -> int:
 
 def _dispatch(args: argparse.Namespace) -> int:
     if args.version:
-        from ._machine import own_version
+        from .._hosting.local._machine import own_version
 
         print(f"gradwire {own_version()}")
         return 0
     module = importlib.import_module(_COMMANDS[args.command][0])
     if args.command not in _LASTING:
         return int(module.main(args))
-    from ._session import SESSION
+    from .._hosting.local._session import SESSION
 
     return SESSION.run(args.command, lambda: _exit_code(lambda: module.main(args)))  # its error is kept as output too
 

@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .. import _devices
+from .._hosting.local._gpus import usable_gpus
 from .._terminal import log, plain, write
 from ..errors import Error, InputError
 from ..finetune import positive
-from ._gpus import usable_gpus
+from ..finetune.job._usable import add_memory_argument, apply_memory_limit
 from ._saved_result import open_result
-from ._usable import add_memory_argument, apply_memory_limit
 
 if TYPE_CHECKING:
-    from ..finetune._dialogue import Dialogue
+    from ..finetune.inference._dialogue import Dialogue
 
 _CLEAR, _QUOTES = "/clear", '"""'
 _KEPT = "\n\t\xa0\u200c\u200d\u202f\u3000"  # spaces and joiners of ordinary text, which cannot control a terminal
@@ -96,7 +96,7 @@ def main(args: argparse.Namespace) -> int:
     apply_memory_limit(args)
     usable_gpus()  # hides the others from PyTorch
     result = open_result("chat", args.result)
-    from ..finetune._dialogue import Dialogue
+    from ..finetune.inference._dialogue import Dialogue
 
     log(f"loading the base model of {result.directory}" if args.base else f"loading {result.directory}")
     try:

@@ -8,13 +8,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from .._check._processes import run_group, run_language
+from .._check._results import FAILED, GROUP_CHECKS, LANGUAGE_CHECKS, PASSED, RANKS, SKIPPED, Results, Verdict, combined
+from .._hosting.local._gpus import usable_gpus
+from .._hosting.local._machine import installed_version, own_version
 from .._terminal import log
 from ..errors import InputError
 from ..finetune import PACKAGES
-from ._check_processes import run_group, run_language
-from ._check_results import FAILED, GROUP_CHECKS, LANGUAGE_CHECKS, PASSED, RANKS, SKIPPED, Results, Verdict, combined
-from ._gpus import usable_gpus
-from ._machine import installed_version, own_version
 
 _LOG_LINES = 25
 _REPORTED_PACKAGES = ("torch", "numpy", "transformers", "peft", "bitsandbytes")

@@ -15,28 +15,28 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from .._hosting._kinds import FINETUNE
+from .._hosting.files._hub_files import Revision
+from .._hosting.host._stored_run import Record, StoredRun
+from .._hosting.joiner._consent import QUANTIZER, require_quantizer
+from .._hosting.local._machine import Machine, this_machine
+from .._hosting.local._session import SESSION
+from .._hosting.local._worker import Worker
 from .._terminal import counted, log, plain
 from ..errors import InputError
 from ..finetune import PACKAGES
-from ..finetune._group_work import add_group_work, group_work_notes
-from ..finetune._identity import commit_in, upgraded
-from ..finetune._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
-from ..finetune._result import Prepared, complete
 from ..finetune._settings import Settings, from_record
-from ..finetune._sources import sources_of
-from ..finetune._summary import REPORT, summary_lines
-from ..finetune._usage import usage_text
-from ._consent import QUANTIZER, require_quantizer
+from ..finetune.data._sources import sources_of
+from ..finetune.job._head_start import HeadStart
+from ..finetune.job._member_program import import_libraries, lasting_objects
+from ..finetune.job._usable import Usable, apply_memory_limit
+from ..finetune.plan._identity import commit_in, upgraded
+from ..finetune.result._group_work import add_group_work, group_work_notes
+from ..finetune.result._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
+from ..finetune.result._result import Prepared, complete
+from ..finetune.result._summary import REPORT, summary_lines
+from ..finetune.result._usage import usage_text
 from ._finetune_arguments import add_arguments as add_arguments
-from ._head_start import HeadStart
-from ._hub_files import Revision
-from ._kinds import FINETUNE
-from ._machine import Machine, this_machine
-from ._member_program import import_libraries, lasting_objects
-from ._session import SESSION
-from ._stored_run import Record, StoredRun
-from ._usable import Usable, apply_memory_limit
-from ._worker import Worker
 from .host import Host, Job
 
 _ANNOUNCED = (*PACKAGES, QUANTIZER)  # the packages whose versions a joiner receives
@@ -84,7 +84,7 @@ def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
 
         require_torch("gradwire finetune")
         require_transformers("gradwire finetune", peft=True)
-        from ..finetune._preparation import Preparation
+        from ..finetune.plan._preparation import Preparation
 
     kind, identity = begun["identity"] if begun else (None, None)
     return Preparation(args, _revision(args, begun), identity if kind == FINETUNE else None)

@@ -14,33 +14,41 @@ from typing import IO, Any
 
 from .._cache import cache_directory
 from .._finished import MAIN
+from .._hosting._kinds import FINETUNE, KINDS, RUN, prepare, script_command
+from .._hosting._phase import JoinerPhase
+from .._hosting.files._fetch import NoSpace, Source, explaining_full_disk
+from .._hosting.files._job_files import JobFiles, Network
+from .._hosting.files._manifest import Entry, Manifest, offer_all, parse_manifest, total_size
+from .._hosting.host._roster import PEERS_MAX
+from .._hosting.joiner._consent import QUANTIZER, check_packages, confirm, require_quantizer
+from .._hosting.joiner._doctor import doctor
+from .._hosting.joiner._job_directory import JobDirectory
+from .._hosting.joiner._route import Route
+from .._hosting.joiner._slot import Slot
+from .._hosting.joiner._stay import present_run, stay
+from .._hosting.local import _records
+from .._hosting.local._machine import own_version, this_machine
+from .._hosting.local._processes import (
+    POLL_S,
+    TICKET_VARIABLE,
+    Members,
+    Processes,
+    ending_text,
+    member_endings,
+    try_lock,
+    write_private,
+)
+from .._hosting.local._session import SESSION
+from .._hosting.net._dialling import redirected
+from .._hosting.net._link import Link, Server, dial_all
+from .._hosting.net._messages import PROTOCOL, Disconnected, Message, Outcome
+from .._hosting.net._ticket import ANY_RUN, Ticket
+from .._script_job._variables import Variables
 from .._terminal import counted, log, parse_size, size_text, write
 from ..errors import Error, InputError, PeerError
-from . import STOPPED, _records
-from ._consent import QUANTIZER, check_packages, confirm, require_quantizer
-from ._dialling import redirected
-from ._doctor import doctor
-from ._fetch import NoSpace, Source, explaining_full_disk
-from ._head_start import HeadStart
-from ._job_directory import JobDirectory
-from ._job_files import JobFiles, Network
-from ._kinds import FINETUNE, KINDS, RUN, prepare, script_command
-from ._link import Link, Server, dial_all
-from ._machine import own_version, this_machine
-from ._manifest import Entry, Manifest, offer_all, parse_manifest, total_size
-from ._messages import PROTOCOL, Disconnected, Message, Outcome
-from ._phase import JoinerPhase
-from ._pool import ANY_RUN
-from ._processes import (POLL_S, TICKET_VARIABLE, Members, Processes, ending_text, member_endings, try_lock,
-                         write_private)
-from ._roster import PEERS_MAX
-from ._route import Route
-from ._session import SESSION
-from ._slot import Slot
-from ._stay import present_run, stay
-from ._ticket import Ticket
-from ._usable import Usable, add_memory_argument, apply_memory_limit
-from ._variables import Variables
+from ..finetune.job._head_start import HeadStart
+from ..finetune.job._usable import Usable, add_memory_argument, apply_memory_limit
+from . import STOPPED
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 _RETURN_S = 24 * 3600  # for a host that has gone

@@ -4,7 +4,7 @@ import argparse
 from pathlib import Path
 
 from .._terminal import log
-from ..finetune._usage import merged_directory, usage_text
+from ..finetune.result._usage import merged_directory, usage_text
 from ._saved_result import open_result
 
 

@@ -8,13 +8,13 @@ import time
 from pathlib import Path
 
 from .._entry_points import coordinator
+from .._hosting.host._stored_run import StoredRun
+from .._hosting.local import _control
+from .._hosting.local._control import Description
+from .._hosting.local._session import OUTPUT_FILE
 from .._native import program
 from .._terminal import plain
 from ..errors import InputError
-from . import _control
-from ._control import Description
-from ._session import OUTPUT_FILE
-from ._stored_run import StoredRun
 
 _REFRESH_S = 1
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"

@@ -7,15 +7,15 @@ import zlib
 from pathlib import Path
 from typing import Any
 
+from .._hosting._kinds import RUN
+from .._hosting.host._stored_run import StoredRun
+from .._hosting.joiner._consent import PACKAGES
+from .._script_job._outputs import record_outputs
+from .._script_job._project import Project, module_project, script_project
+from .._script_job._shipment import Shipment
+from .._script_job._variables import Variables, parse_env_options
 from .._terminal import log, parse_size
 from ..errors import InputError
-from ._consent import PACKAGES
-from ._kinds import RUN
-from ._outputs import record_outputs
-from ._project import Project, module_project, script_project
-from ._shipment import Shipment
-from ._stored_run import StoredRun
-from ._variables import Variables, parse_env_options
 from .host import Host, Job, add_host_arguments
 
 

@@ -8,7 +8,7 @@ from ..errors import InputError
 from ..finetune import PACKAGES
 
 if TYPE_CHECKING:
-    from ..finetune._saved import SavedResult
+    from ..finetune.inference._saved import SavedResult
 
 
 def open_result(command: str, path: Path) -> "SavedResult":
@@ -20,6 +20,6 @@ def open_result(command: str, path: Path) -> "SavedResult":
 
     require_torch(f"gradwire {command}")
     require_transformers(f"gradwire {command}", peft=True)
-    from ..finetune._saved import SavedResult
+    from ..finetune.inference._saved import SavedResult
 
     return SavedResult(path)

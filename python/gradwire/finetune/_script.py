@@ -21,10 +21,10 @@ from ..torch._lm._files import check_save, context_max, load_tokenizer, vocabula
 from ..torch._lm._language import Checkpoint, LanguageModel
 from ..torch._lm._methods import Method
 from ..torch._lm._whole import WholeModel
-from ._prepare import Reading, prepare
 from ._settings import Settings
-from ._tokens import TRAINING, VALIDATION, TokenSamples, Windows
-from ._training import evaluate, lora_of, save, split_options, train_split, train_whole
+from .data._prepare import Reading, prepare
+from .data._tokens import TRAINING, VALIDATION, TokenSamples, Windows
+from .train._training import evaluate, lora_of, save, split_options, train_split, train_whole
 
 
 def _settings(args: argparse.Namespace, epoch_len: int) -> Settings:

@@ -3,9 +3,9 @@
 import argparse
 
 from gradwire._devices import Device
-from gradwire.finetune._choice import Task, choose_anew, measured
+from gradwire.finetune.plan._choice import Task, choose_anew, measured
 from gradwire.finetune._settings import Settings
-from gradwire.finetune._training import planner_of
+from gradwire.finetune.train._training import planner_of
 from shapes import SHAPES, config_of
 
 CARDS_GB = (4, 8, 12, 16, 24)

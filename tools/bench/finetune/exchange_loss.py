@@ -30,7 +30,7 @@ import torch  # noqa: E402
 from exchange_models import MODELS, Task  # noqa: E402
 from exchange_sides import ELASTIC, POWERSGD, TORCHFT  # noqa: E402
 from gradwire.finetune._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, default_rate  # noqa: E402
-from gradwire.finetune._training import _adamw, _schedule  # noqa: E402
+from gradwire.finetune.train._training import _adamw, _schedule  # noqa: E402
 from launch import RunFailed  # noqa: E402
 
 _TIMEOUT_S = 3600

@@ -13,9 +13,9 @@ from unittest import mock
 
 import torch
 from gradwire._devices import Device
-from gradwire.finetune._choice import Task, choose
+from gradwire.finetune.plan._choice import Task, choose
 from gradwire.finetune._settings import Settings
-from gradwire.finetune._training import lora_of, planner_of
+from gradwire.finetune.train._training import lora_of, planner_of
 from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
 from gradwire.torch._lm import _whole

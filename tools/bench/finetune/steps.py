@@ -20,7 +20,7 @@ from unittest import mock
 import chats
 import torch
 from gradwire import _devices
-from gradwire.finetune._tokens import collate
+from gradwire.finetune.data._tokens import collate
 from gradwire.torch._lm import _rows, _whole
 from gradwire.torch._lm._adapter import default_lora
 from gradwire.torch._lm._files import find_files, read_config

@@ -24,7 +24,7 @@ def interrupt(optimizer, *_):
 
 
 # The process that prepares the job may become a member.
-if "GRADWIRE_LOCAL_MEMBER" in os.environ or "gradwire.cli._worker" in " ".join(sys.orig_argv):
+if "GRADWIRE_LOCAL_MEMBER" in os.environ or "._worker" in " ".join(sys.orig_argv):
     from torch.optim.optimizer import register_optimizer_step_post_hook
 
     register_optimizer_step_post_hook(interrupt)

@@ -1,0 +1,163 @@
+# SPDX-License-Identifier: MIT
+"""One of the two processes of `gradwire check` that compare the backend, Elastic and Split with plain PyTorch."""
+import functools
+import json
+import math
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch import distributed as dist
+from torch.nn.functional import mse_loss
+from torch.utils.data import TensorDataset
+
+from .. import _devices
+from .. import torch as gradwire_torch
+from .._hosting.local._gpus import selection
+from ..torch._common._hashing import checksum
+from ._results import FAILED, RANKS, Results, Verdict, compared
+
+_STEPS, _BATCH, _MICRO_BATCH, _INPUTS, _WIDTH = 16, 32, 8, 32, 256
+_SGD = functools.partial(torch.optim.SGD, lr=0.02, momentum=0.5)  # unlike Adam, it shows an error in a gradient's scale
+# The largest differences that pass, as a part of the change that training makes. Mode "local" takes different steps.
+_LIMIT, _LIMIT_OF_16_BITS, _LIMIT_OF_LOCAL = 1e-3, 5e-2, 0.5
+
+Weights = dict[str, Tensor]
+
+
+def _network() -> nn.Sequential:
+    torch.manual_seed(0)
+    return nn.Sequential(nn.Linear(_INPUTS, _WIDTH), nn.Tanh(), nn.Linear(_WIDTH, _WIDTH), nn.Tanh(),
+                         nn.Linear(_WIDTH, 4))
+
+
+def _norm(tensors: list[Tensor]) -> float:
+    return math.hypot(*(float(tensor.norm()) for tensor in tensors))
+
+
+class _Comparisons:
+    def __init__(self, rank: int, device: torch.device) -> None:
+        self._rank, self._device = rank, device
+        is_older_gpu = device.type != "cpu" and not _devices.describe(device).has_bfloat16
+        self._narrow_dtype = torch.float16 if is_older_gpu else torch.bfloat16
+        inputs = torch.randn(_STEPS * _BATCH, _INPUTS, generator=torch.Generator().manual_seed(1))
+        self._data = TensorDataset(inputs, inputs[:, :4].sin() + 1)
+
+    def _loss(self, model: nn.Module, batch: Any, autocasts: bool = False) -> Tensor:
+        inputs, targets = (part.to(self._device) for part in batch)
+        with torch.autocast(self._device.type, self._narrow_dtype, enabled=autocasts):
+            outputs = model(inputs)
+        return mse_loss(outputs.float(), targets)
+
+    def _train(self, model: nn.Module, first: int = 0, stride: int = 1, autocasts: bool = False) -> None:
+        optimizer = _SGD(model.parameters())
+        for start in range(0, len(self._data), _BATCH):
+            optimizer.zero_grad()
+            self._loss(model, self._data[start + first:start + _BATCH:stride], autocasts).backward()
+            optimizer.step()
+
+    def _difference(self, weights: Weights, autocasts: bool = False) -> float:
+        """From the weights of a plain loop, as a part of that loop's change of them."""
+        initial, plain = _network().state_dict(), _network().to(self._device)
+        self._train(plain, autocasts=autocasts)
+        expected = {name: tensor.cpu() for name, tensor in plain.state_dict().items()}
+        return (_norm([tensor.detach().cpu() - expected[name] for name, tensor in weights.items()])
+                / _norm([expected[name] - initial[name] for name in weights]))
+
+    def collectives(self) -> Verdict:
+        """Of small integers, which every type holds exactly."""
+        errors = []
+        for dtype in (torch.float32, torch.bfloat16, torch.float16, torch.int64):
+            parts = [(torch.arange(300_000, device=self._device) % 50 + rank).to(dtype) for rank in range(RANKS)]
+            total, copy = parts[self._rank].clone(), parts[self._rank].clone()
+            gathered = [torch.empty_like(part) for part in parts]
+            dist.all_reduce(total)
+            dist.broadcast(copy, RANKS - 1)
+            dist.all_gather(gathered, parts[self._rank])
+            errors += [total - sum(parts), copy - parts[-1], torch.cat(gathered) - torch.cat(parts)]
+        return compared(_norm([error.float() for error in errors]), 0)
+
+    def ddp(self) -> Verdict:
+        model = _network().to(self._device)
+        self._train(nn.parallel.DistributedDataParallel(model), self._rank, RANKS)
+        return compared(self._difference(model.state_dict()), _LIMIT)
+
+    def split(self) -> Verdict:
+        with gradwire_torch.Split(_network(), loss=mse_loss, device=self._device, checkpoint=False,
+                                  progress=False) as run:
+            list(run.train(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, optimizer=_SGD, shuffle=False))
+            weights = run.state_dict()
+        return compared(self._difference(weights) if self._rank == 0 else 0.0, _LIMIT)  # only rank 0 gets them
+
+    def elastic(self, address: str, mode: str, autocasts: bool = False) -> Verdict:
+        """A process that trains alone also comes close to the plain loop. So each has a mark that only it trains."""
+        model = _network().to(self._device)
+        marks = nn.Parameter(torch.zeros(RANKS, device=self._device))
+        with gradwire_torch.Elastic(model, _SGD([*model.parameters(), marks]), mode=mode, merge="mean", join=address,
+                                    checkpoint=False, progress=False) as run:
+            for batch in run.batches(self._data, batch=_BATCH, micro_batch=_MICRO_BATCH, shuffle=False):
+                (self._loss(model, batch, autocasts) + marks[self._rank]).backward()
+                run.step()
+        if 0 in (moved := marks.tolist()):
+            return Verdict(FAILED, f"nothing that process {moved.index(0)} has learned is in process {self._rank}")
+        weights = model.state_dict()
+        difference = self._difference(weights, autocasts)
+        if mode == "local":
+            return compared(difference, _LIMIT_OF_LOCAL)._replace(checksum=checksum(list(weights.values())))
+        return compared(difference, _LIMIT_OF_16_BITS if autocasts else _LIMIT)
+
+
+def _choose_device(name: str, rank: int) -> torch.device:
+    accelerator = torch.accelerator.current_accelerator(check_available=True)
+    device = torch.device(name or accelerator or "cpu")
+    if device.type != "cpu":
+        if not accelerator or accelerator.type != device.type:
+            raise RuntimeError(f"PyTorch finds only {accelerator or 'cpu'}")
+        if device.index is None:
+            device = torch.device(device.type, rank % torch.accelerator.device_count())
+        torch.accelerator.set_device_index(device)
+    return device
+
+
+def _describe(device: torch.device) -> str:
+    if device.type == "cpu":
+        return f"{device}, {torch.backends.cpu.get_cpu_capability()}"
+    properties = _devices.gpu_properties(device)
+    build = "".join(f", {kind} {version}" for kind in ("cuda", "hip") if (version := getattr(torch.version, kind)))
+    return f"{device}, {properties.name}, {properties.total_memory >> 20} MiB{build}"
+
+
+def _selection(device: torch.device) -> dict[str, str]:
+    """Returns the variables with which `gradwire finetune` uses only that device."""
+    if device.type != "cpu":
+        return selection(device.type, [device.index])
+    accelerator = torch.accelerator.current_accelerator()
+    return selection(accelerator.type, []) if accelerator else {}
+
+
+def main(rank: int, plan: dict[str, Any]) -> None:
+    results = Results(Path(plan["directory"]), str(rank))
+    try:
+        device = _choose_device(plan["device"], rank)
+    except RuntimeError as error:
+        results.record("refusal", f"cannot use the device {plan['device'] or 'that PyTorch names'}: {error}")
+        return
+    results.record("device", _describe(device))
+    results.record("selection", _selection(device))
+    dist.init_process_group("gradwire", f"file://{plan['directory']}/store", rank=rank, world_size=RANKS)
+    own, addresses = _Comparisons(rank, device), plan["coordinators"]
+    checks: dict[str, Callable[[], Verdict]] = {
+        "collectives": own.collectives, "DDP": own.ddp, "Split": own.split,
+        "Elastic sync": lambda: own.elastic(addresses["Elastic sync"], "sync"),
+        "Elastic bfloat16": lambda: own.elastic(addresses["Elastic bfloat16"], "sync", True),
+        "Elastic local": lambda: own.elastic(addresses["Elastic local"], "local")}
+    for name, check in checks.items():
+        results.run(name, check)
+    dist.destroy_process_group()
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), json.loads(sys.argv[2]))

@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: MIT
+"""The options that every command has for hosting a run."""
+
+import dataclasses
+from collections.abc import Sequence
+
+FIRST_PORT = 7171
+
+
+@dataclasses.dataclass(frozen=True)
+class HostOptions:
+    nodes: int = 1  # The run starts once this many machines are there, including the host.
+    listen: str = ""
+    addresses: Sequence[str] = ()  # These replace the machine's own addresses in the ticket.
+    pool: str | None = None
+    http: str | None = None
+    http_token_file: str | None = None
+
+    def coordinator_arguments(self) -> list[str]:
+        values = {"--http": self.http, "--http-token-file": self.http_token_file}
+        return [word for option, value in values.items() if value for word in (option, value)]

@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: MIT
+"""What a host keeps from run to run under a name: the key, the port and the addresses of one ticket.
+
+A pool's ticket names no run. Each run still has an identity of its own, which a joiner asks the host for.
+"""
+import dataclasses
+import json
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+from ...errors import InputError
+from ..local._processes import try_lock, write_private
+from ..net._ticket import ANY_RUN, Ticket
+from ._options import HostOptions
+from ._stored_run import Record
+
+POOL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+
+def _pools_directory() -> Path:
+    """It is outside the cache, which users delete or turn off."""
+    state = os.environ.get("XDG_STATE_HOME", "")
+    return Path(state if os.path.isabs(state) else os.path.expanduser("~/.local/state"), "gradwire", "pools")
+
+
+def _read(path: Path) -> dict[str, Any]:
+    try:
+        stored = dict(json.loads(path.read_text()))
+        Ticket.parse(stored["ticket"])
+        has_port = type(stored["port"]) is int and 0 < stored["port"] < 65536
+        if has_port and all(isinstance(text, str) for text in [stored["listen"]] + stored["address"]):
+            return stored
+    except FileNotFoundError:
+        return {}
+    except (InputError, ValueError, TypeError, KeyError, AttributeError):
+        pass
+    raise InputError(f"{path} is damaged; delete it, and give the other machines the new ticket")
+
+
+class Pool:
+    """Only one command can have a pool open, because its ticket leads to one port."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        directory = _pools_directory() / name
+        self._path = directory / "pool.json"
+        try:
+            self._stored = _read(self._path)
+            lock = try_lock(directory)
+        except OSError as error:
+            raise InputError(f"cannot keep the pool in {directory}: {error.strerror}; XDG_STATE_HOME chooses a "
+                             "different directory") from None
+        if not lock:
+            raise InputError(f"the pool {name} already has a run, which `gradwire status` shows; wait for it, stop it, "
+                             "or change --pool")
+        self._lock = lock
+
+    def close(self) -> None:
+        self._lock.close()
+
+    def with_defaults(self, options: HostOptions) -> HostOptions:
+        """Returns the options with the pool's latest --listen and --address, where they have none of their own."""
+        listen = options.listen or self._stored.get("listen", "")
+        addresses = options.addresses or self._stored.get("address", [])
+        return dataclasses.replace(options, listen=listen, addresses=addresses)
+
+    def adopt(self, record: Record) -> Record:
+        """Returns the run's record with the pool's key, port and addresses. A run that resumes keeps its identity."""
+        fresh = Ticket.fresh([])
+        own = Ticket.parse(record["ticket"]) if "ticket" in record else fresh
+        record = {**record, "pool": self._name}
+        if self._stored:
+            ticket = Ticket.parse(self._stored["ticket"])._replace(run=own.run)
+            record.update(ticket=ticket.word(), port=self._stored["port"])
+        elif own is not fresh:  # Its key was given out for one run only, or belongs to a pool that was deleted.
+            record.update(ticket=own._replace(key=fresh.key).word())
+        return record
+
+    def keep(self, options: HostOptions, ticket: Ticket, port: int) -> str:
+        """Stores these for the next run. Returns a sentence that says whether the ticket is still the same."""
+        earlier_word, word = self._stored.get("ticket"), ticket._replace(run=ANY_RUN).word()
+        self._stored = {"ticket": word, "port": port, "listen": options.listen, "address": options.addresses}
+        write_private(self._path, json.dumps(self._stored))
+        if not earlier_word:
+            return (f"the pool {self._name} is new. Its ticket is valid until you delete {self._path.parent}, and "
+                    "machines that join with --stay wait for its later runs")
+        if word == earlier_word:
+            return f"the pool {self._name} has the same ticket as before"
+        return (f"the ticket of the pool {self._name} has different addresses now; a machine that cannot reach the "
+                "earlier ones needs it")

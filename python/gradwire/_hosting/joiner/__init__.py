@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""A machine that joins a run with its ticket."""

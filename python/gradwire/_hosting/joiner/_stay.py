@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: MIT
+"""Joins the present run of a pool, or one run after the other. Between runs, no process that uses a GPU exists."""
+import contextlib
+import os
+import termios
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NoReturn
+
+from ..._terminal import log
+from ...errors import Error
+from ..local._session import SESSION
+from ..net._dialling import NotReached, reach
+from ..net._inspection import inspect, temporary_key_file
+from ..net._messages import Disconnected, Message
+from ..net._ticket import Ticket
+from ._route import announced_in
+
+_PAUSE_MIN_S, _PAUSE_MAX_S, _PAUSE_GROWTH = 1.0, 5.0, 1.02  # between questions to the host
+_FAULTS_MIN = 3  # in a row before a message, since a host that is just closing also refuses
+
+
+def _describe(pool: Ticket, key_file: Path, wait_s: float) -> Message:
+    _, link = reach(pool, key_file, wait_s)
+    return inspect(link)
+
+
+def present_run(pool: Ticket, wait_s: float) -> Ticket:
+    with temporary_key_file(pool) as key_file:
+        return pool._replace(run=_describe(pool, key_file, wait_s)["run"])
+
+
+def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Message:
+    """Waits for a command on the host other than the one that this machine has dealt with."""
+    SESSION.note_waiting()
+    log("waiting for the pool's next run. Press Ctrl-C to leave")
+    is_first = last_attempt is None  # Once the network has worked, silence probably means that nothing runs.
+    pause_s, faults = _PAUSE_MIN_S, 0
+    while True:
+        try:
+            description = _describe(pool, key_file, 0)
+            if description["attempt"] != last_attempt:
+                return description
+            faults = 0
+        except NotReached as error:
+            faults = faults + (_FAULTS_MIN if is_first else 1) if error.may_need_user else 0
+            if is_first or faults == _FAULTS_MIN:
+                log(f"{error}\nThis machine keeps trying.")
+            is_first = False
+        except Disconnected:  # The host's command has just ended.
+            pass
+        time.sleep(pause_s)
+        pause_s = min(pause_s * _PAUSE_GROWTH, _PAUSE_MAX_S)
+
+
+@contextlib.contextmanager
+def _restoring_environment() -> Iterator[None]:
+    """A run hides the GPUs that it cannot use, and the next one must look at them again."""
+    saved = dict(os.environ)
+    try:
+        yield
+    finally:
+        for name in os.environ.keys() - saved.keys():
+            del os.environ[name]
+        os.environ.update(saved)
+
+
+def _discard_typed_input() -> None:
+    """What was typed during an earlier run must not count as consent to the next script."""
+    with contextlib.suppress(OSError, termios.error), open("/dev/tty") as terminal:
+        if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():  # A background job would be suspended.
+            termios.tcflush(terminal, termios.TCIFLUSH)
+
+
+def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
+    """Calls `join_run` once for each command of the host, however that ends, until the user stops this process."""
+    last_attempt, given = None, pool.addresses
+    while True:
+        with temporary_key_file(pool) as key_file:
+            description = _next_attempt(pool, key_file, last_attempt)
+        last_attempt = description["attempt"]
+        _discard_typed_input()
+        try:
+            with _restoring_environment():
+                join_run(pool._replace(run=description["run"]))
+        except NotReached:
+            log("lost the host")
+            last_attempt = ""  # The same command is worth joining if it answers again.
+        except (Error, OSError) as error:
+            log(f"this machine takes no further part in this run: {error}")
+        if announced := announced_in(description["run"]):  # The host may have moved during the run.
+            pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""This machine's devices, processes and output."""

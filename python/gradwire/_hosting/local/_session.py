@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: MIT
+"""Lets a command outlive its terminal, and be found and stopped from a different one."""
+import contextlib
+import os
+import signal
+import threading
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+
+from ..._cache import cache_directory
+from ..._terminal import log
+from . import _control
+from ._output import Output
+
+OUTPUT_FILE = "output.log"
+
+
+class Session:
+    """There is one, SESSION, because signals and the standard streams belong to the whole process."""
+
+    def __init__(self) -> None:
+        self._output: Output | None = None
+        self._facts: _control.Description = {}
+        self._phase: Callable[[], str] = str
+        self._is_stopping = False
+        self._is_stop_requested = False
+
+    def run(self, command: str, main: Callable[[], int]) -> int:
+        """Calls `main`, and returns its exit code."""
+        self._facts = {"command": command, "pid": os.getpid(), "run": None, "directory": None,
+                       "has_coordinator": False, "exit_code": None}
+        self._phase, self._is_stopping = lambda: "preparing", False
+        self._is_stop_requested = False
+        with contextlib.ExitStack() as stack:
+            stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_IGN))
+            self._output = stack.enter_context(contextlib.closing(Output()))
+            stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, self._interrupt))
+            if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+                stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, self._interrupt))
+            try:
+                stack.callback(_control.Listener(self._describe, self._stop).close)
+            except OSError as error:
+                log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
+                    f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
+            try:
+                code = main()
+            except Exception:  # a traceback that is printed any later would not be kept
+                traceback.print_exc()
+                code = 1
+            self.note_stopping()
+            if self._facts["run"]:
+                _control.note_last({**self._describe(), "exit_code": code})
+            return code
+
+    def _interrupt(self, *_: object) -> None:
+        self.note_stopping()
+        raise KeyboardInterrupt
+
+    def _stop(self) -> None:
+        self._is_stop_requested = True
+        if not self._is_stopping:
+            self.note_stopping()
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+
+    def _describe(self) -> _control.Description:
+        return {**self._facts, "phase": self._phase(), "output": self.last_lines()}
+
+    def note_stopping(self) -> None:
+        """From now on `gradwire stop` only waits, since a signal would end the members before their checkpoints."""
+        self._is_stopping = True
+
+    def note_waiting(self) -> None:
+        """The command is between runs. Raises if `gradwire stop` came while the last one was ending."""
+        self._phase, self._is_stopping = lambda: "waiting for the next run", False
+        if self._is_stop_requested:
+            raise KeyboardInterrupt
+
+    def note_directory(self, directory: Path) -> None:
+        self._facts["directory"] = os.path.realpath(directory)
+        if self._output:
+            self._output.keep_in(directory.absolute() / OUTPUT_FILE)
+
+    def note_run(self, run: str, directory: Path, phase: Callable[[], str]) -> None:
+        self._facts["run"], self._phase = run, phase
+        self.note_directory(directory)
+
+    def note_coordinator(self) -> None:
+        self._facts["has_coordinator"] = True
+
+    def position(self) -> int:
+        return self._output.position() if self._output else 0
+
+    def last_lines(self, position: int = 0) -> list[str]:
+        return self._output.last_lines(position) if self._output else []
+
+
+SESSION = Session()

@@ -1,0 +1,39 @@
+# SPDX-License-Identifier: MIT
+"""Asks a host about its run, without joining it."""
+import contextlib
+import re
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from ...errors import Error, InputError
+from ..local._processes import write_private
+from ._link import Link
+from ._messages import Message
+from ._ticket import Ticket
+
+
+@contextlib.contextmanager
+def temporary_key_file(ticket: Ticket) -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(prefix="gradwire-") as directory:
+        path = Path(directory, "key")
+        try:
+            write_private(path, ticket.key.hex())
+        except OSError as error:
+            raise Error(f"cannot write to {tempfile.gettempdir()}: {error.strerror}; TMPDIR chooses a different "
+                        "directory") from None
+        yield path
+
+
+def checked_description(message: Message) -> Message:
+    """The run's identity becomes the name of a directory."""
+    if not re.fullmatch(r"[0-9a-f]{16}", message["run"]):
+        raise InputError("the host sent an invalid identity of its run; expected 16 hexadecimal digits")
+    return message
+
+
+def inspect(link: Link) -> Message:
+    """Returns the host's message "description", and closes the connection."""
+    with link:
+        link.send("inspect")
+        return checked_description(link.receive("description"))

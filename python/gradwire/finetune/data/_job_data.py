@@ -1,0 +1,70 @@
+# SPDX-License-Identifier: MIT
+"""Writes the token files of a job from the command's arguments, with a report from which a run resumes."""
+import argparse
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ..._json_files import read_object, write_object
+from ._chat import add_plain_template
+from ._prepare import Reading, prepare_files
+from ._sources import find_data
+from ._template import use_template
+from ._tokens import TRAINING, TokenSamples
+
+_REPORT = "report.json"  # written last
+
+Adapt = Callable[[Any], list[str]]  # may change a tokenizer's chat template, and returns lines that report it
+
+
+class JobData(NamedTuple):
+    """Release 0.3.0 stored only the first two fields."""
+
+    lines: list[str]
+    is_plain: bool  # whether the model had no template, and has got the plain one
+    template: str | None = None  # from --template, or with a different end token
+    reminders: list[str] = []
+    longest: int = 0  # the context that would cut no conversation; 0 if the user has chosen one
+    context: int = 0  # at which the conversations are cut, if `longest` is set
+    system: str = ""  # the instruction that all conversations begin with
+
+
+def _write(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
+    warnings = use_template(tokenizer, args.template) if args.template else []
+    given_template = tokenizer.chat_template
+    changes = adapt(tokenizer)
+    files = find_data(args)
+    (directory / _REPORT).unlink(missing_ok=True)
+    shutil.rmtree(directory, ignore_errors=True)  # earlier token files may still be mapped
+    reading = Reading(args.context, context_max, args.validation, args.fields, args.encoding, args.system)
+    report = prepare_files(files.training, files.validation, tokenizer, reading, directory)
+    if changes and not TokenSamples(directory, TRAINING, len(tokenizer)).has_conversations():
+        tokenizer.chat_template, changes = given_template, []
+    longest = 0 if args.context else report.longest
+    return JobData(lines=[*files.notes, *warnings, *changes, *report.lines],
+                   is_plain=bool(tokenizer.chat_template) != bool(given_template),
+                   template=tokenizer.chat_template if args.template or changes else None,
+                   reminders=report.reminders, longest=longest, context=longest, system=report.system)
+
+
+def open_data(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path,
+              adapt: Adapt = lambda _: []) -> JobData:
+    """Writes the token files unless they exist, and gives the tokenizer the template that they were made with."""
+    if not (directory / _REPORT).exists():
+        write_object(directory / _REPORT, _write(args, tokenizer, context_max, directory, adapt)._asdict())
+    data = JobData(**read_object(directory / _REPORT))
+    if data.is_plain:
+        add_plain_template(tokenizer)
+    elif data.template:
+        tokenizer.chat_template = data.template
+    return data
+
+
+def rewrite_data(args: argparse.Namespace, tokenizer: Any, data: JobData, context_max: int | None, directory: Path,
+                 adapt: Adapt) -> JobData:
+    """Writes the token files again, for `data.context`. The tokenizer must be as the model's files have it."""
+    written = _write(args, tokenizer, data.context or context_max, directory, adapt)
+    data = written._replace(longest=data.longest, context=data.context)
+    write_object(directory / _REPORT, data._asdict())
+    return data

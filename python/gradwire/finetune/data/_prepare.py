@@ -1,0 +1,338 @@
+# SPDX-License-Identifier: MIT
+"""Tokenizes data files into the token files, a piece or a record at a time."""
+import array
+import collections
+import itertools
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, BinaryIO, NamedTuple
+
+import numpy as np
+from tqdm import tqdm
+
+from ...errors import InputError
+from ._chat import Chat, Encoded
+from ._formats import DataFile, open_files
+from ._preview import preview
+from ._records import Layouts, MarkedBad
+from ._tokens import NO_TARGET, POSITION, TOKENS, TRAINING, VALIDATION, WORD
+from ._values import BadRecord, Conversation
+
+TEXT_CONTEXT, RECORD_CONTEXT = 256, 1024  # the default windows of a plain text and of a document
+_CONTEXT_MAX = 1 << 15  # by default, for a model that states no limit
+_VALIDATION_FRACTION = 0.05
+_BAD_FRACTION_MAX, _BAD_NAMED_MAX, _BAD_AT_START_MAX = 0.1, 10, 100
+_MARGIN, _PIECE_LEN = 1024, 1 << 16  # characters
+_ENDING_LEN = 4  # tokens: an end token, and white space after it
+
+
+class Reading(NamedTuple):
+    """How to read a data file."""
+
+    context: int | None  # the most tokens of a model's input
+    context_max: int | None  # that the model allows
+    validation: int  # the most samples that are held out
+    fields: tuple[str, ...] = ()
+    encoding: str | None = None
+    system: str | None = None
+    # Leaves out every correction that release 0.3.0 did not make. Checkpoints of examples/finetune.py hold a hash of
+    # the samples, so with this a file's tokens must never change.
+    is_literal: bool = False
+
+
+class Report(NamedTuple):
+    lines: list[str]
+    reminders: list[str]  # the warnings among the lines that are repeated after the training
+    longest: int  # the context that would cut no conversation, as far as `Reading` allows it
+    system: str  # the instruction that all conversations begin with
+
+
+def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
+    """The tokens of the whole text. A token belongs to the piece in which it starts, and each piece is tokenized with
+    a margin of its neighbours, so that no word is cut."""
+    if not tokenizer.is_fast:
+        yield from (tokenizer(piece, add_special_tokens=False, verbose=False)["input_ids"] for piece in pieces)
+        return
+    before = ""
+    for piece, following in itertools.pairwise(itertools.chain(pieces, [""])):
+        encoding = tokenizer(before + piece + following[:_MARGIN], add_special_tokens=False,
+                             return_offsets_mapping=True, verbose=False)
+        end = len(before) + len(piece) if following else math.inf
+        yield [token for token, (start, _) in zip(encoding["input_ids"], encoding["offset_mapping"], strict=True)
+               if len(before) <= start < end]
+        before = piece[-_MARGIN:]
+
+
+def _added_tokens(tokenizer: Any) -> tuple[list[int], list[int]]:
+    """What the tokenizer puts before and after a text."""
+    plain, whole = (tokenizer("a", add_special_tokens=adds)["input_ids"] for adds in (False, True))
+    start = whole.index(plain[0]) if plain else len(whole)
+    return whole[:start], whole[start + len(plain):]
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'s' * (count != 1)}"
+
+
+class _Writer:
+    def __init__(self, file: BinaryIO, tokenizer: Any, context: int, window: int, *, is_literal: bool) -> None:
+        """Conversations are cut at `context` tokens, and texts are divided into windows of `window`."""
+        self._file, self._tokenizer, self.context, self.window = file, tokenizer, context, window
+        self._before, self._after = _added_tokens(tokenizer)
+        self._is_literal = is_literal
+        self.chat: Chat | None = None
+        self._literal_chat: Chat | None = None
+        self.systems: set[str] = set()  # up to two different instructions of conversations
+        self.has_tools = False
+        self.spans = array.array("q")
+        self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
+        self.tokens = self.targets = self.records = self.truncated = self.emptied = self.longest = 0
+        self.write_header()
+
+    def write_header(self) -> None:
+        """NumPy pads it to the same length for any number of tokens."""
+        self._file.seek(0)
+        np.lib.format.write_array_header_1_0(self._file, {"descr": WORD.str, "fortran_order": False,
+                                                          "shape": (self.tokens,)})
+
+    def _append(self, words: Any) -> None:
+        self._file.write(np.asarray(words, WORD).tobytes())
+        self.tokens += len(words)
+
+    def add_text(self, pieces: Iterable[str], *, is_record: bool) -> None:
+        """Windows overlap by a token, so that each is a target once. Only a record keeps its short last window."""
+        start, end_token = self.tokens, self._tokenizer.eos_token_id
+        after = [end_token] if is_record and end_token is not None else self._after
+        may_be_formatted = is_record and not self._is_literal
+        ending: list[int] = []
+        for tokens in filter(None, text_tokens(self._tokenizer, pieces)):
+            # A record that is formatted already has these tokens in its text.
+            if not ending and not (may_be_formatted and tokens[:len(self._before)] == self._before):
+                self._append(self._before)
+            self._append(tokens)
+            ending = (ending + tokens[-_ENDING_LEN:])[-_ENDING_LEN:]
+        has_end = end_token in ending and self._tokenizer.decode(ending).rstrip().endswith(self._tokenizer.eos_token)
+        if not (may_be_formatted and has_end):
+            self._append(after)
+        for first in range(start, self.tokens - (1 if is_record else self.window), self.window):
+            self.spans.extend((first, min(first + self.window + 1, self.tokens)))
+        self.targets += max(0, self.tokens - start - 1)
+
+    def add_record(self, record: Any, layouts: Layouts) -> None:
+        if isinstance(sample := layouts.read(record), str):
+            pieces = (sample[start:start + _PIECE_LEN] for start in range(0, len(sample), _PIECE_LEN))
+            self.add_text(pieces, is_record=True)
+            return
+        chat = self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal)
+        if layouts.is_literal and not self._is_literal:
+            self._literal_chat = self._literal_chat or Chat(self._tokenizer, is_literal=True)
+            self._literal_chat.warnings = chat.warnings
+            chat = self._literal_chat
+        self._add_conversation(sample, chat)
+
+    def _add_conversation(self, conversation: Conversation, chat: Chat) -> None:
+        parts, first = chat.samples(conversation), len(self.spans) // 2
+        self.has_tools |= bool(conversation.tools)
+        if len(self.systems) < 2:
+            opening = conversation.messages[0]
+            self.systems.add(opening["content"] if opening["role"] == "system" else "")
+        for encoded in parts:
+            self._add_encoded(encoded)
+        self.further.extend(range(first + 1, len(self.spans) // 2))
+        if len(self.spans) // 2 == first:
+            self.emptied += 1
+        else:
+            self.truncated += any(len(encoded.tokens) > self.context + 1 for encoded in parts)
+
+    def _add_encoded(self, encoded: Encoded) -> None:
+        tokens, is_target = encoded
+        self.longest = max(self.longest, len(tokens) - 1)
+        targets = np.flatnonzero(is_target[:self.context + 1])
+        if not len(targets):
+            return
+        tokens, is_target = tokens[:targets[-1] + 1], is_target[:targets[-1] + 1]
+        self.spans.extend((self.tokens, self.tokens + len(tokens)))
+        self._append(np.where(is_target, tokens, tokens | np.uint32(NO_TARGET)))
+        self.targets += len(targets)
+
+
+def _add_record(writer: _Writer, record: Any, layouts: Layouts) -> BadRecord | None:
+    """Returns the fault of a record that could be added only without corrections, as release 0.3.0 read it."""
+    try:
+        writer.add_record(record, layouts)
+    except BadRecord as fault:
+        if layouts.is_literal or isinstance(fault, MarkedBad):
+            raise
+        try:
+            writer.add_record(record, layouts.literal())
+        except BadRecord as error:
+            raise (error if isinstance(error, MarkedBad) else fault) from None
+        return fault
+    return None
+
+
+def _add_records(writer: _Writer, data: DataFile) -> list[str]:
+    """Returns warnings about the records that are damaged or skipped."""
+    named, good, bad = [], 0, 0
+    damaged, first_damage = 0, ""
+    marked: collections.Counter[str] = collections.Counter()
+    for place, record in tqdm(data.records(), "tokenizing", unit=" records", delay=2, leave=False, disable=None):
+        try:
+            if isinstance(record, BadRecord):
+                raise record
+            if fault := _add_record(writer, record, data.layouts):
+                damaged += 1
+                first_damage = first_damage or f"{place}: {fault}"
+            good += 1
+        except MarkedBad as mark:
+            marked[str(mark)] += 1
+        except BadRecord as error:
+            bad += 1
+            if bad <= _BAD_NAMED_MAX:
+                named.append(f"{data.path}, {place}: {error}")
+            if bad == _BAD_AT_START_MAX and not (good or marked):
+                break
+    writer.records += good
+    total = good + bad + marked.total()
+    if bad and bad == total:
+        raise InputError(f"{named[0]}. No usable record was found")
+    if bad > max(1, _BAD_FRACTION_MAX * total):
+        raise InputError("\n  ".join([f"{bad:,} of the {total:,} records are bad; at most "
+                                      f"{_BAD_FRACTION_MAX:.0%} are skipped:", *named]))
+    more = [f"warning: skipped {_counted(bad - len(named), 'further bad record')}"] * (bad > len(named))
+    more += [f"warning: left out {_counted(count, 'record')} of {data.path}, because `{name}` marks the answer as bad"
+             for name, count in marked.items()]
+    if damaged:
+        more.append(f"warning: training on {_counted(damaged, 'damaged record')} of {data.path}, in which the damaged "
+                    f"part is taken literally or left out; the first is {first_damage}")
+    return [f"warning: skipped {line}" for line in named] + more
+
+
+def _truncation(writer: _Writer) -> list[str]:
+    if not (writer.truncated or writer.emptied):
+        return []
+    return [f"warning: {_counted(writer.truncated + writer.emptied, 'record')} had over {writer.context} tokens "
+            f"(--context), the longest {writer.longest:,}: {writer.truncated:,} truncated, and {writer.emptied:,} "
+            "skipped because no answer was left"]
+
+
+def _hold_out(writer: _Writer, directory: Path, most: int, is_text: bool) -> tuple[int, int]:
+    """The end of a text, whose neighbouring windows are alike. Records from all over the file, which may be sorted."""
+    spans = np.frombuffer(writer.spans, np.int64).reshape(-1, 2).astype(POSITION, copy=False)
+    # A conversation's samples stay on one side.
+    firsts = np.delete(np.arange(len(spans) + 1), np.frombuffer(writer.further, np.int64))
+    total = len(firsts) - 1
+    count = min(most, math.ceil(_VALIDATION_FRACTION * total))
+    chosen = range(total - count, total) if is_text else np.random.RandomState(0).choice(total, count, replace=False)
+    held = np.concatenate([np.arange(firsts[index], firsts[index + 1]) for index in chosen])
+    np.save(directory / VALIDATION, spans[held[:most]])
+    np.save(directory / TRAINING, np.delete(spans, held, axis=0))
+    return len(spans) - len(held), min(most, len(held))
+
+
+def _use_own_validation(writer: _Writer, directory: Path, most: int, training_count: int) -> tuple[int, int]:
+    """The samples after the first `training_count` are from the validation files."""
+    spans = np.frombuffer(writer.spans, np.int64).reshape(-1, 2).astype(POSITION, copy=False)
+    held = spans[training_count:]
+    chosen = np.sort(np.random.RandomState(0).permutation(len(held))[:most])
+    np.save(directory / VALIDATION, held[chosen])
+    np.save(directory / TRAINING, spans[:training_count])
+    return training_count, len(chosen)
+
+
+def _add_files(writer: _Writer, files: list[DataFile], *, is_one_text: bool = False) -> list[str]:
+    """Returns warnings. Among several files, each text is a document."""
+    warnings = []
+    for data in files:
+        if data.format == "text":
+            pieces = tqdm(data.pieces(), "tokenizing", delay=2, leave=False, disable=None)
+            writer.add_text(pieces, is_record=not is_one_text)
+            writer.records += 1
+        else:
+            warnings += _add_records(writer, data)
+    return warnings
+
+
+def _name_of(paths: Sequence[Path]) -> str:
+    return str(paths[0]) if len(paths) == 1 else f"{paths[0]} with {_counted(len(paths) - 1, 'further file')}"
+
+
+def _lengths(reading: Reading, is_text: bool) -> tuple[int, int]:
+    """Returns the most tokens of a conversation, and those of a text's window."""
+    limit = reading.context_max
+    if limit and reading.context and reading.context > limit:
+        raise InputError(f"--context is {reading.context}; the model allows up to {limit}")
+    context = reading.context or limit or _CONTEXT_MAX
+    return context, reading.context or min(TEXT_CONTEXT if is_text else RECORD_CONTEXT, context)
+
+
+def _chat_lines(chat: Chat) -> list[str]:
+    lines = [f"warning: in {_counted(count, 'record')}, {warning}" for warning, count in chat.warnings.items()]
+    if not chat.has_own_template:
+        lines.append("the model has no chat template, so it gets a plain one, which is saved with the result")
+    return lines
+
+
+def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
+                  directory: Path) -> Report:
+    """Gives the tokenizer a chat template if the data needs one and it has none."""
+    layouts, name = Layouts(reading.fields, reading.system, is_literal=reading.is_literal), _name_of(paths)
+    all_files = open_files([*paths, *validation_paths], layouts, reading.encoding)
+    files, validation_files = all_files[:len(paths)], all_files[len(paths):]
+    formats = ", ".join(dict.fromkeys(data.format for data in files))
+    is_text = formats == "text"
+    is_one_text = is_text and len(files) == 1
+    context, window = _lengths(reading, is_text)
+    if is_text and reading.fields:
+        raise InputError(f"--fields needs records with {layouts.expected}, but {name} is plain text")
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / TOKENS).open("wb") as file:
+        writer = _Writer(file, tokenizer, context, window, is_literal=reading.is_literal)
+        warnings = _add_files(writer, files, is_one_text=is_one_text)
+        count, tokens = len(writer.spans) // 2, writer.tokens
+        system = next(iter(writer.systems)) if len(writer.systems) == 1 else reading.system or ""
+        usable = count - len(writer.further)
+        contents = f"in windows of {window}" if is_text else f"in {_counted(writer.records, 'record')}"
+        answers = f", {writer.targets:,} of them in answers" if writer.chat else ""
+        warnings += _add_files(writer, validation_files) + _truncation(writer)
+        writer.write_header()
+
+    if usable < (needed := 1 if validation_files else 2):
+        if is_one_text:
+            raise InputError(f"{name} has {tokens} tokens; --context {window} needs {needed * window + 1}")
+        raise InputError("; ".join([f"{name} has {_counted(usable, 'usable record')}; training and "
+                                    "validation need at least 2", *warnings]))
+    if missing := layouts.never_found():
+        raise InputError(f"--fields names {', '.join(missing)}, which no record of {name} has")
+    if reading.system and not writer.chat:
+        raise InputError(f"--system needs conversations, but {name} has only text; name the fields of a question and "
+                         "its answer with --fields PROMPT,ANSWER")
+    if not validation_files:
+        training, validation = _hold_out(writer, directory, reading.validation, is_text)
+        held = f"{validation} held out"
+    elif available := len(writer.spans) // 2 - count:
+        training, validation = _use_own_validation(writer, directory, reading.validation, count)
+        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with"
+        if validation < available:
+            held += " (--validation)"
+    else:
+        raise InputError("; ".join([f"{_name_of(validation_paths)} has no usable record to validate with", *warnings]))
+
+    notes, reminders = layouts.unused.report(is_chosen=bool(reading.fields))
+    if writer.has_tools and not reading.is_literal:
+        reminders.append("the data has tools, which `gradwire chat` and the Modelfile do not pass to the model; use "
+                         "the result with a program that reads its chat template, such as transformers")
+    if unchosen := [data.path for data in all_files if data.layouts is not layouts]:
+        notes.append(f"the fields of --fields are not in {_name_of(unchosen)}, so the usual ones are read there")
+    summary = (f"{name} ({formats}): {tokens:,} tokens {contents}{answers}; "
+               f"{_counted(training, 'sample')} to train on and {held}")
+    first_sample = np.load(directory / TOKENS, "r")[writer.spans[0]:writer.spans[1]].tolist()
+    lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
+             preview(tokenizer, first_sample)]
+    return Report(lines, reminders, min(writer.longest, context), system)
+
+
+def prepare(path: Path, tokenizer: Any, reading: Reading, directory: Path) -> list[str]:
+    """Prepares a single file, and returns the lines of its report."""
+    return prepare_files([path], [], tokenizer, reading, directory).lines

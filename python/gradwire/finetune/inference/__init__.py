@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""Opens a result, and generates answers with it."""

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: MIT
+"""A conversation with a result or with its base model."""
+import itertools
+import sys
+from collections.abc import Iterator
+
+from ..._terminal import counted, log
+from ...errors import InputError
+from ...torch._lm._files import context_max
+from ..data._chat import Chat
+from ..data._ending import end_tokens, is_for_chat, stop_tokens
+from ..data._values import BadRecord
+from ._inference import load_for_generation
+from ._saved import SavedResult
+
+_INCOMPLETE = "\ufffd"  # stands for a character of which a later token has the remaining bytes
+
+
+class Dialogue:
+    def __init__(self, result: SavedResult, system: str | None, *, uses_base: bool) -> None:
+        """Without `system`, it takes the trained one. A base that cannot chat gets the result's chat template."""
+        files = result.open_base() if uses_base or result.adapter else result.files
+        config, self._tokenizer = files.read_config(), result.load_tokenizer()
+        files.find_companions()
+        ends = end_tokens(files.find_config().parent, config)
+        if uses_base and is_for_chat(original := files.load_tokenizer(), ends):
+            self._tokenizer = original
+        self._chat = Chat(self._tokenizer) if is_for_chat(self._tokenizer, ends) else None
+        if not self._chat:
+            if system:
+                raise InputError(f"--system needs a model for conversations, and {result.directory} is one for text")
+            log("the model was not trained on conversations, so it continues each line")
+        self._stops = {*stop_tokens(self._tokenizer, ends), self._tokenizer.eos_token_id}
+        self._system = result.origin.system if system is None else system
+        self._context = context_max(config) or sys.maxsize
+        self._turns: list[str] = []  # questions and answers alternate
+        self._whole = load_for_generation(files, None if uses_base else result.adapter,
+                                          prefers_4_bits=bool(result.adapter) and result.origin.has_4_bits)
+
+    def clear(self) -> None:
+        self._turns = []
+
+    def _encode(self, turns: list[str]) -> list[int]:
+        try:
+            text = self._chat.prompt(self._system, turns) if self._chat else turns[-1]
+        except BadRecord as error:
+            raise InputError(f"cannot ask the question, because {error}") from None
+        return list(self._tokenizer(text, add_special_tokens=not self._chat, verbose=False)["input_ids"])
+
+    def _fitting_prompt(self, question: str, limit: int) -> list[int]:
+        """Forgets the oldest turns until there is space for an answer."""
+        turns, prompt_max = self._turns, self._context - min(limit, self._context // 4)
+        while len(tokens := self._encode([*turns, question])) > prompt_max and turns:
+            turns = turns[2:]
+        if not 0 < len(tokens) <= self._context:
+            raise InputError(f"the prompt has {len(tokens)} tokens; the model allows 1 to {self._context}")
+        if dropped := (len(self._turns) - len(turns)) // 2:
+            log(f"leaving out {counted(dropped, 'earlier question')}, since the model takes {self._context} tokens")
+        self._turns = turns
+        return tokens
+
+    def answer(self, question: str, limit: int) -> Iterator[str]:
+        """Yields the text as it is generated, and then a line break. An interrupted exchange is forgotten."""
+        prompt = self._fitting_prompt(question, limit)
+        count_max = min(limit, self._context - len(prompt) + 1)
+        tokens, text, shown_len = [], "", 0
+        for token in itertools.islice(self._whole.next_tokens(prompt), count_max):
+            if token in self._stops:
+                break
+            tokens.append(token)
+            text = self._tokenizer.decode(tokens, clean_up_tokenization_spaces=False)
+            new_text = text.rstrip(_INCOMPLETE)[shown_len:]
+            shown_len += len(new_text)
+            yield new_text
+        yield text[shown_len:] + "\n"
+        if len(tokens) == count_max:
+            cause = "--max-tokens" if count_max == limit else "the model's context"
+            log(f"the answer was cut off after {counted(count_max, 'token')} by {cause}")
+        if self._chat:
+            self._turns += [question, text]

@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: MIT
+"""Loads a model for generation, with the storage and streaming that training uses."""
+import importlib.util
+from typing import Any
+
+import torch
+
+from ... import _devices
+from ..._cache import cache_directory
+from ..._terminal import log
+from ...torch._lm._adapter import default_lora, load_adapter
+from ...torch._lm._architecture import build, is_quantized
+from ...torch._lm._attention import register_attention
+from ...torch._lm._files import ModelFiles, context_max
+from ...torch._lm._footprint import Footprint, measure_footprint
+from ...torch._lm._methods import Planner
+from ...torch._lm._opening import open_model
+from ...torch._lm._whole import WholeModel
+from .._settings import Settings
+from ..plan._choice import Task, choose_anew
+from ..plan._earlier_adapter import EarlierAdapter
+from ..train._training import planner_of
+
+_PLANNED_TOKENS = 1024  # of a conversation. If a longer one does not fit, the model takes a cheaper method
+
+
+def _footprint(config: Any, lora: Any) -> Footprint:
+    """Generation keeps keys and values, but no gradients or activations, so it has no blocks to recompute."""
+    tokens = min(_PLANNED_TOKENS, context_max(config) or _PLANNED_TOKENS)
+    # Without an adapter, the weights would be counted as trainable.
+    sizes = measure_footprint(config, lora or default_lora(1, build(config)), tokens)
+    cached_values = tokens * sizes.width * sizes.blocks  # keys and values, with two heads in a group
+    return sizes._replace(fixed=sizes.fixed + sizes.trainable + cached_values, trainable=0, blocks=0, kept_16=0,
+                          kept_32=0, restored_whole_sum=0)
+
+
+def plan_generation(config: Any, lora: Any, device: _devices.Device, *, prefers_4_bits: bool) -> Planner:
+    """Otherwise the model gets 4 bits by the same rule as in training."""
+    has_4_bits = is_quantized(config) or (prefers_4_bits and importlib.util.find_spec("bitsandbytes"))
+    sizes = _footprint(config, lora)
+    settings = Settings(samples=1, batch=1, micro_batch=1, lr=0.0, rank=1, precision="nf4" if has_4_bits else "auto",
+                        footprint=sizes._asdict(), process_bytes=_devices.used_bytes(torch.device("cpu")))
+    choice = choose_anew(settings, Task(config, sizes.tokens, sizes.tokens, [device]))
+    return planner_of(choice.settings, device)
+
+
+def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, prefers_4_bits: bool) -> WholeModel:
+    config, device = files.read_config(), _devices.current()
+    _devices.limit_memory(device)
+    register_attention()
+    lora = default_lora(adapter.rank, **adapter.options) if adapter else None
+    model = open_model(config, files.find_all(), lora, device, is_frozen=True)
+    if adapter:
+        load_adapter(model.module, adapter.weights())
+    model.scratch = cache_directory()  # the directory of temporary files may be in memory
+    model.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
+
+    planner = plan_generation(config, lora, _devices.describe(device), prefers_4_bits=prefers_4_bits)
+    method = planner.choose() or planner.smallest()
+    storage = ", with weights in 4 bits" if planner.precision == "nf4" else ""
+    log(f"running on {planner.device.name} in {method.text()}{storage}")
+    whole = WholeModel(model, method, planner)
+    model.module.eval()
+    return whole

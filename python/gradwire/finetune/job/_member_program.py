@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: MIT
+"""The process of a member of `gradwire finetune`: python -m gradwire.finetune.job._member_program JOB_DIRECTORY.
+
+The command imports this module too, so PyTorch is imported only inside its functions.
+"""
+import contextlib
+import gc
+import importlib
+import os
+import sys
+import traceback
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NoReturn
+
+from ..._hosting.joiner._consent import QUANTIZER
+from ._shared_validation import share_through_host
+
+
+@contextlib.contextmanager
+def lasting_objects() -> Iterator[None]:
+    """Keeps the garbage collector from searching what the block creates, which takes a seventh of an import's time."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def _hide_quantizer_from_peft() -> None:
+    """PEFT would import bitsandbytes, for 2 s and 80 MiB, only to look for its layers, which these models never have.
+
+    It remembers the first answer to whether that package is installed. A base in 4 bits still imports it.
+    """
+    from peft.import_utils import is_bnb_available
+
+    if QUANTIZER not in sys.modules:
+        sys.modules[QUANTIZER] = None  # type: ignore[assignment]  # Python's mark of an absent module
+        is_bnb_available()
+        del sys.modules[QUANTIZER]
+
+
+def import_libraries() -> None:
+    with lasting_objects():
+        importlib.import_module("gradwire.finetune.train._member")
+        _hide_quantizer_from_peft()
+
+
+def main(directory: Path) -> NoReturn:
+    """Skips the interpreter's shutdown, which takes over a second with these libraries. No file is open by then."""
+    try:
+        import_libraries()
+        from ..train import _member
+
+        code = _member.main(directory, share_through_host)
+    except SystemExit as stop:  # the member was told to leave
+        code = stop.code if isinstance(stop.code, int) else 1
+    except Exception:
+        traceback.print_exc()
+        code = 1
+    with contextlib.suppress(OSError):
+        sys.stdout.flush()
+        sys.stderr.flush()
+    os._exit(code)
+
+
+def continue_as_member(directory: Path, environment: Mapping[str, str]) -> NoReturn:
+    """Is `main` for a process that has imported the libraries before it got a member's environment."""
+    from huggingface_hub import constants
+
+    os.chdir(directory)
+    os.environ.update(environment)
+    constants.HF_HUB_OFFLINE = True  # the library reads that variable only when it is imported
+    main(directory)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

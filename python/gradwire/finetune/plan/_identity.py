@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: MIT
+"""What a command must share with an unfinished run to resume it: the list [model, data, options].
+
+A model in a directory is the list of its files. One on the hub is an object with its name and commit. Data in
+one file is that file's hash. An earlier adapter is an object that has its base model under "base".
+"""
+import argparse
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from .._settings import DEFAULT_RANK, SMALLEST_BATCH
+from ..data._sources import file_hash, sources_of
+
+# The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
+# so the planner compares it.
+_OPTIONS = ("steps", "epochs", "full", "context", "validation", "fields", "encoding", "batch", "lr", "rank")
+_ADDED_OPTIONS = ("system", "template", "seed", "alpha", "targets")  # since release 0.3.0
+
+
+def local_model(files: Iterable[Path]) -> list[Any]:
+    return [[str(path.resolve()), path.stat().st_size, path.stat().st_mtime_ns] for path in files]
+
+
+def hub_model(name: str, commit: str) -> dict[str, str]:
+    return {"name": name, "commit": commit}
+
+
+def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
+    training, validation = ([source.identity() for source in sources] for sources in sources_of(args))
+    data = training[0] if len(training) == 1 and not validation else {"training": training, "validation": validation}
+    options = {name: getattr(args, name) for name in _OPTIONS + _ADDED_OPTIONS}
+    if args.template and os.path.isfile(args.template):
+        options["template"] = file_hash(Path(args.template))
+    options["batch"] = args.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
+    options.update(rank=args.rank or DEFAULT_RANK, seed=args.seed or None)
+    return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
+
+
+def upgraded(name: str, job_directory: Path, identity: Any) -> list[Any]:
+    """Returns a stored identity in the present form, for a command whose model is `name`.
+
+    Release 0.3.0 stored more options, and listed files for a model on the hub too. Its job's links into the hub's cache
+    show the commit.
+    """
+    model, data, options = identity
+    link = job_directory / "files/model/config.json"
+    if isinstance(model, list) and not os.path.isdir(name) and link.is_symlink():
+        snapshot = link.readlink().parent
+        if snapshot.parts[-3:-1] == (f"models--{name.replace('/', '--')}", "snapshots"):
+            model = hub_model(name, snapshot.name)
+    added = {option: options.get(option) for option in _ADDED_OPTIONS}
+    return [model, data, {option: options[option] for option in _OPTIONS} | added]
+
+
+def base_commit_in(identity: list[Any], name: str) -> str | None:
+    """Returns the commit if the run continues an adapter whose base has this name on the hub."""
+    model = identity[0]
+    return commit_in([model.get("base")], name) if isinstance(model, dict) else None
+
+
+def commit_in(identity: list[Any], name: str) -> str | None:
+    """Returns the commit if the run's model is the one that has this name on the hub."""
+    model = identity[0]
+    return model.get("commit") if isinstance(model, dict) and model.get("name") == name else None

@@ -1,0 +1,200 @@
+# SPDX-License-Identifier: MIT
+"""The host's work before a run that needs PyTorch and transformers. The command does it in a child process."""
+import argparse
+import functools
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from ..._terminal import log
+from ...errors import InputError
+from ...torch._lm._adapter import add_adapter, check_targets, match_adapter
+from ...torch._lm._architecture import build
+from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
+from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
+from ..data._ending import adopt_end_token, end_tokens
+from ..data._job_data import open_data, rewrite_data
+from ..data._own_end import OwnEnd
+from ..data._tokens import FILES, TRAINING, VALIDATION, TokenSamples
+from ..result._metrics import ADAPTER_WEIGHTS, BEST
+from ..result._result import Prepared
+from ..train._report import held_out
+from ..train._training import lora_of
+from ..train._validation import measuring_tokens
+from ._choice import Task, choose, explain
+from ._context import fitting_context
+from ._earlier_adapter import find_adapter
+from ._identity import base_commit_in, hub_model, identity_of, local_model
+
+
+class Preparation:
+    """Call the public methods in their order. Only `gather_files` downloads the base model's weights.
+
+    The ticket waits for those before `tokenize`, so they must not import transformers. All results go to a process
+    without PyTorch, so they must hold no type from a module that imports it.
+    """
+
+    def __init__(self, args: argparse.Namespace, revision: str | None, begun: list[Any] | None = None) -> None:
+        """`begun` is the identity of an unfinished run in --out."""
+        self._args, self._is_resumed = args, begun is not None
+        self._base_name, self._model = args.model, ModelFiles(args.model, revision)
+        self._adapter = find_adapter(args.model, self._model)
+        if self._adapter:
+            self._adapter.check_arguments(args)
+            self._base_name = self._adapter.base_name
+            self._model = self._adapter.open_base(base_commit_in(begun, self._base_name) if begun else None)
+            log(f"continuing the adapter {args.model} on the base model {self._base_name}")
+        self._directory = self._model.find_config().parent
+
+    def check_out(self, out: Path) -> None:
+        if self._adapter:
+            self._adapter.check_out(out)
+        base = {str(self._directory)}
+        check_save(base, False, out)
+        if not self._args.full:
+            check_save(base, False, out / "adapter")
+            check_save(base, False, out / BEST)
+        if self._args.full or self._args.merge:
+            check_save(base, True, out / "model")
+
+    def _identify_base(self) -> Any:
+        if self._model.commit:
+            return hub_model(self._base_name, self._model.commit)
+        try:
+            files = self._model.find_all()
+        except InputError:
+            if not self._args.plan:
+                raise
+            files = {}  # a plan needs no weights
+        return local_model(files.values())
+
+    def identify(self) -> list[Any]:
+        base = self._identify_base()
+        return identity_of(self._args, self._adapter.identity(base) if self._adapter else base)
+
+    def hub_revision(self) -> tuple[str, str]:
+        """Returns the base model's name on the hub and its commit. Both are empty for a directory."""
+        return (self._base_name, self._model.commit) if self._model.commit else ("", "")
+
+    def files_at_hand(self) -> dict[str, Path]:
+        """Returns the model's files for the job if none has to be downloaded, and otherwise nothing."""
+        try:
+            return ModelFiles(self._base_name, self._model.commit, downloads=False).find_all()
+        except InputError:
+            return {}
+
+    def _load_tokenizer(self) -> Any:
+        """An earlier adapter's has the chat template that it was trained with."""
+        files = self._adapter.files if self._adapter and self._adapter.has_tokenizer() else self._model
+        return files.load_tokenizer()
+
+    def tokenize(self, scratch: Path) -> None:
+        """A run that resumes keeps its tokens, since some chat templates write the date."""
+        self._config = self._model.read_config()
+        self._tokenizer = self._load_tokenizer()
+        self._model.find_companions()  # fetches the generation config, also if the tokenizer is an adapter's
+        self._own_end = OwnEnd(self._config, end_tokens(self._directory, self._config))
+        self._data = scratch / "data"
+        self._report = open_data(self._args, self._tokenizer, context_max(self._config), self._data,
+                                 self._own_end.adapt_template)
+        for line in self._report.lines:
+            log(line)
+        self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
+
+    def _with_adapter(self, settings: Settings) -> Settings:
+        if self._adapter:
+            return settings._replace(rank=self._adapter.rank, lora_options=self._adapter.options,
+                                     continues_adapter=True, adapts_text_only=False)
+        given = {"lora_alpha": self._args.alpha, "target_modules": self._args.targets}
+        return settings._replace(lora_options={name: value for name, value in given.items() if value})
+
+    def _check_adapter(self, settings: Settings) -> None:
+        if self._adapter:
+            adapted = add_adapter(build(self._config), lora_of(settings, self._config), None)
+            match_adapter(adapted, self._adapter.weights())
+        elif self._args.targets:
+            check_targets(build(self._config), self._args.targets)
+
+    def _wanted(self, earlier: Settings | None) -> Settings:
+        args = self._args
+        if earlier and args.batch not in (None, earlier.batch):
+            raise InputError(f"the unfinished run's batch is {earlier.batch}, not {args.batch}; leave out --batch to "
+                             "resume it, or change --out")
+        # A command that gives its steps or its rate was written for a certain batch.
+        usual = SMALLEST_BATCH if args.batch or args.steps or args.lr else default_batch(len(self._training))
+        batch = earlier.batch if earlier else args.batch or usual
+        wanted = Settings(
+            samples=args.steps * batch if args.steps else args.epochs * len(self._training),
+            batch=batch,
+            micro_batch=args.micro_batch or 1,
+            lr=args.lr or default_rate(usual, trains_all=args.full),
+            holds_rate=usual > SMALLEST_BATCH,
+            rank=0 if args.full else args.rank or DEFAULT_RANK,
+            seed=args.seed,
+            precision="float32" if args.full else args.precision or "auto",
+            mode=args.mode or (earlier.mode if earlier else "auto"),
+            split=args.split)
+        wanted = self._with_adapter(wanted)
+        return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner
+
+    def _tokenize_again(self, context: int) -> None:
+        shown, self._tokenizer = self._report.lines, self._load_tokenizer()
+        self._report = rewrite_data(self._args, self._tokenizer, self._report._replace(context=context),
+                                    context_max(self._config), self._data, self._own_end.adapt_template)
+        for line in self._report.lines:
+            if line not in shown:
+                log(line)
+        self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
+
+    def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
+        """Returns the settings, whether the run fits on the devices, and an explanation."""
+        def task_for(longest: int) -> Task:
+            opening = min(int(self._training.opening_lengths().mean()), longest - 1)
+            return Task(self._config, min(self._training.mean_len, longest), longest, devices, opening)
+
+        self._check_adapter(self._wanted(earlier))
+        choice_for = functools.cache(lambda longest: choose(self._wanted(earlier), task_for(longest), earlier))
+        context = self._report.context if earlier else fitting_context(self._report.longest, choice_for, devices)
+        if context != self._report.context:
+            log(f"using --context {context} for these devices; a longer one may need 4 bits, streaming or more memory")
+            self._tokenize_again(context)
+            choice_for.cache_clear()
+        longest = max(self._training.longest, context)  # the longest conversation may be held out
+        validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
+        measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
+        choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
+        return choice.settings, bool(choice.fits), explain(choice, task)
+
+    def mean_sample_len(self) -> float:
+        return float(self._training.mean_len)
+
+    def starting_point(self) -> tuple[str, dict[str, Path]]:
+        """Returns the name of the base model, and the job's files of an earlier adapter."""
+        return self._base_name, {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}
+
+    def _settle_end_tokens(self) -> None:
+        if not self._training.has_conversations():
+            return
+        if not self._is_resumed and self._own_end.check_weights(self._tokenizer, self._model.find_all()):
+            self._tokenize_again(self._report.context)
+        adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
+
+    def gather_files(self, scratch: Path) -> Prepared:
+        """Downloads the weights, and saves the tokenizer for the result."""
+        self._settle_end_tokens()
+        tokenizer = scratch / "tokenizer"
+        shutil.rmtree(tokenizer, ignore_errors=True)
+        self._tokenizer.save_pretrained(tokenizer)
+        for name in PROCESSORS:  # a model that also takes images is not served without them
+            if path := self._model.find(name, is_optional=True):
+                shutil.copyfile(path, tokenizer / name)
+        validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
+        return Prepared(
+            model_files=self._model.find_all(),
+            data_files={name: self._data / name for name in FILES},
+            commit=self._model.commit,
+            tokenizer=tokenizer,
+            system=self._report.system,
+            held_out=held_out(validation, self._tokenizer),
+            reminders=self._report.reminders)

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""The training and validation that each member does."""

@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: MIT
+"""Fills the history between the steps of a run, under each engine."""
+import functools
+from pathlib import Path
+from typing import Any
+
+from ..._terminal import log
+from ...errors import InputError
+from ...torch._common._checkpointing import replacing
+from ...torch._common._safetensors import OpenFile
+from ...torch._common._stored import read_state, write_state
+from ...torch._lm._adapter import save_adapter
+from ...torch._lm._language import LanguageModel
+from ...torch.elastic._loading import loaded
+from ...torch.split._saving import Saver
+from ..data._tokens import TokenSamples
+from ._history import History
+from ._training import MemberElastic, MemberSplit
+from ._validation import Validation
+
+
+def monitor_elastic(history: History, validation: Validation, model: LanguageModel, run: MemberElastic) -> None:
+    """All members validate at the same step and finish together, so none is late for the next.
+
+    One that is catching up with several others finds the figures at the host.
+    """
+    previous_step, step = history.step, run.steps
+    if step <= previous_step:  # within a round of mode local
+        return
+    history.record_step(step, run.loss)
+    if not history.is_planned(previous_step, step):
+        return
+    if run.members == 1:
+        validation = validation.alone()
+    with history.timing():
+        is_first = not history.is_planned(0, previous_step)
+        if not (is_first or validation.agree(step, history.has_time())):
+            return
+        with run.agreed_weights():
+            loss = validation.measure_tracked(step, run.check_signals)
+            history.record_validation(step, loss)
+            if loss < history.best_loss:
+                history.keep_best(step, loss, {} if model.lora is None else model.trainable())
+
+
+class MonitoredSplit(MemberSplit):
+    """The main rank keeps the best adapter, and stores the history beside the checkpoints.
+
+    Different ranks may have that role in turn, so `gather_history` combines what they have.
+    """
+
+    def monitor(self, history: History, samples: TokenSamples, path: Path) -> None:
+        """Call it before training."""
+        self._history, self._held_out, self._history_path = history, samples, path
+        try:
+            if path.exists():
+                history.load_state_dict(loaded(read_state(OpenFile.at(path))))
+        except InputError as error:
+            log(f"warning: the earlier losses and the best adapter are lost: {error}")
+
+    def _store_history(self) -> None:
+        if not self.is_main:
+            return
+        try:
+            with replacing(self._history_path) as file:
+                write_state(file.fileno(), self._history.state_dict())
+        except OSError as error:
+            log(f"warning: cannot write {self._history_path}: {error.strerror}")
+
+    def _report(self, loop: Any, loss: float) -> None:
+        """Unlike the loop's body, this comes before the step's checkpoint."""
+        super()._report(loop, loss)
+        self._history.record_step(self.steps, loss)
+
+    def checkpoint(self) -> None:
+        self._store_history()
+        super().checkpoint()
+
+    def _adapter_names(self) -> list[str]:
+        names = [name for name, tensor in self._model.tensors().items() if tensor.requires_grad]
+        return [] if self._lora is None else names
+
+    def _keep_if_best(self, loss: float) -> None:
+        if self._group.decide(lambda: loss < self._history.best_loss):
+            adapter = Saver(self._group, self._loaded().tensors()).collect(self._adapter_names())
+            if self.is_main:
+                self._history.keep_best(self.steps, loss, adapter)
+
+    def validate_if_due(self) -> None:
+        history = self._history
+        if not history.is_planned(self.steps - 1, self.steps):
+            return
+        with history.timing():
+            if self._call("a decision to validate", lambda: self._group.decide(history.has_time)):
+                loss = self.evaluate(self._held_out)
+                history.record_validation(self.steps, loss)
+                self._call("keeping the best adapter", functools.partial(self._keep_if_best, loss))
+
+    def _gather_history(self) -> None:
+        group, history = self._group, self._history
+        for curves in group.gather(history.curves()):
+            history.add_curves(curves)
+        loss, holder, step = min(group.gather([history.best_loss, group.rank, history.best_step]))
+        if holder != 0:
+            adapter = Saver(group, history.best if group.rank == holder else {}).collect(self._adapter_names())
+            if self.is_main:
+                history.keep_best(step, loss, adapter)
+
+    def gather_history(self) -> None:
+        self._call("gathering the history", self._gather_history)
+
+    def save_best(self, directory: Path) -> None:
+        save_adapter(self._model.module, self._history.best, directory)
