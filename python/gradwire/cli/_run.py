@@ -1,117 +1,71 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire run`: hosts the user's own script, and ships its project."""
-import argparse
-import os
-import shutil
-import zlib
-from pathlib import Path
-from typing import Any
+"""The arguments of `gradwire run`."""
 
-from .._hosting._kinds import RUN
-from .._hosting.host._stored_run import StoredRun
-from .._hosting.joiner._consent import PACKAGES
-from .._script_job._outputs import record_outputs
-from .._script_job._project import Project, module_project, script_project
-from .._script_job._shipment import Shipment
-from .._script_job._variables import Variables, parse_env_options
-from .._terminal import log, parse_size
-from ..errors import InputError
-from .host import Host, Job, add_host_arguments
+import argparse
+
+from .._script_job._command import ScriptOptions, run_script
+from .._terminal import parse_size
+from .host import add_host_arguments, host_options
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("script", metavar="SCRIPT", help="a Python script that uses Elastic or make_elastic")
-    parser.add_argument("arguments", nargs=argparse.REMAINDER, metavar="ARGS", default=[],
-                        help="its arguments; the options below come before SCRIPT")
+    parser.add_argument(
+        "arguments",
+        nargs=argparse.REMAINDER,
+        metavar="ARGS",
+        default=[],
+        help="its arguments; the options below come before SCRIPT",
+    )
     parser.add_argument("-m", dest="is_module", action="store_true", help="SCRIPT names a module, as for python -m")
     add_host_arguments(parser)
-    parser.add_argument("--project", metavar="DIR",
-                        help="the directory in which the script runs, and which is shipped (default: the current one "
-                             "if the command uses its files, otherwise the script's)")
-    parser.add_argument("--include", action="append", default=[], metavar="PATH",
-                        help="also ship this path of the project, which may have wildcards; repeatable")
-    parser.add_argument("--exclude", action="append", default=[], metavar="PATTERN",
-                        help="do not ship what matches this pattern, written as in .gitignore; repeatable")
-    parser.add_argument("--env", action="append", default=[], metavar="NAME[=VALUE]",
-                        help="set this variable on every machine, by default to its value here; repeatable")
-    parser.add_argument("--max-size", type=parse_size, default="256M", metavar="SIZE",
-                        help="the most that the shipped files may add up to (default 256M)")
-
-
-def _imported(files: dict[str, Path]) -> set[str]:
-    lines = [line.split() for name, path in files.items() if name.endswith(".py")
-             for line in path.read_text(errors="replace").splitlines()]
-    return {words[1].split(".")[0].rstrip(",") for words in lines if len(words) > 1 and words[0] in ("import", "from")}
-
-
-def _snapshot(files: dict[str, Path], directory: Path) -> dict[str, Path]:
-    """Later edits then do not keep machines from joining."""
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir()
-    return {name: shutil.copyfile(path, directory / str(index)) for index, (name, path) in enumerate(files.items())}
-
-
-def _resumed_settings(out: Path, identity: list[Any]) -> dict[str, Any]:
-    """Returns the settings of this command's unfinished run, if that has taken a step."""
-    record = StoredRun(out).read()
-    if record and record["identity"] == [RUN, identity] and record["phase"].is_binding:
-        return dict(record["settings"])
-    return {}
-
-
-def _warn_of_setup(project: Project, files: dict[str, Path], variables: Variables, earlier: dict[str, Any]) -> None:
-    code = [path for path in files.values() if path.suffix == ".py" or path == project.script]
-    if project.script and not any(b"gradwire" in path.read_bytes() for path in code):
-        log("warning: no shipped file imports gradwire. Without Elastic or make_elastic, every machine only repeats "
-            "the same work")
-    entries = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
-    searches_project = any(Path(os.path.realpath(entry)).is_relative_to(project.folder) for entry in entries)
-    if searches_project and "PYTHONPATH" not in variables.passed:
-        log("warning: PYTHONPATH leads into the project, and does not travel; pass its relative entries with "
-            "--env PYTHONPATH=DIR")
-    changed = {name for name, _ in Variables.of_job(earlier).passed.items() ^ variables.passed.items()}
-    if earlier and changed:
-        log(f"warning: the run resumes with a different --env for {', '.join(sorted(changed))}")
+    parser.add_argument(
+        "--project",
+        metavar="DIR",
+        help="the directory in which the script runs, and which is shipped (default: the current one "
+        "if the command uses its files, otherwise the script's)",
+    )
+    parser.add_argument(
+        "--include",
+        action="append",
+        default=[],
+        metavar="PATH",
+        help="also ship this path of the project, which may have wildcards; repeatable",
+    )
+    parser.add_argument(
+        "--exclude",
+        action="append",
+        default=[],
+        metavar="PATTERN",
+        help="do not ship what matches this pattern, written as in .gitignore; repeatable",
+    )
+    parser.add_argument(
+        "--env",
+        action="append",
+        default=[],
+        metavar="NAME[=VALUE]",
+        help="set this variable on every machine, by default to its value here; repeatable",
+    )
+    parser.add_argument(
+        "--max-size",
+        type=parse_size,
+        default="256M",
+        metavar="SIZE",
+        help="the most that the shipped files may add up to (default 256M)",
+    )
 
 
 def main(args: argparse.Namespace) -> int:
-    passed = parse_env_options(args.env)
-    chosen = Path(os.path.realpath(args.project)) if args.project else None
-    if chosen and not chosen.is_dir():
-        raise InputError(f"--project is {args.project}; expected a directory")
-    script = Path(os.path.realpath(args.script))
-    if args.is_module:
-        project = module_project(args.script, args.arguments, chosen or Path.cwd())
-        name, identity = args.script, [args.script, args.arguments, str(project.folder)]
-    elif script.is_file():
-        name, identity = script.stem, [str(script), args.arguments]
-    else:
-        raise InputError(f"{args.script} is not a file; expected a Python script, or -m and a module")
-    out = Path(os.path.realpath(args.out or f"runs/{name}-run-{zlib.crc32(ascii(identity).encode()):08x}"))
-    earlier = _resumed_settings(out, identity)
-    if not args.is_module:
-        project = script_project(script, args.arguments, chosen, earlier.get("script"))
-    if (project.script or project.folder).is_relative_to(out):
-        raise InputError(f"--out is {out}, which holds the script; expected a directory of its own")
-
-    shipment = Shipment(project, out, args.include, args.exclude, earlier.get("shipped"))
-    shipment.announce(args.max_size)
-    files, stamps = shipment.files, shipment.stamps()
-    variables = Variables.of_project(passed, files.values())
-    variables.announce_on_host()
-    _warn_of_setup(project, files, variables, earlier)
-    modules = _imported(files) | {(project.module or "").partition(".")[0]}
-
-    with Host(args, RUN, out, identity, [package for package in PACKAGES if package in modules]) as host:
-        (out / "shipped.txt").write_text("".join(f"{name}\n" for name in sorted(files)))
-        settings = {**project.settings(), **variables.settings(), "shipped": sorted(files)}
-        job = Job(settings, _snapshot(files, host.scratch / "files"), has_result=False, folder=project.folder)
-        host.wait_for_machines(1 if host.earlier_settings else args.nodes)
-        code = host.run(job)
-        try:
-            record_outputs(out, stamps, shipment.stamps())
-        except OSError as error:
-            log(f"warning: cannot record which files the run wrote, so a later run may ship them: {error}")
-        if not code:
-            log("the run has finished")
-        return code
+    options = ScriptOptions(
+        script=args.script,
+        arguments=args.arguments,
+        is_module=args.is_module,
+        host=host_options(args),
+        out=args.out,
+        project=args.project,
+        include=args.include,
+        exclude=args.exclude,
+        env=args.env,
+        max_size=args.max_size,
+    )
+    return run_script(options)
