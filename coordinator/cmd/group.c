@@ -8,6 +8,7 @@
 #include <coordinator/elastic/elastic.h>
 #include <coordinator/launch/launcher.h>
 #include <coordinator/serve/dashboard/dashboard.h>
+#include <coordinator/status/history.h>
 #include <coordinator/store/group_files.h>
 #include <coordinator/store/group_work.h>
 #include <coordinator/store/rundir.h>
@@ -15,6 +16,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <jansson.h>
 #include <math.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -24,7 +26,7 @@ enum { DEFAULT_WAIT_S = 24 * 3600, DEFAULT_GRACE_S = 30, STUCK_S = 60, RUN_DIGIT
 static const uint64_t second_ns = 1000000000;
 
 static struct {
-    bool use_all_nodes, release_idle, show_launcher;
+    bool use_all_nodes, release_idle, show_launcher, show_stored;
     const char *run, *default_run, *finetune;
     uint32_t dead_ms, grace_s, port_fd, finetune_rank, prefix_percent;
 } given;
@@ -33,6 +35,7 @@ static const struct option options[] = {
     {"--use-all-nodes", .given = &given.use_all_nodes},
     {"--release-idle", .given = &given.release_idle},
     {"--show-launcher", .given = &given.show_launcher},
+    {"--show-stored", .given = &given.show_stored},
     {"--dead-ms", .number = &given.dead_ms, .min = 100, .max = 3600000},
     {"--grace", .number = &given.grace_s, .min = 1, .max = DEFAULT_WAIT_S},
     {"--port-fd", .number = &given.port_fd, .min = 3, .max = INT32_MAX},
@@ -54,6 +57,8 @@ struct group_run {
     struct elastic_memory stored; /* in the directory */
     uint64_t store_ns;            /* the furthest history is not written again before then */
     bool has_failed_to_store, has_stored_work;
+    uint32_t announced_members;
+    bool has_announced_steps;
 };
 
 static void log_event(struct group_run *run, const struct event *event)
@@ -98,8 +103,9 @@ static void store_identity(struct group_run *run)
 static void store_furthest(struct group_run *run, uint64_t now_ns)
 {
     const struct furthest *now = &run->job.furthest, *stored = &run->stored.furthest;
+    const bool is_first_step = stored->history.samples == 0 && now->history.samples > 0;
 
-    if (now_ns < run->store_ns ||
+    if ((now_ns < run->store_ns && !is_first_step) ||
         (history_equal(now->history, stored->history) && now->steps == stored->steps &&
          now->is_final == stored->is_final))
         return;
@@ -165,6 +171,27 @@ static void update_status(struct group_run *run)
     status_board_unlock(monitor_board(run->monitor));
 }
 
+/* The program that has started this coordinator follows the group by these events. */
+static void announce_group(struct group_run *run)
+{
+    const struct members *members = &run->job.life.members;
+    const bool has_steps = run->job.life.step > 0 || run->job.furthest.history.samples > 0;
+    uint32_t present = 0;
+    struct json_writer json;
+
+    for (uint32_t i = 0; i < members->end; i++)
+        present += monitor_lists(&members->all[i]);
+    if (present == run->announced_members && has_steps == run->has_announced_steps)
+        return;
+    run->announced_members = present;
+    run->has_announced_steps = has_steps;
+    json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+    json_write_text(&json, "event", "group");
+    json_write_uint(&json, "members", present);
+    json_write_bool(&json, "has_steps", has_steps);
+    json_write_end(&json);
+}
+
 static void on_turn(void *context, uint64_t now_ns)
 {
     struct group_run *run = context;
@@ -173,6 +200,8 @@ static void on_turn(void *context, uint64_t now_ns)
     store_furthest(run, now_ns);
     store_work(run);
     update_status(run);
+    if (run->progress.json)
+        announce_group(run);
 }
 
 static enum group_directory recognize(const char *path)
@@ -368,12 +397,38 @@ static int show_launcher(char why[COMMAND_WHY_MAX])
     return EXIT_DONE;
 }
 
+static int show_stored(const char *path, char why[COMMAND_WHY_MAX])
+{
+    struct json_writer json;
+
+    if (!path)
+        return command_misused("--show-stored", " needs --out DIR", why);
+    const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    if (dir < 0) {
+        text_format(why, COMMAND_WHY_MAX, "%s: cannot open: %s", path, strerror(errno));
+        return EXIT_USAGE;
+    }
+    json_t *status = history_read_json(dir, "status.json"); /* of a group that has ended */
+
+    json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
+    json_write_bool(&json, "is_open", group_files_are_open(dir));
+    json_write_bool(&json, "has_steps",
+                    group_files_have_steps(dir) || status_number(status, "step") > 0);
+    json_write_end(&json);
+    json_decref(status);
+    close(dir);
+    return EXIT_DONE;
+}
+
 static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct http *http = NULL;
 
     if (given.show_launcher)
         return show_launcher(why);
+    if (given.show_stored)
+        return show_stored(args->out, why);
     if (args->http_token_file && !args->http)
         return command_misused("--http-token-file", " needs --http ADDR:PORT", why);
     if (args->has_nodes && args->nodes > SPLIT_RANKS_MAX)
@@ -439,6 +494,8 @@ const struct command group_command = {
             "                       given in 'epochs' or 'steps'\n"
             "  --finetune-rank N    its LoRA rank, if advice may lower that\n"
             "  --finetune-prefix N  its shared prefix, in percent of the rest of a sample\n"
+            "  --show-stored        print as JSON whether the group in --out is unfinished,\n"
+            "                       and whether it has taken a step, and exit\n"
             "  --show-launcher      print the rank, size and rank 0's address under srun,\n"
             "                       mpirun or torchrun as JSON (otherwise null), and exit\n",
     .runs_job = true,

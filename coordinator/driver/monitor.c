@@ -157,7 +157,7 @@ void monitor_product(struct monitor *monitor, const struct product_status *produ
 
 /* ---------- nodes ---------- */
 
-static bool is_present(const struct member *member)
+bool monitor_lists(const struct member *member)
 {
     return (member->state == MEMBER_JOINING || member->state == MEMBER_READY) && !member->absent;
 }
@@ -168,7 +168,7 @@ static void update_node(const struct monitor *monitor, struct status_model *mode
     struct member *member = members_entry(members, node->id);
     const uint64_t reported_ns = monitor->members[member->idx].reported_ns;
 
-    if (member->id != node->id || !is_present(member)) {
+    if (member->id != node->id || !monitor_lists(member)) {
         const bool has_left = member->id == node->id && member->end == MEMBER_LEFT;
 
         status_model_depart(model, node, has_left ? NODE_LEFT : NODE_LOST);
@@ -212,7 +212,7 @@ static void update_nodes(struct monitor *monitor, struct status_model *model,
 
         if (member->absent) /* it is listed again when it returns */
             monitor->members[i].id = 0;
-        else if (monitor->members[i].id != member->id && is_present(member))
+        else if (monitor->members[i].id != member->id && monitor_lists(member))
             list_member(monitor, model, member, life->config.in_process);
     }
     for (uint32_t i = 0; i < model->nodes_count; i++)

@@ -40,6 +40,9 @@ void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_
 void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t operations,
                           const struct rdt_endpoint *ep, uint64_t now_ns);
 
+/* Whether the status shows this member as connected. */
+bool monitor_lists(const struct member *member);
+
 /* Both set the final state by the exit code; the second also writes status.json. */
 void monitor_set_outcome(struct monitor *monitor, int code);
 void monitor_end(struct monitor *monitor, int code);

@@ -94,6 +94,20 @@ bool group_files_read_step(int dir, struct furthest *out)
     return true;
 }
 
+bool group_files_are_open(int dir)
+{
+    return faccessat(dir, id_name, F_OK, 0) == 0;
+}
+
+bool group_files_have_steps(int dir)
+{
+    struct furthest furthest;
+
+    if (!group_files_read_step(dir, &furthest))
+        return faccessat(dir, step_name, F_OK, 0) == 0;
+    return furthest.history.samples > 0 || furthest.steps > 0;
+}
+
 static void format(char line[LINE_LEN_MAX], const uint64_t *numbers, size_t count, const char *name)
 {
     line[0] = '\0';

@@ -34,6 +34,12 @@ bool group_files_read(int dir, struct elastic_memory *out);
 /* false: group.step is missing or damaged. */
 bool group_files_read_step(int dir, struct furthest *out);
 
+/* Whether the group has not ended, so that the next coordinator continues it. */
+bool group_files_are_open(int dir);
+
+/* Whether that group has trained.  If group.step is damaged, it may have. */
+bool group_files_have_steps(int dir);
+
 /* false: with errno. */
 bool group_files_write_id(int dir, const struct elastic_memory *memory);
 bool group_files_write_step(int dir, const struct elastic_memory *memory);

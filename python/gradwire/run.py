@@ -3,21 +3,18 @@
 import atexit
 import json
 import os
-import queue
 import signal
-import subprocess
-import threading
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from ._coordinator import SCRATCH, FilePath, Json, failure, parse_event
+from ._coordinator import SCRATCH, FilePath, Json, failure
+from ._coordinator_process import Coordinator
 from ._keys import key_path
 from ._impair import warn_of_fractions
 from ._messages import reword
-from ._native import program
 from .errors import InputError
 
 Progress = Callable[[Json], object]
@@ -54,72 +51,42 @@ class Run:
         self.directory = directory
         self._scratch = [*directory.glob(f"{SCRATCH}*"), *directory.resolve().glob(f"{SCRATCH}*")]
         self._on_end: Callable[[Json | None], None] | None = on_end
-        self._events: queue.SimpleQueue[Json | None] = queue.SimpleQueue()
-        self._errors: list[str] = []
-        self._summary: Json | None = None
-        self._address: str | None = None
-        self._stopping = False
-        self._address_known, self._ended = threading.Event(), threading.Event()
         self._nodes = nodes if isinstance(nodes, Nodes) else Nodes(nodes)
         warn_of_fractions(self._nodes.impair)
-        self._process = subprocess.Popen([program("coordinator"), *arguments, *self._nodes.arguments(), "--json"],
-                                         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                         encoding="utf-8", errors="replace")
+        self._coordinator = Coordinator([*arguments, *self._nodes.arguments()])
         atexit.register(self._at_exit, os.getpid())
-        threading.Thread(target=self._read, name="gradwire-run", daemon=True).start()
 
-    def _read(self) -> None:
-        """Drains the output, so that the run never waits for the caller."""
-        with self._process:
-            for line in self._process.stdout or ():
-                event = parse_event(line)
-                if event is None:
-                    self._errors.append(line)
-                elif "outcome" in event:
-                    self._summary = event
-                else:
-                    note = event.get("note", "")
-                    if note.startswith("listening at "):
-                        self._address = note.split()[2]
-                        self._address_known.set()
-                    elif note.startswith("stopping "):  # the terminal's Ctrl-C reaches the coordinator too
-                        self._stopping = True
-                    self._events.put(event)
-        self._ended.set()
-        self._address_known.set()
-        self._events.put(None)
+    @property
+    def _summary(self) -> Json | None:
+        return self._coordinator.summary
 
     @property
     def address(self) -> str:
         """Where remote nodes join. Waits until the coordinator listens."""
         if not self._nodes.listen:
             raise InputError("a local run has no address; pass nodes=Nodes(count, listen=...)")
-        self._address_known.wait()
-        if self._address is None:
-            raise failure(self._process.returncode, "".join(self._errors), self._scratch)
-        return self._address
+        address = self._coordinator.wait_for_address()
+        if address is None:
+            raise failure(self._coordinator.wait(), self._coordinator.error_text, self._scratch)
+        return address
 
     def __iter__(self) -> Iterator[Json]:
-        while (event := self._events.get()) is not None:
+        for event in self._coordinator.events():
             if event.get("note", "").startswith("warning"):
                 warnings.warn(reword(event["note"].removeprefix("warning: "), self._scratch), stacklevel=2)
             yield event
-        self._events.put(None)
 
     def done(self) -> bool:
-        return self._ended.is_set()
+        return self._coordinator.exit_code() is not None
 
     def _halt(self) -> None:
         """Stops the run if it still runs, and hands its weights to the model."""
-        if self._process.poll() is None and not self._stopping:  # a second signal would discard the checkpoint
-            self._stopping = True
-            self._process.terminate()
+        self._coordinator.stop()
         try:
-            self._process.wait()
+            self._coordinator.wait()
         except KeyboardInterrupt:
-            self._process.terminate()
+            self._coordinator.process.terminate()
             raise
-        self._ended.wait()
         atexit.unregister(self._at_exit)
         on_end, self._on_end = self._on_end, None
         if on_end:
@@ -145,10 +112,10 @@ class Run:
                 error.add_note(f"The run has a checkpoint; continue with model.resume({str(self.directory)!r}).")
             raise
         self._halt()
-        code = self._process.returncode
-        if code in (0, _STOPPED) or (self._stopping and code == -signal.SIGTERM):
+        code = self._coordinator.wait()
+        if code in (0, _STOPPED) or (self._coordinator.is_stopping and code == -signal.SIGTERM):
             return self._summary or {"outcome": "stopped", "steps": 0, "losses": []}
-        raise failure(code, "".join(self._errors), self._scratch)
+        raise failure(code, self._coordinator.error_text, self._scratch)
 
     def stop(self) -> Json:
         """Ends the run after the current step, with a checkpoint, and returns the summary."""

@@ -11,8 +11,8 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from .._coordinator_process import Coordinator
 from .._hosting.local._processes import Process, ending_text, write_private
-from .._native import program
 from ._job import ARGUMENTS, write_job
 from ._results import GROUP_CHECKS, RANKS
 
@@ -57,11 +57,8 @@ def _start_coordinator(stack: contextlib.ExitStack, key_file: Path, out: Path) -
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         probe.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{probe.getsockname()[1]}"
-    process = stack.enter_context(subprocess.Popen(
-        [program("coordinator"), "group", "--listen", address, "--nodes", str(RANKS), "--use-all-nodes",
-         "--wait", str(_LIMIT_S), "--token-file", key_file, "--out", out],
-        stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-    stack.callback(process.kill)
+    options = ["--nodes", str(RANKS), "--use-all-nodes", "--wait", str(_LIMIT_S)]
+    stack.callback(Coordinator.group(out, address, options, key_file=key_file).kill)
     return address
 
 

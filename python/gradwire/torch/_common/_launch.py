@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: MIT
 """Finds the coordinator. Under torchrun, srun or mpirun, rank 0 starts it."""
 import contextlib
+import functools
 import json
 import os
 import socket
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -13,10 +13,10 @@ from typing import Any
 from torch import distributed as dist
 
 from ..._coordinator import call
+from ..._coordinator_process import Coordinator, start_child
 from ..._finished import note_finish
-from ..._native import program
 from ..._waiting import slices
-from ...errors import Error, InputError
+from ...errors import InputError
 from ._checkpointing import RUNS, script_name
 from ._console import log
 
@@ -67,7 +67,7 @@ class Placement:
         self.address = join or os.environ.get("GRADWIRE_JOIN") or None
         self.name: str | None = None
         self.wait_s = 0  # no limit
-        self._process: subprocess.Popen[bytes] | None = None
+        self._coordinator: Coordinator | None = None
         self.rank = self.size = 0  # from a launcher that has started several processes
         self._listens_widely = False
         self.is_local = False  # the ranks of a split model are all on loopback
@@ -111,16 +111,14 @@ class Placement:
         if self.name != "rank0" or not self._launcher:
             return
         host, port = self._launcher["host"], self._launcher["port"]
-        self._directory = (RUNS / f"{script_name()}-group-{self._launcher['job'] or port}").absolute()
+        directory = (RUNS / f"{script_name()}-group-{self._launcher['job'] or port}").absolute()
         # Not the host's name, which often resolves to 127.0.1.1 on the host itself.
         listen = f"{host if host == '127.0.0.1' and not self._listens_widely else ''}:{port}"
-        key = () if key_file is None else ("--token-file", key_file)
-        self._errors = tempfile.TemporaryFile()  # noqa: SIM115
-        self._process = subprocess.Popen(
-            [program("coordinator"), "group", "--listen", listen, "--wait", str(_WAIT_S), "--out", self._directory,
-             *self._options, *key],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=self._errors, start_new_session=True)
-        log(f"starting the coordinator; watch it with: gradwire-coordinator top {self._directory}")
+        self._coordinator = Coordinator.group(
+            directory, listen, ["--wait", str(_WAIT_S), *self._options],
+            key_file=None if key_file is None else os.fsdecode(key_file),
+            start=functools.partial(start_child, start_new_session=True))
+        log(f"starting the coordinator; watch it with: gradwire-coordinator top {directory}")
 
     def note_finish(self, is_main: bool) -> None:
         note_finish(is_main)
@@ -129,32 +127,20 @@ class Placement:
 
     def report_failure(self) -> None:
         """Not fatal: after a restart of this rank, the earlier coordinator still has the port."""
-        if self._process and self._process.poll():
-            self._errors.seek(0)
-            reason = self._errors.read().decode(errors="replace").strip().rpartition("\n")[2]
+        if self._coordinator and self._coordinator.exit_code():
+            reason = self._coordinator.last_error
             log(f"this rank's coordinator has ended ({reason}); using any other at {self.address}")
-            self._forget()
-
-    def _may_have_members(self) -> bool:
-        """A coordinator that does not answer is left to end by itself."""
-        with contextlib.suppress(Error):
-            status = json.loads(call("status", self._directory, "--json", scratch=RUNS))
-            return any(node["state"] not in ("lost", "left") for node in status["nodes"])
-        return True
-
-    def _forget(self) -> None:
-        self._errors.close()
-        self._process = None
+            self._coordinator = None
 
     def close(self) -> None:
         """Ends this rank's coordinator, unless other members continue."""
-        if not self._process:
+        coordinator, self._coordinator = self._coordinator, None
+        if not coordinator:
             return
         for pause in slices(_LEAVE_S, _POLL_S):
-            if self._process.poll() is not None or not self._may_have_members():
-                self._process.terminate()
+            if coordinator.exit_code() is not None or coordinator.member_count == 0:
+                coordinator.stop()
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    self._process.wait(_LEAVE_S)
+                    coordinator.process.wait(_LEAVE_S)
                 break
             time.sleep(pause)
-        self._forget()
