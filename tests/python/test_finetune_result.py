@@ -29,6 +29,7 @@ from gradwire.finetune.train._training import save
 from gradwire.finetune.result._usage import usage_text
 from gradwire.torch._lm import _export, _opening
 from gradwire.torch._lm._files import find_files, read_config
+from gradwire.torch._lm._generation import Generation, Request
 from safetensors.torch import load_file, save_file
 from torch.testing import assert_close
 
@@ -288,7 +289,7 @@ class Chatting(ResultCase):
         planner = planner_for(path := saved("llama"), standin.DEVICE, "float32")
         whole = loaded(path, planner, planner.choose())
         whole.model.module.eval()
-        tokens = whole.next_tokens([5, 6, 7])
+        tokens = Generation(whole, [Request([5, 6, 7], 6)], ()).tokens()
         found = [next(tokens), next(tokens)]
         standin.fail_allocation(90)
         found += [next(tokens) for _ in range(4)]

@@ -22,6 +22,7 @@ from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import observe_operations, tensors_in
 from gradwire.torch._lm import _arithmetic, _frozen, _loss
 from gradwire.torch._lm._files import read_config
+from gradwire.torch._lm._generation import generate
 from gradwire.torch._lm._mapped import is_mapped
 from gradwire.torch._lm._methods import GPU_RESERVE_BYTES
 from gradwire.torch.split._placement import Placement
@@ -149,9 +150,9 @@ class Recovery(LoggedCase):
     def test_generation_does_without_a_cache_that_does_not_fit(self):
         planner, prompt = planner_for(path := saved("llama"), GPU, "float32"), INPUTS[0].tolist()
         whole = loaded(path, planner, method := planner.methods()[-1])
-        answer = whole.generate(prompt, 3, ())
+        answer = generate(whole, prompt, 3, ())
         standin.fail_allocation(20)
-        self.assertEqual(whole.generate(prompt, 3, ()), answer)
+        self.assertEqual(generate(whole, prompt, 3, ()), answer)
         tight = planner._replace(device=planner.device._replace(memory=planner.needed_bytes(method)))
         self.assertEqual([tight.can_cache(method, tokens) for tokens in (1, 1000)], [True, False])
 

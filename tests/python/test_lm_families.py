@@ -37,6 +37,7 @@ from gradwire.torch._lm import _footprint, _opening
 from gradwire.torch._lm._architecture import check_config
 from gradwire.torch._lm._export import merge
 from gradwire.torch._lm._files import find_files
+from gradwire.torch._lm._generation import generate
 from gradwire.torch._lm._packing import Packing
 from gradwire.torch._lm._quantized import quantized_bytes, repack
 from safetensors.torch import load_file, save_file
@@ -83,8 +84,8 @@ class Families(Case):
             tokens.append(int(plain(input_ids=torch.tensor([tokens]), use_cache=False).logits[0, -1].argmax()))
         whole.model.module.eval()
         on_old_gpu.model.module.eval()
-        self.assertEqual(whole.generate(tokens[:6], 3, ()), tokens[6:])
-        self.assertEqual(len(on_old_gpu.generate(tokens[:6], 2, ())), 2)
+        self.assertEqual(generate(whole, tokens[:6], 3, ()), tokens[6:])
+        self.assertEqual(len(generate(on_old_gpu, tokens[:6], 2, ())), 2)
 
         with torch.no_grad():
             logits, base = plain(input_ids=INPUTS).logits, pretrained(path)

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: MIT
 """A conversation with a result or with its base model."""
-import itertools
 import sys
 from collections.abc import Iterator
 
 from ..._terminal import counted, log
 from ...errors import InputError
 from ...torch._lm._files import context_max
+from ...torch._lm._generation import Generation, Request
 from ..data._chat import Chat
 from ..data._ending import end_tokens, is_for_chat, stop_tokens
 from ..data._values import BadRecord
@@ -64,7 +64,7 @@ class Dialogue:
         prompt = self._fitting_prompt(question, limit)
         count_max = min(limit, self._context - len(prompt) + 1)
         tokens, text, shown_len = [], "", 0
-        for token in itertools.islice(self._whole.next_tokens(prompt), count_max):
+        for token in Generation(self._whole, [Request(prompt, count_max)], self._stops).tokens():
             if token in self._stops:
                 break
             tokens.append(token)

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, Self
 
 import numpy as np
 
+from ...torch._lm._generation import generate
 from ...torch._lm._whole import WholeModel
 from .._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share, compute_alone
 from .._settings import Settings
@@ -101,7 +102,7 @@ class Validation:
             if part is not None:
                 return Figure(evaluate(self._whole, self._samples, _BATCH, part), [])
             question, answer_len = question_for(model.config, self._samples)
-            return Figure(0.0, self._whole.generate(question, answer_len, self._ends))
+            return Figure(0.0, generate(self._whole, question, answer_len, self._ends))
 
     def _is_plausible(self, figure: Figure) -> bool:
         return 0 <= figure.loss < math.inf and all(0 <= token < self._samples.vocabulary for token in figure.answer)

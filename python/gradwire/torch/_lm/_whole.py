@@ -3,8 +3,8 @@
 import functools
 import gc
 import math
-from collections.abc import Callable, Collection, Iterator
-from typing import Any, TypeVar
+from collections.abc import Callable
+from typing import TypeVar
 
 import torch
 from torch import Tensor, nn
@@ -36,7 +36,7 @@ class WholeModel:
         self.model, self.method, self.planner = model, method, planner
         self.arithmetic = Arithmetic(method.dtype)
         self.computed_tokens = 0  # that went through the model for the latest batch
-        self._forward = Forward(model, self.arithmetic)
+        self.forward = Forward(model, self.arithmetic)
         self._vocabulary = model.config.get_text_config().vocab_size
         self._is_placed = self._has_moved = planner is None
         self._arrangement = Arrangement(0, 0, method.tokens)
@@ -48,7 +48,7 @@ class WholeModel:
             # The footprint's answer is for the host's version of transformers.
             self._arrangement = Arrangement(checked_row_tokens(model.config), planner.footprint.width, method.tokens,
                                             planner.micro_batch)
-        self._attempt(lambda: None)
+        self.attempt(lambda: None)
         self.parameters = [tensor for tensor in model.module.parameters() if tensor.requires_grad]
 
     # ---------- placing the weights ----------
@@ -103,7 +103,8 @@ class WholeModel:
     def method_text(self) -> str:
         return self.method._replace(dtype=self.arithmetic.dtype).text()
 
-    def _attempt(self, work: Callable[[], _Result]) -> _Result:
+    def attempt(self, work: Callable[[], _Result]) -> _Result:
+        """Repeats `work` until it has enough memory, and kernels that run."""
         while True:
             try:
                 if not self._is_placed:
@@ -121,18 +122,25 @@ class WholeModel:
 
     # ---------- computing ----------
 
-    def loss_of_pass(self, part: Pass, weight: float) -> Tensor:
+    def passes(self, batch: Pair) -> list[Pass]:
+        return self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
+
+    def hidden_at_targets(self, part: Pass) -> tuple[Tensor, Tensor]:
+        """Returns the body's result for the tokens that have a target, (tokens, width), and those targets."""
         inputs, targets, positions, _ = part
         row = None if positions is None else Row(positions, self.model.device, self.arithmetic.dtype)
         recomputing = functools.partial(recomputed, offloads=self.method.offloads_activations)
         count = self.method.recomputed_blocks if torch.is_grad_enabled() else 0
         with wrapped(self.model.blocks[:count], recomputing):
-            hidden = self._forward.body(inputs.to(self.model.device), row=row)
-        hidden, targets = with_targets(hidden.flatten(0, 1), targets.flatten())
-        return loss_in_pieces(self._forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
+            hidden = self.forward.body(inputs.to(self.model.device), row=row)
+        return with_targets(hidden.flatten(0, 1), targets.flatten())
+
+    def loss_of_pass(self, part: Pass, weight: float) -> Tensor:
+        hidden, targets = self.hidden_at_targets(part)
+        return loss_in_pieces(self.forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
 
     def _mean_loss(self, batch: Pair, count: int, spare_copies: int, announce: Announce | None) -> float:
-        passes = self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
+        passes = self.passes(batch)
         # The exchange overlaps with the last pass. Without a planner, rounding must not depend on the members.
         if announce and self.planner:
             passes.sort(key=lambda part: part.inputs.numel())
@@ -168,43 +176,4 @@ class WholeModel:
         It calls `announce` before the last backward pass of each attempt.
         """
         count = int((batch[1] != IGNORED).sum())
-        return self._attempt(lambda: self._mean_loss(batch, count, spare_copies, announce)), count
-
-    def _last_logits(self, tokens: list[int], cache: dict[str, Any] | None) -> Tensor:
-        inputs = torch.tensor([tokens[-1:] if cache else tokens]).to(self.model.device)
-        return self._forward.head(self._forward.body(inputs, cache)[0, -1:])
-
-    def _continuation(self, tokens: list[int], limit: int, ends: Collection[int], keeps_cache: bool) -> list[int]:
-        cache: dict[str, Any] | None = {} if keeps_cache else None
-        answer: list[int] = []
-        while len(answer) < limit and not (answer and answer[-1] in ends):
-            answer.append(int(self._last_logits(tokens + answer, cache).argmax()))
-        return answer
-
-    @torch.no_grad()
-    def generate(self, tokens: list[int], limit: int, ends: Collection[int]) -> list[int]:
-        """Is greedy. transformers would follow the generation config, which can name other models and code."""
-        if not self.planner or self.planner.can_cache(self.method, len(tokens) + limit):
-            with _devices.unless_out_of_memory():
-                return self._continuation(tokens, limit, ends, keeps_cache=True)
-        return self._attempt(lambda: self._continuation(tokens, limit, ends, keeps_cache=False))
-
-    def next_tokens(self, prompt: list[int]) -> Iterator[int]:
-        """Is like `generate` without an end. It keeps its cache, and takes a cheaper method if that does not fit."""
-        tokens = list(prompt)
-        caches: list[dict[str, Any]] = []  # empty during a pass, since one that fails leaves its cache half updated
-
-        @torch.no_grad()
-        def next_logits() -> Tensor:
-            cache = caches.pop() if caches else {}
-            logits = self._last_logits(tokens, cache)
-            caches.append(cache)
-            return logits
-
-        while True:
-            logits = self._attempt(next_logits)
-            if not math.isfinite(float(logits.max())) and self.arithmetic.back_off(is_loss_finite=False):
-                caches.clear()
-                continue
-            tokens.append(int(logits.argmax()))
-            yield tokens[-1]
+        return self.attempt(lambda: self._mean_loss(batch, count, spare_copies, announce)), count
