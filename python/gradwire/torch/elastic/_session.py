@@ -9,6 +9,7 @@ from typing import Any
 import torch
 
 from ..._finished import resume_advice
+from ..._set_up import end_set_up
 from ...errors import Error, InputError, MismatchError, NumericError
 from .._common._console import Position, Progress, log
 from .._common._hashing import checksum
@@ -235,6 +236,7 @@ class Session:
         return not loops.behind
 
     def begin_loop(self) -> None:
+        end_set_up()
         if self.loops.has_arrived():
             self.replica.discovery.search(is_needed=bool(self.loops.behind) or self.loops.is_first_of_phase())
             self.rewind()
