@@ -16,7 +16,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <math.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -409,14 +408,11 @@ static int show_stored(const char *path, char why[COMMAND_WHY_MAX])
         text_format(why, COMMAND_WHY_MAX, "%s: cannot open: %s", path, strerror(errno));
         return EXIT_USAGE;
     }
-    json_t *status = history_read_json(dir, "status.json"); /* of a group that has ended */
-
     json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
     json_write_bool(&json, "is_open", group_files_are_open(dir));
     json_write_bool(&json, "has_steps",
-                    group_files_have_steps(dir) || status_number(status, "step") > 0);
+                    group_files_have_steps(dir) || history_has_saved_steps(dir));
     json_write_end(&json);
-    json_decref(status);
     close(dir);
     return EXIT_DONE;
 }

@@ -135,6 +135,15 @@ bool history_save(struct status_board *board, int dir)
     return saved;
 }
 
+bool history_has_saved_steps(int dir)
+{
+    json_t *status = history_read_json(dir, "status.json");
+    const bool has_steps = status_number(status, "step") > 0;
+
+    json_decref(status);
+    return has_steps;
+}
+
 static void read_nodes(struct status_model *model, int dir)
 {
     FILE *file = text_file_open(dir, "nodes.csv");

@@ -16,6 +16,9 @@ bool history_read_logs(struct status_model *model, int dir);
 /* Writes status.json, whole or not at all.  false: with errno. */
 bool history_save(struct status_board *board, int dir);
 
+/* Whether status.json shows a step. */
+bool history_has_saved_steps(int dir);
+
 /* status.json if it is up to date, and otherwise what the other files tell.  A new reference, or
  * NULL with errno. */
 struct json_t *history_load(int dir);
