@@ -14,6 +14,7 @@ import posixpath
 import re
 import sys
 
+import engine_interface
 import python_layers
 
 PURE = {"assert.h", "errno.h", "float.h", "inttypes.h", "limits.h", "math.h", "stdalign.h",
@@ -248,6 +249,7 @@ def main():
         faults += order_faults(path, graph.get(path, ()))
     faults += cycles(graph)
     faults += python_layers.faults()
+    faults += engine_interface.faults()
     print("\n".join(faults) or f"layers: {len(files)} files, no fault")
     return 1 if faults else 0
 

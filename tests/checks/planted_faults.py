@@ -87,6 +87,10 @@ def python_layers(root):
                "torch/_common/planted.py": ("from .. import _lm", "torch._lm")}
     texts = {f"python/gradwire/{file}": text for file, (text, _) in imports.items()}
     faults = [(f"python/gradwire/{file}", f"must not import gradwire.{part}") for file, (_, part) in imports.items()]
+    client = "python/gradwire/transformers/planted.py"
+    texts[client] = ("from ..torch.elastic._session import Session\nrun._joined()\n"
+                     "class Own(Run):\n    def _prepare(self):\n        self._options.run = 1\n")
+    faults += [(client, f"{name} is private to an engine") for name in ("Session", "_joined", "_prepare", "_options")]
     expect_in_files("Python layers", root, ["tools/layers.py"], texts, faults)
 
 

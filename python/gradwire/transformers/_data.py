@@ -10,7 +10,7 @@ from torch.utils.data import BatchSampler, DataLoader, IterableDataset
 from transformers.trainer_utils import has_length
 
 from ..errors import InputError
-from ..torch.elastic._batch_sampler import Divided
+from ..torch.elastic._interface import Divided
 
 
 class StepShape(NamedTuple):

@@ -6,7 +6,7 @@ the device batch and the accumulation, since many a loss depends on them. A memb
 """
 from typing import Any
 
-from ..torch.elastic._pieces import Piece
+from ..torch.elastic._interface import Piece
 from ._contents import check_projections, contents_of
 from ._data import Data, StepShape
 from ._selection import varied_samples

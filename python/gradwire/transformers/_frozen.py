@@ -4,7 +4,7 @@ from typing import Any
 
 from torch import Tensor, nn
 
-from ..torch.elastic._description import hash_without_types
+from ..torch.elastic._interface import hash_without_types
 
 
 def _frozen_in(model: nn.Module, part: str) -> list[nn.Parameter]:

@@ -11,7 +11,7 @@ from typing import Any
 from transformers.trainer_utils import has_length
 
 from ..errors import InputError
-from ..torch.elastic._pieces import Piece
+from ..torch.elastic._interface import Piece
 from ._data import Data
 from ._division import Division
 from ._internals import add_loss, note_optimizer_step

@@ -15,8 +15,7 @@ import itertools
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..torch.elastic._pieces import Piece
-from ..torch.elastic._weights import optimized_by
+from ..torch.elastic._interface import Piece, optimized_by
 from ._division import Division
 from ._internals import count_tokens
 from ._run import Run
@@ -80,7 +79,7 @@ class MicroBatches:
             scales.append(scale)
             if len(scales) == len(batches):
                 factor, total = factor_and_count()
-                self._run.announce_scaled(factor, count=total)
+                self._run.announce_scaled(total, factor)
             given_count = None if count is None else count * 0 + own_count  # with the trainer's type and device
             with self._scaling_gradients(scale), self._with_run_accumulation():
                 loss = step.backward(inputs, given_count, in_step=in_step)

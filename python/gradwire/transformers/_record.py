@@ -11,11 +11,8 @@ from transformers.trainer import TRAINER_STATE_NAME
 from transformers.trainer_callback import ExportableState
 from transformers.trainer_utils import PREFIX_CHECKPOINT_DIR
 
-from ..torch.elastic._loading import loaded
 from ..torch._common._console import log
-from ..torch.elastic._held import set_aside
-from ..torch.elastic._loading import copy_into
-from ..torch.elastic._script_state import Uncompared
+from ..torch.elastic._interface import Uncompared, copy_into, loaded, set_aside
 from ._data import Data
 from ._division import Division
 from ._internals import first_step_of, losses_of, save_without_push, set_first_step, set_losses

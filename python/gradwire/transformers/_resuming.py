@@ -18,8 +18,7 @@ from ..torch._common._console import log
 from ..torch._common._hashing import checksum
 from ..torch._common._safetensors import OpenFile
 from ..torch._common._stored import read_state
-from ..torch.elastic._loading import loaded
-from ..torch.elastic._skipping import run_of_progress
+from ..torch.elastic._interface import loaded, run_of_progress
 from ._record import values_of
 
 CHECKPOINTS = "_gradwire"  # push_to_hub leaves out names that begin with an underscore

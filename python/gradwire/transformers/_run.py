@@ -4,16 +4,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from torch import Tensor, nn
+from torch import nn
 from torch.optim import Optimizer
 from transformers.trainer import SCHEDULER_NAME
 
 from ..torch._common._console import Position, Progress, log
-from ..torch._common._samples import has_batch_norm
-from ..torch.elastic import Elastic
-from ..torch.elastic._sampler import Arguments
-from ..torch.elastic._session import Session
-from ..torch.elastic._skipping import skip_steps
+from ..torch.elastic._interface import ElasticEngine
 from ._data import Data
 from ._division import Division
 from ._frozen import random_copies
@@ -45,39 +41,29 @@ class _ProgressUnlessMain(Progress):
             super().show(status)
 
 
-class Run(Elastic):
+class Run(ElasticEngine):
     def __init__(self, model: nn.Module, optimizer: Optimizer, output_dir: str, *, data: Data,
                  division: Division, start: Start | None, **options: Any) -> None:
         """`start` is used unless Elastic has a better checkpoint of this command."""
-        super().__init__(model, optimizer, **options)
+        display = None if "progress" in options else _ProgressUnlessMain(lambda: self.is_main)
+        super().__init__(model, optimizer, display=display, planned_steps=0 if data.is_own else data.total_steps,
+                         checkpoint_parent=Path(output_dir, CHECKPOINTS), uncompared_weights=random_copies(model),
+                         clips_model_only=True, **options)
         self._data, self._division, self._start = data, division, start
         self.uses_start = False
-        self._options.planned_steps = 0 if self._own_data else data.total_steps
         self._has_advised = False
-        self._checkpoint_parent, self._uncompared = Path(output_dir, CHECKPOINTS), random_copies(model)
-        self._options.is_fine_tuning = True
-        self._options.ends_passes = False  # every member evaluates, and the record keeps the best weights
-        self._writes_copies = False  # scripts read the trainer's own checkpoints
-        of_model = set(map(id, model.parameters()))
-        self._update.is_clipped = lambda parameter: id(parameter) in of_model  # and not the weights of a loss
-        if "progress" not in options:
-            self._progress = _ProgressUnlessMain(lambda: self.is_main)
 
-    def _skip_to(self, start: Start, session: Session) -> None:
-        own_directory = [session.checkpoints.directory] if session.checkpoints else []
+    def _skip_to_start(self, start: Start) -> None:
+        own_directory = [self.checkpoint_directory] if self.checkpoint_directory else []
         origin = run_of(start.state, [Path(start.directory).absolute().parent / CHECKPOINTS, *own_directory])
-        self._options.run = origin.run
         if origin.is_of_old_release:
             self._division.restore(None)
         self._division.try_out()
         start.load_rest()
         # The trainer's checkpoint does not tell how far each member has come in its own data.
-        if start.repeats_data or (self._own_data and session.is_in_group):
+        if start.repeats_data or (self._data.is_own and self.is_in_group):
             self._data.restart = start.step
-        epochs = (Arguments(**self._division.batches_arguments(epoch)).checked()
-                  for epoch in range(len(self._data.epochs())))
-        skip_steps(session, self._sampler, self._options, epochs, steps=start.step,
-                   avoids_single_samples=has_batch_norm(self._model))
+        self.skip_to(start.step, origin.run, map(self._division.batches_arguments, range(len(self._data.epochs()))))
 
     def _first_useful_step(self) -> int:
         """Returns the step from which a checkpoint of Elastic is preferred. With save_only_model, only that has the
@@ -87,28 +73,18 @@ class Run(Elastic):
             return start.step
         return 1
 
-    def _resume(self, session: Session) -> None:
+    def resume(self) -> None:
         """The trial comes before joining, so that no member waits for it."""
-        start, checkpoints = self._start, session.checkpoints
-        has_checkpoint = checkpoints and not checkpoints.is_needed(self._first_useful_step())
+        start, has_checkpoint = self._start, self.has_checkpoint(self._first_useful_step())
         if start and not has_checkpoint:
             self.uses_start = True
-            self._skip_to(start, session)
+            self._skip_to_start(start)
         elif not has_checkpoint:
             self._division.try_out()
-        session.resume(self._options, loads_checkpoint=not self.uses_start)
+        self.load_state(from_checkpoint=not self.uses_start)
         self._division.try_out()  # a checkpoint has no result if its device batch was a single sample
-        session.on_wait = self._advise_on_standby
 
-    def wait_for_state(self) -> None:
-        """Joining can end on standby without the run's state, which tells how the steps are divided."""
-        session = self._joined()
-        if self.role != "active" and not self.is_behind:
-            session.member.barrier()
-            session.advance()
-        self._sampler.mismatch_advice = self._division.mismatch_advice()
-
-    def _advise_on_standby(self) -> None:
+    def on_wait(self) -> None:
         """The coordinator has given its reason in the terms of Elastic."""
         if not self._has_advised and self.role == "standby":
             self._has_advised = True
@@ -116,58 +92,9 @@ class Run(Elastic):
 
     @property
     def origin(self) -> Origin:
-        return Origin(int(self._status().run), self._division.is_of_old_release)
-
-    @property
-    def optimizer(self) -> Optimizer:
-        """Without Accelerate's wrapper."""
-        return self._update.optimizer
-
-    @property
-    def gradient_norm(self) -> Tensor | None:
-        """Of this member's latest step, before clipping."""
-        return self._update.norm
-
-    @property
-    def is_dry_run(self) -> bool:
-        """Whether the micro-batch only stands for a step that other members have computed."""
-        return self._joined().has_dry_run
-
-    @property
-    def is_behind(self) -> bool:
-        """Whether this member has loaded a state from a later loop."""
-        return bool(self._joined().loops.behind)
-
-    @property
-    def is_in_group(self) -> bool:
-        return self._joined().is_in_group
-
-    @property
-    def has_new_parameters(self) -> bool:
-        """Whether the optimizer has more to train than at the start."""
-        return self._joined().replica.weights.has_new_parameters()
+        return Origin(self.run_id, self._division.is_of_old_release)
 
     @property
     def decides_stop(self) -> bool:
         """A main member without a share sees no step, so the first active member decides too."""
-        return self.is_main or (self.role == "active" and self._status().rank == 0)
-
-    def call_after_skipping(self, action: Callable[[], None]) -> None:
-        self._joined().after_skipping = action
-
-    def checkpoint_soon(self) -> None:
-        """At the next end of a loop's body after a step."""
-        if self._session and self._session.checkpoints:
-            self._session.checkpoints.timer.expire()
-
-    def announce_scaled(self, factor: float, *, count: float) -> None:
-        """Is like `announce_backward`, before a call of `step_scaled` with these arguments."""
-        self._announce_backward(count, factor)
-
-    def step_scaled(self, loss: Tensor | float, factor: float, *, count: Tensor | float) -> bool:
-        """As `step`, as if the loss had been multiplied by `factor` before its backward pass."""
-        self._joined().replica.factor = factor
-        return self.step(loss * factor, count=count)
-
-    def warn_once(self, topic: str, line: str) -> None:
-        self._joined().replica.warnings.once(topic, line)
+        return self.is_main or self.is_first_active

@@ -113,7 +113,8 @@ class Training(contextlib.ExitStack):
                               "would take the group's state",)
             raise
         self._announce(start)
-        run.wait_for_state()
+        run.wait_for_state()  # which tells how the steps are divided
+        run.set_mismatch_advice(self._division.mismatch_advice())
         self._role.begin(run.is_main)
 
     def _check_step(self) -> None:

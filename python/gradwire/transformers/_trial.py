@@ -15,7 +15,7 @@ from torch import Tensor
 from ..torch._common._hashing import checksum
 from ..torch._common._randomness import Generators
 from ..torch._common._samples import Collate
-from ..torch.elastic._weights import optimized_by
+from ..torch.elastic._interface import optimized_by
 from ._couplings import CouplingCalls, coupling_in_settings
 from ._isolation import isolated
 from ._training_step import TrainingStep

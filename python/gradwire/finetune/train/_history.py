@@ -10,7 +10,7 @@ from typing import Any
 from torch import Tensor
 
 from ..._terminal import log
-from ...torch.elastic._script_state import Uncompared
+from ...torch.elastic._interface import Uncompared
 from ..result._metrics import has_risen
 
 _POINTS_MAX = 1000  # of the training loss; in a longer run, each is the mean of several steps

@@ -26,7 +26,7 @@ from ...torch._lm._files import GENERATION, find_files, read_config, read_object
 from ...torch._lm._opening import open_model
 from ...torch._lm._speed import measure_flops, seconds_per_token
 from ...torch._lm._whole import WholeModel
-from ...torch.elastic._checkpoints import reopen_finished
+from ...torch.elastic._interface import reopen_finished
 from .._pieces import Share, compute_alone
 from .._settings import Settings, checked
 from ..data._ending import end_tokens

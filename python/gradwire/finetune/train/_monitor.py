@@ -2,7 +2,6 @@
 """Fills the history between the steps of a run, under each engine."""
 import functools
 from pathlib import Path
-from typing import Any
 
 from ..._terminal import log
 from ...errors import InputError
@@ -11,8 +10,7 @@ from ...torch._common._safetensors import OpenFile
 from ...torch._common._stored import read_state, write_state
 from ...torch._lm._adapter import save_adapter
 from ...torch._lm._language import LanguageModel
-from ...torch.elastic._loading import loaded
-from ...torch.split._saving import Saver
+from ...torch.elastic._interface import loaded
 from ..data._tokens import TokenSamples
 from ._history import History
 from ._training import MemberElastic, MemberSplit
@@ -67,22 +65,16 @@ class MonitoredSplit(MemberSplit):
         except OSError as error:
             log(f"warning: cannot write {self._history_path}: {error.strerror}")
 
-    def _report(self, loop: Any, loss: float) -> None:
-        """Unlike the loop's body, this comes before the step's checkpoint."""
-        super()._report(loop, loss)
+    def on_step(self, loss: float) -> None:
         self._history.record_step(self.steps, loss)
 
     def checkpoint(self) -> None:
         self._store_history()
         super().checkpoint()
 
-    def _adapter_names(self) -> list[str]:
-        names = [name for name, tensor in self._model.tensors().items() if tensor.requires_grad]
-        return [] if self._lora is None else names
-
     def _keep_if_best(self, loss: float) -> None:
-        if self._group.decide(lambda: loss < self._history.best_loss):
-            adapter = Saver(self._group, self._loaded().tensors()).collect(self._adapter_names())
+        if self.decide(lambda: loss < self._history.best_loss):
+            adapter = self.collect_adapter()
             if self.is_main:
                 self._history.keep_best(self.steps, loss, adapter)
 
@@ -91,23 +83,23 @@ class MonitoredSplit(MemberSplit):
         if not history.is_planned(self.steps - 1, self.steps):
             return
         with history.timing():
-            if self._call("a decision to validate", lambda: self._group.decide(history.has_time)):
+            if self.collectively("a decision to validate", lambda: self.decide(history.has_time)):
                 loss = self.evaluate(self._held_out)
                 history.record_validation(self.steps, loss)
-                self._call("keeping the best adapter", functools.partial(self._keep_if_best, loss))
+                self.collectively("keeping the best adapter", functools.partial(self._keep_if_best, loss))
 
     def _gather_history(self) -> None:
-        group, history = self._group, self._history
-        for curves in group.gather(history.curves()):
+        history = self._history
+        for curves in self.gather(history.curves()):
             history.add_curves(curves)
-        loss, holder, step = min(group.gather([history.best_loss, group.rank, history.best_step]))
+        loss, holder, step = min(self.gather([history.best_loss, self.rank, history.best_step]))
         if holder != 0:
-            adapter = Saver(group, history.best if group.rank == holder else {}).collect(self._adapter_names())
+            adapter = self.collect_adapter(history.best if self.rank == holder else {})
             if self.is_main:
                 history.keep_best(step, loss, adapter)
 
     def gather_history(self) -> None:
-        self._call("gathering the history", self._gather_history)
+        self.collectively("gathering the history", self._gather_history)
 
     def save_best(self, directory: Path) -> None:
-        save_adapter(self._model.module, self._history.best, directory)
+        save_adapter(self.module, self._history.best, directory)

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: MIT
 """The training of one process, with the whole model under Elastic or some of its layers under Split."""
-import contextlib
 import functools
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -14,20 +13,17 @@ from torch.optim.lr_scheduler import LambdaLR
 
 from ..._devices import Device
 from ...errors import InputError
-from ...torch import Elastic, Split
+from ...torch import Split
 from ...torch._common._console import Position, Progress
-from ...torch._common._launch import Placement
 from ...torch._lm._adapter import default_lora, load_adapter, save_adapter
 from ...torch._lm._architecture import build
-from ...torch._lm._arithmetic import Arithmetic, fastest_dtype
+from ...torch._lm._arithmetic import fastest_dtype
 from ...torch._lm._footprint import Footprint
 from ...torch._lm._language import LanguageModel
 from ...torch._lm._methods import Planner
 from ...torch._lm._whole import WholeModel
-from ...torch.elastic._held import set_aside
-from ...torch.elastic._loading import copy_into
-from ...torch.elastic._session import Session
-from ...torch.split._language import LanguageChain
+from ...torch.elastic._interface import ElasticEngine
+from ...torch.split._interface import SplitEngine
 from .._settings import Settings
 from ..data._tokens import TokenSamples, collate
 from ._history import History
@@ -113,58 +109,27 @@ def _without_frozen(model: LanguageModel) -> nn.Module:
     return root
 
 
-class MemberElastic(Elastic):
+class MemberElastic(ElasticEngine):
     def __init__(self, whole: WholeModel, optimizer: torch.optim.Optimizer, settings: Settings,
                  checkpoint: Path | bool, progress: Progress, monitor: "Monitor | None") -> None:
         is_job = whole.planner is not None  # whose host vouches for the model's files
         shared = _without_frozen(whole.model) if is_job and settings.rank else whole.model.module
         state = {"history": monitor.history} if monitor and settings.shares_history else None
+        # In the checkpoints of release 0.3.0, these describe how that member stored the base model.
+        uncompared_lines = ("model:", "buffers:", "frozen parameters:") if is_job else ()
         super().__init__(shared, optimizer, scheduler=_schedule(optimizer, settings), mode=settings.mode,
-                         clip=_CLIP, checkpoint=checkpoint, seed=settings.seed, state=state)
+                         clip=_CLIP, checkpoint=checkpoint, seed=settings.seed, state=state, display=progress,
+                         writes_copies=not is_job, uncompared_lines=uncompared_lines, body_changes_state=False)
         self._monitor = monitor
-        self._options.ends_passes = False  # its only loop ends with the run
-        self._options.is_fine_tuning = True
-        self._progress = progress  # unlike the loop's body, it is also called while this member waits
-        if is_job:
-            self._writes_copies = False
-            # In the checkpoints of release 0.3.0, these describe how that member stored the base model.
-            self._uncompared_lines = ("model:", "buffers:", "frozen parameters:")
-
-    def _prepare(self, placement: Placement) -> Session:
-        session = super()._prepare(placement)
-        if self._monitor:
-            session.after_step = functools.partial(self._monitor.after_step, self)
-            session.replica.drift.follows_steps = False  # the loop's body does not change the history
-        return session
 
     def __enter__(self) -> Self:
         super().__enter__()
-        self._joined().replica.leftovers.allow_rescaling()  # for float16
+        self.allow_rescaling()  # for float16
         return self
 
-    def announce_scaled(self, count: int, factor: float) -> None:
-        """Is like `announce_backward`, for gradients that the caller multiplies by `factor` after the pass."""
-        self._announce_backward(count, factor)
-
-    def check_signals(self) -> None:
-        self._signals.check()
-
-    @contextlib.contextmanager
-    def agreed_weights(self) -> Iterator[None]:
-        """Meanwhile the model has the group's weights of `steps`. In mode local, a member's own are ahead of those."""
-        session = self._joined()
-        if not (address := session.member.progress()[1]):
-            yield
-            return
-        parameters = {id(tensor): tensor.detach() for tensor in session.replica.weights.parameters}
-        own, agreed = set_aside(parameters), session.replica.state.agreed(address, is_lasting=False)
-        try:
-            for key, tensor in parameters.items():
-                copy_into(tensor, agreed[key])
-            yield
-        finally:
-            for key, tensor in parameters.items():
-                copy_into(tensor, own[key])
+    def on_step(self) -> None:
+        if self._monitor:
+            self._monitor.after_step(self)
 
 
 class Monitor(NamedTuple):
@@ -214,30 +179,18 @@ def split_dtype(settings: Settings, device: Device) -> torch.dtype:
     return torch.float32 if device.kind == "cpu" else fastest_dtype(device, settings.precision)
 
 
-class MemberSplit(Split):
+class MemberSplit(SplitEngine):
     """Each rank computes in its own type, and streams the frozen layers that it has no memory for."""
 
     def __init__(self, name: str, config: Any, settings: Settings, device: torch.device, dtype: torch.dtype,
                  state: Path) -> None:
         super().__init__(name, device=device, checkpoint=state, progress=False, seed=settings.seed,
-                         **split_options(settings, config))
-        self._arithmetic = Arithmetic(dtype)
-        self._options = self._options._replace(scratch=state.parent)
-        self._first_micro_batch, self._samples_max = settings.micro_batch, settings.samples_max
-
-    def __enter__(self) -> Self:
-        super().__enter__()
-        assert isinstance(self._model, LanguageChain)
-        self._model.speed_up(self._samples_max)
-        return self
+                         own_dtype=dtype, scratch=state.parent, samples_max=settings.samples_max,
+                         described_micro_batch=settings.micro_batch, **split_options(settings, config))
 
     def start_from(self, adapter: Path) -> None:
         """Call it before training. A checkpoint takes precedence."""
-        load_adapter(self._model.module, adapter)
-
-    def _describe(self, samples: Any, recipe: Any, loop: dict[str, Any]) -> str:
-        """A run resumes with a different micro-batch too."""
-        return super()._describe(samples, recipe, {**loop, "micro_batch": self._first_micro_batch})
+        load_adapter(self.module, adapter)
 
 
 def train_split(run: Split, samples: TokenSamples, settings: Settings, progress: Progress,
