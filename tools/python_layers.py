@@ -18,6 +18,7 @@ LAYERS = (
     ("gradwire._hosting.files",),
     ("gradwire._hosting",),
     ("gradwire._hosting.host", "gradwire._hosting.joiner"),
+    ("gradwire._hosting._operations",),
     ("gradwire.torch._internals",),
     ("gradwire.torch._common",),
     ("gradwire.torch",),
@@ -48,16 +49,29 @@ _EXPORTS = {
 _ENTRY_POINTS = {
     "gradwire.torch.__init__": set(_EXPORTS.values()),
     "gradwire._entry_points": {"gradwire.torch", "gradwire.torch._internals"},
-    # These still branch on the kind of job.
-    "gradwire._hosting._kinds": {"gradwire._script_job"},
-    "gradwire._hosting.host._host": {"gradwire.finetune.job"},
-    "gradwire._hosting.host._roster": {"gradwire.finetune.job"},
-    "gradwire._hosting.joiner._consent": {"gradwire._script_job"},
 }
 
 
+# These parts must not import what their lower layers would otherwise allow, or these libraries.
+_FORBIDDEN = {
+    "gradwire._hosting": ("argparse", "torch", "transformers", "peft"),
+    "gradwire._script_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
+    "gradwire._check": ("argparse",),
+    **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "train")},
+}
+_GPU_PROBE = "gradwire._hosting.local._gpu_probe"  # It is a program of its own, which no module imports.
+# The state machines get the time and all else as events, so that the simulator runs the real code.
+_PURE = ("_reminder", "_phase", "host._state_machine", "host._collection", "joiner._state_machine")
+_INPUT_AND_OUTPUT = ("os", "pathlib", "random", "socket", "subprocess", "threading", "time", "gradwire._terminal.log")
+_FORBIDDEN |= {f"gradwire._hosting.{module}": _INPUT_AND_OUTPUT for module in _PURE}
+
+
+def _is_inside(name: str, package: str) -> bool:
+    return f"{name}.".startswith(f"{package}.")
+
+
 def _part_of(name: str) -> str | None:
-    containing = [part for part in _HEIGHTS if f"{name}.".startswith(f"{part}.")]
+    containing = [part for part in _HEIGHTS if _is_inside(name, part)]
     return _EXPORTS.get(name) or max(containing, key=len, default=None)
 
 
@@ -81,7 +95,10 @@ def faults() -> Iterator[str]:
         assert own
         empty.discard(own)
         allowed = {own, *_ENTRY_POINTS.get(module, ())}
+        forbidden = [name for part, names in _FORBIDDEN.items() if _is_inside(module, part) for name in names]
         for line, name in _imports(path, module):
+            if any(_is_inside(name, package) for package in forbidden) and module != _GPU_PROBE:
+                yield f"{path}:{line}: {module} must not import {name}"
             other = _part_of(name)
             if other and other not in allowed and _HEIGHTS[other] >= _HEIGHTS[own]:
                 yield f"{path}:{line}: {own} must not import {other} ({name})"

@@ -11,10 +11,26 @@ VARIABLE = "GRADWIRE_FINISHED_FILE"
 MAIN, OTHER = "main", "other"  # the contents of that file
 
 
+def _role_file(marker: Path, role: str) -> Path:
+    return marker.with_name(f"role-{role}")
+
+
+def prepare(marker: Path) -> None:
+    """Writes both roles in advance. A link to one of them appears atomically, and also on a full disk."""
+    for role in (MAIN, OTHER):
+        _role_file(marker, role).write_text(role)
+
+
 def note_finish(is_main: bool) -> None:
-    if path := os.environ.get(VARIABLE):
+    if not os.environ.get(VARIABLE):
+        return
+    marker, role = Path(os.environ[VARIABLE]), MAIN if is_main else OTHER
+    try:
+        marker.unlink(missing_ok=True)
+        os.link(_role_file(marker, role), marker)
+    except OSError:  # Some file systems have no hard links.
         with contextlib.suppress(OSError):
-            Path(path).write_text(MAIN if is_main else OTHER)
+            marker.write_text(role)
 
 
 def is_supervised() -> bool:

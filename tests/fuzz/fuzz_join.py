@@ -13,7 +13,7 @@ from gradwire import InputError
 from gradwire import _terminal
 from gradwire._hosting.net import _inspection, _messages
 from gradwire._hosting.files import _job_files, _manifest
-from gradwire._hosting import _kinds
+from gradwire._script_job._launch import script_command
 from gradwire._script_job import _references, _variables
 from gradwire.finetune.job import _shared_validation
 from gradwire._hosting.net._ticket import Address, Ticket
@@ -22,7 +22,7 @@ TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::
 FILES = {"t.py": ["a" * 64, 1], "d/x.json": ["b" * 64, 0]}
 MESSAGES = [
     {"type": "hello", "protocol": 1, "run": "0" * 16},
-    {"type": "welcome", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
+    {"type": "welcome", "attempt": "1", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
     {"type": "description", "run": "0" * 16, "attempt": "a", "kind": "run", "version": "1.0", "packages": {}},
     {"type": "model", "files": FILES},
@@ -35,7 +35,7 @@ MESSAGES = [
     {"type": "declined", "reason": "no"},
     {"type": "failed", "code": 1, "output": ["a", "b"]},
     {"type": "saver", "text": "m"},
-    {"type": "exited", "code": 0, "has_finished": True, "files": FILES},
+    {"type": "report", "activity": "holding", "is_main": True, "has_finished": True, "files": FILES},
 ]
 PARTS = ["", "/", "..", ".", "a", "d", "t.py", "\0", "\x1b", "\n", "\ud800", "\u202e", "\\", "x" * 300, "-c"]
 VALUES = [None, True, -1, 0, 2**70, 1.5, float("nan"), [], {}, [[]], "a" * 64]
@@ -103,7 +103,7 @@ def message(rng):
         assert _manifest.total_size(location.packed) <= 1
         assert not location.revision or not _manifest.name_problem("/".join(location.revision), allows_code=True)
     if parsed["type"] == "job":
-        command = _kinds.script_command(parsed["settings"], check_manifest(parsed["files"]))
+        command = script_command(parsed["settings"], check_manifest(parsed["files"]))
         target = command[1] if command[0] == "-m" else command[0]
         assert not target.startswith("-") and _terminal.plain(" ".join(command)).isprintable()
         check_variables(_variables.Variables.of_job(parsed["settings"]).passed)

@@ -6,7 +6,7 @@ if(GRADWIRE_SANITIZE)
 endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
-foreach(part eviction group join keys model phases project rdt session)
+foreach(part eviction group job_kind join keys model phases project rdt session)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
@@ -16,6 +16,10 @@ gradwire_script_test(NAME python_pool LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_pool.py StoredTest StayTest)
 gradwire_script_test(NAME python_pool_restarts LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_pool.py RestartTest)
+gradwire_script_test(NAME python_hosting_sim LABELS python
+  COMMAND ${with_package} python3 tests/python/test_hosting_sim.py Seeds)
+gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_hosting_sim.py PlantedFaults)
 gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_join.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 

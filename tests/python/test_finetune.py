@@ -35,7 +35,7 @@ import transformers
 from children import forked
 from gradwire import InputError, cli
 from gradwire.cli import _finetune
-from gradwire._hosting import _kinds
+from gradwire.finetune.job._directory import fill_directory
 from gradwire._devices import Device
 from gradwire.finetune.plan import _choice
 from gradwire.finetune.data import _formats
@@ -602,7 +602,7 @@ class Command(Case):
     def test_the_same_command_completes_an_interrupted_merge_of_what_transformers_measures(self):
         def train_here(host, job):
             """For speed. test_join_network.py starts real members."""
-            _kinds.prepare("finetune", host.directory, job.settings, job.files)
+            fill_directory(host.directory, job.settings, job.files)
             return _member.main(host.directory)
 
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
@@ -632,7 +632,7 @@ class Command(Case):
                  for path in Path(folder).iterdir()}
         task = _choice.Task(_files.read_config(model), 60, 96, [Device("cpu", "CPU", 1 << 40, False)])
         settings = _choice.choose(Settings(16, 4, 2, 0.01, 4)._replace(**options), task).settings
-        _kinds.prepare("finetune", job, settings._asdict(), files)
+        fill_directory(job, settings._asdict(), files)
         with mock.patch.dict(os.environ, GRADWIRE_MEMORY=memory):
             self.assertEqual(_member.main(job), 0)
         result = adapted_model(model, job / "result/adapter") if settings.rank else load(job / "result/model")

@@ -26,10 +26,13 @@ os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", H
 
 from gradwire import Error, InputError, cli
 from gradwire.cli import _finetune
-from gradwire._hosting import _kinds
+from gradwire.finetune.job._directory import fill_directory
+from gradwire._hosting._kind import Offer
+from gradwire.finetune.job._kind import FINETUNE
 from gradwire.finetune.job._head_start import HeadStart
 from gradwire._hosting.local._worker import Worker
-from gradwire.cli.host import Host
+from gradwire._hosting.host._host import Host
+from gradwire._hosting.host._options import HostOptions
 from gradwire.finetune.plan import _identity, _preparation
 from gradwire.finetune._settings import Settings
 from gradwire.torch._lm._files import ModelFiles
@@ -57,10 +60,10 @@ if "gradwire._hosting.local._worker" in " ".join(sys.orig_argv):
     Preparation.plan = plan
 """
 WITHOUT_QUANTIZER = """
-from gradwire._hosting.joiner import _consent
+from gradwire._hosting.joiner import _packages
 
-installed = _consent.installed_version
-_consent.installed_version = lambda name: None if name == "bitsandbytes" else installed(name)
+installed = _packages.installed_version
+_packages.installed_version = lambda name: None if name == "bitsandbytes" else installed(name)
 """
 
 
@@ -97,7 +100,7 @@ class Preparing(Case):
     def command(self, words, code, leaves=None):
         """Returns the output. In place of training it saves a result, or is cut short and `leaves` files in --out."""
         def train(host, job):
-            _kinds.prepare("finetune", host.directory, job.settings, job.files)
+            fill_directory(host.directory, job.settings, job.files)
             if leaves is not None:
                 self.write(leaves, "host/out")
                 raise KeyboardInterrupt  # from here, it skips all tidying, as a kill does
@@ -341,22 +344,22 @@ class Preparing(Case):
                 self.command("base chats.jsonl --lr 0.1", 4, {})  # the finished run's traces do not count for this one
 
     def test_a_joiner_hears_that_4_bits_need_bitsandbytes_before_it_fetches(self):
-        args = mock.Mock(listen=LISTEN, address=[])
-        with mock.patch.object(Host, "_print_ticket"), Host(args, "finetune", Path("out")) as host:
-            host._roster.job = Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), {}
+        options = HostOptions(listen=LISTEN)
+        with mock.patch.object(Host, "_print_ticket"), Host(options, FINETUNE, Path("out")) as host:
+            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), {})
             joiner = self.start("a", "join", host.ticket.word(), environment=self.customized("bare", WITHOUT_QUANTIZER))
             joiner.expect(2, "pip install bitsandbytes")
         self.assertNotIn("the job has", joiner.log())
 
     def test_a_joiner_stops_receiving_the_originals_when_the_run_takes_4_bits(self):
         def serve_nothing(*_):
-            host._roster.job = Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), host._roster.model
+            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), host._roster.early_files)
             wait_until(lambda: not host._roster.joiners())
 
-        args = mock.Mock(listen=LISTEN, address=[])
+        options = HostOptions(listen=LISTEN)
         with (mock.patch.object(Host, "_print_ticket"),
               mock.patch("gradwire._hosting.net._link.Link.serve", serve_nothing),
-              Host(args, "finetune", Path("out")) as host):
+              Host(options, FINETUNE, Path("out")) as host):
             host.offer_model({f"model/{WEIGHTS}": Path("base", WEIGHTS)})
             joiner = self.start("a", "join", "--memory", "1M", host.ticket.word())
             joiner.wait_for("(?s)the model has.*the job has")
@@ -400,7 +403,7 @@ class Processes(Case):
 
     def test_errors_and_the_death_of_the_child_process_reach_the_command(self):
         with contextlib.closing(Worker("is tested")) as worker:
-            self.assertRaisesRegex(InputError, "has not started", worker.create, _kinds.finetune_result, None, {})
+            self.assertRaisesRegex(InputError, "none of the files", worker.create, FINETUNE.select_result, {}, {})
             self.assertRaisesRegex(OSError, "No such file", worker.create, os.stat, self.root / "absent")
             self.assertRaisesRegex(Error, "is tested failed with exit code 7", worker.create, os._exit, 7)
 

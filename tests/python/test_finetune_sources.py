@@ -18,7 +18,9 @@ import torch
 from bitsandbytes.functional import quantize_4bit
 from gradwire import InputError
 from gradwire._hosting.files import _fetch
-from gradwire._hosting import _kinds
+from gradwire.finetune.job._directory import fill_directory
+from gradwire._hosting._kind import Offer
+from gradwire.finetune.job._kind import FINETUNE
 from gradwire._hosting.net import _link
 from gradwire.finetune.job import _model_offer
 from gradwire._hosting.files._hub_files import HubLink, Revision
@@ -79,12 +81,12 @@ class Case(JoinCase):
         private = self.root / "private"
         shutil.rmtree(private, ignore_errors=True)
         (private / "offered").mkdir(parents=True)
-        _kinds.prepare("finetune", private / "job", {}, files)
+        fill_directory(private / "job", {}, files)
         self.manifest = offer_all(private / "offered", files)
-        self.roster = Roster(Welcome("", "finetune", {}), private, None)
-        self.roster.job = {"precision": precision}, self.manifest
-        self.roster.model_offer.revision = Revision("some/model", COMMIT)
-        self.addCleanup(self.roster.model_offer.close)
+        self.roster = Roster(Welcome("", FINETUNE, {}), private, None)
+        self.roster.offer = Offer({"precision": precision}, self.manifest)
+        self.roster.service.model_offer.revision = Revision("some/model", COMMIT)
+        self.addCleanup(self.roster.service.model_offer.close)
         self.server = self.enterContext(contextlib.closing(_link.Server("127.0.0.1:0", self.key, self.roster.handle)))
 
     def obtain(self):
@@ -133,7 +135,7 @@ class Originals(Case):
     def test_the_hub_is_not_used_if_slower_offline_or_for_a_directory(self):
         for change in (mock.patch.object(self, "hub_rate", HOST_RATE - 1),
                        mock.patch.object(constants, "HF_HUB_OFFLINE", True),
-                       mock.patch.object(self.roster.model_offer, "revision", Revision("", ""))):
+                       mock.patch.object(self.roster.service.model_offer, "revision", Revision("", ""))):
             with change:
                 self.assertEqual((self.sent_by_host(), HUB.requested), ([self.A, self.B], []))
 
@@ -149,7 +151,7 @@ class Originals(Case):
                 self.assertRegex(self.log.getvalue(), f"continuing without the Hugging Face Hub: .*{text}")
 
     def test_an_invalid_name_is_refused(self):
-        self.roster.model_offer.revision = Revision("../model", COMMIT)
+        self.roster.service.model_offer.revision = Revision("../model", COMMIT)
         self.assertRaisesRegex(InputError, "expected a name", self.obtain)
 
 
@@ -184,7 +186,7 @@ class FourBits(Case):
         self.assertEqual(self.obtain(), files)
 
     def test_nothing_is_converted_while_the_hosts_member_loads(self):
-        offer, workers = self.roster.model_offer, []
+        offer, workers = self.roster.service.model_offer, []
         lacks_any = _model_offer._Conversions.lacks_any
 
         def finish_loading_later(conversions, names):

@@ -24,7 +24,7 @@ from children import Child, forked, free_port
 from gradwire import InputError
 from gradwire._native import program
 from gradwire.cli import _finetune
-from gradwire._hosting import _kinds
+from gradwire.finetune.job._directory import fill_directory
 from gradwire.finetune.train import _history, _member
 from gradwire.finetune.result._chart import loss_chart
 from gradwire.finetune.plan._earlier_adapter import parse_config
@@ -64,7 +64,7 @@ class Case(common.Case):
         self.tokenizer.save_pretrained("base")
 
     def train(self, host, job):
-        _kinds.prepare("finetune", host.directory, job.settings, job.files)
+        fill_directory(host.directory, job.settings, job.files)
         signal.signal(signal.SIGINT, signal.default_int_handler)  # as in a member's own process
         try:
             return _member.main(host.directory)
@@ -258,7 +258,7 @@ class Groups(Case):
         self.addCleanup(coordinator.kill)
         directories = [Path("a"), Path("b")]
         for directory in directories:
-            _kinds.prepare("finetune", directory, job.settings | {"mode": self.mode}, job.files)
+            fill_directory(directory, job.settings | {"mode": self.mode}, job.files)
         members = [Child(self, _member.main, each, environment={"GRADWIRE_JOIN": address}) for each in directories]
         for member in members:
             self.assertEqual(member.result(), 0, member.log())

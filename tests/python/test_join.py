@@ -15,15 +15,22 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from gradwire import InputError, PeerError
-from gradwire._hosting.joiner import _consent
+from gradwire._hosting.joiner import _packages
 from gradwire._hosting.files import _fetch, _manifest
 from gradwire._script_job import _folder
-from gradwire.cli import _join
-from gradwire._hosting import _kinds
+from gradwire._hosting._events import Activity
+from gradwire._hosting.joiner._connection import serve_peer
+from gradwire._hosting.joiner._download import Download
+from gradwire._hosting.joiner._route import Route
+from gradwire._hosting.joiner._slot import Slot
+from gradwire._hosting._kind import Offer
+from gradwire.finetune.job._directory import check_model
+from gradwire._script_job._kind import SCRIPT
+from gradwire._hosting.host import _state_machine
 from gradwire._hosting.net import _link
 from gradwire._hosting.local import _machine
-from gradwire._hosting.joiner._job_directory import JobDirectory
-from gradwire._hosting.host._ledger import Ledger
+from gradwire._script_job._copy import ProjectCopy
+from gradwire._hosting.host._names import MachineNames
 from gradwire._hosting.host._roster import Joiner, Roster
 from gradwire.finetune.job._shared_validation import share_through_host
 from gradwire._hosting.net._ticket import Address, Ticket
@@ -49,12 +56,13 @@ import os, pathlib, sys, time
 if "GRADWIRE_IS_HOST" in os.environ:
     root = pathlib.Path(os.environ["TEST_ROOT"])
     is_main = ("SAVED" in os.environ) != ("HOST_IS_MAIN" in os.environ)
-    pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).write_text("main" if is_main else "other")
     if os.environ["GRADWIRE_IS_HOST"] == "1":
         with (root / "starts").open("a") as starts:
             starts.write("x")
         while not (root / "saved").exists():
             time.sleep(0.05)
+    pathlib.Path(os.environ["GRADWIRE_FINISHED_FILE"]).write_text("main" if is_main else "other")
+    if os.environ["GRADWIRE_IS_HOST"] == "1":
         os._exit(0)
     folder = pathlib.Path("." if "t.py" in sys.orig_argv else "result")
     for name in ("adapter/adapter_config.json", "notes.txt", ".hidden/x", "../out", "d/step-1.pt")[
@@ -118,37 +126,37 @@ class RuleTest(JoinCase):
             self.write({name: text, "w.txt": ""})
             files = {f"model/{file}": self.root / "host" / file for file in (name, "w.txt")}
             with self.subTest(text), self.assertRaisesRegex(InputError, "safetensors"):
-                _kinds.check_model(files)
+                check_model(files)
 
     def test_packages_that_do_not_fit_are_named_with_a_command(self):
         own = {"torch": "2.9.1", "transformers": "5.4.0"}.get
         welcome = {"version": "0.0.1", "packages": {"torch": "2.13.0+cu128", "transformers": "5.3.0", "peft": "0.18.0"}}
-        with (mock.patch.object(_consent, "installed_version", own), contextlib.redirect_stderr(io.StringIO()) as log,
+        with (mock.patch.object(_packages, "installed_version", own), contextlib.redirect_stderr(io.StringIO()) as log,
               self.assertRaisesRegex(InputError, "pip install gradwire==0.0.1 torch==2.13.0 peft==0.18.0$")):
-            _consent.check_packages(welcome)
+            _packages.check_packages(welcome, SCRIPT)
         self.assertIn("transformers 5.4.0", log.getvalue())
 
     def test_a_host_cannot_advise_an_unknown_package(self):
         with self.assertRaisesRegex(InputError, "invalid list") as caught:
-            _consent.check_packages({"version": "0.0.1", "packages": {"unknown-pkg": "1.0"}})
+            _packages.check_packages({"version": "0.0.1", "packages": {"unknown-pkg": "1.0"}}, SCRIPT)
         self.assertNotIn("unknown-pkg", str(caught.exception))
 
     def test_machines_of_the_same_name_keep_different_names(self):
-        names = [Ledger(self.root / "ledger").name_of(instance, "pc") for instance in "abba"]
+        names = [MachineNames(self.root / "ledger").name_of(instance, "pc") for instance in "abba"]
         self.assertEqual(names, ["pc", "pc-2", "pc-2", "pc"])
 
     def test_files_that_the_host_has_removed_go(self):
         self.write(dict.fromkeys(["t.py", "old/m.py", "output"], ""), "job/files")
         entry = _manifest.Entry("0" * 64, 0)
         for names in (["t.py", "old/m.py"], ["t.py"]):
-            JobDirectory(self.root / "job").set_shipped(dict.fromkeys(names, entry))
+            ProjectCopy(self.root / "job").set_shipped(dict.fromkeys(names, entry))
         self.assertEqual(sorted(os.listdir(self.root / "job/files")), ["output", "t.py"])
 
     def test_the_size_limit_covers_all_versions_of_a_job(self):
-        joiner = _join._Joiner(argparse.Namespace(max_size=100), TicketTest.TICKET, self.root, None)
-        with mock.patch.object(_join.JobFiles, "obtain", side_effect=EOFError):
+        download = Download(None, None, 100, None)
+        with mock.patch.object(download.files, "obtain", side_effect=EOFError):
             for digest, error in (("a", EOFError), ("a", EOFError), ("b", InputError)):
-                self.assertRaises(error, joiner._fetch, {"f": _manifest.Entry(digest * 64, 60)}, [])
+                self.assertRaises(error, download.fetch, {"f": _manifest.Entry(digest * 64, 60)}, "", has_model=False)
 
     def test_a_worktree_has_the_excludes_of_its_repository(self):
         self.write({"a": "", "secret": "", ".git": "gitdir: ../git/worktrees/w\n"})
@@ -156,7 +164,7 @@ class RuleTest(JoinCase):
         self.assertEqual(list(_folder.select(self.root / "host", _folder.Choices()).files), ["a"])
 
     def test_a_tunnel_is_neither_a_source_of_files_nor_this_machine(self):
-        joiners = {(host, is_tcp): Joiner(None, mock.Mock(is_tcp=is_tcp), "", Address(host, 9), is_working=True)
+        joiners = {(host, is_tcp): Joiner(None, mock.Mock(is_tcp=is_tcp), "", Address(host, 9), Activity.WORKING)
                    for host in ("127.0.0.1", "192.0.2.1") for is_tcp in (False, True)}
         here, remote = ("127.0.0.1", False), ("192.0.2.1", False)
         for place, taker in joiners.items():
@@ -164,11 +172,12 @@ class RuleTest(JoinCase):
             self.assertEqual(sources, [here, remote] if place == here else [remote])
 
     def test_only_valid_addresses_from_the_host_are_stored(self):
-        joiner = _join._Joiner(argparse.Namespace(), TicketTest.TICKET, self.root, None)
+        slot, route = Slot(self.root), Route(TicketTest.TICKET, self.root, is_fixed=False)
         instance, stored = (self.root / "instance").read_text(), self.root / "announced"
 
         def announce(instance, addresses):
-            joiner._serve(mock.Mock(receive=lambda *_: {"type": "moved", "instance": instance, "addresses": addresses}))
+            message = {"type": "moved", "instance": instance, "addresses": addresses}
+            serve_peer(mock.Mock(receive=lambda *_: message), slot, route)
 
         announce("of a different joiner", ["192.0.2.1:9"])
         for addresses in (["a b:9"], [":9"], ["192.0.2.1"], ["192.0.2.1:9"] * 9):
@@ -305,15 +314,15 @@ class CommandTest(JoinCase):
         args = argparse.Namespace(listen=LISTEN, address=[])
         with (contextlib.redirect_stderr(io.StringIO()) as host_log, contextlib.redirect_stdout(io.StringIO()),
               Host(args, "finetune", self.root / "out") as host):
-            host._roster.job = Settings(8, 8, 1, 0.01, 8, least_memory={"gpu": 4 << 30})._asdict(), {}
+            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, least_memory={"gpu": 4 << 30})._asdict(), {})
             joiner = self.start("a", "join", "--memory", "9.5G", host.ticket.word(), environment=mocked)
-            joiner.expect(0, "1 member on Mock (device 1)", "member 0 has GPU 5 and 9.5G")
+            joiner.wait_for(r"(?s)1 member on Mock \(device 1\).*member 0 has GPU 5 and 9.5G")
         for log in (joiner.log(), host_log.getvalue()):
             self.assertRegex(log, r"Mock \(device 0\) of \S+ cannot help")
 
     def test_a_machine_that_cannot_help_stops_receiving_the_model(self):
         def serve_nothing(*_):
-            host._roster.job = Settings(8, 8, 1, 0.01, 8, least_memory={"cpu": 4 << 30})._asdict(), {}
+            host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, least_memory={"cpu": 4 << 30})._asdict(), {})
             wait_until(lambda: not host._roster.joiners())
 
         self.write({"weights": bytes(1000)})
@@ -383,7 +392,7 @@ class ResultTest(JoinCase):
         self.out, self.name = self.root / "out", _machine.this_machine().name
         own = {"PYTHONPATH": f"{self.root}/mock:{os.environ['PYTHONPATH']}", "GRADWIRE_CACHE": f"{self.root}/cache",
                "TEST_ROOT": str(self.root)}
-        for context in (mock.patch.dict(os.environ, own), mock.patch("gradwire._hosting.host._host._RESULT_S", 0),
+        for context in (mock.patch.dict(os.environ, own), mock.patch.object(_state_machine, "RESULT_S", 0),
                         contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO())):
             self.enterContext(context)
 
@@ -393,7 +402,7 @@ class ResultTest(JoinCase):
         (self.root / "saved").unlink(missing_ok=True)
         with Host(argparse.Namespace(listen=LISTEN, address=[], nodes=2), kind, self.out) as host:
             self.joiner = self.start("a", "join", "--yes", host.ticket.word(), environment={"SAVED": saved})
-            wait_until(host._roster.joiners, self.joiner.log)
+            wait_until(host._roster.events.qsize, self.joiner.log)
             self.assertEqual(host.wait_for_machines(2)[1].name, self.name)
             return host.run(job)
 
@@ -408,7 +417,7 @@ class ResultTest(JoinCase):
         (self.out / directory).unlink()
 
     def deliver_again(self, kind, directory):
-        with mock.patch("gradwire._hosting.host._host._RESULT_S", 60):
+        with mock.patch.object(_state_machine, "RESULT_S", 60):
             self.assertEqual(self.attempt(kind, "second"), 0)
         self.joiner.expect(0)
         self.assertEqual((self.out / directory / "adapter/adapter_config.json").read_text(), "first")
@@ -431,10 +440,8 @@ class ResultTest(JoinCase):
     def test_a_joiner_delivers_before_it_trains_again(self):
         self.fail_to_store("finetune", "adapter")
         record = self.out / ".gradwire/run.json"
-        record.write_text(record.read_text().replace('"phase": "collecting"', '"phase": "saving"'))
-        self.assertEqual(self.attempt("finetune", "second"), 0)
-        self.joiner.expect(0)
-        self.assertEqual((self.out / "adapter/adapter_config.json").read_text(), "first")
+        record.write_text(record.read_text().replace('"phase": "collecting"', '"phase": "training"'))
+        self.deliver_again("finetune", "")
 
     def test_the_hosts_own_result_outlasts_a_failure_elsewhere(self):
         with mock.patch.dict(os.environ, HOST_IS_MAIN="1"):

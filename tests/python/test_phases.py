@@ -2,6 +2,7 @@
 """The phases of a run with a ticket: their transitions, a failure at each, and directories of release 0.3.0."""
 import argparse
 import contextlib
+import errno
 import io
 import itertools
 import json
@@ -9,24 +10,23 @@ import os
 import unittest
 from unittest import mock
 
-from gradwire import Error, InputError
+from gradwire import InputError
 from gradwire._hosting.joiner import _slot
-from gradwire._hosting.host import _stored_run
+from gradwire._hosting.host import _driver, _host, _listener, _stored_run
+from gradwire._hosting.host._children import Children
+from gradwire._hosting.host._events import StepSeen
+from gradwire._hosting.local import _processes
+from gradwire._hosting.local._members import MemberStatus
+from gradwire.finetune.job._kind import FINETUNE
 from gradwire.cli import host
 from gradwire._hosting.local._machine import Device, Machine
-from gradwire._hosting._phase import Event, JoinerPhase, Phase, after, recovered
+from gradwire._hosting._phase import JoinerPhase, Phase, Progress
 from gradwire._hosting.joiner._slot import Slot
 from gradwire._hosting.host._stored_run import StoredRun
 from gradwire._hosting.net._ticket import Address, Ticket
 from join_case import LISTEN, JoinCase
 
 TICKET = Ticket(bytes(32), "0123456789abcdef", [Address("127.0.0.1", 7171)]).word()
-
-
-def transitions():
-    for phase, event in itertools.product(Phase, Event):
-        with contextlib.suppress(Error):
-            yield phase, event, after(phase, event)
 
 
 class TransitionTest(JoinCase):
@@ -37,26 +37,25 @@ class TransitionTest(JoinCase):
         stored.record = record
         return stored
 
-    def test_no_event_or_crash_gives_up_steps_or_a_result(self):
-        moves = {(phase, following) for phase, _, following in transitions()}
-        for phase, has_steps, was_saving in itertools.product(Phase, (False, True), (False, True)):
-            moves.add((phase, recovered(phase, has_steps=has_steps, was_saving_here=was_saving)))
-        self.assertEqual({(old, new) for old, new in moves if old.is_binding and not new.is_binding},
-                         {("completing", "finished")})
-        self.assertEqual({new for old, new in moves if old == "completing"}, {"completing", "finished"})
-        self.assertEqual({old for old, new in moves if new == "finished"}, {"completing", "finished"})
+    def test_progress_that_cannot_be_stored_does_not_change_in_memory(self):
+        stored = self.store(phase="training", settings={})
+        with mock.patch("os.fsync", side_effect=OSError):
+            self.assertRaises(OSError, stored.store, Progress(Phase.SAVING))
+        self.assertEqual((stored.phase, stored.read()["phase"]), ("training", "training"))
 
-    def test_a_transition_that_cannot_be_stored_has_not_happened(self):
-        for phase, event, following in transitions():
-            if following is phase:
-                continue
-            stored = self.store(phase=phase)
-            with mock.patch("os.fsync", side_effect=OSError):
-                self.assertRaises(OSError, stored.advance, event)
-            path = stored.private / "run.json"
-            self.assertEqual((stored.phase, json.loads(path.read_text())["phase"]), (phase, phase))
-            stored.advance(event)
-            self.assertEqual(json.loads(path.read_text())["phase"], following)
+    def test_the_record_changes_on_a_full_disk(self):
+        stored = self.store(phase="training", settings={})
+        stored.store(Progress(Phase.TRAINING))
+        with mock.patch.object(_processes, "write_private", side_effect=OSError(errno.ENOSPC, "No space")):
+            for saver in ("a-long-name", "b", "c"):
+                stored.store(Progress(Phase.COLLECTING, saver))
+                self.assertEqual(stored.read()["saver"], saver)
+
+    def test_a_record_of_release_0_4_0_keeps_what_is_owed(self):
+        self.write({"joiners.json": '[{"1": "pc"}, ["pc"]]'}, ".gradwire")
+        for kind, expected in (("finetune", (["pc"], [], False)), ("run", (["pc"], ["pc"], True))):
+            record = self.store(kind, phase="collecting", settings={}).read()
+            self.assertEqual((record["unreported"], record["unstored"], record["has_result"]), expected)
 
     def test_a_damaged_phase_is_named(self):
         for phase in ("other", 3, None, "training"):  # the last one lacks its settings
@@ -83,13 +82,12 @@ class TransitionTest(JoinCase):
 
     def test_a_joiner_of_release_0_3_0_holds_its_result_and_a_failure_keeps_each_phase(self):
         self.write({"complete": "", "instance": "old"}, "")
-        for phase, transition in (("holding", JoinerPhase.after_receipt), ("delivered", JoinerPhase.after_start),
-                                  ("working", JoinerPhase.after_success)):
+        for phase, following in itertools.pairwise(map(JoinerPhase, ("holding", "delivered", "working", "holding"))):
             slot = Slot(self.root)
-            with mock.patch.object(_slot, "write_private", side_effect=OSError):
-                self.assertRaises(OSError, slot.enter, transition(slot.phase))
+            with mock.patch.object(_slot, "write_record", side_effect=OSError):
+                self.assertRaises(OSError, slot.enter, following)
             self.assertEqual((slot.instance, slot.phase, Slot(self.root).phase), ("old", phase, phase))
-            slot.enter(transition(slot.phase))
+            slot.enter(following)
         self.assertEqual(Slot(self.root).phase, "holding")
         self.assertFalse((self.root / "complete").exists())
 
@@ -106,18 +104,16 @@ class CrashTest(JoinCase):
             if is_fatal:
                 raise SystemExit
 
-        def save(*_):
-            self.write({"finished-0": "main", "job/result/weights": "trained", "coordinator.log": ""},
-                       out / ".gradwire")
+        def save(children):
+            self.write({"finished-0": "main", "job/result/weights": "trained"}, out / ".gradwire")
+            children.observe = mock.Mock(side_effect=[[StepSeen()], [saving], [saved], [saved]])
 
-        processes = mock.Mock(poll=mock.Mock(side_effect=[None, 0]))  # the exit codes of the coordinator
+        saving, saved = MemberStatus(None, is_main=True), MemberStatus(0, is_main=True, has_saved=True)
         args = argparse.Namespace(listen=LISTEN, address=[], nodes=1)
-        with (mock.patch.object(_stored_run, "write_private", write),
-              mock.patch.object(StoredRun, "live_step", return_value=1),
-              mock.patch.multiple(host, Processes=lambda _: processes, Server=mock.Mock(),
-                                  POLL_S=0),
-              mock.patch.object(host.Host, "_start_coordinator"),
-              mock.patch.object(host.Host, "_start_members", side_effect=save) as start,
+        with (mock.patch.object(_stored_run, "write_record", write),
+              mock.patch.object(_host, "Processes"), mock.patch.object(_listener, "Server"),
+              mock.patch.object(_driver, "POLL_S", 0), mock.patch.object(FINETUNE, "why_unusable", return_value=""),
+              mock.patch.object(Children, "start", autospec=True, side_effect=save) as start,
               self.assertRaises(SystemExit) if fatal_phase else contextlib.nullcontext(),
               host.Host(args, "finetune", out) as hosting):
             hosting.wait_for_machines(1, Machine("pc", 1, 1, [Device("cpu", "CPU", 1, False)]))

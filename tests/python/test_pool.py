@@ -14,7 +14,7 @@ from gradwire import InputError
 from gradwire._hosting.host import _pool
 from gradwire._hosting.local._session import Session
 from gradwire._hosting.net._ticket import Address, Ticket
-from gradwire.cli.host import Host
+from gradwire.cli.host import Host, _pool_name
 from join_case import LISTEN, LOOPBACK, JoinCase
 
 # The host's member runs until a file has the name of its argument. A joiner's writes a result, or also keeps running.
@@ -47,9 +47,9 @@ class StoredTest(JoinCase):
         self.log = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
         self.file = self.root / "gradwire/pools/lab/pool.json"
 
-    def tickets(self, out, pool="lab", listen=LISTEN, address=()):
+    def tickets(self, out, pool="lab", listen=LISTEN, address=(), new_ticket=False):
         """Returns the ticket that a host prints, and the identity of its run."""
-        args = argparse.Namespace(listen=listen, address=list(address), pool=pool)
+        args = argparse.Namespace(listen=listen, address=list(address), pool=pool, new_ticket=new_ticket)
         with contextlib.redirect_stdout(io.StringIO()) as printed, Host(args, "run", self.root / out) as host:
             return Ticket.parse(printed.getvalue()), host.ticket.run
 
@@ -72,6 +72,19 @@ class StoredTest(JoinCase):
         self.assertEqual((len({ticket.key for ticket in tickets}), len(set(runs))), (3, 1))
         self.assertNotIn("same ticket", self.log.getvalue())
 
+    def test_a_new_ticket_keeps_the_run_and_its_checkpoints(self):
+        for out, pool in (("single", None), ("pooled", "lab")):
+            earlier, run = self.tickets(out, pool)
+            self.write({"step-1.safetensors": "weights"}, f"{out}/.gradwire/job/state")
+            later, later_run = self.tickets(out, pool, new_ticket=True)
+            self.assertNotEqual(later.key, earlier.key)
+            self.assertEqual((later_run, self.tickets(out, pool)[0]), (run, later))
+            self.assertTrue((self.root / out / ".gradwire/job/state/step-1.safetensors").exists())
+
+    def test_no_other_run_takes_the_port_of_an_idle_pool(self):
+        runs = (("a", "lab"), ("b", "other"), ("c", None))
+        self.assertEqual(len({self.tickets(out, pool)[0].addresses[0].port for out, pool in runs}), 3)
+
     def test_a_busy_or_damaged_pool_and_a_bad_name_are_refused(self):
         with contextlib.closing(_pool.Pool("lab")):
             self.assertRaisesRegex(InputError, "already has a run", self.tickets, "a")
@@ -79,7 +92,7 @@ class StoredTest(JoinCase):
             self.file.write_text(text)
             self.assertRaisesRegex(InputError, "pool.json is damaged", self.tickets, "a")
         for name in ("", "..", "a/b", "a" * 65):
-            self.assertRaises(argparse.ArgumentTypeError, _pool.parse_pool_name, name)
+            self.assertRaises(argparse.ArgumentTypeError, _pool_name, name)
 
 
 class PoolCase(JoinCase):
@@ -146,14 +159,13 @@ class RestartTest(PoolCase):
         self.check_no_strays("host")
 
         host = self.host("failing")
-        joiner.wait_for(f"(?s)has begun a different run.*exit code 7.*{WAITS}")
+        joiner.wait_for("(?s)has begun a different run.*exit code 7; it starts again in 5 s.*failing runs.*in 10 s")
         self.assertFalse(Path("/proc", member).exists())
-        self.assertEqual(list(self.root.glob("a/.cache/**/t.py")), [])
         self.finish(host, "failing")
         joiner.wait_for("(?s)exit code 7.*start the tunnel.*keeps trying")
         self.start("a", "stop").expect(0)
         joiner.expect(4)
-        self.assertEqual(joiner.log().count("failing runs"), 1)
+        self.assertEqual(list(self.root.glob("a/.cache/**/t.py")), [])
         self.assertNotIn("the same command", joiner.log())
 
     def test_the_next_run_is_found_at_the_address_that_the_host_has_announced(self):

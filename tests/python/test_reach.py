@@ -14,11 +14,14 @@ from unittest import mock
 from gradwire import InputError
 from gradwire._hosting.joiner import _doctor
 from gradwire._hosting.net import _forwarding
-from gradwire.cli import _join
+from gradwire._hosting.host._listener import ticket_addresses
+from gradwire._hosting.host._options import HostOptions
+from gradwire._hosting.joiner._command import join_run
+from gradwire._hosting.joiner._options import JoinOptions
 from gradwire._hosting.host import _roster
 from gradwire._hosting.net._dialling import redirected
 from gradwire._hosting.files._fetch import NoSpace
-from gradwire._hosting.joiner._job_directory import JobDirectory
+from gradwire._script_job._copy import ProjectCopy
 from gradwire._hosting.files._job_files import JobFiles
 from gradwire._hosting.files._manifest import Entry
 from gradwire._hosting.net._ticket import Address, Ticket
@@ -112,9 +115,7 @@ class ForwardingTest(JoinCase):
         local = Address("127.0.0.1", 7171)
         for listen, given, expected in ((INNER, [], [("203.0.113.1", 5), INNER]), (INNER, ["pc"], [("pc", 7171)]),
                                         (local, [], [local])):
-            host = Host(argparse.Namespace(address=given), "run", self.root)
-            host._listen = listen
-            self.assertEqual(host._present_addresses(), expected)
+            self.assertEqual(ticket_addresses(listen, HostOptions(addresses=given)), expected)
 
 
 class FullDiskTest(JoinCase):
@@ -127,13 +128,13 @@ class FullDiskTest(JoinCase):
         ticket, expected = Ticket.fresh([Address.parse(LISTEN, 0)]), f"{self.root}/cache: No space.*GRADWIRE_CACHE"
         with mock.patch("os.fsync", side_effect=OSError(errno.ENOSPC, "No space")):
             _doctor._check_cache(_doctor._Checklist())
-            self.assertRaisesRegex(NoSpace, expected, _join._join_run, argparse.Namespace(), ticket)
+            self.assertRaisesRegex(NoSpace, expected, join_run, ticket, JoinOptions(), [])
         self.assertRegex(self.output.getvalue(), f"FAIL.*{expected}")
 
     def test_the_scripts_copy_counts_before_anything_is_received(self):
         manifest = dict.fromkeys(("old", "new"), Entry("0" * 64, 80))
         self.write({"files/old": "x" * 80}, "job")
-        copy_bytes = JobDirectory(self.root / "job").bytes_to_copy(manifest)
+        copy_bytes = ProjectCopy(self.root / "job").bytes_to_copy(manifest)
         with (mock.patch("shutil.disk_usage", return_value=mock.Mock(free=100)),
               contextlib.closing(JobFiles()) as files, self.assertRaisesRegex(NoSpace, "160 B with the script's")):
             files.obtain(manifest, mock.Mock(spec=["check"]), "the job", has_model=False, copy_bytes=copy_bytes)

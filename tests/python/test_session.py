@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import io
+import json
 import os
 import re
 import signal
@@ -13,7 +14,7 @@ from unittest import mock
 
 from gradwire import cli
 from gradwire._hosting.local._machine import this_machine
-from gradwire._hosting.host._notes import Notes
+from gradwire._hosting.host._children import show_notes
 from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
 
 PRINTING = """
@@ -79,6 +80,10 @@ class SessionTest(JoinCase):
         self.assertEqual((out / "output.log").stat().st_mode & 0o077, 0)
         self.assertIn("x" * 1000, (out / "output.log").read_text())
         self.assertRegex(self.operate(0, "status", broken.pid), r"(?s)gradwire join .*: working.*later output.*\.log")
+        commands = {entry["pid"]: entry for entry in map(json.loads, self.operate(0, "status", "--json").splitlines())}
+        self.assertEqual(commands[broken.pid]["phase"], "working")
+        self.assertEqual(commands[host.pid]["coordinator"]["job"], "group")
+        self.assertIn("no machine or member 'pc'", self.operate(2, "drain", "pc"))
         self.assertIn("3 commands are running", self.operate(2, "stop"))
         self.assertIn("is not a run", self.operate(2, "stop", "other"))
 
@@ -100,20 +105,23 @@ class SessionTest(JoinCase):
 
         self.start("a", "join", "--yes", host.ticket(), environment={"FAILS": "1"}).expect(1)
         name = this_machine().name
-        for machine, role in (("a", "main"), ("b", "other")):
-            joiner = self.start(machine, "join", "--yes", host.ticket(), environment={"ROLE": role})
-            joiner.expect(0, f"the main member is on {name},", "has sent no files")
+        joiner = self.start("a", "join", "--yes", host.ticket(), environment={"ROLE": "main"})
+        joiner.expect(0, f"the main member is on {name},", "has sent no files")
         self.write({"end": ""})
         host.expect(0, "exit code 1. The last output there:\n  | no module \\x1b[2J fancyops\n",
                     f"the main member is on {name},", f"no file has arrived from {name},")
 
-    def test_notes_are_chosen_by_their_kind_and_shown_once_when_complete(self):
-        text = '{"note": "refused"}\n{"note": "a", "event": "refused"}\n{"note": "b", "event": "standby"}\n'
-        notes = Notes(self.root / "notes")
+    def test_status_does_not_take_a_killed_command_for_an_earlier_one(self):
+        self.write({"t.py": ENDING, "end": ""})
+        self.start("host", "run", *LOOPBACK, "t.py", environment={"ROLE": "main"}).expect(0)
+        killed = self.start("host", "run", *LOOPBACK, "--nodes", 2, "t.py")
+        killed.ticket()
+        killed.kill()
+        self.start("host", "status").expect(0, f"process {killed.process.pid}", "it was killed")
+
+    def test_notes_are_chosen_by_their_kind(self):
         with contextlib.redirect_stderr(io.StringIO()) as shown:
-            for length in range(len(text) + 1):
-                notes.path.write_text(text[:length])
-                notes.show_new()
+            show_notes([{"note": "refused"}, {"note": "a", "event": "refused"}, {"note": "b", "event": "standby"}])
         self.assertEqual(shown.getvalue(), "gradwire: a\ngradwire: b\n")
 
 

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""Turns the flags and marker files of release 0.3.0 into phases."""
+"""Turns the flags and marker files of release 0.3.0 into phases, and completes the records of 0.4.0."""
+
 from pathlib import Path
 from typing import Any
 
-from ._phase import JoinerPhase, Phase
+from ._phase import HOST, JoinerPhase, Phase
 
 _FLAGS = ("is_finished", "is_done_here")
 _HOST_MARKER, _JOINER_MARKER = "has-result", "complete"
@@ -25,6 +26,19 @@ def host_record(record: dict[str, Any], directory: Path) -> dict[str, Any]:
     """The group of such a run has drawn its own identity, which its checkpoints hold."""
     kept = {name: value for name, value in record.items() if name not in _FLAGS}
     return {**kept, "has_own_group": True, "phase": _host_phase(record, (directory / _HOST_MARKER).exists())}
+
+
+def progress_fields(
+    record: dict[str, Any], owing: list[str], *, is_main_here: bool, has_own_result: bool
+) -> dict[str, Any]:
+    """Returns what a record of 0.3.0 or 0.4.0 lacks. They did not store which machine has the main member's result."""
+    fields: dict[str, Any] = {"unreported": owing, "owing": owing, "saver": "", "has_result": False}
+    if record["phase"] != Phase.COLLECTING:
+        return fields
+    is_script = record["identity"][0] == "run"
+    if is_script and not is_main_here:  # The result has arrived, or it is among the files that are still owed.
+        fields["unstored"] = owing
+    return {**fields, "saver": HOST, "has_result": True} if is_script or has_own_result else fields
 
 
 def joiner_phase(directory: Path) -> JoinerPhase:

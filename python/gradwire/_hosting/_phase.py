@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""The phases of a run with a ticket, on its host and on a joiner, and their transitions. Nothing here does I/O.
+"""What the host and a joiner store of their part in a run, so that the next command can continue it."""
 
-A command stores a phase before it acts on it, so the next command can continue from whichever phase it finds.
-"""
+import dataclasses
 from enum import StrEnum, auto
 
-from ..errors import Error
+HOST = "."  # It stands for the host among the names of machines, which have no dots.
 
 
 class Phase(StrEnum):
@@ -27,50 +26,28 @@ class Phase(StrEnum):
         return self not in (Phase.COLLECTING, Phase.COMPLETING, Phase.FINISHED)
 
 
-class Event(StrEnum):
-    JOB_PREPARED = auto()
-    STEP_SEEN = auto()
-    ATTEMPT_FAILED = auto()  # or was stopped
-    GROUP_FINISHED = auto()
-    MEMBERS_ENDED = auto()  # those of the host, without a failure
-    RESULT_LOST = auto()
-    RESULT_STORED = auto()
-    RESULT_COMPLETED = auto()
+@dataclasses.dataclass(frozen=True)
+class Progress:
+    """The host's knowledge of where the result is. It is stored in one atomic write."""
+
+    phase: Phase = Phase.STARTING
+    saver: str = ""  # The main member has reached the end on this machine, and is not known to have failed.
+    has_result: bool = False  # The host has what that member has saved.
+    unreported: frozenset[str] = frozenset()  # These machines have had members, whose end is not known.
+    owing: frozenset[str] = frozenset()  # Those of them that were there at the end are worth waiting for.
+    unstored: frozenset[str] = frozenset()  # The host has failed to store their files, and must not give those up.
 
 
-def _unchanged(*phases: Phase) -> dict[Phase, Phase]:
-    return {phase: phase for phase in phases}
-
-
-_RUNNING = (Phase.STARTING, Phase.TRAINING, Phase.REPEATING)
-_ENDING = (Phase.SAVING, Phase.COLLECTING, Phase.COMPLETING)
-
-# A joiner may deliver the result of an earlier attempt at any time, so COMPLETING accepts the events that come late.
-_TRANSITIONS: dict[Event, dict[Phase, Phase]] = {
-    Event.JOB_PREPARED: {**_unchanged(*_RUNNING, *_ENDING), Phase.PREPARING: Phase.STARTING},
-    Event.STEP_SEEN: {**_unchanged(*_RUNNING, *_ENDING), Phase.STARTING: Phase.TRAINING},
-    Event.ATTEMPT_FAILED: {**_unchanged(*_RUNNING, *_ENDING), Phase.STARTING: Phase.PREPARING},
-    Event.GROUP_FINISHED: {**_unchanged(*_ENDING), **dict.fromkeys(_RUNNING, Phase.SAVING)},
-    Event.MEMBERS_ENDED: {**_unchanged(*_ENDING), **dict.fromkeys((*_RUNNING, Phase.SAVING), Phase.COLLECTING)},
-    Event.RESULT_LOST: {**_unchanged(*_ENDING), Phase.SAVING: Phase.REPEATING, Phase.COLLECTING: Phase.REPEATING},
-    Event.RESULT_STORED: dict.fromkeys((*_RUNNING, *_ENDING), Phase.COMPLETING),
-    Event.RESULT_COMPLETED: {Phase.COMPLETING: Phase.FINISHED},
-}
-
-
-def after(phase: Phase, event: Event) -> Phase:
-    if phase not in _TRANSITIONS[event]:
-        raise Error(f"the run is {phase}, and {event} is expected only while it is {' or '.join(_TRANSITIONS[event])}")
-    return _TRANSITIONS[event][phase]
-
-
-def recovered(phase: Phase, *, has_steps: bool, was_saving_here: bool) -> Phase:
-    """Returns where a new command continues, from the stored phase and what the earlier command's children left."""
-    if phase is Phase.STARTING and has_steps:
-        return after(phase, Event.STEP_SEEN)
-    if phase is Phase.SAVING:
-        return after(phase, Event.RESULT_LOST if was_saving_here else Event.MEMBERS_ENDED)
-    return phase
+def recovered(progress: Progress, *, has_steps: bool, was_saving_here: bool) -> Progress:
+    """Returns where a new command continues, from the record and from what the earlier command's children left."""
+    if progress.phase is Phase.STARTING and has_steps:
+        return dataclasses.replace(progress, phase=Phase.TRAINING)
+    if progress.phase is not Phase.SAVING:
+        return progress
+    is_saver = progress.saver == HOST or (was_saving_here and not progress.saver)
+    if is_saver and not progress.has_result:
+        return dataclasses.replace(progress, phase=Phase.REPEATING, saver="")
+    return dataclasses.replace(progress, phase=Phase.COLLECTING)
 
 
 class JoinerPhase(StrEnum):
@@ -78,13 +55,3 @@ class JoinerPhase(StrEnum):
     WORKING = auto()  # Members have started, so the job's directory may hold partial output.
     HOLDING = auto()  # They have succeeded, and the host lacks whatever they wrote.
     DELIVERED = auto()  # The host has confirmed that it has stored those files.
-
-    def after_start(self) -> "JoinerPhase":
-        return JoinerPhase.WORKING
-
-    def after_success(self) -> "JoinerPhase":
-        return JoinerPhase.HOLDING if self is JoinerPhase.WORKING else self
-
-    def after_receipt(self) -> "JoinerPhase":
-        assert self is JoinerPhase.HOLDING
-        return JoinerPhase.DELIVERED

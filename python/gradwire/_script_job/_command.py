@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .._hosting._kinds import RUN
-from .._hosting.host._host import Host, Job
+from .._hosting._kind import Job
+from .._hosting.host._host import Host
 from .._hosting.host._options import HostOptions
 from .._hosting.host._stored_run import StoredRun
-from .._hosting.joiner._consent import PACKAGES
 from .._terminal import log
 from ..errors import InputError
+from ._kind import SCRIPT
 from ._outputs import record_outputs
 from ._project import Project, module_project, script_project
 from ._shipment import Shipment
@@ -58,7 +58,7 @@ def _snapshot(files: dict[str, Path], directory: Path) -> dict[str, Path]:
 def _resumed_settings(out: Path, identity: list[Any]) -> dict[str, Any]:
     """Returns the settings of this command's unfinished run, if that has taken a step."""
     record = StoredRun(out).read()
-    if record and record["identity"] == [RUN, identity] and record["phase"].is_binding:
+    if record and record["identity"] == [SCRIPT.name, identity] and record["phase"].is_binding:
         return dict(record["settings"])
     return {}
 
@@ -111,10 +111,11 @@ def run_script(options: ScriptOptions) -> int:
     _warn_of_setup(project, files, variables, earlier)
     modules = _imported(files) | {(project.module or "").partition(".")[0]}
 
-    with Host(options.host, RUN, out, identity, [package for package in PACKAGES if package in modules]) as host:
+    packages = [package for package in SCRIPT.packages if package in modules]
+    with Host(options.host, SCRIPT, out, identity, packages) as host:
         (out / "shipped.txt").write_text("".join(f"{name}\n" for name in sorted(files)))
         settings = {**project.settings(), **variables.settings(), "shipped": sorted(files)}
-        job = Job(settings, _snapshot(files, host.scratch / "files"), has_result=False, folder=project.folder)
+        job = Job(settings, _snapshot(files, host.scratch / "files"), folder=project.folder)
         host.wait_for_machines(1 if host.earlier_settings else options.host.nodes)
         code = host.run(job)
         try:

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .._hosting._kinds import is_module_name
 from .._hosting.files._manifest import name_problem
 from .._terminal import log
 from ..errors import InputError
+from ._launch import is_module_name
 from ._references import Reference, in_arguments, in_source, sources
 
 

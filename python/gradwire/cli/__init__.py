@@ -18,6 +18,7 @@ _COMMANDS = {
     "status": ("gradwire.cli._operate", "show the runs on this machine"),
     "top": ("gradwire.cli._operate", "watch a run in the terminal"),
     "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, or leave one that this machine has joined"),
+    "drain": ("gradwire.cli._operate", "take a machine out of the run that this one hosts, without losing work"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
 }
 _LASTING = ("finetune", "run", "join")  # these outlive their terminal

@@ -15,10 +15,11 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from .._hosting._kinds import FINETUNE
+from .._hosting._kind import Job
+from .._hosting._usable import Usable
 from .._hosting.files._hub_files import Revision
+from .._hosting.host._host import Host
 from .._hosting.host._stored_run import Record, StoredRun
-from .._hosting.joiner._consent import QUANTIZER, require_quantizer
 from .._hosting.local._machine import Machine, this_machine
 from .._hosting.local._session import SESSION
 from .._hosting.local._worker import Worker
@@ -28,8 +29,8 @@ from ..finetune import PACKAGES
 from ..finetune._settings import Settings, from_record
 from ..finetune.data._sources import sources_of
 from ..finetune.job._head_start import HeadStart
+from ..finetune.job._kind import FINETUNE, require_quantizer, service_of
 from ..finetune.job._member_program import import_libraries, lasting_objects
-from ..finetune.job._usable import Usable, apply_memory_limit
 from ..finetune.plan._identity import commit_in, upgraded
 from ..finetune.result._group_work import add_group_work, group_work_notes
 from ..finetune.result._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
@@ -37,9 +38,9 @@ from ..finetune.result._result import Prepared, complete
 from ..finetune.result._summary import REPORT, summary_lines
 from ..finetune.result._usage import usage_text
 from ._finetune_arguments import add_arguments as add_arguments
-from .host import Host, Job
+from ._memory import apply_memory_limit
+from .host import host_options
 
-_ANNOUNCED = (*PACKAGES, QUANTIZER)  # the packages whose versions a joiner receives
 _REMEDY = "free some memory, or lower --context"
 _FEW_STEPS, _ADVISED_STEPS = 20, 40
 
@@ -73,7 +74,7 @@ def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
         return args.revision
     kind, identity = begun["identity"]
     is_unchanged = args.revision in (None, begun.get("revision") or "main")
-    pinned = commit_in(identity, args.model) if kind == FINETUNE and is_unchanged else None
+    pinned = commit_in(identity, args.model) if kind == FINETUNE.name and is_unchanged else None
     return pinned or args.revision
 
 
@@ -87,7 +88,7 @@ def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
         from ..finetune.plan._preparation import Preparation
 
     kind, identity = begun["identity"] if begun else (None, None)
-    return Preparation(args, _revision(args, begun), identity if kind == FINETUNE else None)
+    return Preparation(args, _revision(args, begun), identity if kind == FINETUNE.name else None)
 
 
 def _coordinator_options(args: argparse.Namespace, settings: Settings, mean_len: float) -> list[str]:
@@ -126,7 +127,7 @@ class _Command:
             stored.wait_until_unused()
             SESSION.note_directory(self._out)
         self._upgrade = functools.partial(upgraded, args.model, stored.job)
-        record = stored.read(FINETUNE, self._upgrade)
+        record = stored.read(FINETUNE.name, self._upgrade)
         self._begun = record if record and record["phase"].is_binding else None
         # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
         self._machine = this_machine()
@@ -157,7 +158,7 @@ class _Command:
     def _machines_for_plan(self, scratch: Path) -> list[Machine]:
         if self._args.nodes == 1:
             return [self._machine]
-        with Host(self._args, FINETUNE, scratch, packages=_ANNOUNCED) as host:
+        with Host(host_options(self._args), FINETUNE, scratch, packages=FINETUNE.packages) as host:
             machines = host.wait_for_machines(self._args.nodes, self._machine)
             host.end_without_run()
         return machines
@@ -166,7 +167,7 @@ class _Command:
         """Writes nothing to --out."""
         identity = self._open_model()
         stored = None
-        if self._begun and self._begun["identity"] == [FINETUNE, identity]:
+        if self._begun and self._begun["identity"] == [FINETUNE.name, identity]:
             stored = self._begun["settings"]
         elif self._begun:
             log(f"warning: {self._out} holds a different unfinished run, so this one needs a different --out")
@@ -214,7 +215,7 @@ class _Command:
         return settings
 
     def _offer_model(self, host: Host) -> None:
-        host.name_model(Revision(*self._preparation.call("hub_revision")))
+        service_of(host.service).model_offer.revision = Revision(*self._preparation.call("hub_revision"))
         precision = host.earlier_settings["precision"] if host.earlier_settings else self._args.precision
         if precision != "nf4":  # the 4-bit form is offered only with the job
             host.offer_model(_below("model", self._preparation.call("files_at_hand")))
@@ -226,7 +227,7 @@ class _Command:
 
     def fine_tune(self) -> int:
         args, out = self._args, self._out
-        with Host(args, FINETUNE, out, self._open_model(), _ANNOUNCED, self._upgrade) as host:
+        with Host(host_options(args), FINETUNE, out, self._open_model(), FINETUNE.packages, self._upgrade) as host:
             if not host.earlier_settings:
                 host.remember(revision=args.revision)
             if not host.has_trained():

@@ -9,7 +9,7 @@ from pathlib import Path
 from ..finetune import positive
 from ..finetune._lora_options import ALPHA_MAX
 from ..finetune._settings import DEFAULT_RANK, MODES, SEED_MAX
-from ..finetune.job._usable import add_memory_argument
+from ._memory import add_memory_argument
 from .host import add_host_arguments
 
 

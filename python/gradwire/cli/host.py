@@ -2,14 +2,27 @@
 """The arguments that `gradwire finetune` and `gradwire run` have for hosting a run."""
 
 import argparse
+import os
 from pathlib import Path
 from typing import Any
 
+from .._hosting._kind import Job as Job
+from .._hosting.files._hub_files import Revision
 from .._hosting.host import _host
-from .._hosting.host._host import Job as Job
-from .._hosting.host._options import FIRST_PORT, HostOptions
+from .._hosting.host._options import DEFAULT_GRACE_S, FIRST_PORT, HostOptions
 from .._hosting.host._pool import POOL_NAME
 from .._hosting.host._roster import MACHINES_MAX
+from .._hosting.joiner._connection import find_kind
+from ..finetune.job._kind import service_of
+from ._kinds import KINDS
+
+_GRACE_MAX_S = 86400
+
+
+def _grace_seconds(text: str) -> int:
+    if not (text.isdecimal() and 1 <= int(text) <= _GRACE_MAX_S):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of seconds from 1 to {_GRACE_MAX_S}")
+    return int(text)
 
 
 def _pool_name(text: str) -> str:
@@ -64,18 +77,44 @@ def add_host_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--http-token-file", metavar="FILE", help="the dashboard's bearer token; required unless ADDR is loopback"
     )
+    parser.add_argument(
+        "--grace",
+        type=_grace_seconds,
+        default=os.environ.get("GRADWIRE_GRACE_S") or DEFAULT_GRACE_S,
+        metavar="SECONDS",
+        help=f"time that the run waits for a member that is busy or behind (default {DEFAULT_GRACE_S}, or "
+        "GRADWIRE_GRACE_S); the main member gets 60 times that",
+    )
+    parser.add_argument(
+        "--use-all-nodes",
+        action="store_true",
+        default=os.environ.get("GRADWIRE_USE_ALL_NODES") == "1",
+        help="let every member train, even if it slows the run",
+    )
+    parser.add_argument(
+        "--new-ticket", action="store_true", help="revoke the earlier ticket of this run or pool, and keep the progress"
+    )
+    parser.add_argument(
+        "--skip-absent",
+        action="store_true",
+        help="when resuming, do without the machines that do not come back, and any result that they hold",
+    )
 
 
 def host_options(args: argparse.Namespace) -> HostOptions:
     """A namespace that was made for an earlier release lacks the later options."""
     given = vars(args)
     return HostOptions(
-        nodes=args.nodes,
+        nodes=given.get("nodes", 1),
         listen=args.listen,
         addresses=args.address,
         pool=given.get("pool"),
         http=given.get("http"),
         http_token_file=given.get("http_token_file"),
+        grace_s=given.get("grace", DEFAULT_GRACE_S),
+        uses_all_nodes=given.get("use_all_nodes", False),
+        wants_new_ticket=given.get("new_ticket", False),
+        skips_absent=given.get("skip_absent", False),
     )
 
 
@@ -83,4 +122,7 @@ class Host(_host.Host):
     """The host with its released signature, which takes parsed arguments and the name of a kind."""
 
     def __init__(self, args: argparse.Namespace, kind: str, *arguments: Any, **keywords: Any) -> None:
-        super().__init__(host_options(args), kind, *arguments, **keywords)
+        super().__init__(host_options(args), find_kind(kind, KINDS), *arguments, **keywords)
+
+    def name_model(self, revision: Revision) -> None:
+        service_of(self.service).model_offer.revision = revision

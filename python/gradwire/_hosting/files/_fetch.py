@@ -65,9 +65,9 @@ class Fetch:
     """A context, which keeps other processes from writing the same partial files."""
 
     def __init__(self, manifest: Manifest, directory: Path, on_progress: Callable[[], None] = lambda: None,
-                 copy_bytes: int = 0) -> None:
+                 copy_bytes: int = 0, space_remedy: str = _SPACE_REMEDY) -> None:
         """`on_progress` may raise to end the transfer. `copy_bytes` must stay free for a script's copy of the files."""
-        self._copy_bytes = copy_bytes
+        self._copy_bytes, self._space_remedy = copy_bytes, space_remedy
         self._manifest, self._directory, self._on_progress = manifest, directory, on_progress
         self._lacking: dict[str, int] = {}  # sizes by hash
         self._hashes: dict[str, tuple[int, hashlib._Hash]] = {}  # of the first bytes of partial files
@@ -86,7 +86,7 @@ class Fetch:
             if needed > (free := shutil.disk_usage(self._directory).free):
                 copy = " with the script's own copy" if self._copy_bytes else ""
                 raise NoSpace(f"the files need {size_text(needed)}{copy}, and {self._directory} has {size_text(free)} "
-                              f"free; {_SPACE_REMEDY}")
+                              f"free; {self._space_remedy}")
         except BaseException:
             self._lock.close()
             raise

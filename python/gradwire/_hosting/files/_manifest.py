@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """The list of a job's or a result's files, and the rules for their names and sizes."""
+import contextlib
 import hashlib
 import os
 import re
@@ -106,3 +107,9 @@ def regular_files(directory: Path) -> dict[str, Path]:
             if path.is_file() and not path.is_symlink() and not name_problem(name, allows_code=True):
                 files[name] = path
     return files
+
+
+def remove_empty_directories(root: Path) -> None:
+    for directory, _, _ in os.walk(root, topdown=False):
+        with contextlib.suppress(OSError):
+            os.rmdir(directory)

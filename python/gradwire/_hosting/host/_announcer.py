@@ -49,7 +49,8 @@ class Announcer:
                 return
             self._contacts.pop(instance, None)
             self._contacts = dict([*self._contacts.items(), (instance, contact)][-_CONTACTS_MAX:])
-            write_private(self._path, json.dumps(self._contacts))
+            with contextlib.suppress(OSError):  # A full disk must not end the joiner's connection.
+                write_private(self._path, json.dumps(self._contacts))
 
     def _call(self, instance: str, contact: str, addresses: list[str]) -> None:
         for _ in range(_CALLS_MAX):

@@ -5,6 +5,7 @@ import dataclasses
 from collections.abc import Sequence
 
 FIRST_PORT = 7171
+DEFAULT_GRACE_S = 30
 
 
 @dataclasses.dataclass(frozen=True)
@@ -15,7 +16,12 @@ class HostOptions:
     pool: str | None = None
     http: str | None = None
     http_token_file: str | None = None
+    grace_s: int = DEFAULT_GRACE_S
+    uses_all_nodes: bool = False
+    wants_new_ticket: bool = False
+    skips_absent: bool = False  # A run that resumes gives up on the machines that do not come back.
 
     def coordinator_arguments(self) -> list[str]:
-        values = {"--http": self.http, "--http-token-file": self.http_token_file}
-        return [word for option, value in values.items() if value for word in (option, value)]
+        values = {"--http": self.http, "--http-token-file": self.http_token_file, "--grace": str(self.grace_s)}
+        arguments = [word for option, value in values.items() if value for word in (option, value)]
+        return [*arguments, "--use-all-nodes"] if self.uses_all_nodes else arguments

@@ -3,6 +3,7 @@
 
 A pool's ticket names no run. Each run still has an identity of its own, which a joiner asks the host for.
 """
+import contextlib
 import dataclasses
 import json
 import os
@@ -37,6 +38,14 @@ def _read(path: Path) -> dict[str, Any]:
     except (InputError, ValueError, TypeError, KeyError, AttributeError):
         pass
     raise InputError(f"{path} is damaged; delete it, and give the other machines the new ticket")
+
+
+def ports_of_pools() -> set[int]:
+    ports = set()
+    for path in _pools_directory().glob("*/pool.json"):
+        with contextlib.suppress(OSError, InputError, KeyError):  # Only a command that uses the pool reports that.
+            ports.add(_read(path)["port"])
+    return ports
 
 
 class Pool:
@@ -84,9 +93,11 @@ class Pool:
         self._stored = {"ticket": word, "port": port, "listen": options.listen, "address": options.addresses}
         write_private(self._path, json.dumps(self._stored))
         if not earlier_word:
-            return (f"the pool {self._name} is new. Its ticket is valid until you delete {self._path.parent}, and "
+            return (f"the pool {self._name} is new. Its ticket is valid until --new-ticket replaces it, and "
                     "machines that join with --stay wait for its later runs")
         if word == earlier_word:
             return f"the pool {self._name} has the same ticket as before"
+        if Ticket.parse(earlier_word).key != ticket.key:
+            return f"the pool {self._name} has a new ticket, which all its machines need"
         return (f"the ticket of the pool {self._name} has different addresses now; a machine that cannot reach the "
                 "earlier ones needs it")

@@ -1,47 +1,52 @@
 # SPDX-License-Identifier: MIT
 """What a host's --out holds of an unfinished run: its record, its lock, and the traces of its steps."""
-import contextlib
+
 import json
 import re
 import shutil
-import subprocess
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Any
 
-from ..._json_files import read_object
-from ..._native import program
+from ..._coordinator_process import CoordinatorDirectory
+from ..._finished import MAIN, OTHER
 from ...errors import InputError
 from .. import _migration
-from .._phase import Event, Phase, after, recovered
-from ..local._processes import POLL_S, member_endings, try_lock, write_private
+from .._phase import Phase, Progress, recovered
+from ..files._manifest import regular_files
+from ..local._members import member_roles
+from ..local._processes import POLL_S, try_lock, write_record
 from ..net._ticket import Ticket
+from ._names import read_names
 
 _LOCK_S = 15  # the members of a killed command have 10 s to write their checkpoints
-_STATUS_S = 2
+_SETS = ("unreported", "owing", "unstored")
 _CHECKPOINT = re.compile(r"(finished-)?step-0*[1-9].*|final\.pt")
 
 Record = dict[str, Any]
 Upgrade = Callable[[Any], Any]  # turns the identity that an earlier release has stored into the present form
 
 
-def _contents(path: Path) -> bytes:
-    try:
-        return path.read_bytes()
-    except FileNotFoundError:
-        return b""
+def _fields_of(progress: Progress) -> Record:
+    return {name: sorted(value) if name in _SETS else value for name, value in vars(progress).items()}
+
+
+def _progress_of(record: Record) -> Progress:
+    sets = {name: frozenset(map(str, record.get(name, ()))) for name in _SETS}
+    return Progress(Phase(record["phase"]), str(record.get("saver", "")), bool(record.get("has_result")), **sets)
 
 
 class StoredRun:
     def __init__(self, out: Path) -> None:
-        self._out = out
+        self.out = out
         self.private = out / ".gradwire"
         self.job = self.private / "job"
         self.coordinator = out / "coordinator"
-        self.record: Record = {}  # of the run that this command hosts
-        self._changing = threading.RLock()  # a result arrives on the thread of its connection
+        self.group = CoordinatorDirectory(self.coordinator)
+        self.record: Record = {}  # It describes the run that this command hosts.
+        self._changing = threading.RLock()  # The announcer's thread stores new addresses.
 
     @property
     def phase(self) -> Phase:
@@ -51,29 +56,36 @@ class StoredRun:
         """A field of None is removed. If the record cannot be written, it does not change in memory either."""
         with self._changing:
             record = {name: value for name, value in (self.record | fields).items() if value is not None}
-            write_private(self.private / "run.json", json.dumps(record))
+            write_record(self.private / "run.json", json.dumps(record))
             self.record = record
             _migration.remove_markers(self.private)
 
-    def advance(self, event: Event, **fields: Any) -> None:
-        """Stores the phase that follows the event, together with the fields."""
-        with self._changing:
-            phase = after(self.phase, event)
-            if phase is Phase.PREPARING:
-                fields["settings"] = None
-            if fields or phase is not self.phase:
-                self.remember(phase=phase, **fields)
+    @property
+    def progress(self) -> Progress:
+        return _progress_of(self.record)
+
+    def store(self, progress: Progress) -> None:
+        self.remember(**_fields_of(progress))
+
+    def note_failed_attempt(self) -> None:
+        """A run that has not taken a step gives up its settings, so that the next command plans again."""
+        if self.phase is not Phase.STARTING:
+            return
+        if self.has_traces_of_steps():
+            self.remember(phase=Phase.TRAINING)
+        else:
+            self.remember(phase=Phase.PREPARING, settings=None)
 
     def lock(self) -> IO[str]:
         deadline = time.monotonic() + _LOCK_S
         try:
-            self._out.mkdir(parents=True, exist_ok=True)
+            self.out.mkdir(parents=True, exist_ok=True)
             while not (lock := try_lock(self.private)):
                 if time.monotonic() > deadline:
-                    raise InputError(f"a different gradwire command is using {self._out}; stop it, or change --out")
+                    raise InputError(f"a different gradwire command is using {self.out}; stop it, or change --out")
                 time.sleep(POLL_S)
         except OSError as error:
-            raise InputError(f"cannot write to {self._out}: {error.strerror}; change --out") from None
+            raise InputError(f"cannot write to {self.out}: {error.strerror}; change --out") from None
         return lock
 
     def wait_until_unused(self) -> None:
@@ -93,47 +105,44 @@ class StoredRun:
                 record["identity"] = [kind, upgrade(identity)]
             if "phase" not in record:
                 record = _migration.host_record(record, self.private)
-            phase = Phase(record["phase"])
+            progress = _progress_of(record)
             has_settings = isinstance(record.get("settings"), dict)
-            is_valid = type(record["port"]) is int and has_settings == (phase is not Phase.PREPARING)
+            is_valid = type(record["port"]) is int and has_settings == (progress.phase is not Phase.PREPARING)
         except (ValueError, TypeError, KeyError, AttributeError):
             is_valid = False
         if not is_valid:
             raise InputError(f"{path} is damaged; delete it to start a new run")
-        was_saving_here = bool(member_endings(self.private))
-        phase = recovered(phase, has_steps=self.has_traces_of_steps(), was_saving_here=was_saving_here)
-        return None if phase is Phase.FINISHED else {**record, "phase": phase}
+        return None if progress.phase is Phase.FINISHED else self._recovered(record, progress)
 
-    def live_step(self) -> int:
-        """Asks the running coordinator for its step. Returns 0 if it does not answer."""
-        command = [str(program("coordinator")), "status", str(self.coordinator), "--json"]
-        try:
-            done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_STATUS_S)
-            status = json.loads(done.stdout)
-        except (OSError, ValueError, subprocess.TimeoutExpired):
-            return 0
-        return int(status.get("step") or 0) if status.get("live") else 0
+    def _recovered(self, record: Record, progress: Progress) -> Record:
+        roles = member_roles(self.private)
+        has_steps = progress.phase is Phase.STARTING and self.has_traces_of_steps()
+        progress = recovered(progress, has_steps=has_steps, was_saving_here=any(role != OTHER for role in roles))
+        continued = record | _fields_of(progress)
+        if "has_result" in record:
+            return continued
+        _, owing = read_names(self.private / "joiners.json")
+        has_own_result = record["phase"] == Phase.COLLECTING and bool(regular_files(self.job / "result"))
+        return continued | _migration.progress_fields(
+            continued, owing, is_main_here=MAIN in roles, has_own_result=has_own_result
+        )
+
+    def has_finished(self) -> bool:
+        """Tells a finished run from a command that has failed before its first record. `read` finds neither."""
+        return (self.private / "run.json").exists() or not self.job.exists()
 
     def has_traces_of_steps(self) -> bool:
         """The only checkpoint may be on a different machine, so the coordinator's files count too."""
-        if any(_CHECKPOINT.fullmatch(path.name) for path in self.job.glob("state/*")):
-            return True
-        # A killed coordinator leaves this file, whose third and fourth numbers are the samples and the steps.
-        counts = _contents(self.coordinator / "group.step").split()[2:4]
-        if any(count.strip(b"0") for count in counts):
-            return True
-        with contextlib.suppress(OSError, InputError):
-            return bool(read_object(self.coordinator / "status.json").get("step"))
-        return False
+        has_checkpoint = any(_CHECKPOINT.fullmatch(path.name) for path in self.job.glob("state/*"))
+        return has_checkpoint or self.group.stored_group().has_steps
 
     def has_open_group(self) -> bool:
-        """Whether the coordinator was killed. The next one then continues with the members that return."""
-        return (self.coordinator / "group.id").exists()
+        """Returns whether the coordinator was killed. The next one then continues with the members that return."""
+        return self.group.stored_group().is_open
 
     def forget_group(self) -> None:
         """The next coordinator then admits members with a different model or data."""
-        for name in ("group.id", "group.step", "status.json"):
-            (self.coordinator / name).unlink(missing_ok=True)
+        self.group.forget_group()
 
     def forget(self) -> None:
         """Deletes the run's private files."""

@@ -3,12 +3,13 @@
 import os
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from ..._cache import cache_directory
 from ..._terminal import plain, size_text
 from ...errors import Error, PeerError
-from .._kinds import FINETUNE
+from .._kind import JobKind
 from ..local._machine import installed_version, this_machine
 from ..net._diagnosis import attempt_text
 from ..net._dialling import reach
@@ -16,7 +17,8 @@ from ..net._inspection import inspect, temporary_key_file
 from ..net._link import Link, dial_all
 from ..net._messages import Disconnected, Message
 from ..net._ticket import ANY_RUN, Address, Ticket
-from ._consent import QUANTIZER, check_packages
+from ._connection import find_kind
+from ._packages import check_packages
 
 _OK, _WARN, _FAIL = "ok", "warn", "FAIL"
 _DIAL_S = 4
@@ -86,27 +88,27 @@ def _check_network(checklist: _Checklist, ticket: Ticket, wait_s: float) -> Mess
         return description
 
 
-def _check_run(checklist: _Checklist, ticket: Ticket, description: Message) -> None:
-    is_finetune = description["kind"] == FINETUNE
+def _check_run(checklist: _Checklist, ticket: Ticket, description: Message, kind: JobKind) -> None:
     if ticket.run not in (ANY_RUN, description["run"]):
         checklist.add(_FAIL, "run", "the host has a different run. Get the new ticket there")
     else:
-        checklist.add(_OK, "run", "fine-tuning" if is_finetune else "a script, which runs only with your consent")
-    if is_finetune and description["packages"].pop(QUANTIZER, None) and not installed_version(QUANTIZER):
-        checklist.add(_WARN, "packages", f"a base model in 4 bits would need {QUANTIZER} on this machine")
+        checklist.add(_OK, "run", kind.description)
+    for name, purpose in kind.optional_packages.items():
+        if description["packages"].pop(name, None) and not installed_version(name):
+            checklist.add(_WARN, "packages", f"{purpose} would need {name} on this machine")
     try:
-        check_packages(description)
+        check_packages(description, kind)
     except Error as error:
         checklist.add(_FAIL, "packages", str(error))
     else:
         checklist.add(_OK, "packages", f"the versions of {', '.join(['gradwire', *description['packages']])} fit")
 
 
-def doctor(ticket: Ticket, wait_s: float) -> int:
+def doctor(ticket: Ticket, wait_s: float, kinds: Sequence[JobKind]) -> int:
     """Prints a line for each check, and raises if one has failed."""
     checklist = _Checklist()
     if description := _check_network(checklist, ticket, wait_s):
-        _check_run(checklist, ticket, description)
+        _check_run(checklist, ticket, description, find_kind(description["kind"], kinds))
     _check_devices(checklist)
     _check_cache(checklist)
     if checklist.failed:

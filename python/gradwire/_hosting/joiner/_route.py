@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Where a joiner and its members reach the host, whose address or their own may change during a run."""
+import contextlib
 import os
 import threading
 from pathlib import Path
@@ -42,7 +43,7 @@ class Route:
 
     def __init__(self, ticket: Ticket, directory: Path, *, is_fixed: bool) -> None:
         """A fixed route has addresses that the user has chosen, and ignores those that the host announces."""
-        self._ticket, self._is_fixed = ticket, is_fixed
+        self.ticket, self._is_fixed = ticket, is_fixed
         self._address_file, self._announced_file = directory / "address", directory / "announced"
         self._lock = threading.Lock()  # the host may also announce them on a connection that it has made
         self._announced = [] if is_fixed else _read_addresses(self._announced_file)
@@ -58,14 +59,16 @@ class Route:
             if self.address in self._announced and self.address not in addresses:
                 self.is_outdated = True
             self._announced = addresses
-            write_private(self._announced_file, "\n".join(map(str, addresses)))
+            with contextlib.suppress(OSError):  # A full disk must not keep a result from its delivery.
+                write_private(self._announced_file, "\n".join(map(str, addresses)))
 
     def connect(self, key_file: Path, wait_s: float) -> Link:
         """Makes a control connection, and directs the members to the address that has answered."""
-        address, link = reach(self._ticket, key_file, wait_s, lambda: self._announced)
+        address, link = reach(self.ticket, key_file, wait_s, lambda: self._announced)
         with self._lock:
             self.address, self.is_outdated = address, False
-        write_private(self._address_file, str(address))
+        with contextlib.suppress(OSError):
+            write_private(self._address_file, str(address))
         return link
 
     def member_environment(self) -> dict[str, str]:

@@ -1,30 +1,72 @@
 # SPDX-License-Identifier: MIT
-"""What one `gradwire join` stores of its part in a run, so that the same command can continue it."""
-import secrets
-from pathlib import Path
+"""The directory in which one `gradwire join` keeps its part of a run, so that the same command can continue it."""
 
+import contextlib
+import itertools
+import secrets
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO
+
+from ..._cache import cache_directory
 from ...errors import InputError
 from .. import _migration
 from .._phase import JoinerPhase
-from ..local._processes import write_private
+from ..local import _records
+from ..local._processes import try_lock, write_private, write_record
+
+
+def read_phase(directory: Path) -> JoinerPhase:
+    try:
+        return JoinerPhase((directory / "phase").read_text().strip())
+    except FileNotFoundError:
+        return _migration.joiner_phase(directory)
+    except ValueError:
+        raise InputError(f"{directory / 'phase'} is damaged; delete it") from None
+
+
+def holding_slots(run: str) -> list[Path]:
+    slots = sorted(_records.run_directory(run).glob("[0-9]*"))
+    return [slot for slot in slots if read_phase(slot) is JoinerPhase.HOLDING]
+
+
+def lock_slot(run: str) -> tuple[Path, IO[str]]:
+    """Several commands on one machine can join the same run. A slot with an undelivered result is taken first."""
+    try:
+        cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
+        numbered = (_records.run_directory(run) / str(index) for index in itertools.count())
+        slots = itertools.chain(holding_slots(run), numbered)
+        return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
+    except OSError as error:
+        raise InputError(
+            f"cannot write to {cache_directory()}: {error.strerror}; GRADWIRE_CACHE chooses a different directory"
+        ) from None
 
 
 class Slot:
     def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.key_file = directory / "key"
+        self.offered = directory / "offered"  # It serves files to other machines by their hashes.
         instance_file = directory / "instance"
         if not instance_file.exists():
             write_private(instance_file, secrets.token_hex(8))
-        self.instance = instance_file.read_text()  # the host knows a repeated command by it
-        self._phase_file = directory / "phase"
+        self.instance = instance_file.read_text()  # The host knows a repeated command by it.
+        self.phase = read_phase(directory)
+
+    @contextlib.contextmanager
+    def in_use(self, key: bytes) -> Iterator[None]:
+        shutil.rmtree(self.offered, ignore_errors=True)
+        self.offered.mkdir()
+        write_private(self.key_file, key.hex())
         try:
-            self.phase = JoinerPhase(self._phase_file.read_text())
-        except FileNotFoundError:
-            self.phase = _migration.joiner_phase(directory)
-        except ValueError:
-            raise InputError(f"{self._phase_file} is damaged; delete it") from None
+            yield
+        finally:
+            self.key_file.unlink(missing_ok=True)
 
     def enter(self, phase: JoinerPhase) -> None:
         if phase is not self.phase:
-            write_private(self._phase_file, phase)
+            write_record(self.directory / "phase", phase)
             self.phase = phase
-            _migration.remove_markers(self._phase_file.parent)
+            _migration.remove_markers(self.directory)

@@ -84,7 +84,7 @@ def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
         try:
             with _restoring_environment():
                 join_run(pool._replace(run=description["run"]))
-        except NotReached:
+        except (NotReached, Disconnected):
             log("lost the host")
             last_attempt = ""  # The same command is worth joining if it answers again.
         except (Error, OSError) as error:

@@ -112,7 +112,7 @@ def note_last(description: Description) -> None:
 
 
 def last() -> Description | None:
-    """Describes the command that has ended most recently."""
+    """Describes the command that has started or ended most recently."""
     with contextlib.suppress(OSError, InputError):
         return read_object(_directory() / _LAST)
     return None

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Starts a machine's members and the coordinator, and makes sure that they end with the command."""
 import contextlib
+import errno
 import fcntl
 import os
 import signal
@@ -9,22 +10,22 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any
-
-from ... import _finished
-from ..._terminal import log
-from ...errors import STOPPED
-from ._machine import Machine, device_environments
+from typing import IO, Any, NamedTuple
 
 POLL_S = 0.1
 _HANDOVER_S = 150  # a member that stops may take 120 s to hand over its state
-_LATE_S = 5  # after the run's end, for a member to note that it was there
 _LAUNCHER = ("RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
 TICKET_VARIABLE = "GRADWIRE_TICKET"
 
 Process = subprocess.Popen[bytes]
 # Takes a device's index, a folder and an environment. Returns a process that has now become that member, if it has one.
 Takeover = Callable[[int, Path, Mapping[str, str]], Process | None]
+
+
+class Launch(NamedTuple):
+    command: list[str]
+    folder: Path
+    environment: dict[str, str]
 
 
 def try_lock(directory: Path) -> IO[str] | None:
@@ -48,9 +49,31 @@ def write_private(path: Path, text: str) -> None:
     partial.replace(path)
 
 
-def member_endings(directory: Path) -> list[str]:
-    """Returns the role of each of a command's latest members that has reached the end of the run."""
-    return [path.read_text() for path in directory.glob("finished-*")]
+def write_record(path: Path, text: str) -> None:
+    """Is `write_private` for a file that must also change on a full disk. The text may get trailing spaces.
+
+    A spare file keeps the blocks for the next version. That does not help where every write is a copy, as on Btrfs.
+    """
+    spare, previous = path.with_name(f"{path.name}.spare"), path.with_name(f"{path.name}.previous")
+    try:
+        write_private(path, text)
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not spare.exists():
+            raise
+        with spare.open("r+") as file:
+            file.write(text.ljust(spare.stat().st_size))
+            file.flush()
+            os.fsync(file.fileno())
+        with contextlib.suppress(OSError):
+            previous.unlink(missing_ok=True)
+            os.link(path, previous)
+        spare.replace(path)
+        with contextlib.suppress(OSError):
+            previous.replace(spare)
+        return
+    with contextlib.suppress(OSError):
+        if not spare.exists() or spare.stat().st_size < len(text):
+            write_private(spare, " " * 2 * len(text))
 
 
 def inherited_environment() -> dict[str, str]:
@@ -121,66 +144,6 @@ class Processes:
         for process in list(self._running):
             self.kill(process)
         self._keeper.communicate()
-
-
-class Members:
-    """One process for each of the machine's usable devices."""
-
-    def __init__(self, processes: Processes, directory: Path, takeover: Takeover | None = None) -> None:
-        """`directory` is private to this command."""
-        self._processes, self._directory, self._takeover = processes, directory, takeover
-        self.all: list[Process] = []
-        self._late: list[Process] = []
-        self._stopped: list[Process] = []
-        self._late_time: float | None = None
-
-    def _marker(self, index: int) -> Path:
-        return self._directory / f"finished-{index}"
-
-    def start(self, command: Sequence[str | Path], folder: Path, machine: Machine, added: Mapping[str, str],
-              devices: Sequence[int]) -> None:
-        """`devices` has the indices of the machine's devices that get a member."""
-        inherited = inherited_environment()
-        self.all, self._late, self._late_time = [], [], None
-        environments = device_environments(machine)
-        for marker in self._directory.glob("finished-*"):
-            marker.unlink()
-        for index, device in enumerate(devices):
-            own = {"GRADWIRE_LOCAL_MEMBER": str(index), _finished.VARIABLE: str(self._marker(index))}
-            environment = {**inherited, **added, **environments[device], **own}
-            if self._takeover and (process := self._takeover(device, folder, environment)):
-                self.all.append(self._processes.adopt(process, signal.SIGTERM))
-            else:
-                self.all.append(self._processes.start(command, signal.SIGTERM, cwd=folder, env=environment))
-
-    def note_run_finished(self) -> None:
-        """Members that have not taken part in the end are killed soon."""
-        self._late_time = self._late_time or time.monotonic() + _LATE_S
-
-    def _codes(self) -> list[int | None]:
-        if self._late_time and time.monotonic() > self._late_time:
-            for index, process in enumerate(self.all):
-                if self._processes.poll(process) is None and not self._marker(index).exists():
-                    log("the run has finished while this member was not taking part")
-                    self._processes.kill(process)
-                    self._late.append(process)
-        return [STOPPED if process in self._stopped else self._processes.poll(process)
-                for process in self.all if process not in self._late]
-
-    def failure(self) -> int:
-        """The exit code of a member that has failed, or 0."""
-        return next((code for code in self._codes() if code not in (None, 0, STOPPED) and code), 0)
-
-    def exit_code(self) -> int | None:
-        """None while any runs."""
-        codes = self._codes()
-        return None if None in codes else self.failure() or (STOPPED if STOPPED in codes else 0)
-
-    def stop(self) -> None:
-        """Those that were running count as stopped, whatever their exit code."""
-        running = [process for process in self.all if self._processes.poll(process) is None]
-        self._processes.stop(running)
-        self._stopped += running
 
 
 def ending_text(code: int) -> str:

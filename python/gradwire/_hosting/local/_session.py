@@ -5,7 +5,7 @@ import os
 import signal
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from ..._cache import cache_directory
@@ -70,9 +70,19 @@ class Session:
         """From now on `gradwire stop` only waits, since a signal would end the members before their checkpoints."""
         self._is_stopping = True
 
+    @contextlib.contextmanager
+    def deferring_stop(self) -> Iterator[None]:
+        """`gradwire stop` takes effect only after the block, in which members write their checkpoints."""
+        was_stopping, self._is_stopping = self._is_stopping, True
+        yield
+        self._is_stopping = was_stopping
+        if self._is_stop_requested and not was_stopping:
+            self._interrupt()
+
     def note_waiting(self) -> None:
         """The command is between runs. Raises if `gradwire stop` came while the last one was ending."""
         self._phase, self._is_stopping = lambda: "waiting for the next run", False
+        self.note_activity("")
         if self._is_stop_requested:
             raise KeyboardInterrupt
 
@@ -84,9 +94,15 @@ class Session:
     def note_run(self, run: str, directory: Path, phase: Callable[[], str]) -> None:
         self._facts["run"], self._phase = run, phase
         self.note_directory(directory)
+        if self._output:  # If this command is killed, `status` must not show the success of an earlier one.
+            _control.note_last({**self._facts, "phase": None, "output": []})
 
-    def note_coordinator(self) -> None:
-        self._facts["has_coordinator"] = True
+    def note_activity(self, text: str) -> None:
+        """Sets what the command is waiting for, which its stored phase does not show."""
+        self._facts["activity"] = text
+
+    def note_coordinator(self, *, is_running: bool) -> None:
+        self._facts["has_coordinator"] = is_running
 
     def position(self) -> int:
         return self._output.position() if self._output else 0

@@ -13,7 +13,7 @@ from ._link import Link, dial_all
 from ._ticket import Address, Ticket, given_addresses
 
 _ATTEMPT_S, _ATTEMPT_MAX_S, _PAUSE_S = 2, 8, 0.3
-_REFUSALS_MAX = 3  # in a row; a host that is just closing or has too many connections also refuses
+REFUSALS_MAX = 3  # in a row; a host that is just closing or has too many connections also refuses
 
 
 def _tcp_errno(error: Error) -> int | None:
@@ -26,6 +26,7 @@ class NotReached(PeerError):
     def __init__(self, ticket: Ticket, errors: dict[Address, Error]) -> None:
         super().__init__(explain(ticket, errors))
         is_refused = any(isinstance(error, _Refused) for error in errors.values())
+        self.is_refused_everywhere = all(isinstance(error, _Refused) for error in errors.values())
         lacks_tunnel = all(address.is_loopback() and _tcp_errno(error) == errno.ECONNREFUSED
                            for address, error in errors.items())
         self.may_need_user = is_refused or lacks_tunnel  # Otherwise it looks like a host that has no run.
@@ -54,7 +55,7 @@ def reach(ticket: Ticket, key_file: Path, wait_s: float,
             attempt_s = _ATTEMPT_MAX_S
             continue
         refusals = refusals + 1 if all(isinstance(error, _Refused) for error in errors.values()) else 0
-        if refusals == _REFUSALS_MAX or time.monotonic() - start >= wait_s:
+        if refusals == REFUSALS_MAX or time.monotonic() - start >= wait_s:
             raise NotReached(ticket, {address: errors[text] for text, address in addresses.items()})
         if not has_logged and not refusals:
             log(f"no answer from the host yet; trying for up to {wait_s:.0f} s")

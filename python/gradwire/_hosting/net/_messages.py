@@ -3,21 +3,23 @@
 import json
 import re
 from enum import StrEnum, auto
-from typing import Any
+from typing import Any, TypeVar
 
 from ...errors import InputError, PeerError
 from ..local._machine import Device, Machine
 
-PROTOCOL = 1
+PROTOCOL = 2
 MESSAGE_MAX = 4 << 20
+PEERS_MAX = 2  # A job names up to this many further sources of its files.
 _DEVICES_MAX = 64
 
 Message = dict[str, Any]
+_Choice = TypeVar("_Choice", bound=StrEnum)
 
 # A list or dict with one element stands for any number of those.
 _FIELDS: dict[str, dict[str, Any]] = {
     "hello": {"protocol": int, "run": str},
-    "welcome": {"kind": str, "version": str, "packages": {str: str}},
+    "welcome": {"attempt": str, "kind": str, "version": str, "packages": {str: str}},
     "refused": {"reason": str},
     "ready": {"instance": str, "machine": list, "port": int},
     "addresses": {"addresses": [str]},
@@ -25,12 +27,12 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "waiting": {"text": str},
     "model": {"files": dict},
     "job": {"settings": dict, "files": dict, "peers": [str]},
-    "working": {},
     "declined": {"reason": str},
     "failed": {"code": int, "output": [str]},
-    "saving": {},
     "saver": {"text": str},
-    "exited": {"code": int, "has_finished": bool, "files": dict},
+    "report": {"activity": str, "has_finished": bool, "is_main": bool, "files": dict},
+    "noted": {},
+    "collect": {},
     "released": {},
     "ended": {"outcome": str},
     "inspect": {},
@@ -39,16 +41,20 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "locate": {"convert": [str]},
     "located": {"repository": str, "commit": str, "converts": bool, "packed": dict},
     "deliver": {"instance": str},
-    "validate": {"name": str, "pieces": int},
-    "piece": {"index": int},
-    "figure": {"index": int, "loss": float, "answer": [int]},
 }
+
+
+def declare_messages(fields: dict[str, dict[str, Any]]) -> None:
+    """Adds the messages of a kind of job. A peer can send only those that the receiver expects at that point."""
+    assert fields.keys().isdisjoint(_FIELDS)
+    _FIELDS.update(fields)
 
 
 class Outcome(StrEnum):
     """How the host's command has ended the run, in the message "ended"."""
 
-    FINISHED = auto()
+    TRAINED = auto()  # The last step is done. One of the others follows.
+    FINISHED = auto()  # The host has the result.
     STOPPED = auto()
     FAILED = auto()
     PLANNED = auto()
@@ -82,6 +88,13 @@ def decode(data: bytes, *expected: str) -> Message:
         if not _fits(message.get(name), shape):
             raise InputError(f"a peer sent a message {message['type']!r} with an invalid {name!r}")
     return message
+
+
+def parse_choice(choices: type[_Choice], text: str) -> _Choice:
+    try:
+        return choices(text)
+    except ValueError:
+        raise InputError(f"a peer sent {text[:40]!r}; expected {' or '.join(choices)}") from None
 
 
 def parse_machine(fields: list[Any]) -> Machine:

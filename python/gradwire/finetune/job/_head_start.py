@@ -6,10 +6,10 @@ Nothing is forked, and each process sees only its own GPU from its start, since 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from ..._hosting._kinds import OFFLINE
 from ..._hosting.local._machine import Machine, device_environments
 from ..._hosting.local._processes import Process, inherited_environment
 from ..._hosting.local._worker import Worker
+from ._directory import OFFLINE
 from ._member_program import continue_as_member, import_libraries
 
 _LIBRARY_BYTES = 1 << 30  # about the memory that the imports take

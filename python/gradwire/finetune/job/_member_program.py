@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NoReturn
 
-from ..._hosting.joiner._consent import QUANTIZER
+from ._directory import QUANTIZER
 from ._shared_validation import share_through_host
 
 

@@ -14,7 +14,6 @@ from typing import Any
 
 from ..._cache import cache_directory, cache_path
 from ..._eviction import Lease
-from ..._hosting._kinds import OFFLINE
 from ..._hosting.files._hub_files import Revision
 from ..._hosting.files._manifest import (
     MODEL_FOLDER,
@@ -33,6 +32,7 @@ from ..._hosting.net._link import Link
 from ..._json_files import read_object, write_object
 from ..._terminal import log, size_text
 from ...errors import Error
+from ._directory import OFFLINE
 from ._member_program import lasting_objects
 
 _CONFIG = f"{MODEL_FOLDER}config.json"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ..._hosting.joiner._route import present_host_address
 from ..._hosting.net._link import Link, dial
-from ..._hosting.net._messages import Disconnected, Message
+from ..._hosting.net._messages import Disconnected, Message, declare_messages
 from ..._terminal import log
 from ...errors import Error, InputError
 from .._pieces import ANSWER_MAX, PIECES_MAX, Compute, Figure
@@ -21,6 +21,12 @@ from .._pieces import ANSWER_MAX, PIECES_MAX, Compute, Figure
 _NAME_MAX = 64
 _KEPT_MAX = 64  # validations whose figures a late member can still get
 _POLL_S, _DIAL_S = 0.02, 3
+
+declare_messages({
+    "validate": {"name": str, "pieces": int},
+    "piece": {"index": int},
+    "figure": {"index": int, "loss": float, "answer": [int]},
+})
 
 
 def _index(message: Message, count: int) -> int:

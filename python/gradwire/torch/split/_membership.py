@@ -119,12 +119,12 @@ class Membership:
         self.group.enter(status.view, status.rank, status.size)
         self.run = status.run
 
-    def finish(self, has_result: bool) -> bool:
+    def finish(self, has_result: bool, *, is_main: bool) -> bool:
         """Waits until the run has ended on all ranks. Returns whether one that has the result on disk is left."""
         if self._member:
             self.update(is_finished=True, has_saved=has_result)
             self._wait(self._member, _NO_VIEW)
-        self._placement.note_finish(has_result)
+        self._placement.note_finish(is_main)
         return bool(self.status().is_saved) if self._member else has_result
 
     def close(self) -> None:

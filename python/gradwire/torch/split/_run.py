@@ -250,7 +250,9 @@ class Split:
         is_taken = self._calls.make("the end of the block", self._secure_result)
         if self._calls.is_late:
             return
-        is_saved = self._membership.finish(self._saved_step == self.steps and self._has_result)
+        has_saved = self._saved_step == self.steps
+        is_main = self._has_result if has_saved else self.is_main
+        is_saved = self._membership.finish(has_saved and self._has_result, is_main=is_main)
         if checkpoints and not is_saved:
             checkpoints.keep(is_finished=is_taken or (isinstance(self._given, nn.Module)
                                                       and self._saved_step != self.steps))

@@ -1,51 +1,16 @@
 # SPDX-License-Identifier: MIT
-"""What a joiner checks before it takes a job: that its packages fit, and that its user accepts the host's code."""
-import re
+"""Shows a joiner's user the host's command and files, and asks whether they may run."""
 import shlex
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from ..._script_job._variables import Variables
-from ..._terminal import counted, log, plain, size_text, write
-from ...errors import Error, InputError
-from ..local._machine import installed_version, own_version
-from ..net._messages import Message
+from .._terminal import counted, log, plain, size_text, write
+from ..errors import Error, InputError
+from ._variables import Variables
 
-QUANTIZER = "bitsandbytes"  # `finetune` needs it only for a base model in 4 bits
-# Those of them that a job imports are compared between the machines.
-PACKAGES = ("torch", "torchvision", "transformers", "peft", "trl", "accelerate", "datasets", QUANTIZER)
-_MINIMUMS = {"torch": (2, 10), "transformers": (5, 3), "peft": (0, 18)}
 _VIEWED_MAX = 1 << 20  # bytes of a file
 _LISTED_MAX = 40
-
-
-def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(map(int, re.findall(r"[0-9]{1,9}", version)[:2]))
-
-
-def require_quantizer() -> None:
-    if not installed_version(QUANTIZER):
-        raise InputError(f"the run stores the model in 4 bits, which needs {QUANTIZER}. Run: pip install {QUANTIZER}")
-
-
-def check_packages(welcome: Message) -> None:
-    """The advice is a command that the user may paste, so it holds only known names and valid versions."""
-    wanted, problems, advice = {"gradwire": welcome["version"], **welcome["packages"]}, [], []
-    for name, theirs in wanted.items():
-        if name not in ("gradwire", *PACKAGES) or not re.fullmatch(r"[0-9][\w.+!-]{0,63}", theirs, re.ASCII):
-            raise InputError(f"the host sent an invalid list of packages; expected versions of {', '.join(PACKAGES)}")
-        own = own_version() if name == "gradwire" else installed_version(name)
-        if own and _numbers(own) == _numbers(theirs) and (name != "gradwire" or own == theirs):
-            continue
-        if own and name != "gradwire" and _numbers(own)[:1] == _numbers(theirs)[:1] \
-                and _numbers(own) >= _MINIMUMS.get(name, ()):
-            log(f"warning: this machine has {name} {own}, and the host {theirs}; results may differ in rounding")
-            continue
-        problems.append(f"{name} is {own or 'not installed'} here, and {theirs} on the host")
-        advice.append(shlex.quote(f"{name}=={theirs.partition('+')[0]}"))
-    if problems:
-        raise InputError(f"{'; '.join(problems)}. Run: pip install {' '.join(advice)}")
 
 
 def _list(files: Mapping[str, Path], limit: int) -> None:

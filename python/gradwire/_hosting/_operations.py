@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: MIT
+"""Shows, watches, stops and drains the runs that this machine hosts or has joined."""
+
+import contextlib
+import json
+import os
+import sys
+import time
+from pathlib import Path
+
+from .._coordinator_process import CoordinatorDirectory
+from .._entry_points import coordinator
+from .._terminal import plain
+from ..errors import Error, InputError
+from ._phase import Phase
+from .host._stored_run import StoredRun
+from .local import _control
+from .local._control import Description
+from .local._session import OUTPUT_FILE
+from .net._ticket import Ticket
+
+_REFRESH_S = 1
+_CLEAR_SCREEN = "\x1b[H\x1b[2J"
+_NONE_RUNNING = "no finetune, run or join is running on this machine with this user and GRADWIRE_CACHE"
+
+
+def _print(text: str) -> None:
+    print(plain(text, "\n"), flush=True)
+
+
+def _matches(command: Description, which: str | None) -> bool:
+    if not which:
+        return True
+    return which in (command["run"], str(command["pid"])) or os.path.realpath(which) == command["directory"]
+
+
+def _running(which: str | None) -> dict[Path, Description]:
+    return {
+        path: {**command, "is_running": True}
+        for path, command in _control.running().items()
+        if _matches(command, which)
+    }
+
+
+def _describe_stored(stored: StoredRun) -> Description:
+    record = stored.read()
+    return {
+        "command": record["identity"][0] if record else None,
+        "pid": None,
+        "run": Ticket.parse(record["ticket"]).run if record else None,
+        "directory": str(stored.out),
+        "phase": record["phase"] if record else Phase.FINISHED if stored.has_finished() else Phase.PREPARING,
+        "exit_code": None,
+        "output": [],
+        "has_coordinator": stored.coordinator.is_dir(),
+    }
+
+
+def _ended(which: str | None) -> Description:
+    stored = StoredRun(Path(which or "").absolute())
+    if which and stored.private.is_dir():
+        return {**_describe_stored(stored), "is_running": False}
+    if (last := _control.last()) and _matches(last, which):
+        return {**last, "has_coordinator": False, "is_running": False}
+    if which:
+        raise InputError(f"{which} is not a run; expected an --out, or a run or process that `gradwire status` names")
+    raise InputError(f"{_NONE_RUNNING}; for an earlier run, give its --out")
+
+
+def _headline(command: Description) -> str:
+    if command["pid"] is None:
+        state = (
+            "has finished" if command["phase"] == Phase.FINISHED else f"is unfinished, in the phase {command['phase']}"
+        )
+        return f"no running command was found for {command['directory']}; its run {state}"
+    if command["is_running"]:
+        state = command["phase"]
+    elif command["exit_code"] is None:
+        state = "does not answer; it was killed, or its machine has stopped"
+    else:
+        state = f"ended with exit code {command['exit_code']}"
+    run = f", run {command['run']}" if command["run"] else ""
+    place = f", in {command['directory']}" if command["directory"] else ""
+    activity = f" ({command['activity']})" if command["is_running"] and command.get("activity") else ""
+    return f"gradwire {command['command']} (process {command['pid']}{run}){place}: {state}{activity}"
+
+
+def _group(command: Description) -> CoordinatorDirectory:
+    return StoredRun(Path(command["directory"])).group
+
+
+def _show(command: Description) -> None:
+    _print("\n  | ".join([_headline(command), *command["output"]]))
+    if command["directory"] and (output := Path(command["directory"], OUTPUT_FILE)).exists():
+        _print(f"output that did not reach the terminal is in {output}")
+    if command["has_coordinator"]:
+        try:
+            _print("\n" + _group(command).status_text().rstrip())
+        except Error as error:
+            _print(f"the coordinator has no status: {error}")
+
+
+def _as_json(command: Description) -> Description:
+    fields = {"activity": "", **command, "coordinator": None}
+    if fields.pop("has_coordinator"):
+        with contextlib.suppress(Error):
+            fields["coordinator"] = _group(command).status()
+    return fields
+
+
+def status(which: str | None, *, as_json: bool = False) -> None:
+    for command in _running(which).values() or [_ended(which)]:
+        if as_json:
+            print(json.dumps(_as_json(command)), flush=True)
+            continue
+        if not (which or command["is_running"]):
+            _print(f"{_NONE_RUNNING}. The last one was:")
+        _show(command)
+
+
+def _only(found: dict[Path, Description]) -> tuple[Path, Description]:
+    if len(found) > 1:
+        choices = "\n  ".join(map(_headline, found.values()))
+        raise InputError(f"{len(found)} commands are running; give the process or directory of one:\n  {choices}")
+    return found.popitem()
+
+
+def _show_end(command: Description) -> None:
+    if (last := _control.last()) and last["pid"] == command["pid"]:
+        _show({**last, "has_coordinator": False, "is_running": False})
+
+
+def top(which: str | None) -> None:
+    """Only a host has the coordinator's view, and only once its job is ready."""
+    if not (found := _running(which)):
+        return status(which)
+    path, first = _only(found)
+    if not sys.stdout.isatty():
+        raise InputError("top needs a terminal; use `gradwire status`")
+    while command := _control.describe(path):
+        if command["has_coordinator"]:
+            sys.argv = ["gradwire-coordinator", "top", str(_group(command).path)]
+            coordinator()
+        print(_CLEAR_SCREEN, end="")
+        _show({**command, "is_running": True})
+        time.sleep(_REFRESH_S)
+    _show_end(first)
+
+
+def stop(which: str | None) -> None:
+    if not (found := _running(which)):
+        return status(which)
+    path, command = _only(found)
+    _print(f"stopping process {command['pid']}, and waiting for its checkpoints")
+    _control.stop(path)
+    _show_end(command)
+
+
+def members_named(name: str, members: list[str]) -> list[str]:
+    """A member is called after its machine and its process."""
+    if name in members:
+        return [name]
+    return [member for member in members if name in (member.rpartition("-")[0], member.partition(".")[0])]
+
+
+def drain(name: str, which: str | None) -> None:
+    """Takes a member, or all those of a machine, out of the run without losing work."""
+    hosts = {path: command for path, command in _running(which).items() if command["has_coordinator"]}
+    if not hosts:
+        raise InputError("drain needs the host of a run that is training; on a joined machine, use `gradwire stop`")
+    group = _group(_only(hosts)[1])
+    present = [node["name"] for node in group.status()["nodes"] if node["state"] not in ("left", "lost")]
+    if not (chosen := members_named(name, present)):
+        raise InputError(f"the run has no machine or member {name!r}; its members are: {', '.join(present) or 'none'}")
+    for member in chosen:
+        group.drain(member)
+        _print(f"{member} has left the run")

@@ -1,0 +1,113 @@
+# SPDX-License-Identifier: MIT
+"""Opens the host's port, and keeps its ticket in step with its addresses and its pool."""
+
+import contextlib
+import socket
+from collections.abc import Callable
+
+from ..._native import library
+from ..._terminal import log
+from ...errors import Error, PeerError
+from ..local._processes import write_private
+from ..net._forwarding import forwarding_advice, public_addresses
+from ..net._link import Link, Server
+from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
+from ._announcer import host_addresses
+from ._options import FIRST_PORT, HostOptions
+from ._pool import Pool, ports_of_pools
+from ._stored_run import StoredRun
+
+_PORTS_TRIED = 64
+
+
+def ticket_addresses(listen: Address, options: HostOptions) -> list[Address]:
+    addresses = host_addresses(listen, list(options.addresses))
+    if options.addresses or not addresses:
+        return addresses
+    return list(dict.fromkeys([*public_addresses(addresses[0]), *addresses]))[:ADDRESSES_MAX]
+
+
+class Listener:
+    """The coordinator has no port of its own. This command passes its datagrams on, through a pair of sockets."""
+
+    def __init__(self, options: HostOptions, stored: StoredRun, stack: contextlib.ExitStack) -> None:
+        """Chooses the ticket's key and run. A run that resumes stays in its pool. `stack` closes everything."""
+        self._options, self._stored, self._stack = options, stored, stack
+        self.earlier_ticket = Ticket.parse(stored.record["ticket"]) if "ticket" in stored.record else None
+        self._pool: Pool | None = None
+        if pool_name := options.pool or stored.record.get("pool"):
+            self._pool = stack.enter_context(contextlib.closing(Pool(pool_name)))
+            self._options, stored.record = self._pool.with_defaults(options), self._pool.adopt(stored.record)
+        fresh = Ticket.fresh([])
+        self.ticket = Ticket.parse(stored.record["ticket"]) if "ticket" in stored.record else fresh
+        if options.wants_new_ticket:
+            self.ticket = self.ticket._replace(key=fresh.key)
+        self.key_file = stored.private / "key"
+        write_private(self.key_file, self.ticket.key.hex())
+
+    def _candidates(self) -> list[Address]:
+        """Machines that wait for a pool's next run keep dialling its port, so no other run takes that unasked."""
+        host, given_port = Address.parse(self._options.listen, 0)
+        if port := given_port or self._stored.record.get("port", 0):
+            return [Address(host, port)]
+        reserved = ports_of_pools()
+        ports = range(FIRST_PORT, FIRST_PORT + _PORTS_TRIED + len(reserved))
+        return [Address(host, port) for port in ports if port not in reserved]
+
+    def open(self, handle: Callable[[Link], None]) -> None:
+        library("rdt")  # Its failure must not be taken for that of a port.
+        own_end, self.coordinator_end = map(self._stack.enter_context, socket.socketpair(type=socket.SOCK_DGRAM))
+        for address in self._candidates():
+            try:
+                server = Server(str(address), self.key_file, handle, own_end.fileno())
+                break
+            except Error as error:
+                reason = str(error)
+        else:
+            raise PeerError(
+                f"cannot listen at port {address.port} for UDP and TCP ({reason}); choose a different one with --listen"
+            )
+        self.address = address
+        self._stack.callback(server.close)
+        self._update_ticket()
+
+    def local_address(self) -> Address:
+        return self.address._replace(host="127.0.0.1") if self.address.is_wildcard() else self.address
+
+    def present_addresses(self) -> list[Address]:
+        return ticket_addresses(self.address, self._options)
+
+    def _update_ticket(self) -> None:
+        """Without --address, a ticket stays as it is while it has this machine's best address."""
+        present = self.present_addresses() or [Address("127.0.0.1", self.address.port)]
+        if self._options.addresses or present[0] not in self.ticket.addresses:
+            self.ticket = self.ticket._replace(addresses=present)
+        self._stored.remember(ticket=self.ticket.word(), port=self.address.port)
+
+    def log_changes(self, earlier: Ticket) -> None:
+        if earlier.key != self.ticket.key:
+            log("the earlier ticket is void, so every machine needs the new one. The run keeps its progress")
+        elif earlier.addresses != self.ticket.addresses:
+            before, now = (" and ".join(map(str, ticket.addresses)) for ticket in (earlier, self.ticket))
+            log(
+                f"the ticket has changed: it leads to {now}, and the earlier one to {before}. A machine that no "
+                "longer reaches this one needs the new ticket"
+            )
+
+    def follow_addresses(self) -> bool:
+        """Returns whether the ticket has changed."""
+        earlier = self.ticket
+        self._update_ticket()
+        self.log_changes(earlier)
+        return earlier != self.ticket
+
+    def print_ticket(self) -> None:
+        if self._pool:
+            log(self._pool.keep(self._options, self.ticket, self.address.port))
+        own = host_addresses(self.address, [])
+        if own and (advice := forwarding_advice(own[0], has_address=bool(self._options.addresses))):
+            log(advice)
+        addresses = " or ".join(map(str, self.ticket.addresses))
+        log(f"to add a machine, run this on it. It must reach {addresses} by UDP or TCP. Keep the ticket secret.")
+        shown = self.ticket._replace(run=ANY_RUN) if self._pool else self.ticket
+        print(f"gradwire join {shown.word()}", flush=True)

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: MIT
+"""Puts the files of a result in their place below --out."""
+
+import os
+import shutil
+from pathlib import Path
+
+from ...errors import InputError
+from .._kind import Files
+
+
+def _link_or_copy(source: Path, target: Path) -> None:
+    try:
+        os.link(source, target)
+    except OSError:  # Some file systems have no hard links.
+        shutil.copyfile(source, target)
+
+
+def check_inside(out: Path, root: Path, files: Files) -> None:
+    for parent in {(root / name).parent for name in files}:
+        if not Path(os.path.realpath(parent)).is_relative_to(os.path.realpath(out)):
+            raise InputError(f"a symbolic link leads {parent} out of --out; replace it with a directory")
+
+
+def place_files(out: Path, root: Path, files: Files) -> None:
+    """The sources stay, so that a command that is killed meanwhile leaves the next one all of them."""
+    last_uses = {source: name for name, source in files.items()}
+    for name, source in files.items():
+        target = root / name
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.unlink(missing_ok=True)
+        if last_uses[source] == name:
+            _link_or_copy(source, target)
+        else:
+            shutil.copyfile(source, target)
+        target.chmod(out.stat().st_mode & 0o666)

@@ -1,0 +1,33 @@
+# SPDX-License-Identifier: MIT
+"""Turns the settings of a script's job, which may come from the host, into the command of its members."""
+
+import re
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from .._hosting.local._processes import Launch
+from ..errors import InputError
+from ._variables import Variables, is_passable
+
+
+def is_module_name(name: str) -> bool:
+    return bool(re.fullmatch(r"\w[\w-]*(\.[\w-]+)*", name))
+
+
+def script_command(settings: dict[str, Any], files: Mapping[str, object]) -> list[str]:
+    """Returns the words after `python`."""
+    script, module, arguments = settings.get("script"), settings.get("module"), settings.get("arguments")
+    if isinstance(arguments, list) and all(map(is_passable, arguments)):
+        if isinstance(module, str) and is_module_name(module):
+            return ["-m", module, *arguments]
+        if isinstance(script, str) and script in files:
+            return [f"./{script}" if script.startswith("-") else script, *arguments]
+    raise InputError(
+        "the host's command is invalid; expected a module or one of the job's files, and a list of arguments"
+    )
+
+
+def script_launch(settings: dict[str, Any], files: Mapping[str, object], folder: Path) -> Launch:
+    return Launch([sys.executable, *script_command(settings, files)], folder, Variables.of_job(settings).passed)
