@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import unittest
@@ -38,8 +39,9 @@ class RecipeCase(JoinCase):
 
 class SshTest(RecipeCase):
     def background(self, machine, *words):
-        process = self.enterContext(subprocess.Popen([*self.machines[machine].enter, *words], stdin=subprocess.DEVNULL))
-        self.addCleanup(process.kill)
+        command = [*self.machines[machine].enter, *words]
+        process = self.enterContext(subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True))
+        self.addCleanup(os.killpg, process.pid, signal.SIGKILL)
         return process
 
     def listens(self, machine, port):
@@ -53,13 +55,13 @@ class SshTest(RecipeCase):
         """The server has a public address, at which only SSH passes. The other machines are behind NAT."""
         self.router.shell(f"{NO_UDP}; nft add rule inet no_udp pass ip daddr {PUBLIC} tcp dport != 22 drop")
         self.server, self.machines[server] = server, Machine(self, self.router, "10.77.0")
-        for index, name in enumerate(sorted({"host", "joiner"} - {server}), 1):
-            self.add_behind_nat(name, f"10.77.{index}", f"192.168.{index}")
+        self.gateways = {name: self.add_behind_nat(name, f"10.77.{index}", f"192.168.{index}")
+                         for index, name in enumerate(sorted({"host", "joiner"} - {server}), 1)}
         key = self.root / "ssh/key"
         self.write({"server": f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPidFile none\n"
                               "AuthenticationMethods publickey\nLogLevel ERROR\n",
                     "client": f"HostName {PUBLIC}\nIdentityFile {key}\nIdentityAgent none\nBatchMode yes\n"
-                              f"UserKnownHostsFile {key}.known\nExitOnForwardFailure yes\nLogLevel ERROR\n"}, "ssh")
+                              f"UserKnownHostsFile {key}.known\nLogLevel ERROR\n"}, "ssh")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
         key.with_suffix(".known").write_text(f"{PUBLIC} {key.with_suffix('.pub').read_text()}")
         daemon = self.background(server, shutil.which("sshd"), "-De", "-f", self.root / "ssh/server")
@@ -67,12 +69,14 @@ class SshTest(RecipeCase):
 
     def tunnel(self, direction):
         """Runs the guide's command for this server, and returns when its port is open."""
-        (words,) = [words for words in manual.commands("networks", "ssh", {"me@": "root@"})
+        (words,) = [words for words in manual.commands("networks", "tunnel", {"me@": "root@"})
                     if direction in words and words[-1] == f"root@{self.server}"]
         client, entrance = ("joiner", "joiner") if direction == "-L" else ("host", self.server)
         port = words[-2].partition(":")[0]
         wait_until(lambda: not self.listens(entrance, port))
-        process = self.background(client, "ssh", "-F", self.root / "ssh/client", *words[1:])
+        (function,) = manual.lines("networks", "tunnel()")
+        script = f'{function}\ntunnel "$@"'
+        process = self.background(client, "bash", "-c", script, "bash", "-F", self.root / "ssh/client", *words[1:])
         self.wait_for_port(entrance, port, process)
         return process
 
@@ -101,17 +105,18 @@ class SshTest(RecipeCase):
         self.tunnel("-L")
         self.finish(*self.train())
 
-    def test_a_remote_tunnel_carries_a_run_and_may_break(self):
+    def test_a_remote_tunnel_carries_a_run_through_a_silent_change_of_address(self):
         def last_step(command):
             return max(map(int, re.findall(r"together at step (\d+)\n", command.log())), default=0)
 
         self.build("joiner")
-        tunnel = self.tunnel("-R")
+        self.tunnel("-R")
         host, joiner = self.train()
-        tunnel.kill()
+        self.router.shell("ip route add blackhole 10.77.1.2")
+        self.gateways["host"].shell("ip addr flush dev up0; ip addr add 10.77.1.9/24 dev up0;"
+                                    "ip route add default via 10.77.1.1")
         joiner.wait_for("lost the host")
         reached = max(last_step(host), last_step(joiner))
-        self.tunnel("-R")
         joiner.wait_for("(?s)lost the host.*connected to")
         wait_until(lambda: last_step(joiner) > reached + 1, joiner.log)
         self.finish(host, joiner)

@@ -19,7 +19,8 @@ _OUTCOMES = {
     errno.ENODATA: "accepted, but no answer",
     errno.EPROTO: "a different service answers",
 }
-_TUNNEL_ADVICE = (f"On this machine, if SSH reaches the host: run `ssh -N -L {_TUNNEL_PORT}:127.0.0.1:PORT USER@HOST` "
+_TUNNEL_ADVICE = (f"On this machine, if SSH reaches the host: run `while sleep 2; do ssh -N -L {_TUNNEL_PORT}:"
+                  "127.0.0.1:PORT -o ServerAliveInterval=10 -o ExitOnForwardFailure=yes USER@HOST; done` "
                   f"with the port at which the host listens, and join with --address 127.0.0.1:{_TUNNEL_PORT}.")
 
 
@@ -46,7 +47,8 @@ def _path_advice(address: Address, error: Error) -> list[str]:
         return [f"On this machine: give --address the port that leads to Gradwire; {address.port} may be that of SSH.",
                 _TUNNEL_ADVICE]
     if error.tcp_errno in (errno.ECONNRESET, errno.ENODATA):
-        return [f"On the machine that forwards {address}: check that it leads to the port at which the host listens."]
+        return [f"On the machine that forwards {address}: check that it leads to the port at which the host listens. "
+                "A dead session of `ssh -R` may still hold it; the tunnel of docs/guide/networks.md prevents that."]
     if address.is_loopback():
         return [f"On this machine: {address} is its own address. If the host is a different machine, start the tunnel "
                 "that leads there."]
