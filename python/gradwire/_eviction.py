@@ -1,19 +1,21 @@
 # SPDX-License-Identifier: MIT
 """Keeps the cache within its limit, by removing the least recently used files that no running command needs.
 
-DESIGN: only regular files at the top of the cache that are named by a SHA-256 can go. All of those can be received or
-computed again. Checkpoints and results are in subdirectories. A command lists the files that it needs in a *lease*: a
-file that counts while it is locked, so that the lease of a killed command ends by itself.
+DESIGN: regular files at the top of the cache that are named by a SHA-256 can go, since all of those can be received or
+computed again. Checkpoints and results are in subdirectories, and go only if a caller offers them. A command lists the
+files that it needs in a *lease*: a file that counts while it is locked, and so ends by itself if the command is killed.
 """
 import argparse
+import collections
 import contextlib
 import fcntl
+import functools
 import os
 import re
 import secrets
 import shutil
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -25,11 +27,12 @@ _LIMIT_VARIABLE, _DEFAULT_LIMIT = "GRADWIRE_CACHE_LIMIT", "64G"
 _EVICTABLE = re.compile(r"([0-9a-f]{64})((\.[0-9a-f]{8})?\.partial)?")
 
 
-class _File(NamedTuple):
+class Evictable(NamedTuple):
     used_ns: int
-    digest: str
     size: int
-    path: Path
+    noun: str
+    remove: Callable[[], None] | None  # Without it, this counts towards the limit but must stay.
+    digest: str = ""
 
 
 def cache_limit() -> int:
@@ -40,15 +43,15 @@ def cache_limit() -> int:
 
 
 @contextlib.contextmanager
-def _exclusively() -> Iterator[None]:
-    """No lease may grow between the moment when an eviction reads it and the removal of the files."""
+def exclusively() -> Iterator[None]:
+    """Nothing may come into use between the moment when an eviction finds it unused and its removal."""
     cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
     with (cache_directory() / "leases.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
-def _is_locked(path: Path) -> bool:
+def is_locked(path: Path) -> bool:
     with path.open() as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -61,53 +64,60 @@ def _digests_in_use() -> set[str]:
     digests: set[str] = set()
     for lease in cache_directory().glob("*.lease"):
         with contextlib.suppress(FileNotFoundError):
-            if _is_locked(lease):
+            if is_locked(lease):
                 digests.update(lease.read_text().split())
             else:
                 lease.unlink()
     # A joiner of release 0.3.0 has no lease, and neither have the members that outlive a killed command.
     for key in cache_directory().glob("runs/*/*/key"):
         with contextlib.suppress(FileNotFoundError):
-            if _is_locked(key.with_name("lock")):
+            if is_locked(key.with_name("lock")):
                 digests.update(os.listdir(key.with_name("offered")))
     return digests
 
 
-def _oldest_first() -> list[_File]:
-    files = []
+def cached_files() -> list[Evictable]:
+    """The answer holds until the caller leaves `exclusively`."""
+    files, in_use = [], _digests_in_use()
     for entry in os.scandir(cache_directory()):
         match = _EVICTABLE.fullmatch(entry.name)
         if match and entry.is_file(follow_symlinks=False):
             with contextlib.suppress(FileNotFoundError):  # a transfer has just renamed it
                 status = entry.stat()
                 used_ns = max(status.st_atime_ns, status.st_mtime_ns)
-                files.append(_File(used_ns, match[1], status.st_size, Path(entry.path)))
-    return sorted(files)
+                remove = None if match[1] in in_use else functools.partial(Path(entry.path).unlink, missing_ok=True)
+                files.append(Evictable(used_ns, status.st_size, "unused file", remove, match[1]))
+    return files
 
 
-def _evict_for(sizes: Mapping[str, int], copy_bytes: int) -> None:
-    files, limit = _oldest_first(), cache_limit()
-    present_bytes = sum(file.size for file in files if file.digest in sizes)
-    arriving_bytes = max(sum(sizes.values()) - present_bytes, 0)
-    excess = sum(file.size for file in files) + arriving_bytes - limit
-    disk_shortage = arriving_bytes + copy_bytes - shutil.disk_usage(cache_directory()).free
-    if excess <= 0 and disk_shortage <= 0:
-        return
-    in_use = _digests_in_use()
-    unused = [file for file in files if file.digest not in in_use]
-    if disk_shortage > sum(file.size for file in unused):
-        return  # the new files cannot arrive anyway
-    removed_count = removed_bytes = 0
-    for file in unused:
-        if removed_bytes >= max(excess, disk_shortage):
-            break
-        file.path.unlink(missing_ok=True)
-        removed_count += 1
-        removed_bytes += file.size
-    if removed_count:
+def evict(items: list[Evictable], *, wanted_free_bytes: int, arriving_bytes: int = 0) -> None:
+    """Removes the least recently used items, until the rest is within the limit and the disk has the space."""
+    limit = cache_limit()
+    excess = sum(item.size for item in items) + arriving_bytes - limit
+    disk_shortage = wanted_free_bytes - shutil.disk_usage(cache_directory()).free
+    counts: collections.Counter[str] = collections.Counter()
+    removed_bytes = 0
+    for item in sorted(items, key=lambda item: (item.used_ns, item.digest)):
+        if item.remove and removed_bytes < max(excess, disk_shortage):
+            try:
+                item.remove()
+            except OSError as error:
+                log(f"warning: cannot remove {error.filename} from the cache: {error.strerror}")
+                continue
+            counts[item.noun] += 1
+            removed_bytes += item.size
+    if counts:
+        removed = " and ".join(counted(count, noun) for noun, count in counts.items())
         reason = "its disk is full" if disk_shortage > excess else f"{_LIMIT_VARIABLE} is {size_text(limit)}"
-        log(f"removed {counted(removed_count, 'unused file')} of {size_text(removed_bytes)} from the cache, because "
-            f"{reason}")
+        log(f"removed {removed} of {size_text(removed_bytes)} from the cache, because {reason}")
+
+
+def _evict_for(items: list[Evictable], sizes: Mapping[str, int], copy_bytes: int) -> None:
+    present_bytes = sum(item.size for item in items if item.digest in sizes)
+    arriving_bytes = max(sum(sizes.values()) - present_bytes, 0)
+    attainable_bytes = shutil.disk_usage(cache_directory()).free + sum(item.size for item in items if item.remove)
+    if arriving_bytes + copy_bytes <= attainable_bytes:  # Otherwise the new files cannot arrive anyway.
+        evict(items, wanted_free_bytes=arriving_bytes + copy_bytes, arriving_bytes=arriving_bytes)
 
 
 def _mark_used(digests: Iterable[str]) -> None:
@@ -120,7 +130,9 @@ def _mark_used(digests: Iterable[str]) -> None:
 class Lease:
     """Protects files from eviction until it is closed. They need not exist yet."""
 
-    def __init__(self) -> None:
+    def __init__(self, further: Callable[[], list[Evictable]] = list) -> None:
+        """`further` lists what `reserve` may evict besides the cached files."""
+        self._further = further
         self._file: IO[str] | None = None
         self._digests: set[str] = set()
 
@@ -129,7 +141,7 @@ class Lease:
         added = set(digests) - self._digests
         if not added:
             return
-        with _exclusively():
+        with exclusively():
             if not self._file:
                 self._file = (cache_directory() / f"{secrets.token_hex(8)}.lease").open("x")
                 fcntl.flock(self._file, fcntl.LOCK_EX)
@@ -144,8 +156,8 @@ class Lease:
         `copy_bytes` are needed on the same disk, but do not count towards the limit.
         """
         self.keep(sizes)
-        with _exclusively():
-            _evict_for(sizes, copy_bytes)
+        with exclusively():
+            _evict_for(cached_files() + self._further(), sizes, copy_bytes)
 
     def close(self) -> None:
         file, digests = self._file, self._digests

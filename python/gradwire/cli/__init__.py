@@ -19,6 +19,7 @@ _COMMANDS = {
     "top": ("gradwire.cli._operate", "watch a run in the terminal"),
     "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, or leave one that this machine has joined"),
     "drain": ("gradwire.cli._operate", "take a machine out of the run that this one hosts, without losing work"),
+    "clean": ("gradwire.cli._clean", "list and remove what old runs have left in this machine's cache"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
 }
 _LASTING = ("finetune", "run", "join")  # these outlive their terminal

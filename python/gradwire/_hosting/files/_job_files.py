@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ..._cache import cache_directory, cache_path
-from ..._eviction import Lease
+from ..._eviction import Evictable, Lease
 from ..._terminal import counted, log, size_text
 from ...errors import InputError
 from ..local._processes import POLL_S
@@ -73,8 +73,8 @@ def _bytes_to_receive(entry: Entry) -> int:
 class JobFiles:
     """Protects the cached files of the jobs from eviction until it is closed."""
 
-    def __init__(self) -> None:
-        self._lease = Lease()
+    def __init__(self, further_evictable: Callable[[], list[Evictable]] = list) -> None:
+        self._lease = Lease(further_evictable)
         self._checked: dict[Entry, Path] = {}
         self._latest: Manifest = {}  # in the form that this machine has
 

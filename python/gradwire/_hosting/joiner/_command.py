@@ -44,7 +44,7 @@ def _take_part(options: JoinOptions, slot: Slot, connection: Connection, members
         if options.stays:  # A run that resumes gets its files from the cache again.
             workspace.clean({}, is_run_finished=False)
         if workspace.path.exists() and driver.has_sent_all:
-            log(f"what is never sent to the host, such as Elastic's checkpoints, stays in {workspace.path}")
+            log(f"what is not sent to the host stays in {workspace.path}; `gradwire clean --dry-run` lists it")
         elif workspace.path.exists():
             log(f"any output that the host has not received stays in {workspace.path}")
 

@@ -11,17 +11,20 @@ from ..files._job_files import JobFiles, Network
 from ..files._manifest import Entry, Manifest, total_size
 from ..net._link import Link, dial_all
 from ..net._messages import PEERS_MAX, Disconnected
+from ._leftovers import evictable_slots
 from ._route import Route
 
 _DIAL_S, _PEER_DIAL_S = 10, 0.7
 
 
 class Download:
-    def __init__(self, route: Route, key_file: Path, max_size: int, check: Callable[[], None]) -> None:
+    def __init__(
+        self, route: Route, key_file: Path, max_size: int, check: Callable[[], None], *, evicts_runs: bool = False
+    ) -> None:
         """`check` is called often during a transfer, and may raise to end it."""
         self._route, self._key_file, self._max_size, self._check = route, key_file, max_size, check
         self._fetched: set[Entry] = set()  # These belong to all versions of the job.
-        self.files = JobFiles()
+        self.files = JobFiles(evictable_slots if evicts_runs else list)
         self.peers: list[str] = []  # These machines have the job's files too.
 
     def _dial(self, address: str) -> Link:

@@ -66,7 +66,9 @@ class Driver:
         )
         self._events: collections.deque[Event] = collections.deque()
         self._exit: Exit | None = None
-        self._download = Download(connection.route, slot.key_file, options.max_size, self._check_transfer)
+        self._download = Download(
+            connection.route, slot.key_file, options.max_size, self._check_transfer, evicts_runs=options.stays
+        )
         self._accepted: Offer | None = None  # The user has agreed to run this one.
         self._files: Files = {}
         self._held: Manifest = {}

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import IO
 
 from ..._cache import cache_directory
+from ..._eviction import exclusively
 from ...errors import InputError
 from .. import _migration
 from .._phase import JoinerPhase
@@ -34,10 +35,10 @@ def holding_slots(run: str) -> list[Path]:
 def lock_slot(run: str) -> tuple[Path, IO[str]]:
     """Several commands on one machine can join the same run. A slot with an undelivered result is taken first."""
     try:
-        cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
-        numbered = (_records.run_directory(run) / str(index) for index in itertools.count())
-        slots = itertools.chain(holding_slots(run), numbered)
-        return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
+        with exclusively():  # `gradwire clean` may be removing one.
+            numbered = (_records.run_directory(run) / str(index) for index in itertools.count())
+            slots = itertools.chain(holding_slots(run), numbered)
+            return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
     except OSError as error:
         raise InputError(
             f"cannot write to {cache_directory()}: {error.strerror}; GRADWIRE_CACHE chooses a different directory"

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NoReturn
 
+from ..._eviction import cache_limit
 from ..._terminal import log
 from ...errors import Error
 from ..local._session import SESSION
@@ -15,6 +16,7 @@ from ..net._dialling import NotReached, reach
 from ..net._inspection import inspect, temporary_key_file
 from ..net._messages import Disconnected, Message
 from ..net._ticket import Ticket
+from ._leftovers import trim_cache
 from ._route import announced_in
 
 _PAUSE_MIN_S, _PAUSE_MAX_S, _PAUSE_GROWTH = 1.0, 5.0, 1.02  # between questions to the host
@@ -75,6 +77,7 @@ def _discard_typed_input() -> None:
 
 def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
     """Calls `join_run` once for each command of the host, however that ends, until the user stops this process."""
+    cache_limit()  # A bad value is reported now, and not after the first run.
     last_attempt, given = None, pool.addresses
     while True:
         with temporary_key_file(pool) as key_file:
@@ -91,3 +94,4 @@ def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
             log(f"this machine takes no further part in this run: {error}")
         if announced := announced_in(description["run"]):  # The host may have moved during the run.
             pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))
+        trim_cache()

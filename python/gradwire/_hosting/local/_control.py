@@ -5,6 +5,7 @@ A request is one byte. DESCRIBE gets a JSON object. STOP gets no answer, and its
 Unlike a stored process ID, a socket cannot lead to the wrong process after a reboot or in a shared home directory.
 """
 import contextlib
+import errno
 import json
 import os
 import secrets
@@ -98,6 +99,17 @@ def describe(path: Path) -> Description | None:
 
 def running() -> dict[Path, Description]:
     return {path: found for path in sorted(_directory().glob("*.sock")) if (found := describe(path))}
+
+
+def _is_stale(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as connection, _address(path) as address:
+        connection.setblocking(False)
+        return path.is_socket() and connection.connect_ex(address) == errno.ECONNREFUSED
+
+
+def stale_sockets() -> list[Path]:
+    """Returns those that killed commands have left."""
+    return list(filter(_is_stale, sorted(_directory().glob("*.sock"))))
 
 
 def stop(path: Path) -> None:
