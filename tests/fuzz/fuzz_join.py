@@ -17,6 +17,8 @@ from gradwire._script_job._launch import script_command
 from gradwire._script_job import _references, _variables
 from gradwire.finetune.job import _shared_validation
 from gradwire._hosting.net._ticket import Address, Ticket
+from gradwire._script_job._imports import parse_import_roots
+from gradwire._script_job._layout import Layout
 
 TICKET = Ticket(bytes(32), "0" * 16, [Address("10.0.0.2", 7171), Address("fd00::1", 1), Address("a.example", 9)])
 FILES = {"t.py": ["a" * 64, 1], "d/x.json": ["b" * 64, 0]}
@@ -109,6 +111,18 @@ def message(rng):
         check_variables(_variables.Variables.of_job(parsed["settings"]).passed)
 
 
+def layout(rng):
+    settings = {"stamps": [[0o644, 1], [0o755, 2]], "directories": ["e", text(rng)],
+                "links": {"l": "d", text(rng): "."}, "import_roots": {"lib": "src"}}
+    settings = {name: mutate_value(rng, value) for name, value in settings.items()}
+    parsed, roots = Layout.of_job(settings, FILES), parse_import_roots(settings)
+    made = [*parsed.directories, *parsed.links]
+    for name in (*made, *parsed.links.values(), *roots.values()):
+        assert name == "." or os.path.normpath(os.path.join("/root", name)) == f"/root/{name}"
+    assert not any(name.startswith(f"{link}/") for name in made for link in parsed.links)
+    assert all(mode == mode & 0o777 for mode, _ in parsed.stamps)
+
+
 def check_variables(passed):
     assert all(name.isidentifier() and b"\0" not in os.fsencode(value) for name, value in passed.items())
 
@@ -124,7 +138,7 @@ def main():
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--runs", type=int, default=5000, help="inputs for each target")
     args = parser.parse_args()
-    for target in (ticket, manifest, message, command_line):
+    for target in (ticket, manifest, message, layout, command_line):
         rng, accepted = random.Random(args.seed), 0
         for _ in range(args.runs):
             with contextlib.suppress(InputError):

@@ -10,6 +10,10 @@ foreach(part eviction group job_kind join keys model phases project rdt session)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+gradwire_script_test(NAME python_clean LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_clean.py)
+gradwire_script_test(NAME python_project_copy LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_project_copy.py LayoutTest VersionTest ResultTest CommandTest)
 gradwire_script_test(NAME python_reach LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_reach.py)
 gradwire_script_test(NAME python_pool LABELS python e2e TIMEOUT 180
@@ -49,6 +53,8 @@ gradwire_script_test(NAME python_pretrained_trainer LABELS python integration lo
   COMMAND ${with_torch} tests/python/pretrained_trainer.py)
 gradwire_script_test(NAME python_join_4_bits LABELS python integration long e2e TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_join_4_bits.py)
+gradwire_script_test(NAME python_project_killed_host LABELS python integration long e2e TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_project_copy.py KilledHostTest)
 gradwire_script_test(NAME python_join_ssh LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_ssh.py)
 gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400

@@ -29,7 +29,6 @@ from gradwire._script_job._kind import SCRIPT
 from gradwire._hosting.host import _state_machine
 from gradwire._hosting.net import _link
 from gradwire._hosting.local import _machine
-from gradwire._script_job._copy import ProjectCopy
 from gradwire._hosting.host._names import MachineNames
 from gradwire._hosting.host._roster import Joiner, Roster
 from gradwire.finetune.job._shared_validation import share_through_host
@@ -65,7 +64,7 @@ if "GRADWIRE_IS_HOST" in os.environ:
     if os.environ["GRADWIRE_IS_HOST"] == "1":
         os._exit(0)
     folder = pathlib.Path("." if "t.py" in sys.orig_argv else "result")
-    for name in ("adapter/adapter_config.json", "notes.txt", ".hidden/x", "../out", "d/step-1.pt")[
+    for name in ("adapter/adapter_config.json", "notes.txt", ".hidden/x", "../out", "finished-step-1.pt")[
             :5 if "t.py" in sys.orig_argv else 2]:
         (folder / name).parent.mkdir(exist_ok=True)
         (folder / name).write_text(os.environ["SAVED"])
@@ -145,13 +144,6 @@ class RuleTest(JoinCase):
         names = [MachineNames(self.root / "ledger").name_of(instance, "pc") for instance in "abba"]
         self.assertEqual(names, ["pc", "pc-2", "pc-2", "pc"])
 
-    def test_files_that_the_host_has_removed_go(self):
-        self.write(dict.fromkeys(["t.py", "old/m.py", "output"], ""), "job/files")
-        entry = _manifest.Entry("0" * 64, 0)
-        for names in (["t.py", "old/m.py"], ["t.py"]):
-            ProjectCopy(self.root / "job").set_shipped(dict.fromkeys(names, entry))
-        self.assertEqual(sorted(os.listdir(self.root / "job/files")), ["output", "t.py"])
-
     def test_the_size_limit_covers_all_versions_of_a_job(self):
         download = Download(None, None, 100, None)
         with mock.patch.object(download.files, "obtain", side_effect=EOFError):
@@ -190,9 +182,9 @@ class RuleTest(JoinCase):
         self.write({"a.py": "", "d/b": "", ".env": "", "out/c": "", "env/pyvenv.cfg": "", "../secret": ""})
         folder = self.root / "host"
         for link, target in (("in", "a.py"), ("dir", "d"), ("leaves", "../secret"), ("hidden", ".env"), ("up", ".."),
-                             ("broken", "none")):
+                             ("broken", "../none")):
             (folder / link).symlink_to(target)
-        files, left_out = _folder.select(folder, _folder.Choices(outputs=[folder / "out"]))
+        files, left_out, *_ = _folder.select(folder, _folder.Choices(outputs=[folder / "out"]))
         skipped = [name for name, reason in left_out.items() if reason is _folder.Reason.LINK]
         self.assertEqual((list(files), skipped), (["a.py", "d/b", "dir/b", "in"], ["broken", "hidden", "leaves", "up"]))
 
@@ -428,9 +420,9 @@ class ResultTest(JoinCase):
         self.fail_to_store("run", f"from-{self.name}")
         self.deliver_again("run", f"from-{self.name}")
         job = next(self.root.glob("a/.cache/**/job"))
-        self.joiner.expect(0, f"checkpoints, stays in {job}", "the host has stored 2 files")
+        self.joiner.expect(0, f"stays in {job}", ".hidden/x", "the host has stored 3 files")
         self.assertEqual({str(path.relative_to(job)) for path in job.rglob("*") if path.is_file()},
-                         {"out", "files/.hidden/x", "files/d/step-1.pt"})
+                         {"out", "files/.hidden/x"})
 
     def test_a_finetune_result_is_awaited_without_training_again(self):
         self.fail_to_store("finetune", "adapter")

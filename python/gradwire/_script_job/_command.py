@@ -3,11 +3,10 @@
 
 import dataclasses
 import os
-import shutil
 import zlib
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._hosting._kind import Job
 from .._hosting.host._host import Host
@@ -15,11 +14,17 @@ from .._hosting.host._options import HostOptions
 from .._hosting.host._stored_run import StoredRun
 from .._terminal import log
 from ..errors import InputError
+from ._imports import find_import_roots
 from ._kind import SCRIPT
+from ._layout import Layout, modes_and_times
 from ._outputs import record_outputs
 from ._project import Project, module_project, script_project
+from ._results import NOTE
 from ._shipment import Shipment
+from ._snapshot import Snapshot
 from ._variables import Variables, parse_env_options
+
+_NOTE_CHARS_MAX = 8192
 
 
 @dataclasses.dataclass(frozen=True)
@@ -38,6 +43,13 @@ class ScriptOptions:
     max_size: int
 
 
+class _Run(NamedTuple):
+    project: Project
+    out: Path
+    identity: list[Any]
+    earlier: dict[str, Any]  # These are its settings, if it resumes.
+
+
 def _imported(files: dict[str, Path]) -> set[str]:
     lines = [
         line.split()
@@ -46,13 +58,6 @@ def _imported(files: dict[str, Path]) -> set[str]:
         for line in path.read_text(errors="replace").splitlines()
     ]
     return {words[1].split(".")[0].rstrip(",") for words in lines if len(words) > 1 and words[0] in ("import", "from")}
-
-
-def _snapshot(files: dict[str, Path], directory: Path) -> dict[str, Path]:
-    """Later edits then do not keep machines from joining."""
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir()
-    return {name: shutil.copyfile(path, directory / str(index)) for index, (name, path) in enumerate(files.items())}
 
 
 def _resumed_settings(out: Path, identity: list[Any]) -> dict[str, Any]:
@@ -70,21 +75,12 @@ def _warn_of_setup(project: Project, files: dict[str, Path], variables: Variable
             "warning: no shipped file imports gradwire. Without Elastic or make_elastic, every machine only repeats "
             "the same work"
         )
-    entries = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
-    searches_project = any(Path(os.path.realpath(entry)).is_relative_to(project.folder) for entry in entries)
-    if searches_project and "PYTHONPATH" not in variables.passed:
-        log(
-            "warning: PYTHONPATH leads into the project, and does not travel; pass its relative entries with "
-            "--env PYTHONPATH=DIR"
-        )
     changed = {name for name, _ in Variables.of_job(earlier).passed.items() ^ variables.passed.items()}
     if earlier and changed:
         log(f"warning: the run resumes with a different --env for {', '.join(sorted(changed))}")
 
 
-def run_script(options: ScriptOptions) -> int:
-    """Returns the command's exit code."""
-    passed = parse_env_options(options.env)
+def _locate(options: ScriptOptions) -> _Run:
     chosen = Path(os.path.realpath(options.project)) if options.project else None
     if chosen and not chosen.is_dir():
         raise InputError(f"--project is {options.project}; expected a directory")
@@ -102,26 +98,85 @@ def run_script(options: ScriptOptions) -> int:
         project = script_project(script, options.arguments, chosen, earlier.get("script"))
     if (project.script or project.folder).is_relative_to(out):
         raise InputError(f"--out is {out}, which holds the script; expected a directory of its own")
+    return _Run(project, out, identity, earlier)
 
-    shipment = Shipment(project, out, options.include, options.exclude, earlier.get("shipped"))
+
+def _select(options: ScriptOptions, run: _Run, snapshot: Snapshot) -> Shipment:
+    earlier_names = [name for key in ("shipped", "directories", "links") for name in run.earlier.get(key, ())]
+    earlier = earlier_names if run.earlier else None
+    return Shipment(run.project, run.out, options.include, options.exclude, earlier, snapshot.written_by_script())
+
+
+def _list_shipped(out: Path, shipment: Shipment) -> None:
+    (out / "shipped.txt").write_text("".join(f"{name}\n" for name in sorted(shipment.files)))
+
+
+def _job(project: Project, shipment: Shipment, snapshot: Snapshot, passed: dict[str, str]) -> Job:
+    files = snapshot.files
+    layout = Layout(modes_and_times(shipment.files, files), shipment.directories, shipment.links)
+    settings = {
+        **project.settings(),
+        **Variables.of_project(passed, files.values()).settings(),
+        **layout._asdict(),
+        "import_roots": find_import_roots(project, files, passed),
+        "shipped": sorted(files),
+    }
+    variables = snapshot.member_variables(settings, project.folder, shipment.outputs)
+    return Job(settings, files, host_environment=variables, folder=project.folder)
+
+
+def _notes(out: Path) -> set[tuple[Path, int]]:
+    """Returns the joiners' notes of the files that they have kept, each with its time."""
+    return {(path, path.stat().st_mtime_ns) for path in out.glob(f"from-*/{NOTE}") if path.is_file()}
+
+
+def _show_note(path: Path) -> None:
+    with path.open(errors="replace") as file:
+        quoted = "".join(f"\n  | {line}" for line in file.read(_NOTE_CHARS_MAX).splitlines())
+    log(f"warning: {path.parent.name.removeprefix('from-')} has not sent all that the script wrote. It says:{quoted}")
+
+
+def _run_job(host: Host, job: Job, shipment: Shipment) -> int:
+    stamps, earlier_notes = shipment.stamps(), _notes(host.out)
+    try:
+        code = host.run(job)
+    finally:
+        for path, _ in sorted(_notes(host.out) - earlier_notes):
+            _show_note(path)
+    try:
+        record_outputs(host.out, stamps, shipment.stamps())
+    except OSError as error:
+        log(f"warning: cannot record which files the run wrote, so a later run may ship them: {error}")
+    if not code:
+        log("the run has finished")
+    return code
+
+
+def run_script(options: ScriptOptions) -> int:
+    """Returns the command's exit code."""
+    passed, run = parse_env_options(options.env), _locate(options)
+    stored = StoredRun(run.out)
+    snapshot = Snapshot(stored.scratch)
+    shipment = _select(options, run, snapshot)
     shipment.announce(options.max_size)
-    files, stamps = shipment.files, shipment.stamps()
-    variables = Variables.of_project(passed, files.values())
+    variables = Variables.of_project(passed, shipment.files.values())
     variables.announce_on_host()
-    _warn_of_setup(project, files, variables, earlier)
-    modules = _imported(files) | {(project.module or "").partition(".")[0]}
+    _warn_of_setup(run.project, shipment.files, variables, run.earlier)
+    modules = _imported(shipment.files) | {(run.project.module or "").partition(".")[0]}
 
     packages = [package for package in SCRIPT.packages if package in modules]
-    with Host(options.host, SCRIPT, out, identity, packages) as host:
-        (out / "shipped.txt").write_text("".join(f"{name}\n" for name in sorted(files)))
-        settings = {**project.settings(), **variables.settings(), "shipped": sorted(files)}
-        job = Job(settings, _snapshot(files, host.scratch / "files"), folder=project.folder)
-        host.wait_for_machines(1 if host.earlier_settings else options.host.nodes)
-        code = host.run(job)
-        try:
-            record_outputs(out, stamps, shipment.stamps())
-        except OSError as error:
-            log(f"warning: cannot record which files the run wrote, so a later run may ship them: {error}")
-        if not code:
-            log("the run has finished")
-        return code
+    with Host(options.host, SCRIPT, run.out, run.identity, packages) as host:
+        _list_shipped(run.out, shipment)
+        machines = host.wait_for_machines(1 if host.earlier_settings else options.host.nodes)
+        if len(machines) > 1:  # The user may have edited the project meanwhile.
+            announced, shipment = shipment, _select(options, run, snapshot)
+            if shipment.files != announced.files or shipment.size() > options.max_size:
+                log("the project has changed while the run waited")
+                shipment.announce(options.max_size)
+                _list_shipped(run.out, shipment)
+        has_same_files = snapshot.take(shipment.files)
+        has_same_variables = not run.earlier or passed == Variables.of_job(run.earlier).passed
+        if not (has_same_files and has_same_variables) and stored.has_open_group():
+            # Members that have outlived a killed host are then refused, and start again with this version.
+            stored.forget_group()
+        return _run_job(host, _job(run.project, shipment, snapshot, passed), shipment)

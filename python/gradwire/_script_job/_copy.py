@@ -1,76 +1,163 @@
 # SPDX-License-Identifier: MIT
-"""A joiner's copy of a job: which of its files came from the host, which go back, and which may be deleted."""
+"""A joiner's copy of a project: which of its files came from the host, which go back, and which may be deleted."""
 
 import contextlib
 import json
+import math
+import os
 import re
 import shutil
-from collections.abc import Sequence
+import stat
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .._hosting._kind import Files, Offer, Workspace
-from .._hosting.files._manifest import Manifest, entry_of, parse_manifest, regular_files, remove_empty_directories
-from .._hosting.local._processes import Launch
+from .._hosting.files._manifest import Manifest, holds, parse_manifest, remove_empty_directories, total_size
+from .._hosting.joiner._leftovers import note_undelivered
+from .._hosting.local._processes import Launch, write_private
+from .._json_files import read_object
+from .._set_up import begin_set_up, set_up_periods
+from .._terminal import log
 from ..errors import InputError
+from ._imports import parse_import_roots, startup_variables
 from ._launch import script_command, script_launch
+from ._layout import Layout
+from ._results import NOTE, Division, Timeline, Written, divide, note_text
 
-_BYTECODE = re.compile(r"(.*/)?__pycache__/[^/]*\.pyc")
-_STAYS = re.compile(r"(.*/)?(__pycache__/.*|(finished-)?step-\d+\.(safetensors|pt)|.*\.partial)")  # of a script's files
+_CHECKPOINT = re.compile(r"(finished-)?step-\d+\.(safetensors|pt)")
+_CHECKPOINT_MARK, _HEADER_BYTES = b'"gradwire.version"', 256
 
 
-def copy_files(files: Files, root: Path) -> None:
-    """A script may write to its files, which must not change the cache."""
-    root.mkdir(parents=True, exist_ok=True)
-    for name, source in files.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).unlink(missing_ok=True)
-        shutil.copyfile(source, root / name)
+def _is_checkpoint(path: str) -> bool:
+    """A script may give a model of its own the name that Elastic gives a checkpoint."""
+    found = _CHECKPOINT.fullmatch(os.path.basename(path))
+    if not found or found[1]:
+        return bool(found)
+    try:
+        with Path(path).with_suffix(".safetensors").open("rb") as original:
+            return _CHECKPOINT_MARK in original.read(_HEADER_BYTES)
+    except OSError:
+        return False
 
 
 class ProjectCopy(Workspace):
     def __init__(self, path: Path) -> None:
         super().__init__(path)
-        self._files, self._record = path / "files", path.with_name("shipped.json")
+        self._folder, self._set_up = path / "files", path.with_name("set-up")
+        self._shipped_record, self._layout_record = path.with_name("shipped.json"), path.with_name("layout.json")
         self._shipped: Manifest = {}
-        with contextlib.suppress(OSError, ValueError, InputError):  # then all files count as the script's output
-            self._shipped = parse_manifest(json.loads(self._record.read_text()), allows_code=True)
-
-    def set_shipped(self, manifest: Manifest) -> None:
-        """Removes what only an earlier job had, which a script could import."""
-        for name in self._shipped.keys() - manifest.keys():
-            with contextlib.suppress(OSError):
-                (self._files / name).unlink()
-                for parent in Path(name).parents[:-1]:
-                    shutil.rmtree(self._files / parent / "__pycache__", ignore_errors=True)
-                    (self._files / parent).rmdir()
-        self._shipped = manifest
-        self._record.write_text(json.dumps(manifest))
-
-    def bytes_to_copy(self, manifest: Manifest) -> int:
-        """Returns the further space that a script's files take here, where they replace those of an earlier attempt."""
-        present = regular_files(self._files)
-        replaced_bytes = sum(path.stat().st_size for name, path in present.items() if name in manifest)
-        return max(sum(entry.size for entry in manifest.values()) - replaced_bytes, 0)
+        self._layout = Layout()
+        self._division: Division | None = None  # It is that of the latest members' files.
+        with contextlib.suppress(OSError, InputError):  # Then all files count as the script's output.
+            self._shipped = parse_manifest(read_object(self._shipped_record), allows_code=True)
+            self._layout = Layout.of_job(read_object(self._layout_record), self._shipped)
 
     def check(self, offer: Offer, devices: Sequence[int]) -> None:
         script_command(*offer)
+        Layout.of_job(*offer)
+        parse_import_roots(offer.settings)
+
+    def bytes_to_copy(self, manifest: Manifest) -> int:
+        """The files replace those of an earlier attempt."""
+        present = filter(os.path.isfile, (self._folder / name for name in manifest))
+        return max(total_size(manifest) - sum(map(os.path.getsize, present)), 0)
+
+    def _is_inside(self, path: Path) -> bool:
+        """The script may have replaced a directory with a link to somewhere else on this machine."""
+        return Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self._folder))
+
+    def _remove_earlier_version(self) -> None:
+        """Bytecode goes too, because Python checks it only against the size and the second of its source."""
+        names = [*self._layout.links, *self._shipped]
+        for path in (self._folder / name for name in names):
+            if self._is_inside(path.parent):
+                with contextlib.suppress(FileNotFoundError, IsADirectoryError, NotADirectoryError):
+                    path.unlink()
+        parents = {parent for name in names + self._layout.directories for parent in Path(name).parents}
+        for name in sorted(parents.union(map(Path, self._layout.directories)), reverse=True):
+            if self._is_inside(self._folder / name):
+                shutil.rmtree(self._folder / name / "__pycache__", ignore_errors=True)
+                with contextlib.suppress(OSError):  # It holds output.
+                    (self._folder / name).rmdir()
 
     def install(self, offer: Offer, files: Files) -> Launch:
-        self.set_shipped(offer.manifest)
-        copy_files(files, self._files)
-        return script_launch(offer.settings, files, self._files)
+        note_undelivered(self.path, None)
+        self._remove_earlier_version()
+        self._shipped, self._layout, self._division = offer.manifest, Layout.of_job(*offer), None
+        write_private(self._shipped_record, json.dumps(self._shipped))
+        write_private(self._layout_record, json.dumps(self._layout._asdict()))
+        self._layout.build(self._folder, files)
+
+        launch = script_launch(offer.settings, files, self._folder)
+        variables = {**launch.environment, **begin_set_up(self._set_up)}
+        if parse_import_roots(offer.settings):
+            variables |= startup_variables(self.path.with_name("project.json"), offer.settings, self._folder, files)
+        return launch._replace(environment=variables)
+
+    def _walk(self) -> Iterator[tuple[str, str]]:
+        """Yields the name and the path of each file. Those that the script wrote beside its folder start with `../`."""
+        for parent, _, names in os.walk(self.path):
+            prefix = f"{os.path.relpath(parent, self._folder)}/".removeprefix("./")
+            yield from ((prefix + name, f"{parent}/{name}") for name in names)
+
+    def _is_as_shipped(self, name: str) -> bool:
+        path = self._folder / name
+        if name in self._layout.links and path.is_symlink():
+            return True
+        return name in self._shipped and holds(path, self._shipped[name])
+
+    def _written(self) -> dict[str, Written]:
+        """A link to a file of the folder, such as best.pt, counts as that file."""
+        written = {}
+        for name, path in self._walk():
+            is_temporary = name.endswith(".partial") or "/__pycache__/" in f"/{name}"
+            leads_outside = os.path.islink(path) and not self._is_inside(Path(path))
+            if is_temporary or leads_outside or _is_checkpoint(path) or self._is_as_shipped(name):
+                continue
+            with contextlib.suppress(OSError):  # A link may have no target.
+                if stat.S_ISREG((status := os.stat(path)).st_mode):
+                    written[name] = Written(
+                        status.st_size, status.st_ctime_ns, status.st_mtime_ns, os.access(path, os.R_OK)
+                    )
+        return written
+
+    def _divide(self, written: dict[str, Written]) -> Division:
+        endings = [marker.stat().st_ctime_ns for marker in self.path.parent.glob("finished-*")]
+        return divide(written, Timeline(set_up_periods(self._set_up), min(endings, default=math.inf)))
+
+    def _note_undelivered(self, division: Division) -> None:
+        names = [*division.sent.values(), *division.withheld]
+        note_undelivered(self.path, (os.path.normpath(f"{self._folder.name}/{name}") for name in names))
 
     def result(self) -> dict[str, Path]:
-        """Returns the files that the script has written, apart from checkpoints."""
-        return {
-            name: path
-            for name, path in regular_files(self._files).items()
-            if not _STAYS.fullmatch(name) and (name not in self._shipped or entry_of(path) != self._shipped[name])
-        }
+        written = self._written()
+        self._division = self._divide(written)
+        self._note_undelivered(self._division)
+        files = {on_host: self._folder / name for on_host, name in self._division.sent.items()}
+        if text := note_text(self._division, written, str(self._folder)):
+            log(f"some of the script's files are not sent to the host. {text}")
+            with contextlib.suppress(OSError):  # A full disk must not hold up the result.
+                self.path.with_name(NOTE).write_text(f"{text}\n")
+                files[NOTE] = self.path.with_name(NOTE)
+        return files
 
     def clean(self, delivered: Manifest, *, is_run_finished: bool) -> None:
-        for name, path in regular_files(self._files).items():
-            known = [manifest[name] for manifest in (self._shipped, delivered) if name in manifest]
-            if _BYTECODE.fullmatch(name) or (known and entry_of(path) in known):
-                path.unlink()
+        if not self._division:  # A script that has failed after its training may still have saved something.
+            self._division = self._divide(self._written())
+            self._note_undelivered(self._division)
+        on_host = {self._division.sent.get(name): entry for name, entry in delivered.items()}
+        # All are chosen first, since a link or a checkpoint's copy is recognized by a different file.
+        unneeded = [
+            path
+            for name, path in self._walk()
+            if "/__pycache__/" in f"/{name}"
+            or (is_run_finished and _is_checkpoint(path))
+            or (name in on_host and holds(Path(path), on_host[name]))
+            or self._is_as_shipped(name)
+        ]
+        links = (self._folder / name for name in self._layout.links)
+        unneeded += [str(link) for link in links if link.is_symlink() and self._is_inside(link.parent)]
+        for path in unneeded:
+            with contextlib.suppress(OSError):
+                os.unlink(path)
         remove_empty_directories(self.path)

@@ -2,6 +2,7 @@
 """Selects the files of a project that travel, and records why each of the others stays."""
 import dataclasses
 import os
+import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from pathlib import Path
@@ -11,6 +12,10 @@ from .._hosting.files._manifest import name_problem
 from ._credentials import is_credential, is_owner_only
 from ._ignore import Ignored, Rule, matches
 from ._outputs import looks_like_output
+
+_PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")  # With one of these, a clone of the repository has the directory.
+_FOR_OUTPUT = re.compile(r"(?i)(^|[-_])(out|outputs?|logs?|results?|checkpoints|ckpts?|"
+                         r"saved?|fig(ure)?s|plots|te?mp)($|[-_])")
 
 
 class Reason(StrEnum):
@@ -39,6 +44,8 @@ class Choices:
 class Selection(NamedTuple):
     files: dict[str, Path]
     left_out: dict[str, Reason]  # a directory stands for all that is in it
+    directories: list[str]  # These exist in a copy even if none of their files travel.
+    links: dict[str, str]  # These lead to paths of the project. `files` also has what is reached through them.
 
 
 def _with_parents(paths: Iterable[Path]) -> set[Path]:
@@ -51,7 +58,7 @@ class _Walk:
         self._towards_included = _with_parents(choices.included)
         self._towards_inputs = _with_parents(choices.inputs)
         self._towards_shared = _with_parents(choices.shared)
-        self.selection = Selection({}, {})
+        self.selection = Selection({}, {}, [], {})
 
     def _is_private(self, path: Path) -> bool:
         is_shared = path in self._towards_shared or any(parent in self._choices.shared for parent in path.parents)
@@ -102,6 +109,23 @@ class _Walk:
             return Reason.OWNER_ONLY
         return None
 
+    def _is_expected(self, directory: Path) -> bool:
+        """Scripts take a directory of data for a sign that they need not download it, so it must not exist empty."""
+        if any(os.path.exists(directory / name) for name in _PLACEHOLDERS) or _FOR_OUTPUT.search(directory.name):
+            return True
+        files = (Path(parent, name) for parent, _, names in os.walk(directory) for name in names)
+        return all(file.name.startswith(".") or file in self._choices.outputs for file in files)
+
+    def _add_bare_directory(self, directory: Path, name: str, *, is_visited: bool) -> None:
+        if directory.is_symlink() or directory in self._choices.outputs or looks_like_output(directory):
+            return
+        if not self._is_expected(directory):
+            return
+        self.selection.directories.append(name)
+        for path in [] if is_visited else sorted(filter(os.path.isdir, directory.iterdir())):
+            if not self._firm_reason(path, inner := f"{name}/{path.name}"):
+                self._add_bare_directory(path, inner, is_visited=False)
+
     def visit(self, directory: Path, ignored: Ignored, inherited: Reason | None) -> None:
         for path in sorted(directory.iterdir()):
             name = str(path.relative_to(self._folder))
@@ -112,22 +136,29 @@ class _Walk:
             has_exception = path in self._towards_included or (reason is Reason.OUTPUT and path in self._towards_inputs)
             if path.is_dir() and (not reason or has_exception):
                 self.visit(path, ignored.below(path), reason)
+                self._add_bare_directory(path, name, is_visited=True)
             elif reason := reason or self._private_reason(path):
                 self.selection.left_out[name] = reason
+                if path.is_dir() and reason in (Reason.IGNORED, Reason.OWNER_ONLY):
+                    self._add_bare_directory(path, name, is_visited=False)
             else:
                 self.selection.files[name] = path
 
     def add_inner_links(self) -> None:
         """A link stands for those files of its target that travel anyway."""
-        files, left_out = self.selection
+        files, left_out, directories, links = self.selection
         regular = list(files.values())
         for name in [name for name, reason in left_out.items() if reason is Reason.LINK]:
             target = Path(os.path.realpath(self._folder / name))
-            if not target.is_relative_to(self._folder):
+            if not (target.is_relative_to(self._folder) and (self._folder / name).is_symlink()):
                 continue
             found = {str(name / file.relative_to(target)): file for file in regular if file.is_relative_to(target)}
-            if found and not any(name_problem(own, allows_code=True) for own in found):
+            is_bare = any((self._folder / directory).is_relative_to(target) for directory in directories)
+            target_name = str(target.relative_to(self._folder))
+            is_valid = not any(name_problem(own, allows_code=True) for own in {name, target_name, *found} - {"."})
+            if is_valid and (found or is_bare or not os.path.lexists(target)):  # The script may make the target.
                 files.update(found)
+                links[name] = target_name
                 del left_out[name]
 
 
@@ -136,4 +167,5 @@ def select(folder: Path, choices: Choices) -> Selection:
     walk = _Walk(folder, choices)
     walk.visit(folder, Ignored.at(folder), None)
     walk.add_inner_links()
+    walk.selection.directories.sort()
     return walk.selection

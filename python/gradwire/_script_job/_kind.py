@@ -7,8 +7,9 @@ from .._hosting._kind import Consent, Files, Job, JobKind, Offer
 from .._hosting.local._machine import Machine
 from .._hosting.local._processes import Launch
 from ._consent import confirm
-from ._copy import ProjectCopy, copy_files
+from ._copy import ProjectCopy
 from ._launch import script_command, script_launch
+from ._layout import Layout
 from ._variables import Variables
 
 
@@ -22,7 +23,7 @@ class ScriptKind(JobKind):
 
     def launch_on_host(self, job: Job, directory: Path) -> Launch:
         if not job.folder:
-            copy_files(job.files, directory / "files")
+            Layout.of_job(job.settings, job.files).build(directory / "files", job.files)
         return script_launch(job.settings, job.files, job.folder or directory / "files")
 
     def open_workspace(self, path: Path, machine: Machine) -> ProjectCopy:

@@ -13,8 +13,9 @@ from ..errors import InputError
 _FILE = re.compile(r"(finished-)?step-\d+\.(safetensors|pt)|events\.out\.tfevents\..*|nohup\.out|slurm-\d+\.out")
 _DIRECTORY = re.compile(r"checkpoint-\d+|wandb|mlruns|lightning_logs")
 _MARKS = (".gradwire", ".hydra", "trainer_state.json", "training_args.bin")
+WEIGHT_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors", ".onnx", ".gguf")
 # The user may add data or edit settings during a run, so only weights and logs are attributed to the script.
-_RECORDED_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors", ".onnx", ".gguf", ".log")
+_RECORDED_SUFFIXES = (*WEIGHT_SUFFIXES, ".log")
 _RECORD = "written.json"
 
 Stamps = dict[str, int]  # the modification time of each path, in nanoseconds
@@ -27,10 +28,14 @@ def looks_like_output(path: Path) -> bool:
     return bool(is_marked) and not any(path.glob("*.py"))
 
 
+def has_output_suffix(path: Path) -> bool:
+    return path.suffix in _RECORDED_SUFFIXES
+
+
 def stamps_of(paths: Iterable[Path]) -> Stamps:
     stamps = {}
     for path in paths:
-        if path.suffix in _RECORDED_SUFFIXES:
+        if has_output_suffix(path):
             with contextlib.suppress(OSError, ValueError):
                 stamps[str(path)] = path.stat().st_mtime_ns
     return stamps

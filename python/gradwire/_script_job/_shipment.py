@@ -4,18 +4,19 @@ import collections
 import glob
 import os
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from .._hosting.files._manifest import check_names
+from .._hosting.files._manifest import FILES_MAX, check_names
 from .._terminal import counted, log, plain, size_text, write
 from ..errors import InputError
 from ._credentials import is_credential, is_owner_only
 from ._folder import Choices, Reason, select
 from ._ignore import Rule, parse_rules
-from ._outputs import Stamps, recorded_outputs, stamps_of
+from ._outputs import Stamps, has_output_suffix, recorded_outputs, stamps_of
 from ._project import Project, existing_paths
 from ._references import in_arguments, in_source, sources
+from .startup.sitecustomize import is_covered
 
 _LISTED_MAX, _NAMED_MAX = 40, 10
 _FIRM = (Reason.EXCLUDED, Reason.HIDDEN, Reason.UNUSABLE)  # --include does not override these
@@ -40,6 +41,12 @@ def _exclusion(pattern: str, folder: Path) -> Rule:
     raise InputError(f"--exclude {pattern!r} is invalid; expected a pattern as in .gitignore")
 
 
+def _is_own_file(path: Path, folder: Path, shipped: Collection[str]) -> bool:
+    """Whether this is a file, and more than a second name of a shipped one."""
+    real = Path(os.path.realpath(path))
+    return os.path.isfile(path) and (real == path or os.path.relpath(real, folder) not in shipped)
+
+
 def _some(names: Sequence[str]) -> str:
     rest = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + rest
@@ -47,8 +54,8 @@ def _some(names: Sequence[str]) -> str:
 
 class Shipment:
     def __init__(self, project: Project, out: Path, include: Sequence[str], exclude: Sequence[str],
-                 earlier: Sequence[str] | None) -> None:
-        """`earlier` names the files of the run that this command resumes."""
+                 earlier: Sequence[str] | None, written: Collection[str] | None = None) -> None:
+        """`earlier` names the paths of the run that this command resumes, and `written` those that its script wrote."""
         self._folder = project.folder
         folder, script = project.folder, project.script
         self._sources = sources(script, folder) if script else []
@@ -57,8 +64,10 @@ class Shipment:
                     if not is_output and not word.startswith(("/", "~"))}
         self._inputs = {path for word in (*self._arguments, *literals) for path in existing_paths(word, folder)}
 
+        earlier_names = set(earlier or ())
         self._included = {path for pattern in include for path in _matches(pattern, folder)}
-        kept = {folder / name for name in earlier or ()}
+        # A path that is included through a link would arrive as a copy, so the links of the project are not kept.
+        kept = {folder / name for name in earlier or () if _is_own_file(folder / name, folder, earlier_names)}
         exact = {Path(os.path.normpath(folder / pattern)) for pattern in include}
         run_directories = {out, folder / "runs", (script.parent if script else folder) / "runs"}
         # Under `umask 077` every file is owner-only, the script too, so that does not mark a file as secret.
@@ -69,30 +78,63 @@ class Shipment:
                                 outputs=run_directories | recorded_outputs(folder, out),
                                 inputs=self._inputs - run_directories,
                                 shared=used if is_all_private else ())
-        self.files, self.left_out = select(folder, self._choices)
+        self.files, self.left_out, self.directories, self.links = select(folder, self._choices)
+        self.outputs: list[str] = []  # These have appeared since the run began, and are taken for its output.
+        self._added: list[str] = []  # These have appeared too, and are taken for the user's.
         if earlier is not None:
-            self._leave_out_new_files(set(earlier))
+            self._leave_out_outputs(earlier_names, written)
         if script:
             name = str(script.relative_to(folder))
             self.files[name] = script
             self.left_out.pop(name, None)
-        check_names(self.files, allows_code=True)
 
-    def _leave_out_new_files(self, earlier: set[str]) -> None:
+    def _leave_out_outputs(self, earlier: set[str], written: Collection[str] | None) -> None:
         """What the script has written since the start, such as checkpoints, stays here."""
-        for name, path in list(self.files.items()):
-            is_included = not self._included.isdisjoint((path, *path.parents))
-            if not (name in earlier or name.endswith(".py") or is_included):
-                del self.files[name]
+        for name in sorted({*self.files, *self.directories, *self.links} - earlier):
+            path = self._folder / name
+            if not self._included.isdisjoint((path, *path.parents)):
+                continue
+            if written is None:
+                is_output = name in self.files and not name.endswith(".py")
+            else:  # Native code writes weights without a trace in the journal.
+                real_name = os.path.relpath(os.path.realpath(path), self._folder)
+                is_output = is_covered(name, written) or is_covered(real_name, written) or has_output_suffix(path)
+            if is_output:
+                self.outputs.append(name)
+            elif not name.endswith(".py"):
+                self._added.append(name)
+        self._leave_out(self.outputs)
+
+    def _leave_out(self, names: Collection[str]) -> None:
+        self.directories = sorted(set(self.directories).difference(names))
+        for name in names:
+            self.links.pop(name, None)
+            if self.files.pop(name, None):
                 self.left_out[name] = Reason.OUTPUT
+
+    def size(self) -> int:
+        return sum(path.stat().st_size for path in self.files.values())
+
+    def _fit(self, limit: int) -> None:
+        """Data that a program has unpacked for the script must not keep its run from resuming."""
+        is_too_many = max(len(self.files), len(self.directories) + len(self.links)) > FILES_MAX
+        if self._added and (self.size() > limit or is_too_many):
+            log(f"warning: these are new since the run began, exceed the limits, and will be missing on other "
+                f"machines: {_some(self._added)}. Name any that the script does not make itself with --include")
+            self._leave_out(self._added)
+        check_names(self.files, allows_code=True)
+        if (count := len(self.directories) + len(self.links)) > FILES_MAX:
+            raise InputError(f"{self._folder} has {count} links and directories without files; the maximum is "
+                             f"{FILES_MAX}. Name those that the script does not need with --exclude")
 
     def stamps(self) -> Stamps:
         """Returns the present state of the files that a later command might ship."""
-        files, left_out = select(self._folder, self._choices)
+        files, left_out, *_ = select(self._folder, self._choices)
         return stamps_of(self._folder / name for name in (*files, *left_out))
 
     def announce(self, limit: int) -> None:
         """Lists the files, or raises if they have more than `limit` bytes."""
+        self._fit(limit)
         sizes = collections.Counter({name: path.stat().st_size for name, path in self.files.items()})
         top_level: collections.Counter[str] = collections.Counter()
         for name, size in sizes.items():

@@ -63,7 +63,7 @@ class Host:
         self._identity = json.loads(json.dumps([kind.name, identity], default=str))
         self._packages = {name: version for name in packages if (version := installed_version(name))}
         self._stored, self._upgrade = StoredRun(self.out), upgrade
-        self.directory, self.scratch = self._stored.job, self._stored.private / "scratch"
+        self.directory, self.scratch = self._stored.job, self._stored.scratch
         self._offered = self._stored.private / "offered"
         self._machines: list[Machine] = []
         self._senders: set[str] = set()  # This command has stored files of these machines.

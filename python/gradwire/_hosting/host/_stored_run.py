@@ -42,7 +42,7 @@ class StoredRun:
     def __init__(self, out: Path) -> None:
         self.out = out
         self.private = out / ".gradwire"
-        self.job = self.private / "job"
+        self.job, self.scratch = self.private / "job", self.private / "scratch"
         self.coordinator = out / "coordinator"
         self.group = CoordinatorDirectory(self.coordinator)
         self.record: Record = {}  # It describes the run that this command hosts.
