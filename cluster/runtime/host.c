@@ -417,6 +417,8 @@ static void perform(struct host *host, const struct action *action, uint64_t now
     case ACT_CONNECT:
         if (action->is_coordinator && rdt_uring_allow_tcp(host->uring, &action->peer) == 0)
             host->coordinator = action->peer;
+        if (action->is_coordinator && host->config.tcp == HOST_TCP_PREFER)
+            rdt_uring_prefer_tcp(host->uring, &action->peer);
         wire_perform(host->wire, action, now);
         break;
     case ACT_CLOSE:
@@ -636,7 +638,8 @@ static void log_transport(struct host *host, uint64_t now)
     const bool has_changed = host->is_on_tcp != path.is_tcp;
 
     host->is_on_tcp = path.is_tcp;
-    if (!has_changed || !path.is_tcp || !host->client.on_event)
+    if (!has_changed || !path.is_tcp || host->config.tcp == HOST_TCP_PREFER ||
+        !host->client.on_event)
         return;
     event_format(&event, EVENT_NOTE, "UDP does not reach the coordinator; using TCP until it does");
     host->client.on_event(host->client.state, &event, now);

@@ -31,6 +31,7 @@ struct host_client {
 enum host_tcp {
     HOST_TCP_OFF,
     HOST_TCP_DIAL,   /* reach the coordinator by TCP while UDP does not pass */
+    HOST_TCP_PREFER, /* reach it by TCP even if UDP passes */
     HOST_TCP_LISTEN, /* also accept streams at `bind` */
 };
 

@@ -357,5 +357,9 @@ class _PrimaryListener(Listener):
         self._open("listen_primary", address, _Config(key_file, message_max), descriptor)
 
 
-def _connect_primary(address: str, timeout: float, key_file: KeyFile, message_max: int) -> Endpoint:
-    return Endpoint(_dial_tcp(address, timeout, _Config(key_file, message_max), "dial_primary"))
+def _connect_primary(address: str, timeout: float, key_file: KeyFile, message_max: int, prefers_tcp: bool) -> Endpoint:
+    pointer = _dial_tcp(address, timeout, _Config(key_file, message_max), "dial_primary")
+    endpoint = Endpoint(pointer)
+    if prefers_tcp:
+        _check(_function("socket_prefer_tcp")(pointer), f"prefer TCP for {address}")
+    return endpoint

@@ -26,7 +26,7 @@ bool thread_is_inherited(const struct rdt_thread *t);
 
 /* ---------- with the lock held ---------- */
 
-/* Outside `step`, it is for rdt_uring_allow_tcp and rdt_uring_path only. */
+/* Outside `step`, it is for the calls of rdt/tcp.h only. */
 struct rdt_uring *thread_driver(struct rdt_thread *t);
 
 /* As rdt_thread_wake, but the unlock that follows does not use `t` once another thread can run. */

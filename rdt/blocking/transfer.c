@@ -3,6 +3,7 @@
 #include "cause.h"
 #include "interrupt.h"
 #include "service.h"
+#include "thread_driver.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -198,6 +199,17 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
 void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out)
 {
     *out = s->peer;
+}
+
+int rdt_socket_prefer_tcp(struct rdt_socket *s)
+{
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
+    rdt_thread_lock(s->service->thread);
+    const int err = rdt_uring_prefer_tcp(thread_driver(s->service->thread), &s->peer);
+
+    rdt_thread_unlock(s->service->thread);
+    return err ? cause_record(err, "only a socket that was dialled with TCP can prefer it") : 0;
 }
 
 bool rdt_socket_is_tcp(struct rdt_socket *s)

@@ -37,6 +37,9 @@ typed or printed there.
 *--keygen* _FILE_
 	Write a random key to a new file and exit.
 
+*-t*, *--tcp*
+	Use TCP while UDP does not pass, as through an SSH tunnel. Both sides need it.
+
 *-n*, *--no-input*
 	Do not read standard input. Use it for a receiver in a script or under ssh.
 

@@ -15,6 +15,8 @@ int rdt_uring_open_tcp(struct rdt_uring **out,
         const struct rdt_uring_config *config, bool listen);
 int rdt_uring_allow_tcp(struct rdt_uring *u,
         const struct rdt_addr *peer);
+int rdt_uring_prefer_tcp(struct rdt_uring *u,
+        const struct rdt_addr *peer);
 void rdt_uring_path(const struct rdt_uring *u,
         const struct rdt_addr *peer, struct rdt_path *out);
 bool rdt_addr_is_stream(const struct rdt_addr *addr);
@@ -23,6 +25,7 @@ int rdt_listen_tcp(struct rdt_listener **out, const char *address,
 int rdt_dial_tcp(struct rdt_socket **out, const char *address,
         const struct rdt_socket_config *config,
         uint64_t timeout_ns, struct rdt_path *path);
+int rdt_socket_prefer_tcp(struct rdt_socket *s);
 bool rdt_socket_is_tcp(struct rdt_socket *s);
 int rdt_socket_remote(struct rdt_socket *s, struct rdt_addr *out);
 ```
@@ -37,6 +40,10 @@ true and which means nothing outside this driver.
 After *rdt_uring_allow_tcp*(), the driver dials _peer_ by TCP whenever UDP goes
 unanswered. It replaces a broken or stalled stream, and returns to UDP once that
 works. Connections survive these changes if their _dead_ns_ is long enough.
+
+After *rdt_uring_prefer_tcp*() or *rdt_socket_prefer_tcp*(), it dials such a peer
+even while UDP answers, and uses UDP only while no stream is open. They return 0,
+or *RDT_EINVAL* if that peer may not be dialled by TCP.
 
 *rdt_uring_path*() reports whether a peer is on TCP, the source of an accepted
 stream, and why UDP and TCP have failed.

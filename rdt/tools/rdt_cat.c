@@ -6,6 +6,7 @@
 #include <getopt.h>
 #include <rdt/key.h>
 #include <rdt/link.h>
+#include <rdt/tcp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,7 @@ static const char usage[] =
     "  -l, --listen           accept one connection; port 0 picks a free port\n"
     "  -k, --key-file FILE    encrypt; the peer needs the same file\n"
     "      --keygen FILE      write a new key file and exit\n"
+    "  -t, --tcp              use TCP while UDP does not pass; both sides need it\n"
     "  -n, --no-input         do not read standard input\n"
     "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10)\n"
     "  -q, --quiet            print only errors\n"
@@ -38,6 +40,7 @@ struct options {
     bool listen;
     bool no_input;
     bool quiet;
+    bool tcp;
 };
 
 static uint64_t parse_timeout(const char *text)
@@ -63,22 +66,30 @@ static int keygen(const char *path)
 
 static struct options parse(int argc, char **argv)
 {
-    static const struct option names[] = {
-        {"listen", no_argument, NULL, 'l'},         {"no-input", no_argument, NULL, 'n'},
-        {"timeout", required_argument, NULL, 'w'},  {"quiet", no_argument, NULL, 'q'},
-        {"impair", required_argument, NULL, 'i'},   {"help", no_argument, NULL, 'h'},
-        {"key-file", required_argument, NULL, 'k'}, {"keygen", required_argument, NULL, 'g'},
-        {"version", no_argument, NULL, 'V'},        {NULL, 0, NULL, 0}};
+    static const struct option names[] = {{"listen", no_argument, NULL, 'l'},
+                                          {"no-input", no_argument, NULL, 'n'},
+                                          {"timeout", required_argument, NULL, 'w'},
+                                          {"quiet", no_argument, NULL, 'q'},
+                                          {"impair", required_argument, NULL, 'i'},
+                                          {"help", no_argument, NULL, 'h'},
+                                          {"key-file", required_argument, NULL, 'k'},
+                                          {"keygen", required_argument, NULL, 'g'},
+                                          {"version", no_argument, NULL, 'V'},
+                                          {"tcp", no_argument, NULL, 't'},
+                                          {NULL, 0, NULL, 0}};
     struct options o = {.timeout_ns = 10000000000};
     int option;
 
-    while ((option = getopt_long(argc, argv, "lk:nw:qh", names, NULL)) != -1) {
+    while ((option = getopt_long(argc, argv, "lk:ntw:qh", names, NULL)) != -1) {
         switch (option) {
         case 'l':
             o.listen = true;
             break;
         case 'n':
             o.no_input = true;
+            break;
+        case 't':
+            o.tcp = true;
             break;
         case 'w':
             o.timeout_ns = parse_timeout(optarg);
@@ -127,7 +138,8 @@ static int accept_one(struct rdt_socket **out, const struct options *o,
     char text[RDT_ADDR_TEXT_MAX];
     struct rdt_listener *listener;
     struct rdt_addr local;
-    int err = rdt_listen(&listener, o->address, config);
+    int err = o->tcp ? rdt_listen_tcp(&listener, o->address, config)
+                     : rdt_listen(&listener, o->address, config);
 
     if (err)
         return err;
@@ -178,8 +190,12 @@ int main(int argc, char **argv)
         fprintf(stderr, "rdt-cat: warning: --impair: %s\n", why);
     why[0] = '\0';
     signal(SIGPIPE, SIG_IGN);
-    err = o.listen ? accept_one(&socket, &o, &config)
-                   : rdt_dial(&socket, o.address, &config, o.timeout_ns);
+    if (o.listen)
+        err = accept_one(&socket, &o, &config);
+    else if (o.tcp)
+        err = rdt_dial_tcp(&socket, o.address, &config, o.timeout_ns, NULL);
+    else
+        err = rdt_dial(&socket, o.address, &config, o.timeout_ns);
     if (err) {
         fprintf(stderr, "rdt-cat: %s\n", why[0] ? why : rdt_strerror(err));
         return err == RDT_EINVAL ? EXIT_USAGE : EXIT_NO_CONNECTION;

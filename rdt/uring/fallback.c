@@ -27,7 +27,7 @@ bool fallback_on_send(struct fallback *f, enum expected_answer answer, uint64_t 
     f->used_ns = now_ns;
     if (answer != ANSWER_NONE && f->overdue_ns == 0)
         f->overdue_ns = now_ns + (answer == ANSWER_ACK ? ACK_SILENCE_NS : HANDSHAKE_SILENCE_NS);
-    if (!is_silent && !f->is_tcp)
+    if (!is_silent && !f->is_tcp && !f->prefers_tcp)
         return false;
     if (!f->stream)
         return now_ns >= f->redial_ns;
@@ -103,7 +103,7 @@ bool fallback_on_second(struct fallback *f)
         fallback_drop(f);
         return false;
     }
-    if (!fallback_carrier(f) || ++f->unprobed_s < 1u << f->probes)
+    if (f->prefers_tcp || !fallback_carrier(f) || ++f->unprobed_s < 1u << f->probes)
         return false;
     f->unprobed_s = 0;
     if (f->probes < PROBE_DOUBLINGS)
@@ -119,7 +119,7 @@ struct rdt_path fallback_path(const struct fallback *f)
                             .tcp_error = f->tcp_error,
                             .is_tcp = f->is_tcp};
 
-    if (path.udp_error == 0 && (is_silent || f->is_tcp))
+    if (path.udp_error == 0 && (is_silent || (f->is_tcp && !f->prefers_tcp)))
         path.udp_error = ETIMEDOUT;
     if (path.tcp_error == 0 && is_silent && f->stream)
         path.tcp_error = silence_error(f->stream);

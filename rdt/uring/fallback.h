@@ -19,6 +19,7 @@ struct fallback {
     struct rdt_addr peer;
     struct stream *stream; /* owned; NULL: none */
     bool is_tcp;
+    bool prefers_tcp; /* a stream is dialled and kept even while UDP answers */
     uint64_t used_ns;
     uint64_t overdue_ns; /* when the oldest unanswered packet counts as silence; 0: there is none */
     uint64_t redial_ns;  /* no stream is dialled before this */

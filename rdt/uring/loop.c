@@ -376,6 +376,13 @@ int rdt_uring_allow_tcp(struct rdt_uring *u, const struct rdt_addr *peer)
     return u->carriers.tcp ? tcp_allow(u->carriers.tcp, peer, rdt_uring_now(u)) : RDT_EINVAL;
 }
 
+int rdt_uring_prefer_tcp(struct rdt_uring *u, const struct rdt_addr *peer)
+{
+    if (loop_is_inherited(u))
+        return RDT_EFORKED;
+    return u->carriers.tcp ? tcp_prefer(u->carriers.tcp, peer) : RDT_EINVAL;
+}
+
 void rdt_uring_path(const struct rdt_uring *u, const struct rdt_addr *peer, struct rdt_path *out)
 {
     *out = (struct rdt_path){.remote = *peer};

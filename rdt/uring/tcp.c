@@ -150,6 +150,16 @@ void tcp_path(struct tcp *t, const struct rdt_addr *peer, struct rdt_path *out)
         *out = fallback_path(f);
 }
 
+int tcp_prefer(struct tcp *t, const struct rdt_addr *peer)
+{
+    struct fallback *f = find_fallback(t, peer);
+
+    if (!f)
+        return RDT_EINVAL;
+    f->prefers_tcp = true;
+    return 0;
+}
+
 /* ---------- send ---------- */
 
 /* The endpoint sends data, ACKs and PINGs only to a peer that has authenticated at that address. */

@@ -35,6 +35,9 @@ int tcp_fd(const struct tcp *t);
 int tcp_allow(struct tcp *t, const struct rdt_addr *peer, uint64_t now_ns);
 void tcp_path(struct tcp *t, const struct rdt_addr *peer, struct rdt_path *out);
 
+/* As rdt_uring_prefer_tcp. */
+int tcp_prefer(struct tcp *t, const struct rdt_addr *peer);
+
 enum tcp_outcome { TCP_USE_UDP, TCP_SENT, TCP_DROPPED };
 
 enum tcp_outcome tcp_send(struct tcp *t, const struct rdt_train *train, void *bytes,

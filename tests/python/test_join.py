@@ -290,8 +290,9 @@ class CommandTest(JoinCase):
 
     def test_ctrl_c_on_the_host_stops_all_and_keeps_the_ticket(self):
         host = self.host("stay")
-        joiner = self.start("a", "join", "--yes", host.ticket())
+        joiner = self.start("a", "join", "--yes", "--tcp", host.ticket())
         joiner.wait_for("member runs")
+        joiner.wait_for("over TCP\n")
         host.process.send_signal(signal.SIGINT)
         host.expect(4, "same command")
         joiner.expect(4, "the host has stopped the run")

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """blocking_programs.py BUILD: rdt-cat and the example servers as real processes on loopback."""
+import contextlib
 import os
 import pathlib
 import random
@@ -8,6 +9,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import unittest
 from subprocess import DEVNULL, PIPE
@@ -51,6 +53,25 @@ class Programs(unittest.TestCase):
         self.ends(server)
         copy.seek(0)
         self.assertEqual(copy.read(), up)
+
+    def test_tcp_passes_through_a_tunnel(self):
+        def copy(source, target):
+            with contextlib.suppress(OSError):
+                while chunk := source.recv(65536):
+                    target.sendall(chunk)
+
+        data = random.Random(4).randbytes(300_000)
+        server, address = self.listen(*LISTEN, "--tcp")
+        entrance = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        entrance.settimeout(30)
+        client = self.start(*CAT, "--tcp", f"127.0.0.1:{entrance.getsockname()[1]}", stdin=self.file(data))
+        near = self.enterContext(entrance.accept()[0])
+        far = self.enterContext(socket.create_connection(address.split(":")))
+        for ends in ((near, far), (far, near)):
+            threading.Thread(target=copy, args=ends, daemon=True).start()
+        self.assertEqual(server.stdout.read(), data)
+        self.ends(client)
+        self.ends(server)
 
     def test_a_consumer_may_block_for_longer_than_the_timeout(self):
         data = random.Random(3).randbytes(1_000_000)

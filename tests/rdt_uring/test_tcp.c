@@ -158,6 +158,21 @@ START_TEST(tcp__messages_arrive_where_udp_does_not)
 }
 END_TEST
 
+START_TEST(tcp__a_dialler_can_prefer_it_where_udp_passes)
+{
+    connect_pair();
+    ck_assert_int_eq(rdt_socket_prefer_tcp(server), RDT_EINVAL);
+    ck_assert_int_eq(rdt_socket_prefer_tcp(client), 0);
+    exchange();
+    await_protocol(true);
+    for (int i = 0; i < 25; i++) { /* without the preference, UDP is probed after a second */
+        usleep(100000);
+        ck_assert(rdt_socket_is_tcp(client));
+    }
+    exchange();
+}
+END_TEST
+
 START_TEST(tcp__a_connection_leaves_udp_and_returns)
 {
     endpoint.key = NULL; /* large datagrams are then sent from the message's own memory */
@@ -269,6 +284,7 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_loop_test(tcase, tcp__messages_arrive_where_udp_does_not, 0, 3);
+    tcase_add_test(tcase, tcp__a_dialler_can_prefer_it_where_udp_passes);
     tcase_add_test(tcase, tcp__a_connection_leaves_udp_and_returns);
     tcase_add_loop_test(tcase, tcp__a_connection_survives_a_broken_or_stalled_stream, 0, 2);
     tcase_add_test(tcase, tcp__unauthenticated_streams_are_limited_in_number_and_time);

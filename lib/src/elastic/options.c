@@ -169,8 +169,11 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
 
     if (tcp && strcmp(tcp, "1") == 0)
         host->tcp = HOST_TCP_DIAL;
+    else if (tcp && strcmp(tcp, "prefer") == 0)
+        host->tcp = HOST_TCP_PREFER;
     else if (tcp && tcp[0] && strcmp(tcp, "0") != 0)
-        return error_set(GRADWIRE_EINVAL, "GRADWIRE_TCP is \"%.20s\" (allowed: 0 or 1)", tcp);
+        return error_set(GRADWIRE_EINVAL, "GRADWIRE_TCP is \"%.20s\" (allowed: 0, 1 or prefer)",
+                         tcp);
     if (options->impair && rdt_link_parse(&host->impair, options->impair, why, sizeof why) < 0)
         return error_set(GRADWIRE_EINVAL, "impair: %s", why);
     if (options->key_file && token_read_key(key, options->key_file, why, sizeof why) < 0)

@@ -11,6 +11,7 @@ from .._hosting.joiner._doctor import doctor
 from .._hosting.joiner._options import JoinOptions
 from .._hosting.local._processes import TICKET_VARIABLE
 from .._hosting.net._dialling import redirected
+from .._hosting.net._link import prefer_tcp
 from .._hosting.net._ticket import Ticket
 from .._terminal import parse_size, write
 from ..errors import InputError
@@ -58,6 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="check the network, the ticket, the packages and this machine, without joining",
     )
+    parser.add_argument("--tcp", action="store_true", help="reach the host by TCP even if UDP passes (default: TCP only while UDP gets no answer)")
     add_memory_argument(parser)
 
 
@@ -78,6 +80,8 @@ def main(args: argparse.Namespace) -> int:
     ticket = _read_ticket(source)
     if args.doctor:
         return doctor(redirected(ticket, args.address), args.wait, KINDS)
+    if args.tcp:
+        prefer_tcp()
     options = JoinOptions(
         consent=Consent(is_given=args.yes, uses_stdin=source != "-" or sys.stdin.isatty()),
         max_size=args.max_size,

@@ -43,6 +43,10 @@ RDT_API int rdt_uring_open_tcp(struct rdt_uring **out, const struct rdt_uring_co
  * used one that has no stream.  RDT_ELIMIT: all have one.  RDT_EINVAL: the driver has no TCP. */
 RDT_API int rdt_uring_allow_tcp(struct rdt_uring *u, const struct rdt_addr *peer);
 
+/* Uses TCP whenever a stream to `peer` is open, for networks that pass UDP but throttle it.
+ * RDT_EINVAL: rdt_uring_allow_tcp was not called for that peer. */
+RDT_API int rdt_uring_prefer_tcp(struct rdt_uring *u, const struct rdt_addr *peer);
+
 RDT_API void rdt_uring_path(const struct rdt_uring *u, const struct rdt_addr *peer,
                             struct rdt_path *out);
 
@@ -55,6 +59,9 @@ RDT_API int rdt_listen_tcp(struct rdt_listener **out, const char *address,
 RDT_API int rdt_dial_tcp(struct rdt_socket **out, const char *address,
                          const struct rdt_socket_config *config, uint64_t timeout_ns,
                          struct rdt_path *path);
+
+/* As rdt_uring_prefer_tcp.  RDT_EINVAL: the socket was not dialled with TCP allowed. */
+RDT_API int rdt_socket_prefer_tcp(struct rdt_socket *s);
 
 /* Whether the connection is on TCP now.  It is not once it has ended. */
 RDT_API bool rdt_socket_is_tcp(struct rdt_socket *s);

@@ -21,6 +21,7 @@ class Collection:
         self.progress = progress
         self.reports: dict[str, Report] = {}  # These machines are connected.
         self.failed_at_end: set[str] = set()
+        self.refused: set[str] = set()  # These do not connect to this command again by themselves.
         self.lost_saver = ""  # The main member has failed on this machine.
         self._has_single_result = has_single_result
         self._stored = progress
@@ -64,6 +65,7 @@ class Collection:
 
     def on_report(self, machine: str, report: Report) -> None:
         self.reports[machine] = report
+        self.refused.discard(machine)
         if report.activity is Activity.IDLE:
             if report.has_finished and machine in self.progress.unreported:
                 self.failed_at_end.add(machine)
@@ -103,6 +105,7 @@ class Collection:
 
     def _refuse(self, machine: str, error: str) -> Iterator[Action]:
         self.on_left(machine)
+        self.refused.add(machine)
         yield Log(f"cannot store the result from {machine}: {error}")
         yield Refuse(machine, f"it cannot store the result: {error}")
 

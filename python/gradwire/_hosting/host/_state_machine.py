@@ -307,7 +307,7 @@ class HostMachine:
         limit_s = max(SAVE_S, _GRACE_FACTOR * self._rules.grace_s)
         if working and self._now < self._waiting_since + limit_s:
             yield from self._wait_for_working(working, limit_s)
-        elif absent and self._now < self._idle_since + RESULT_S:
+        elif absent - collection.refused and self._now < self._idle_since + RESULT_S:
             yield from self._wait_for_absent(absent)
         elif working or absent:
             yield from self._stop(Exit(1, missing=_listed(working | absent)))
@@ -325,7 +325,7 @@ class HostMachine:
         required = set() if rules.gives_up_absent else absent & self._progress.unstored
         if working and self._now < self._waiting_since + limit_s:
             yield from self._wait_for_working(working, limit_s)
-        elif absent and self._now < self._idle_since + RESULT_S:
+        elif absent - collection.refused and self._now < self._idle_since + RESULT_S:
             yield from self._wait_for_absent(absent)
         elif required:
             yield Log("the main member has succeeded, and what it has saved is here")

@@ -12,14 +12,13 @@ from .._kind import JobKind, Settings
 from ..local._machine import Machine
 from ..local._processes import POLL_S
 from ..net._dialling import REFUSALS_MAX, NotReached
-from ..net._link import Link
+from ..net._link import Link, prefers_tcp
 from ..net._messages import PROTOCOL, Disconnected, Message
 from ._events import Connected, ConnectionLost
 from ._packages import check_optional_package, check_packages
 from ._route import Route
 from ._slot import Slot
 
-_OVER_TCP = "over TCP, since UDP gets no answer"
 
 
 class Refused(PeerError):
@@ -40,6 +39,10 @@ def serve_peer(link: Link, slot: Slot, route: Route) -> None:
     elif first["instance"] == slot.instance:  # Only the host knows it.
         route.learn(first["addresses"])
         link.send("released")
+
+
+def _over_tcp() -> str:
+    return "over TCP" if prefers_tcp() else "over TCP, since UDP gets no answer"
 
 
 def _one_line(text: str, length: int) -> str:
@@ -76,7 +79,7 @@ class Connection:
         self._host_packages: dict[str, str] = welcome["packages"]
         link.send("ready", instance=self._slot.instance, machine=self.machine, port=self._files_port)
         self._is_on_tcp, self._refusals = link.is_tcp, 0
-        return Connected(welcome["attempt"], self.route.address.host + (f" {_OVER_TCP}" if link.is_tcp else ""))
+        return Connected(welcome["attempt"], self.route.address.host + (f" {_over_tcp()}" if link.is_tcp else ""))
 
     def try_to_reopen(self) -> Connected | None:
         """Makes one attempt. Raises if the host keeps refusing the key."""
@@ -119,7 +122,7 @@ class Connection:
 
     def _note_carrier(self, is_on_tcp: bool) -> None:
         if is_on_tcp != self._is_on_tcp:
-            log(f"continuing {_OVER_TCP}" if is_on_tcp else "continuing over UDP, which now reaches the host")
+            log(f"continuing {_over_tcp()}" if is_on_tcp else "continuing over UDP, which now reaches the host")
         self._is_on_tcp = is_on_tcp
 
     def poll(self, timeout: float, *expected: str) -> Message | None:

@@ -9,7 +9,7 @@ from ...errors import InputError
 from ..local import _records
 from ..local._processes import write_private
 from ..net._dialling import reach
-from ..net._link import Link
+from ..net._link import Link, prefers_tcp
 from ..net._ticket import ADDRESSES_MAX, Address, Ticket
 
 _FILE_VARIABLE = "GRADWIRE_JOIN_FILE"
@@ -72,7 +72,8 @@ class Route:
         return link
 
     def member_environment(self) -> dict[str, str]:
-        return {"GRADWIRE_JOIN": str(self.address), _FILE_VARIABLE: str(self._address_file), "GRADWIRE_TCP": "1"}
+        tcp = "prefer" if prefers_tcp() else "1"
+        return {"GRADWIRE_JOIN": str(self.address), _FILE_VARIABLE: str(self._address_file), "GRADWIRE_TCP": tcp}
 
 
 def present_host_address() -> str:

@@ -137,9 +137,18 @@ def own_hosts() -> list[str]:
     return [address.rpartition(":")[0].strip("[]") for address in text.value.decode().split()]
 
 
+def prefer_tcp() -> None:
+    """Applies to the later connections of this process, and to those of its members to the host."""
+    os.environ["GRADWIRE_TCP"] = "prefer"
+
+
+def prefers_tcp() -> bool:
+    return os.environ.get("GRADWIRE_TCP") == "prefer"
+
+
 def dial(address: str, key_file: Path, timeout: float) -> Link:
     """Connects to a `Server`, by TCP whenever UDP does not pass. Each connection has a stream of its own."""
-    return Link(rdt._connect_primary(address, timeout, key_file, MESSAGE_MAX))
+    return Link(rdt._connect_primary(address, timeout, key_file, MESSAGE_MAX, prefers_tcp()))
 
 
 def dial_all(addresses: Sequence[str], key_file: Path, timeout: float) -> Iterator[tuple[str, Link | Error]]:
