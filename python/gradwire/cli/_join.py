@@ -59,7 +59,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="check the network, the ticket, the packages and this machine, without joining",
     )
-    parser.add_argument("--tcp", action="store_true", help="reach the host by TCP even if UDP passes (default: TCP only while UDP gets no answer)")
+    parser.add_argument(
+        "--tcp",
+        action="store_true",
+        help="reach the host by TCP even if UDP passes (default: TCP only while UDP gets no answer)",
+    )
     add_memory_argument(parser)
 
 

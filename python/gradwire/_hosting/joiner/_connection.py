@@ -20,7 +20,6 @@ from ._route import Route
 from ._slot import Slot
 
 
-
 class Refused(PeerError):
     """The host has refused this machine, and so knows why."""
 
