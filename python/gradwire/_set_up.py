@@ -8,7 +8,7 @@ import contextlib
 import os
 from pathlib import Path
 
-_VARIABLE = "GRADWIRE_SET_UP_FILE"
+_VARIABLE = "GRADWIRE_SET_UP_DIRECTORY"
 
 
 def set_up_periods(directory: Path) -> list[range]:
@@ -23,11 +23,12 @@ def begin_set_up(directory: Path) -> dict[str, str]:
     begin = directory / f"{len(set_up_periods(directory))}.begin"
     if not begin.exists():
         begin.touch()
-    return {_VARIABLE: str(begin.with_suffix(".end"))}
+    return {_VARIABLE: str(directory)}
 
 
 def end_set_up() -> None:
-    """Only the first call on a machine has an effect."""
-    if path := os.environ.get(_VARIABLE):
+    """Ends the period that is open, if there is one."""
+    directory = os.environ.get(_VARIABLE)
+    for begin in Path(directory).glob("*.begin") if directory else ():
         with contextlib.suppress(OSError):
-            Path(path).touch(exist_ok=False)
+            begin.with_suffix(".end").touch(exist_ok=False)

@@ -21,14 +21,17 @@ from gradwire._script_job._project import Project
 from gradwire._script_job._results import NOTE, Timeline, Written, divide
 from gradwire._script_job._shipment import Shipment
 from gradwire._script_job._snapshot import Snapshot
+from gradwire._set_up import end_set_up
 from join_case import LOOPBACK, wait_until
 from test_project import ProjectCase
 
 SPAWNING = """
-import inspect, multiprocessing
+import inspect, multiprocessing, os
 from lib import kept, lazy
 print(lazy.VALUE, inspect.getsource(lazy).strip(), open(kept.__file__.replace("kept.py", "unshipped")).read())
-child = multiprocessing.get_context("spawn").Process(target=exec, args=["import lib.lazy as m; print(m.VALUE)"])
+if __name__ == "__main__":
+    os.system("echo edited >t.py")
+    multiprocessing.get_context("spawn").Process().start()
 """
 UNPACKING = """
 import os, pathlib, time
@@ -73,7 +76,7 @@ class CopyCase(ProjectCase):
     def ship(self, earlier=None, passed=None):
         """Takes a snapshot, and installs it as a joiner's next command does."""
         project = Project(self.folder, self.folder / "t.py", None, [])
-        shipment = Shipment(project, self.folder / "runs/new", [], [], earlier, self.snapshot.written_by_script())
+        shipment = Shipment(project, self.folder / "results/new", [], [], earlier, self.snapshot.written_by_script())
         shipment.announce(1 << 20)
         self.snapshot.take(shipment.files)
         files = self.snapshot.files
@@ -100,7 +103,7 @@ class CopyCase(ProjectCase):
 
 class LayoutTest(CopyCase):
     def test_modes_times_directories_and_links_are_those_of_the_original(self):
-        self.write(dict.fromkeys(["run.sh", "d/a", "kept/.gitkeep", "logs/old", "downloaded/x"], ""))
+        self.write(dict.fromkeys(["run.sh", "d/a", "kept/.gitkeep", "runs/.keep", "logs/old", "downloaded/x"], ""))
         self.write({".gitignore": "logs/\ndownloaded/\nempty/"})
         (self.folder / "empty/inner").mkdir(parents=True)
         (self.folder / "run.sh").chmod(0o555)
@@ -116,7 +119,7 @@ class LayoutTest(CopyCase):
         for name in links:
             self.assertEqual(*((root / name).resolve().relative_to(root) for root in (self.folder, self.copy)))
         self.assertEqual([os.listdir(self.copy / name) for name in ("kept", "logs", "empty")], [[], [], ["inner"]])
-        self.assertFalse((self.copy / "downloaded").exists())
+        self.assertEqual([(self.copy / name).exists() for name in ("runs", "downloaded")], [True, False])
         self.assertEqual(self.workspace.result(), {})
         self.workspace.clean({}, is_run_finished=True)
         self.assertFalse(self.copy.exists())
@@ -153,12 +156,12 @@ class LayoutTest(CopyCase):
 
 class VersionTest(CopyCase):
     def test_the_host_imports_the_snapshot_also_in_a_child(self):
-        self.write({"lib/kept.py": "", "lib/lazy.py": "VALUE = 1"})
+        self.write({"t.py": SPAWNING, "lib/kept.py": "", "lib/lazy.py": "VALUE = 1"})
         self.ship()
         self.write({"lib/lazy.py": "VALUE = 22", "lib/unshipped": "live"})
         (self.folder / "lib/kept.py").unlink()
-        done = self.on_host("-u", "-c", SPAWNING + "child.start()")
-        self.assertEqual(done.stdout, "1 VALUE = 1 live\n1\n", done.stderr)
+        done = self.on_host("-u", "t.py")
+        self.assertEqual(done.stdout, "1 VALUE = 1 live\n" * 2, done.stderr)
 
     def test_reading_an_edited_file_stops_the_member(self):
         self.write({"t.py": "print(open('c.json').read())", "c.json": "1"})
@@ -192,6 +195,7 @@ class VersionTest(CopyCase):
         self.write({"t.py": "import os; os.mkdir('logs'); os.system('touch logs/x native.pt'); open('m.csv', 'w')"})
         first = self.ship()
         self.on_host()
+        self.write({"results/new/shipped.txt": ""})
         self.assertEqual(self.ship(["t.py"]), first)
         self.write({"extra.yaml": ""})
         self.assertEqual(set(self.ship(["t.py"]).manifest), {"t.py", "extra.yaml"})
@@ -241,6 +245,21 @@ class ResultTest(CopyCase):
     def test_odd_names_are_escaped_or_withheld(self):
         division = self.divide(dict.fromkeys(["a\n", "\udcff", "b\t", "b%09/x", ".hidden", NOTE], self.AFTER))
         self.assertCountEqual(division.sent, ["a%0A", "%FF", "b%09/x"])
+
+    def test_a_restarted_member_sets_up_again(self):
+        def write(name):
+            self.write({name: bytes(5 << 20)}, self.copy)
+            written_ns = (self.copy / name).stat().st_ctime_ns
+            wait_until(lambda: self.root.touch() or self.root.stat().st_ctime_ns > written_ns)
+
+        self.ship()
+        os.environ.update(self.launch.environment)
+        end_set_up()
+        write("history")
+        self.workspace.note_restart()
+        write("unpacked")
+        end_set_up()
+        self.assertCountEqual(self.workspace.result(), ["history", NOTE])
 
     def test_only_checkpoints_and_delivered_files_are_removed(self):
         self.ship()
@@ -293,7 +312,7 @@ class KilledHostTest(ProjectCase):
         joiner.wait_for(r"new took step \d+ of 2")
         self.write({"../end": ""})
         host.expect(0)
-        joiner.expect(0)
+        self.assertEqual(joiner.process.wait(), 0, joiner.log())  # The refused member has printed a traceback.
         self.assertEqual(joiner.log().count("old took"), old_steps)
         self.assertGreaterEqual(int(re.search(r"new took step (\d+)", host.log())[1]), 20)
 

@@ -97,6 +97,10 @@ class Workspace(abc.ABC):
         """Returns a process that was started early and has now become the member of this device, if there is one."""
         return None
 
+    def note_restart(self) -> None:
+        """Is called before crashed members start again, if no other member is running on this machine."""
+        return None
+
     def release_processes(self) -> None:
         """Ends the early processes that have not become members."""
         return None

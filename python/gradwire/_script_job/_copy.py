@@ -94,6 +94,10 @@ class ProjectCopy(Workspace):
             variables |= startup_variables(self.path.with_name("project.json"), offer.settings, self._folder, files)
         return launch._replace(environment=variables)
 
+    def note_restart(self) -> None:
+        with contextlib.suppress(OSError):  # A full disk may be why the member has crashed.
+            begin_set_up(self._set_up)
+
     def _walk(self) -> Iterator[tuple[str, str]]:
         """Yields the name and the path of each file. Those that the script wrote beside its folder start with `../`."""
         for parent, _, names in os.walk(self.path):
@@ -101,10 +105,9 @@ class ProjectCopy(Workspace):
             yield from ((prefix + name, f"{parent}/{name}") for name in names)
 
     def _is_as_shipped(self, name: str) -> bool:
-        path = self._folder / name
-        if name in self._layout.links and path.is_symlink():
+        if name in self._layout.links and (self._folder / name).is_symlink():
             return True
-        return name in self._shipped and holds(path, self._shipped[name])
+        return name in self._shipped and holds(self._folder / name, self._shipped[name])
 
     def _written(self) -> dict[str, Written]:
         """A link to a file of the folder, such as best.pt, counts as that file."""

@@ -111,15 +111,17 @@ class _Walk:
 
     def _is_expected(self, directory: Path) -> bool:
         """Scripts take a directory of data for a sign that they need not download it, so it must not exist empty."""
-        if any(os.path.exists(directory / name) for name in _PLACEHOLDERS) or _FOR_OUTPUT.search(directory.name):
+        if any(os.path.exists(directory / name) for name in _PLACEHOLDERS):
+            return True
+        if directory in self._choices.outputs or looks_like_output(directory):
+            return False
+        if _FOR_OUTPUT.search(directory.name):
             return True
         files = (Path(parent, name) for parent, _, names in os.walk(directory) for name in names)
         return all(file.name.startswith(".") or file in self._choices.outputs for file in files)
 
     def _add_bare_directory(self, directory: Path, name: str, *, is_visited: bool) -> None:
-        if directory.is_symlink() or directory in self._choices.outputs or looks_like_output(directory):
-            return
-        if not self._is_expected(directory):
+        if directory.is_symlink() or not self._is_expected(directory):
             return
         self.selection.directories.append(name)
         for path in [] if is_visited else sorted(filter(os.path.isdir, directory.iterdir())):
@@ -139,7 +141,7 @@ class _Walk:
                 self._add_bare_directory(path, name, is_visited=True)
             elif reason := reason or self._private_reason(path):
                 self.selection.left_out[name] = reason
-                if path.is_dir() and reason in (Reason.IGNORED, Reason.OWNER_ONLY):
+                if path.is_dir():
                     self._add_bare_directory(path, name, is_visited=False)
             else:
                 self.selection.files[name] = path

@@ -56,7 +56,7 @@ class Shipment:
     def __init__(self, project: Project, out: Path, include: Sequence[str], exclude: Sequence[str],
                  earlier: Sequence[str] | None, written: Collection[str] | None = None) -> None:
         """`earlier` names the paths of the run that this command resumes, and `written` those that its script wrote."""
-        self._folder = project.folder
+        self._folder, self._out = project.folder, out
         folder, script = project.folder, project.script
         self._sources = sources(script, folder) if script else []
         self._arguments = [word for word, is_output in in_arguments(project.arguments) if not is_output]
@@ -99,7 +99,7 @@ class Shipment:
             else:  # Native code writes weights without a trace in the journal.
                 real_name = os.path.relpath(os.path.realpath(path), self._folder)
                 is_output = is_covered(name, written) or is_covered(real_name, written) or has_output_suffix(path)
-            if is_output:
+            if is_output or self._out.is_relative_to(path):
                 self.outputs.append(name)
             elif not name.endswith(".py"):
                 self._added.append(name)

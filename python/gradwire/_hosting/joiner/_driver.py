@@ -172,6 +172,8 @@ class Driver:
                 self._start_members(offer)
             case RestartFailedMembers():
                 self._output_start = SESSION.position()
+                if not self._members.status().is_running:
+                    self._workspace.note_restart()
                 self._members.restart_failed()
             case DismissLateMembers():
                 self._members.dismiss_late()

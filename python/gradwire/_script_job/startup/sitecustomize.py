@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import filecmp
 import importlib.util
+import io
 import json
 import linecache
 import os
@@ -21,7 +22,7 @@ import threading
 from collections.abc import Container, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, FrameType
-from typing import Any
+from typing import IO, Any
 
 VARIABLE = "GRADWIRE_PROJECT_FILE"
 _CHILD_STARTED = "/"  # This entry of the journal says that the script has run a program, which may write any file.
@@ -30,6 +31,7 @@ _CHILD_EVENTS = ("subprocess.Popen", "os.system")
 _EVENTS = frozenset(("open", "cpython.run_file", *_DESTINATION_INDICES, *_CHILD_EVENTS))
 _COPYING_MODULES = ("shutil", "tarfile", "zipfile")  # Scripts back up their whole folder with these.
 _TEXT_PROBE_BYTES = 8192
+_open_code = io.open_code
 
 
 def read_journal(path: str | os.PathLike[str], offset: int = 0) -> set[str]:
@@ -102,16 +104,24 @@ class _Guard:
         print(f"gradwire: {module_file} has changed; this run keeps the version that it began with", file=sys.stderr)
         return True
 
+    def open_code(self, path: str) -> IO[bytes]:
+        """Replaces `io.open_code`, with which a spawned worker, as of a DataLoader, reads the main script again."""
+        name = self._project.name_of(path) or ""
+        is_frozen = name in self._project.files and self.takes_from_snapshot(name)
+        return _open_code(os.path.join(self.snapshot, name) if is_frozen else path)
+
     def _check_read(self, name: str, caller: FrameType | None) -> None:
+        reader = caller.f_globals.get("__name__") if caller else None
+        if reader == "zipimport":  # It only tests whether a script is an archive.
+            return
         if name in self._settled or not self._differs(name) or self._is_written_by_script(name):
             return
         if os.path.exists(os.environ.get("GRADWIRE_FINISHED_FILE", "")):  # The training is over.
             return
         with open(os.path.join(self._project.folder, name), "rb") as file:
             is_text = b"\0" not in file.read(_TEXT_PROBE_BYTES)
-        is_copied = caller is not None and caller.f_globals.get("__name__") in _COPYING_MODULES
         finding = f"the script reads {name}, which has changed on the host since the run began"
-        if is_text and not is_copied and _CHILD_STARTED not in self._written:
+        if is_text and reader not in _COPYING_MODULES and _CHILD_STARTED not in self._written:
             advice = "The same command gives the present version to all. If they need not agree, add --exclude for it"
             print(f"gradwire: error: {finding}, and other machines get the earlier version. {advice}", file=sys.stderr)
             raise SystemExit(1)
@@ -230,6 +240,7 @@ def _install(description_file: str) -> None:
     guard = _Guard(project, description) if "snapshot" in description else None
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder(project, guard))
     if guard:
+        io.open_code = guard.open_code
         sys.addaudithook(guard.audit)
 
 
