@@ -57,7 +57,7 @@ _FORBIDDEN = {
     "gradwire._hosting": ("argparse", "torch", "transformers", "peft"),
     "gradwire._script_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
     "gradwire._check": ("argparse",),
-    **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "train")},
+    **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "plan", "train", "result", "data")},
 }
 _GPU_PROBE = "gradwire._hosting.local._gpu_probe"  # It is a program of its own, which no module imports.
 # The state machines get the time and all else as events, so that the simulator runs the real code.

@@ -69,13 +69,10 @@ class InThisProcess:
     """Replaces `Worker`, to save the time of importing transformers for each command."""
 
     def __init__(self, _purpose, _environment):
-        self._held = None
+        pass
 
     def create(self, factory, *arguments):
-        self._held = factory(*arguments)
-
-    def call(self, method, *arguments):
-        return getattr(self._held, method)(*arguments)
+        return factory(*arguments)
 
     def preload(self, _load):
         pass
@@ -90,7 +87,7 @@ class InThisProcess:
         pass
 
     def close(self):
-        self._held = None
+        pass
 
 
 class JoinCase(unittest.TestCase):

@@ -35,6 +35,7 @@ import transformers
 from children import forked
 from gradwire import InputError, cli
 from gradwire.cli import _finetune
+from gradwire.finetune.job import _command
 from gradwire.finetune.job._directory import fill_directory
 from gradwire._devices import Device
 from gradwire.finetune.plan import _choice
@@ -425,13 +426,13 @@ class Results(Case):
     def test_a_short_run_of_the_default_length_gets_advice(self):
         def advice(samples, epochs=1):
             args = argparse.Namespace(steps=None, epochs=epochs)
-            return _finetune._advice_on_length(args, Settings(samples, 8, 1, 0.01, 4))
+            return _command._advice_on_length(args, Settings(samples, 8, 1, 0.01, 4))
 
         self.assertRegex(advice(45)[0], "only 6 steps.* --epochs 8 ")
         self.assertEqual(advice(160) + advice(90, epochs=2), [])
 
     def test_files_of_one_name_get_different_directories(self):
-        outs = {_finetune.default_out(mock.Mock(model="base", data=Path(name), more_data=[]))
+        outs = {_command.default_out(mock.Mock(model="base", data=Path(name), more_data=[]))
                 for name in ("a/train.jsonl", "b/train.jsonl", "a/train.v2.jsonl", "a/train.jsonl")}
         self.assertEqual(len(outs), 3)
 
@@ -575,7 +576,7 @@ class Command(Case):
         super().setUp()
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=os.path.abspath("cache"),
                                           XDG_STATE_HOME=os.path.abspath("state")))
-        self.enterContext(mock.patch.object(_finetune, "Worker", InThisProcess))
+        self.enterContext(mock.patch.object(_command, "Worker", InThisProcess))
         torch.manual_seed(0)
         config = transformers.GPT2Config(vocab_size=280, n_positions=96, n_embd=16, n_layer=2, n_head=2, eos_token_id=1,
                                          bos_token_id=0, initializer_range=0.2)
@@ -609,7 +610,7 @@ class Command(Case):
         Path("base/processor_config.json").write_text("{}")
         words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
                  *"--batch 2 --lr 0.02 --merge".split(), *LOOPBACK]
-        with mock.patch.object(_finetune.Host, "_train", autospec=True, side_effect=train_here) as train:
+        with mock.patch.object(_command.Host, "_train", autospec=True, side_effect=train_here) as train:
             with mock.patch.object(_export, "tensor_pieces", side_effect=KeyboardInterrupt):
                 self.assertEqual(command(*words), 4)
             self.assertFalse(Path("out/model/model.safetensors").exists())
@@ -714,7 +715,7 @@ class Command(Case):
 
     def test_it_refuses_to_change_the_base_model_or_run_its_code(self):
         os.rename("base", "model")
-        with mock.patch.object(_finetune, "Host") as host:
+        with mock.patch.object(_command, "Host") as host:
             for flags in (["--out", "model"], ["--out", ".", "--merge"], ["--out", ".", "--full"]):
                 self.assertEqual(command("finetune", "model", "chats.jsonl", *flags), 2)
             self.assertEqual(sys.stderr.getvalue().count("would change the base model"), 3)

@@ -25,7 +25,7 @@ os.environ.update(HF_ENDPOINT=(HUB := MockHub()).endpoint, HF_HUB_OFFLINE="0", H
                   TOKENIZERS_PARALLELISM="false", CUDA_VISIBLE_DEVICES="")
 
 from gradwire import Error, InputError, cli
-from gradwire.cli import _finetune
+from gradwire.finetune.job import _command
 from gradwire.finetune.job._directory import fill_directory
 from gradwire._hosting._kind import Offer
 from gradwire.finetune.job._kind import FINETUNE
@@ -88,7 +88,7 @@ class Preparing(Case):
         for context in (contextlib.chdir(self.root / "host"),
                         mock.patch.dict(os.environ, GRADWIRE_CACHE=str(self.root / "cache")),
                         mock.patch("huggingface_hub.constants.HF_HUB_CACHE", str(self.root / "hub")),
-                        mock.patch.object(_finetune, "Worker", InThisProcess),
+                        mock.patch.object(_command, "Worker", InThisProcess),
                         mock.patch.object(_preparation, "choose", self.choose),
                         mock.patch.object(_preparation, "explain", return_value="the plan")):
             self.enterContext(context)

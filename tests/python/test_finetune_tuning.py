@@ -23,7 +23,7 @@ import transformers
 from children import Child, forked, free_port
 from gradwire import InputError
 from gradwire._native import program
-from gradwire.cli import _finetune
+from gradwire.finetune.job import _command
 from gradwire.finetune.job._directory import fill_directory
 from gradwire.finetune.train import _history, _member
 from gradwire.finetune.result._chart import loss_chart
@@ -47,8 +47,8 @@ class Case(common.Case):
         super().setUp()
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=os.path.abspath("cache"),
                                           XDG_STATE_HOME=os.path.abspath("state")))
-        self.enterContext(mock.patch.object(_finetune, "Worker", InThisProcess))
-        self.enterContext(mock.patch.object(_finetune.Host, "_train", lambda host, job: self.train(host, job)))
+        self.enterContext(mock.patch.object(_command, "Worker", InThisProcess))
+        self.enterContext(mock.patch.object(_command.Host, "_train", lambda host, job: self.train(host, job)))
         self.enterContext(mock.patch.object(_history.History, "has_time", return_value=True))
         self.save_base()
         Path("chats.jsonl").write_text(common.lines([TRAINED] * 4))
@@ -241,13 +241,13 @@ class Variants(Case):
 
 class Groups(Case):
     def setUp(self):
-        def plan_in_a_child(*arguments, plan=_finetune._Command._plan):
+        def plan_in_a_child(*arguments, plan=_command._Command._plan):
             """Planning runs a backward pass, after which this process could not fork."""
             return Child(self, plan, *arguments).result()
 
         super().setUp()
         self.mode = "auto"
-        self.enterContext(mock.patch.object(_finetune._Command, "_plan", plan_in_a_child))
+        self.enterContext(mock.patch.object(_command._Command, "_plan", plan_in_a_child))
 
     def train(self, host, job):
         """Two members train, each in a directory of its own."""

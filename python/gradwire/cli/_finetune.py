@@ -1,278 +1,202 @@
 # SPDX-License-Identifier: MIT
-"""`gradwire finetune`: has a child process prepare the job, hosts its run, and completes the result.
+"""The arguments of `gradwire finetune`. See docs/guide/finetune.md."""
 
-This process lasts as long as the run, so nothing that it imports before the end may import PyTorch.
-"""
 import argparse
-import contextlib
-import functools
-import hashlib
-import importlib.util
+import codecs
+import dataclasses
 import math
-import os
-import sys
-import tempfile
+import re
 from pathlib import Path
-from typing import Any
 
-from .._hosting._kind import Job
-from .._hosting._usable import Usable
-from .._hosting.files._hub_files import Revision
-from .._hosting.host._host import Host
-from .._hosting.host._stored_run import Record, StoredRun
-from .._hosting.local._machine import Machine, this_machine
-from .._hosting.local._session import SESSION
-from .._hosting.local._worker import Worker
-from .._terminal import counted, log, plain
-from ..errors import InputError
-from ..finetune import PACKAGES
-from ..finetune._settings import Settings, from_record
-from ..finetune.data._sources import sources_of
-from ..finetune.job._head_start import HeadStart
-from ..finetune.job._kind import FINETUNE, require_quantizer, service_of
-from ..finetune.job._member_program import import_libraries, lasting_objects
-from ..finetune.plan._identity import commit_in, upgraded
-from ..finetune.result._group_work import add_group_work, group_work_notes
-from ..finetune.result._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
-from ..finetune.result._result import Prepared, complete
-from ..finetune.result._summary import REPORT, summary_lines
-from ..finetune.result._usage import usage_text
-from ._finetune_arguments import add_arguments as add_arguments
-from ._memory import apply_memory_limit
-from .host import host_options
-
-_REMEDY = "free some memory, or lower --context"
-_FEW_STEPS, _ADVISED_STEPS = 20, 40
+from ..finetune import positive
+from ..finetune._lora_options import ALPHA_MAX
+from ..finetune._options import FinetuneOptions
+from ..finetune._settings import DEFAULT_RANK, MODES, SEED_MAX
+from ..finetune.job._command import fine_tune
+from ._memory import add_memory_argument, apply_memory_limit
+from .host import add_host_arguments, host_options
 
 
-def default_out(args: argparse.Namespace) -> Path:
-    """Files of one name in different directories must not replace each other's results."""
-    names = [args.model, *(str(path.absolute()) for path in (args.data, *args.more_data))]
-    place = hashlib.sha256(os.fsencode("\0".join(names))).hexdigest()[:6]
-    model_name = Path(os.path.abspath(args.model)).name
-    data_name = args.data.name.partition(".")[0]
-    return Path("runs", f"{model_name}-{data_name}-{place}")
+def _rate(text: str) -> float:
+    try:
+        rate = float(text)
+    except ValueError:
+        rate = math.nan
+    if not 0 < rate <= 1:
+        raise argparse.ArgumentTypeError(f"expected a number above 0 and up to 1, such as 2e-4, not {text!r}")
+    return rate
 
 
-def _check_arguments(args: argparse.Namespace) -> None:
-    if missing := [name for name in PACKAGES if not importlib.util.find_spec(name)]:
-        raise InputError(f"finetune needs {', '.join(missing)}; run `pip install {' '.join(missing)}`")
-    if args.full and args.precision in ("bfloat16", "nf4"):
-        raise InputError("--frozen-bf16 and --frozen-nf4 are for frozen weights, and --full has none")
-    if args.full and (args.alpha or args.targets):
-        raise InputError("--alpha and --targets are for an adapter, and --full trains none")
-    if args.split and args.mode == "local":
-        raise InputError("--mode local needs the whole model on each machine, and --split divides it; leave out one")
-    if args.revision and os.path.isdir(args.model):
-        raise InputError(f"--revision is for a model on the Hugging Face Hub, and {args.model} is a directory")
-    sources_of(args)
+def _alpha(text: str) -> float:
+    try:
+        alpha = float(text)
+    except ValueError:
+        alpha = math.nan
+    if not 0 < alpha <= ALPHA_MAX:
+        raise argparse.ArgumentTypeError(f"expected a number above 0 and up to {ALPHA_MAX}, not {text!r}")
+    return int(alpha) if alpha.is_integer() else alpha
 
 
-def _revision(args: argparse.Namespace, begun: Record | None) -> str | None:
-    """A run keeps its commit when the branch moves, unless the command names a different revision than at first."""
-    if not begun:
-        return args.revision
-    kind, identity = begun["identity"]
-    is_unchanged = args.revision in (None, begun.get("revision") or "main")
-    pinned = commit_in(identity, args.model) if kind == FINETUNE.name and is_unchanged else None
-    return pinned or args.revision
+def _seed(text: str) -> int:
+    if not text.isdecimal() or int(text) > SEED_MAX:
+        raise argparse.ArgumentTypeError(f"expected an integer from 0 to {SEED_MAX}, not {text!r}")
+    return int(text)
 
 
-def _open_preparation(args: argparse.Namespace, begun: Record | None) -> object:
-    """Runs in the child process."""
-    with lasting_objects():
-        from ..torch._internals import require_torch, require_transformers
-
-        require_torch("gradwire finetune")
-        require_transformers("gradwire finetune", peft=True)
-        from ..finetune.plan._preparation import Preparation
-
-    kind, identity = begun["identity"] if begun else (None, None)
-    return Preparation(args, _revision(args, begun), identity if kind == FINETUNE.name else None)
+def _targets(text: str) -> list[str] | None:
+    if text == "all-linear":
+        return None
+    names = sorted({name.strip() for name in text.split(",")})
+    if not all(re.fullmatch(r"[\w.]+", name) for name in names):
+        raise argparse.ArgumentTypeError(f"expected names such as q_proj,v_proj, or all-linear, not {text!r}")
+    return names
 
 
-def _coordinator_options(args: argparse.Namespace, settings: Settings, mean_len: float) -> list[str]:
-    """With these, advice names this command's options, and the shared prefix does not count as time saved."""
-    prefix_len = settings.footprint.get("opening", 0) if settings.shares_openings else 0
-    prefix_percent = round(100 * prefix_len / max(mean_len - prefix_len, 1))
-    rank = 0 if settings.continues_adapter else settings.rank
-    return ["--finetune", "steps" if args.steps else "epochs", "--finetune-rank", str(rank),
-            "--finetune-prefix", str(prefix_percent)]
+def _fields(text: str) -> tuple[str, ...]:
+    names = tuple(name.strip() for name in text.split(","))
+    if len(names) > 2 or not all(names):
+        raise argparse.ArgumentTypeError(f"expected PROMPT,ANSWER or one field of text, not {text!r}")
+    return names
 
 
-def _advice_on_length(args: argparse.Namespace, settings: Settings) -> list[str]:
-    if args.steps or args.epochs > 1 or settings.steps >= _FEW_STEPS:
-        return []
-    epochs = math.ceil(_ADVISED_STEPS * settings.batch / settings.samples)
-    return [f"one epoch of this data has only {counted(settings.steps, 'step')}, which may be too few to change the "
-            f"answers, or to teach a base model to stop; --epochs {epochs} gives about {_ADVISED_STEPS}"]
+def _encoding(text: str) -> str:
+    try:
+        "".encode(text)
+    except LookupError:
+        raise argparse.ArgumentTypeError(f"expected an encoding such as cp1251 or gbk, not {text!r}") from None
+    return codecs.lookup(text).name
 
 
-def _warn_of_earlier_result(out: Path) -> None:
-    if (out / REPORT).exists():
-        log(f"warning: {out} holds the result of an earlier run, which this one replaces when it finishes. To keep "
-            "both, press Ctrl-C and give a different --out")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "model",
+        metavar="MODEL",
+        help="a causal language model, or an earlier LoRA adapter to "
+        "continue: a name on the Hugging Face Hub, or a directory",
+    )
+    parser.add_argument(
+        "data",
+        metavar="DATA",
+        type=Path,
+        help="text, or chat, ShareGPT, Alpaca or prompt-completion "
+        "records as JSON, JSON Lines, CSV or Parquet: a file, a folder, or a data set on the hub as "
+        "OWNER/NAME[:SUBSET][:SPLIT]",
+    )
+    parser.add_argument("more_data", metavar="DATA", type=Path, nargs="*", default=[], help="further data")
+    parser.add_argument("--revision", metavar="NAME", help="a branch, tag or commit of MODEL on the hub (default main)")
+    parser.add_argument(
+        "--plan",
+        action="store_true",
+        help="check the data and the fit, print the plan, and stop without downloading weights",
+    )
+    add_memory_argument(parser)
+    add_host_arguments(parser)
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--steps", type=positive, metavar="N", help="optimizer steps (default: those of --epochs)")
+    length.add_argument("--epochs", type=positive, metavar="N", default=1, help="passes over the data (default 1)")
+    result = parser.add_mutually_exclusive_group()
+    result.add_argument("--merge", action="store_true", help="also save the whole model, with the adapter merged")
+    result.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
+
+    data = parser.add_argument_group("data")
+    data.add_argument(
+        "--context",
+        type=positive,
+        metavar="N",
+        help="the most tokens of a sample (default: the longest conversation, as far as it fits; 1024 "
+        "for documents, and 256 for plain text)",
+    )
+    data.add_argument(
+        "--validation", type=positive, metavar="N", default=32, help="the most samples to validate with (default 32)"
+    )
+    data.add_argument(
+        "--validation-data",
+        type=Path,
+        action="append",
+        default=[],
+        metavar="DATA",
+        help="validate with this instead of a part of DATA; may be repeated",
+    )
+    data.add_argument(
+        "--fields",
+        type=_fields,
+        default=(),
+        metavar="PROMPT,ANSWER",
+        help="your own names of these fields or columns, or of one with text; + joins several, as in "
+        "question+choices,answer",
+    )
+    data.add_argument("--system", metavar="TEXT", help="an instruction at the start of every conversation")
+    data.add_argument(
+        "--template",
+        metavar="SOURCE",
+        help="the chat template: a Jinja file, a different model, or `plain` (default: that of MODEL)",
+    )
+    data.add_argument("--encoding", type=_encoding, metavar="NAME", help="of DATA (default: detected)")
+
+    training = parser.add_argument_group("training")
+    training.add_argument(
+        "--batch",
+        type=positive,
+        metavar="N",
+        help="samples in a step, over all machines (default 8, 16 or 32, by the size of DATA; 8 with --steps or --lr)",
+    )
+    training.add_argument(
+        "--lr",
+        type=_rate,
+        help="peak learning rate (default 5e-4, up to 1e-3 with the larger "
+        "default batches, and a tenth of that with --full)",
+    )
+    training.add_argument("--rank", type=positive, metavar="N", help=f"LoRA's rank (default {DEFAULT_RANK})")
+    training.add_argument(
+        "--alpha",
+        type=_alpha,
+        metavar="X",
+        help="LoRA's alpha; the adapter is scaled by alpha / rank (default: twice the rank)",
+    )
+    training.add_argument(
+        "--targets",
+        type=_targets,
+        metavar="NAMES",
+        help="the linear layers to adapt, such as q_proj,v_proj (default all-linear)",
+    )
+    training.add_argument(
+        "--seed",
+        type=_seed,
+        metavar="N",
+        default=0,
+        help="for the adapter's first values, the order of the samples and dropout (default 0)",
+    )
+
+    chosen = parser.add_argument_group("chosen from the machines by default")
+    chosen.add_argument(
+        "--mode",
+        choices=MODES,
+        help="how the machines combine their work: auto (the default) compresses gradients where the "
+        "link needs it; sync sends exact float32; local merges every few steps, at some cost in loss",
+    )
+    chosen.add_argument("--micro-batch", type=positive, metavar="N", help="samples in one forward pass")
+    frozen = chosen.add_mutually_exclusive_group()
+    for name, precision, meaning in (
+        ("f32", "float32", "float32, also on a GPU"),
+        ("bf16", "bfloat16", "bfloat16"),
+        ("nf4", "nf4", "4 bits; needs bitsandbytes"),
+    ):
+        frozen.add_argument(
+            f"--frozen-{name}",
+            dest="precision",
+            action="store_const",
+            const=precision,
+            help=f"store the frozen weights in {meaning}",
+        )
+    chosen.add_argument("--split", action="store_true", help="divide the layers among the machines")
 
 
-def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
-    return {f"{folder}/{name}": path for name, path in files.items()}
-
-
-class _Command:
-    def __init__(self, args: argparse.Namespace) -> None:
-        self._args = args
-        self._out = args.out or default_out(args)
-        self._stored = stored = StoredRun(self._out.absolute())
-        if not args.plan:
-            stored.wait_until_unused()
-            SESSION.note_directory(self._out)
-        self._upgrade = functools.partial(upgraded, args.model, stored.job)
-        record = stored.read(FINETUNE.name, self._upgrade)
-        self._begun = record if record and record["phase"].is_binding else None
-        # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
-        self._machine = this_machine()
-        self._head_start = HeadStart(self._machine)
-        self._preparation = Worker("prepares the job", self._head_start.first_environment())
-
-    def close(self) -> None:
-        self._preparation.close()
-        self._head_start.close()
-
-    def _open_model(self) -> list[Any]:
-        """Returns the run's identity."""
-        self._preparation.create(_open_preparation, self._args, self._begun)
-        self._preparation.call("check_out", self._out)
-        identity = self._preparation.call("identify")
-        if commit := commit_in(identity, self._args.model):
-            log(f"using revision {commit} of {self._args.model}")
-        return identity
-
-    def _tokenize(self, scratch: Path) -> None:
-        self._preparation.preload(import_libraries)
-        self._preparation.call("tokenize", scratch)
-
-    def _plan(self, machines: list[Machine], stored: dict[str, Any] | None) -> tuple[Settings, bool, str]:
-        devices = [device for machine in machines for device in machine.devices]
-        return self._preparation.call("plan", devices, from_record(stored) if stored else None)
-
-    def _machines_for_plan(self, scratch: Path) -> list[Machine]:
-        if self._args.nodes == 1:
-            return [self._machine]
-        with Host(host_options(self._args), FINETUNE, scratch, packages=FINETUNE.packages) as host:
-            machines = host.wait_for_machines(self._args.nodes, self._machine)
-            host.end_without_run()
-        return machines
-
-    def show_plan(self) -> int:
-        """Writes nothing to --out."""
-        identity = self._open_model()
-        stored = None
-        if self._begun and self._begun["identity"] == [FINETUNE.name, identity]:
-            stored = self._begun["settings"]
-        elif self._begun:
-            log(f"warning: {self._out} holds a different unfinished run, so this one needs a different --out")
-        with tempfile.TemporaryDirectory(prefix="gradwire-") as scratch:
-            self._tokenize(Path(scratch))
-            machines = self._machines_for_plan(Path(scratch))
-            settings, fits, explanation = self._plan(machines, stored)
-        _print(explanation)
-        if not fits:
-            raise InputError(f"the run does not fit; add a machine with --nodes, {_REMEDY}")
-        for machine in machines:
-            for refusal in Usable(machine, FINETUNE, settings._asdict()).refusals:
-                _print(refusal)
-        return 0
-
-    def _plan_until_it_fits(self, host: Host) -> Settings:
-        is_restart = host.earlier_settings and self._stored.has_open_group()
-        machines = host.wait_for_machines(1 if is_restart else self._args.nodes, self._machine)
-        while True:
-            settings, fits, explanation = self._plan(machines, host.earlier_settings)
-            log(explanation)
-            if fits:
-                return settings
-            log(f"the run does not fit, so it is waiting for a further machine before it fetches any weights. Or press "
-                f"Ctrl-C, and {_REMEDY}")
-            machines = host.wait_for_further_machine()
-
-    def _allow_new_mode(self, earlier: Settings) -> None:
-        """Checkpoints fit every mode, but the group of a killed coordinator admits only the one that it had."""
-        if not earlier.split and self._args.mode not in (None, earlier.mode):
-            log(f"the run continues in mode {self._args.mode} instead of {earlier.mode}")
-            self._stored.forget_group()
-
-    def _settle(self, host: Host) -> Settings:
-        if host.earlier_settings and host.has_trained():  # collecting the result needs no device
-            return from_record(host.earlier_settings)
-        if host.earlier_settings:
-            self._allow_new_mode(from_record(host.earlier_settings))
-        settings = self._plan_until_it_fits(host)
-        usable = Usable(self._machine, FINETUNE, settings._asdict())
-        for refusal in usable.refusals:
-            log(refusal)
-        if usable.indices and settings.precision == "nf4":
-            require_quantizer()
-        return settings
-
-    def _offer_model(self, host: Host) -> None:
-        service_of(host.service).model_offer.revision = Revision(*self._preparation.call("hub_revision"))
-        precision = host.earlier_settings["precision"] if host.earlier_settings else self._args.precision
-        if precision != "nf4":  # the 4-bit form is offered only with the job
-            host.offer_model(_below("model", self._preparation.call("files_at_hand")))
-
-    def _complete(self, args: argparse.Namespace, prepared: Prepared, settings: Settings, own_members: int) -> None:
-        complete(args, self._out, prepared, has_4_bits=settings.precision == "nf4")
-        write_metrics(self._out, has_adapter=not args.full)
-        add_group_work(self._out, self._stored.coordinator, own_members)
-
-    def fine_tune(self) -> int:
-        args, out = self._args, self._out
-        with Host(host_options(args), FINETUNE, out, self._open_model(), FINETUNE.packages, self._upgrade) as host:
-            if not host.earlier_settings:
-                host.remember(revision=args.revision)
-            if not host.has_trained():
-                _warn_of_earlier_result(out)
-                if not args.full:
-                    keep_foreign_best(out)
-                self._offer_model(host)
-                self._head_start.begin(range(1, len(self._machine.devices)))
-            self._tokenize(host.scratch)
-            settings = self._settle(host)
-            advice = _advice_on_length(args, settings)
-            for line in advice:
-                log(line)
-            prepared: Prepared = self._preparation.call("gather_files", host.scratch)
-            base_name, adapter_files = self._preparation.call("starting_point")
-            args = argparse.Namespace(**{**vars(args), "model": base_name})
-            options = _coordinator_options(args, settings, self._preparation.call("mean_sample_len"))
-            self._head_start.adopt(self._preparation)
-            usable = Usable(self._machine, FINETUNE, settings._asdict())
-            self._head_start.keep_only([] if host.has_trained() else usable.indices)
-
-            files = _below("model", prepared.model_files) | _below("data", prepared.data_files) | adapter_files
-            job = Job(settings._asdict(), files, options, takeover=self._head_start.take,
-                      complete=lambda: self._complete(args, prepared, settings, len(usable.indices)))
-            if code := host.run(job):
-                return code
-        if args.merge and settings.precision == "nf4":
-            log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
-        _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
-        for note in group_work_notes(out):
-            log(note)
-        for warning in (*closing_notes(out, has_adapter=not args.full), *advice, *prepared.reminders):
-            log(warning)
-        best = out / BEST if (out / BEST).exists() and not args.full else None
-        log(usage_text(out, out / "model", is_merged=args.merge or args.full, best=best))
-        return 0
-
-
-def _print(text: str) -> None:
-    encoding = sys.stdout.encoding or "utf-8"
-    print(plain(text, "\n").encode(encoding, "backslashreplace").decode(encoding), flush=True)
+def finetune_options(args: argparse.Namespace) -> FinetuneOptions:
+    names = {field.name for field in dataclasses.fields(FinetuneOptions)} - {"host"}
+    given = {name: value for name, value in vars(args).items() if name in names}
+    return FinetuneOptions(host=host_options(args), **given)
 
 
 def main(args: argparse.Namespace) -> int:
-    _check_arguments(args)
     apply_memory_limit(args)
-    with contextlib.closing(_Command(args)) as command:
-        return command.show_plan() if args.plan else command.fine_tune()
+    return fine_tune(finetune_options(args))

@@ -12,13 +12,23 @@ import sys
 import threading
 from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection, Pipe
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar, TypeVarTuple, cast
 
 from ..._host_memory import allocator_variables, resident_bytes, trim_heap
 from ...errors import Error
 from ._processes import Process, ending_text
 
 _CHILD = f"import sys, {__name__} as worker; worker.serve(*map(int, sys.argv[1:]))"
+_Arguments = TypeVarTuple("_Arguments")
+_Held = TypeVar("_Held")
+
+
+class _Proxy:
+    def __init__(self, request: Callable[..., Any]) -> None:
+        self._request = request
+
+    def __getattr__(self, method: str) -> Callable[..., Any]:
+        return lambda *arguments, **keywords: self._request("call", method, arguments, keywords)
 
 
 class Worker:
@@ -47,13 +57,13 @@ class Worker:
             raise result
         return result
 
-    def create(self, factory: Callable[..., object], *arguments: object) -> None:
-        """Makes the object in the child."""
-        self._request("create", factory, *arguments)
+    def create(self, factory: Callable[[*_Arguments], _Held], *arguments: *_Arguments) -> _Held:
+        """Makes the object in the child, and returns a proxy that has only its methods.
 
-    def call(self, method: str, *arguments: object) -> Any:
-        """Calls a method of the object. An Error or OSError in the child is raised here."""
-        return self._request("call", method, *arguments)
+        An Error or OSError in the child is raised here.
+        """
+        self._request("create", factory, *arguments)
+        return cast(_Held, _Proxy(self._request))
 
     def preload(self, load: Callable[[], None]) -> None:
         """Has the child call `load`, and does not wait for that."""
@@ -88,7 +98,7 @@ class Worker:
 
 
 class _Child:
-    """Carries out the methods of `Worker` that have the same names."""
+    """Carries out the requests of `Worker`."""
 
     def __init__(self) -> None:
         self._held: object = None
@@ -97,8 +107,8 @@ class _Child:
     def create(self, factory: Callable[..., object], *arguments: object) -> None:
         self._held = factory(*arguments)
 
-    def call(self, method: str, *arguments: object) -> object:
-        return getattr(self._held, method)(*arguments)
+    def call(self, method: str, arguments: tuple[object, ...], keywords: dict[str, object]) -> object:
+        return getattr(self._held, method)(*arguments, **keywords)
 
     def preload(self, load: Callable[[], None]) -> None:
         load()

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """Writes the token files of a job from the command's arguments, with a report from which a run resumes."""
-import argparse
+
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..._json_files import read_object, write_object
+from .._options import FinetuneOptions
 from ._chat import add_plain_template
 from ._prepare import Reading, prepare_files
 from ._sources import find_data
@@ -30,29 +31,37 @@ class JobData(NamedTuple):
     system: str = ""  # the instruction that all conversations begin with
 
 
-def _write(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
-    warnings = use_template(tokenizer, args.template) if args.template else []
+def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
+    warnings = use_template(tokenizer, options.template) if options.template else []
     given_template = tokenizer.chat_template
     changes = adapt(tokenizer)
-    files = find_data(args)
+    files = find_data(options)
     (directory / _REPORT).unlink(missing_ok=True)
     shutil.rmtree(directory, ignore_errors=True)  # earlier token files may still be mapped
-    reading = Reading(args.context, context_max, args.validation, args.fields, args.encoding, args.system)
+    reading = Reading(
+        options.context, context_max, options.validation, options.fields, options.encoding, options.system
+    )
     report = prepare_files(files.training, files.validation, tokenizer, reading, directory)
     if changes and not TokenSamples(directory, TRAINING, len(tokenizer)).has_conversations():
         tokenizer.chat_template, changes = given_template, []
-    longest = 0 if args.context else report.longest
-    return JobData(lines=[*files.notes, *warnings, *changes, *report.lines],
-                   is_plain=bool(tokenizer.chat_template) != bool(given_template),
-                   template=tokenizer.chat_template if args.template or changes else None,
-                   reminders=report.reminders, longest=longest, context=longest, system=report.system)
+    longest = 0 if options.context else report.longest
+    return JobData(
+        lines=[*files.notes, *warnings, *changes, *report.lines],
+        is_plain=bool(tokenizer.chat_template) != bool(given_template),
+        template=tokenizer.chat_template if options.template or changes else None,
+        reminders=report.reminders,
+        longest=longest,
+        context=longest,
+        system=report.system,
+    )
 
 
-def open_data(args: argparse.Namespace, tokenizer: Any, context_max: int | None, directory: Path,
-              adapt: Adapt = lambda _: []) -> JobData:
+def open_data(
+    options: FinetuneOptions, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt = lambda _: []
+) -> JobData:
     """Writes the token files unless they exist, and gives the tokenizer the template that they were made with."""
     if not (directory / _REPORT).exists():
-        write_object(directory / _REPORT, _write(args, tokenizer, context_max, directory, adapt)._asdict())
+        write_object(directory / _REPORT, _write(options, tokenizer, context_max, directory, adapt)._asdict())
     data = JobData(**read_object(directory / _REPORT))
     if data.is_plain:
         add_plain_template(tokenizer)
@@ -61,10 +70,11 @@ def open_data(args: argparse.Namespace, tokenizer: Any, context_max: int | None,
     return data
 
 
-def rewrite_data(args: argparse.Namespace, tokenizer: Any, data: JobData, context_max: int | None, directory: Path,
-                 adapt: Adapt) -> JobData:
+def rewrite_data(
+    options: FinetuneOptions, tokenizer: Any, data: JobData, context_max: int | None, directory: Path, adapt: Adapt
+) -> JobData:
     """Writes the token files again, for `data.context`. The tokenizer must be as the model's files have it."""
-    written = _write(args, tokenizer, data.context or context_max, directory, adapt)
+    written = _write(options, tokenizer, data.context or context_max, directory, adapt)
     data = written._replace(longest=data.longest, context=data.context)
     write_object(directory / _REPORT, data._asdict())
     return data

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Turns DATA and --validation-data into files. Each names a file, a folder or a data set on the Hugging Face Hub."""
-import argparse
 import contextlib
 import hashlib
 import os
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ...errors import InputError
+from .._options import FinetuneOptions
 from ._formats import check_is_file
 from ._splits import CARD, divide, is_data_name, listed
 
@@ -117,15 +117,15 @@ def file_hash(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def sources_of(args: argparse.Namespace) -> tuple[list[Source], list[Source]]:
+def sources_of(options: FinetuneOptions) -> tuple[list[Source], list[Source]]:
     """Returns those for training and those for validation. Raises InputError if a local one does not exist."""
-    return ([Source(path) for path in (args.data, *args.more_data)],
-            [Source(path, is_for_validation=True) for path in args.validation_data])
+    return ([Source(path) for path in (options.data, *options.more_data)],
+            [Source(path, is_for_validation=True) for path in options.validation_data])
 
 
-def find_data(args: argparse.Namespace) -> Files:
+def find_data(options: FinetuneOptions) -> Files:
     """A file that is named twice is read once, and one for validation is never trained on."""
-    sources, own_validation = sources_of(args)
+    sources, own_validation = sources_of(options)
     found = [source.files(wants_validation=not own_validation) for source in sources + own_validation]
     training = {os.path.abspath(path): path for files in found for path in files.training}
     validation = {os.path.abspath(path): path for files in found for path in files.validation}

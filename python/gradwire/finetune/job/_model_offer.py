@@ -100,8 +100,8 @@ class _Conversions:
                 if entry == original or holds(cache_path(entry.digest), entry):
                     self._publish(name, entry)
 
-    def _convert(self, worker: Worker, name: str) -> Entry:
-        original, size = self._manifest[name], worker.call("size", name)
+    def _convert(self, converter: _Converter, name: str) -> Entry:
+        original, size = self._manifest[name], converter.size(name)
         if size > _SIZE_SHARE_MAX * original.size:
             return original
         partial = cache_path(secrets.token_hex(32)).with_suffix(".partial")
@@ -112,7 +112,7 @@ class _Conversions:
         log(f"converting {name} to 4 bits for the other machines: {size_text(size)} instead of "
             f"{size_text(original.size)}")
         try:
-            entry: Entry = worker.call("write", name, original, partial)
+            entry = converter.write(name, original, partial)
             self._lease.keep([entry.digest])
             partial.chmod(0o400)
             partial.replace(cache_path(entry.digest))
@@ -121,10 +121,10 @@ class _Conversions:
         return entry
 
     def _work_through_queue(self, worker: Worker) -> None:
-        worker.create(_Converter, self._files)
+        converter = worker.create(_Converter, self._files)
         while True:
             name = self._queue[0]
-            entry, record = self._convert(worker, name), self._record(name)
+            entry, record = self._convert(converter, name), self._record(name)
             record.parent.mkdir(parents=True, exist_ok=True)
             write_object(record, {name: entry})
             self._publish(name, entry)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 """An adapter that is given as MODEL, so that its training continues."""
-import argparse
+
 import contextlib
 import os
 from pathlib import Path
@@ -10,15 +10,31 @@ from ..._json_files import read_object
 from ...errors import InputError
 from ...torch._lm._files import ADAPTER_CONFIG, CONFIG, VOCABULARIES, ModelFiles
 from .._lora_options import OPTIONS, RANK_MAX, check_options, is_rank
+from .._options import FinetuneOptions
 from ..result._metrics import ADAPTER_WEIGHTS, BEST
 from ..result._origin import read_origin
 from ._identity import hub_model, local_model
 
-_VARIANTS = ("use_dora", "use_qalora", "use_bdlora", "lora_bias", "modules_to_save", "trainable_token_indices",
-             "layer_replication", "alora_invocation_tokens", "arrow_config", "kasa_config", "monteclora_config")
+_VARIANTS = (
+    "use_dora",
+    "use_qalora",
+    "use_bdlora",
+    "lora_bias",
+    "modules_to_save",
+    "trainable_token_indices",
+    "layer_replication",
+    "alora_invocation_tokens",
+    "arrow_config",
+    "kasa_config",
+    "monteclora_config",
+)
 # The other ways to initialize an adapter also change the base's weights.
-_PLAIN_VALUES: dict[str, tuple[Any, ...]] = {"peft_type": ("LORA",), "task_type": ("CAUSAL_LM",), "bias": ("none",),
-                                             "init_lora_weights": (True, False, "gaussian", "eva", "orthogonal")}
+_PLAIN_VALUES: dict[str, tuple[Any, ...]] = {
+    "peft_type": ("LORA",),
+    "task_type": ("CAUSAL_LM",),
+    "bias": ("none",),
+    "init_lora_weights": (True, False, "gaussian", "eva", "orthogonal"),
+}
 _PEFT_DEFAULT = 8  # of both the rank and alpha
 
 
@@ -27,8 +43,10 @@ def parse_config(config: dict[str, Any], name: str) -> tuple[int, dict[str, Any]
     unsupported = [key for key, values in _PLAIN_VALUES.items() if config.get(key) not in (None, *values)]
     unsupported += filter(config.get, _VARIANTS)
     if unsupported:
-        raise InputError(f"{name} has {unsupported[0]} = {config[unsupported[0]]!r:.60}, and only plain LoRA can be "
-                         "continued; merge it with PEFT's merge_and_unload, and give that model")
+        raise InputError(
+            f"{name} has {unsupported[0]} = {config[unsupported[0]]!r:.60}, and only plain LoRA can be "
+            "continued; merge it with PEFT's merge_and_unload, and give that model"
+        )
     base, rank = config.get("base_model_name_or_path"), config.get("r", _PEFT_DEFAULT)
     if not (base and isinstance(base, str) and isinstance(config.get("revision"), str | None)):
         raise InputError(f"{name} names no base model; set base_model_name_or_path in its {ADAPTER_CONFIG}")
@@ -53,14 +71,17 @@ class EarlierAdapter:
         try:
             base.find_config()
         except InputError as error:
-            raise InputError(f"cannot open the base model of {self._name}: {error}. If it has moved, correct "
-                             f"base_model_name_or_path in {self._config_path}") from None
+            raise InputError(
+                f"cannot open the base model of {self._name}: {error}. If it has moved, correct "
+                f"base_model_name_or_path in {self._config_path}"
+            ) from None
         return base
 
     def weights(self) -> Path:
         if not (path := self.files.find(ADAPTER_WEIGHTS)):
-            raise InputError(f"{self._name} has no {ADAPTER_WEIGHTS}; a .bin file can hold code, so convert it with "
-                             "save_pretrained")
+            raise InputError(
+                f"{self._name} has no {ADAPTER_WEIGHTS}; a .bin file can hold code, so convert it with save_pretrained"
+            )
         return path.absolute()
 
     def has_tokenizer(self) -> bool:
@@ -71,24 +92,31 @@ class EarlierAdapter:
             return {**hub_model(self._name, self.files.commit), "base": base}
         return {"files": local_model([self._config_path, self.weights()]), "base": base}
 
-    def check_arguments(self, args: argparse.Namespace) -> None:
+    def check_arguments(self, options: FinetuneOptions) -> None:
         targets = self.options.get("target_modules")
         own_targets = {name.rpartition(".")[2] for name in targets} if isinstance(targets, list) else set()
-        conflicts = {"--full": args.full, "--rank": args.rank not in (None, self.rank),
-                     "--alpha": args.alpha not in (None, self.options["lora_alpha"]),
-                     "--targets": args.targets and args.targets != targets and set(args.targets) != own_targets}
+        conflicts = {
+            "--full": options.full,
+            "--rank": options.rank not in (None, self.rank),
+            "--alpha": options.alpha not in (None, self.options["lora_alpha"]),
+            "--targets": options.targets and options.targets != targets and set(options.targets) != own_targets,
+        }
         if flags := [flag for flag, differs in conflicts.items() if differs]:
-            raise InputError(f"{self._name} is an adapter, which keeps its rank of {self.rank}, its alpha of "
-                             f"{self.options['lora_alpha']} and its targets; leave out {' and '.join(flags)}, or give "
-                             "a merged model")
+            raise InputError(
+                f"{self._name} is an adapter, which keeps its rank of {self.rank}, its alpha of "
+                f"{self.options['lora_alpha']} and its targets; leave out {' and '.join(flags)}, or give "
+                "a merged model"
+            )
 
     def check_out(self, out: Path) -> None:
         own = [path for path in self._config_path.parent.iterdir() if path.is_file()]
         for directory in (out, out / "adapter", out / BEST, out / "model"):
             written = (directory.resolve() / name for name in (ADAPTER_CONFIG, ADAPTER_WEIGHTS))
             if any(path.exists() and any(map(path.samefile, own)) for path in written):
-                raise InputError(f"saving in {out} would change the adapter that is continued, in {directory}; choose "
-                                 "a different --out")
+                raise InputError(
+                    f"saving in {out} would change the adapter that is continued, in {directory}; choose "
+                    "a different --out"
+                )
 
 
 def find_adapter(name: str, files: ModelFiles) -> EarlierAdapter | None:

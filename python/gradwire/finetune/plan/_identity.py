@@ -4,13 +4,13 @@
 A model in a directory is the list of its files. One on the hub is an object with its name and commit. Data in
 one file is that file's hash. An earlier adapter is an object that has its base model under "base".
 """
-import argparse
 import json
 import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from .._options import FinetuneOptions
 from .._settings import DEFAULT_RANK, SMALLEST_BATCH
 from ..data._sources import file_hash, sources_of
 
@@ -28,15 +28,15 @@ def hub_model(name: str, commit: str) -> dict[str, str]:
     return {"name": name, "commit": commit}
 
 
-def identity_of(args: argparse.Namespace, model: Any) -> list[Any]:
-    training, validation = ([source.identity() for source in sources] for sources in sources_of(args))
+def identity_of(options: FinetuneOptions, model: Any) -> list[Any]:
+    training, validation = ([source.identity() for source in sources] for sources in sources_of(options))
     data = training[0] if len(training) == 1 and not validation else {"training": training, "validation": validation}
-    options = {name: getattr(args, name) for name in _OPTIONS + _ADDED_OPTIONS}
-    if args.template and os.path.isfile(args.template):
-        options["template"] = file_hash(Path(args.template))
-    options["batch"] = args.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
-    options.update(rank=args.rank or DEFAULT_RANK, seed=args.seed or None)
-    return [model, data, json.loads(json.dumps(options))]  # as they are stored, without tuples
+    values = {name: getattr(options, name) for name in _OPTIONS + _ADDED_OPTIONS}
+    if options.template and os.path.isfile(options.template):
+        values["template"] = file_hash(Path(options.template))
+    values["batch"] = options.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
+    values.update(rank=options.rank or DEFAULT_RANK, seed=options.seed or None)
+    return [model, data, json.loads(json.dumps(values))]  # as they are stored, without tuples
 
 
 def upgraded(name: str, job_directory: Path, identity: Any) -> list[Any]:

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 """The host's work before a run that needs PyTorch and transformers. The command does it in a child process."""
-import argparse
+
 import functools
 import shutil
 from collections.abc import Sequence
@@ -12,6 +12,7 @@ from ...errors import InputError
 from ...torch._lm._adapter import add_adapter, check_targets, match_adapter
 from ...torch._lm._architecture import build
 from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
+from .._options import FinetuneOptions
 from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ..data._ending import adopt_end_token, end_tokens
 from ..data._job_data import open_data, rewrite_data
@@ -35,16 +36,16 @@ class Preparation:
     without PyTorch, so they must hold no type from a module that imports it.
     """
 
-    def __init__(self, args: argparse.Namespace, revision: str | None, begun: list[Any] | None = None) -> None:
+    def __init__(self, options: FinetuneOptions, revision: str | None, begun: list[Any] | None = None) -> None:
         """`begun` is the identity of an unfinished run in --out."""
-        self._args, self._is_resumed = args, begun is not None
-        self._base_name, self._model = args.model, ModelFiles(args.model, revision)
-        self._adapter = find_adapter(args.model, self._model)
+        self._options, self._is_resumed = options, begun is not None
+        self._base_name, self._model = options.model, ModelFiles(options.model, revision)
+        self._adapter = find_adapter(options.model, self._model)
         if self._adapter:
-            self._adapter.check_arguments(args)
+            self._adapter.check_arguments(options)
             self._base_name = self._adapter.base_name
             self._model = self._adapter.open_base(base_commit_in(begun, self._base_name) if begun else None)
-            log(f"continuing the adapter {args.model} on the base model {self._base_name}")
+            log(f"continuing the adapter {options.model} on the base model {self._base_name}")
         self._directory = self._model.find_config().parent
 
     def check_out(self, out: Path) -> None:
@@ -52,10 +53,10 @@ class Preparation:
             self._adapter.check_out(out)
         base = {str(self._directory)}
         check_save(base, False, out)
-        if not self._args.full:
+        if not self._options.full:
             check_save(base, False, out / "adapter")
             check_save(base, False, out / BEST)
-        if self._args.full or self._args.merge:
+        if self._options.full or self._options.merge:
             check_save(base, True, out / "model")
 
     def _identify_base(self) -> Any:
@@ -64,14 +65,14 @@ class Preparation:
         try:
             files = self._model.find_all()
         except InputError:
-            if not self._args.plan:
+            if not self._options.plan:
                 raise
             files = {}  # a plan needs no weights
         return local_model(files.values())
 
     def identify(self) -> list[Any]:
         base = self._identify_base()
-        return identity_of(self._args, self._adapter.identity(base) if self._adapter else base)
+        return identity_of(self._options, self._adapter.identity(base) if self._adapter else base)
 
     def hub_revision(self) -> tuple[str, str]:
         """Returns the base model's name on the hub and its commit. Both are empty for a directory."""
@@ -96,52 +97,66 @@ class Preparation:
         self._model.find_companions()  # fetches the generation config, also if the tokenizer is an adapter's
         self._own_end = OwnEnd(self._config, end_tokens(self._directory, self._config))
         self._data = scratch / "data"
-        self._report = open_data(self._args, self._tokenizer, context_max(self._config), self._data,
-                                 self._own_end.adapt_template)
+        self._report = open_data(
+            self._options, self._tokenizer, context_max(self._config), self._data, self._own_end.adapt_template
+        )
         for line in self._report.lines:
             log(line)
         self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
 
     def _with_adapter(self, settings: Settings) -> Settings:
         if self._adapter:
-            return settings._replace(rank=self._adapter.rank, lora_options=self._adapter.options,
-                                     continues_adapter=True, adapts_text_only=False)
-        given = {"lora_alpha": self._args.alpha, "target_modules": self._args.targets}
+            return settings._replace(
+                rank=self._adapter.rank,
+                lora_options=self._adapter.options,
+                continues_adapter=True,
+                adapts_text_only=False,
+            )
+        given = {"lora_alpha": self._options.alpha, "target_modules": self._options.targets}
         return settings._replace(lora_options={name: value for name, value in given.items() if value})
 
     def _check_adapter(self, settings: Settings) -> None:
         if self._adapter:
             adapted = add_adapter(build(self._config), lora_of(settings, self._config), None)
             match_adapter(adapted, self._adapter.weights())
-        elif self._args.targets:
-            check_targets(build(self._config), self._args.targets)
+        elif self._options.targets:
+            check_targets(build(self._config), self._options.targets)
 
     def _wanted(self, earlier: Settings | None) -> Settings:
-        args = self._args
-        if earlier and args.batch not in (None, earlier.batch):
-            raise InputError(f"the unfinished run's batch is {earlier.batch}, not {args.batch}; leave out --batch to "
-                             "resume it, or change --out")
+        options = self._options
+        if earlier and options.batch not in (None, earlier.batch):
+            raise InputError(
+                f"the unfinished run's batch is {earlier.batch}, not {options.batch}; leave out --batch to "
+                "resume it, or change --out"
+            )
         # A command that gives its steps or its rate was written for a certain batch.
-        usual = SMALLEST_BATCH if args.batch or args.steps or args.lr else default_batch(len(self._training))
-        batch = earlier.batch if earlier else args.batch or usual
+        usual = SMALLEST_BATCH if options.batch or options.steps or options.lr else default_batch(len(self._training))
+        batch = earlier.batch if earlier else options.batch or usual
         wanted = Settings(
-            samples=args.steps * batch if args.steps else args.epochs * len(self._training),
+            samples=options.steps * batch if options.steps else options.epochs * len(self._training),
             batch=batch,
-            micro_batch=args.micro_batch or 1,
-            lr=args.lr or default_rate(usual, trains_all=args.full),
+            micro_batch=options.micro_batch or 1,
+            lr=options.lr or default_rate(usual, trains_all=options.full),
             holds_rate=usual > SMALLEST_BATCH,
-            rank=0 if args.full else args.rank or DEFAULT_RANK,
-            seed=args.seed,
-            precision="float32" if args.full else args.precision or "auto",
-            mode=args.mode or (earlier.mode if earlier else "auto"),
-            split=args.split)
+            rank=0 if options.full else options.rank or DEFAULT_RANK,
+            seed=options.seed,
+            precision="float32" if options.full else options.precision or "auto",
+            mode=options.mode or (earlier.mode if earlier else "auto"),
+            split=options.split,
+        )
         wanted = self._with_adapter(wanted)
-        return checked(wanted._asdict())._replace(micro_batch=args.micro_batch or 0)  # 0 leaves it to the planner
+        return checked(wanted._asdict())._replace(micro_batch=options.micro_batch or 0)  # 0 leaves it to the planner
 
     def _tokenize_again(self, context: int) -> None:
         shown, self._tokenizer = self._report.lines, self._load_tokenizer()
-        self._report = rewrite_data(self._args, self._tokenizer, self._report._replace(context=context),
-                                    context_max(self._config), self._data, self._own_end.adapt_template)
+        self._report = rewrite_data(
+            self._options,
+            self._tokenizer,
+            self._report._replace(context=context),
+            context_max(self._config),
+            self._data,
+            self._own_end.adapt_template,
+        )
         for line in self._report.lines:
             if line not in shown:
                 log(line)
@@ -149,6 +164,7 @@ class Preparation:
 
     def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
         """Returns the settings, whether the run fits on the devices, and an explanation."""
+
         def task_for(longest: int) -> Task:
             opening = min(int(self._training.opening_lengths().mean()), longest - 1)
             return Task(self._config, min(self._training.mean_len, longest), longest, devices, opening)
@@ -197,4 +213,5 @@ class Preparation:
             tokenizer=tokenizer,
             system=self._report.system,
             held_out=held_out(validation, self._tokenizer),
-            reminders=self._report.reminders)
+            reminders=self._report.reminders,
+        )

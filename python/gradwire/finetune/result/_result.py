@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Completes the result that a member has saved. PyTorch is imported only to write a whole model."""
-import argparse
 import os
 import shutil
 from pathlib import Path
@@ -8,6 +7,7 @@ from typing import NamedTuple
 
 from ..._json_files import read_object, write_object
 from ..._terminal import log
+from .._options import FinetuneOptions
 from ._origin import Origin
 from ._summary import HeldOut
 
@@ -76,20 +76,20 @@ def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
     write_side_files(ModelFiles(origin.base, prepared.commit), load_tokenizer(prepared.tokenizer), origin.system, model)
 
 
-def complete(args: argparse.Namespace, out: Path, prepared: Prepared, *, has_4_bits: bool) -> None:
+def complete(options: FinetuneOptions, out: Path, prepared: Prepared, *, has_4_bits: bool) -> None:
     """It can be repeated after an interruption."""
     adapter, model = out / "adapter", out / "model"
-    origin = Origin(_lasting_name(args.model), prepared.commit or "", prepared.system, has_4_bits, args.full)
+    origin = Origin(_lasting_name(options.model), prepared.commit or "", prepared.system, has_4_bits, options.full)
     origin.write(out)
-    if not args.full:
-        complete_adapter(adapter, args.model, prepared.commit)
+    if not options.full:
+        complete_adapter(adapter, options.model, prepared.commit)
         _copy_contents(prepared.tokenizer, adapter)
         origin.write(adapter)
         print(f"saved the adapter in {adapter}", flush=True)
-    if args.merge or args.full:
-        log(f"{'merging' if args.merge else 'saving'}; if that is interrupted, the same command completes it")
+    if options.merge or options.full:
+        log(f"{'merging' if options.merge else 'saving'}; if that is interrupted, the same command completes it")
         _write_model(out, prepared, origin)
         print(f"saved the model in {model}", flush=True)
-    other = adapter if args.full else model
-    if not args.merge and other.exists():
+    other = adapter if options.full else model
+    if not options.merge and other.exists():
         log(f"warning: {other} is not from this run")
