@@ -33,7 +33,7 @@ MESSAGES = [
      "settings": {"module": "a.b", "arguments": [], "environment": {"A": "1"}, "variables": {"B": True}}},
     {"type": "locate", "convert": ["a"]},
     {"type": "located", "repository": "a/b", "commit": "c" * 40, "converts": True, "packed": {"a": ["a" * 64, 1]}},
-    {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2]},
+    {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2], "matches": 1},
     {"type": "declined", "reason": "no"},
     {"type": "failed", "code": 1, "output": ["a", "b"]},
     {"type": "saver", "text": "m"},

@@ -12,6 +12,7 @@ class Figure(NamedTuple):
 
     loss: float
     answer: list[int]
+    matches: int = 0  # the samples whose last answer the model would generate
 
 
 # Computes the piece with an index. It must often call the given function, which raises if the piece is not needed.

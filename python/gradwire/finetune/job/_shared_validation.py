@@ -25,7 +25,7 @@ _POLL_S, _DIAL_S = 0.02, 3
 declare_messages({
     "validate": {"name": str, "pieces": int},
     "piece": {"index": int},
-    "figure": {"index": int, "loss": float, "answer": [int]},
+    "figure": {"index": int, "loss": float, "answer": [int], "matches": int},
 })
 
 
@@ -38,7 +38,7 @@ def _index(message: Message, count: int) -> int:
 def parse_figure(message: Message, count: int) -> tuple[int, Figure]:
     if len(message["answer"]) > ANSWER_MAX:
         raise InputError(f"a peer sent an answer of {len(message['answer'])} tokens; the maximum is {ANSWER_MAX}")
-    return _index(message, count), Figure(message["loss"], message["answer"])
+    return _index(message, count), Figure(message["loss"], message["answer"], message["matches"])
 
 
 # ---------- the host ----------

@@ -43,6 +43,22 @@ def _checked(path: Path, measured: Any, vocabulary: int) -> dict[str, Any]:
     return {"loss": measured["loss"], "answer": answer}
 
 
+def _accuracy(path: Path, measured: dict[str, Any]) -> str:
+    matches, samples = measured["matches"], measured.get("samples")
+    if not (type(matches) is int and type(samples) is int and 0 <= matches <= samples and samples):
+        raise InputError(f"{path} has {matches!r:.20} matches of {samples!r:.20} samples; expected two counts, of "
+                         "which the first is not the larger")
+    return f"{matches / samples:.1%}, {matches} of {samples}"
+
+
+def _accuracy_lines(path: Path, report: dict[str, Any]) -> list[str]:
+    """Only a run with short answers has counted them."""
+    if "matches" not in report["after"]:
+        return []
+    before = f" (before: {_accuracy(path, report['before'])})" if "matches" in (report.get("before") or {}) else ""
+    return [f"validation accuracy {_accuracy(path, report['after'])}{before}"]
+
+
 def _up_to_end(answer: str, end_token: str | None) -> str:
     """A model's config may lack the end token of its chat template, so an answer can run past it."""
     if not end_token:
@@ -66,4 +82,5 @@ def summary_lines(out: Path, tokenizer_directory: Path, sample: HeldOut) -> list
     loss = f"validation loss {measured['after']['loss']:.4f}"
     if "before" in measured:
         loss += f" (before: {measured['before']['loss']:.4f})"
-    return ["a held-out sample:", *(f"  {name:8}  {printable(text)}" for name, text in texts.items()), loss]
+    return ["a held-out sample:", *(f"  {name:8}  {printable(text)}" for name, text in texts.items()), loss,
+            *_accuracy_lines(path, report)]

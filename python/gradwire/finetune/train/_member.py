@@ -35,7 +35,7 @@ from ..result._metrics import ADAPTER_WEIGHTS, BEST
 from ._history import History
 from ._monitor import MonitoredSplit, monitor_elastic
 from ._progress import Bar
-from ._report import Measured, measure, write_report
+from ._report import Measured, write_report
 from ._training import Monitor, lora_of, planner_of, save, split_dtype, train_split, train_whole
 from ._validation import AFTER, BEFORE, Validation, measuring_tokens, plan_tracking
 
@@ -71,9 +71,6 @@ class _Member:
         moments = 2 if self.settings.rank and not (self.settings.split or self.settings.continues_adapter) else 1
         step_tokens = self.settings.batch * float(self._training.costs().mean())
         return moments * measuring_tokens(self._validation, self._device.type) / step_tokens
-
-    def _measure(self, loss_of: Callable[[TokenSamples], float], generate: Callable[..., list[int]]) -> Measured:
-        return measure(loss_of, functools.partial(generate, ends=self._ends), self._config, self._validation)
 
     def _load_whole(self) -> WholeModel:
         model = open_model(self._config, self._files, lora_of(self.settings, self._config), self._device,
@@ -158,7 +155,7 @@ class _Member:
                 write_report(self._result, earlier, after, history=losses)
 
             def measure_before() -> None:
-                measured = self._measure(run.evaluate, run.generate)
+                measured = run.measure(self._config, self._ends)
                 if math.isfinite(measured["loss"]) and self._is_first_here:  # a rank that joins later gets NaN
                     before.parent.mkdir(exist_ok=True)
                     before.write_text(json.dumps(measured))
@@ -166,7 +163,7 @@ class _Member:
             with self._progress.open():
                 train_split(run, self._training, self.settings, self._progress, measure_before, run.validate_if_due)
             run.gather_history()
-            after = self._measure(run.evaluate, run.generate)
+            after = run.measure(self._config, self._ends)
             earlier = read_object(before) if before.exists() else None
             run.save(self._result / self.settings.result)
             if run.is_main:

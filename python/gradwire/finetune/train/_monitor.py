@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: MIT
 """Fills the history between the steps of a run, under each engine."""
 import functools
+import math
+from collections.abc import Collection
 from pathlib import Path
+from typing import Any
 
 from ..._terminal import log
 from ...errors import InputError
@@ -12,7 +15,9 @@ from ...torch._lm._adapter import save_adapter
 from ...torch._lm._language import LanguageModel
 from ...torch.elastic._interface import loaded
 from ..data._tokens import TokenSamples
+from ._accuracy import count_matches, has_short_answers, with_last_answer_only
 from ._history import History
+from ._report import Measured, question_for
 from ._training import MemberElastic, MemberSplit
 from ._validation import Validation
 
@@ -87,6 +92,24 @@ class MonitoredSplit(MemberSplit):
                 loss = self.evaluate(self._held_out)
                 history.record_validation(self.steps, loss)
                 self.collectively("keeping the best adapter", functools.partial(self._keep_if_best, loss))
+
+    def _loss_and_matches(self, ends: Collection[int]) -> Measured:
+        samples = [self._held_out[index] for index in range(len(self._held_out))]
+        last_answers = list(map(with_last_answer_only, samples))
+
+        def count() -> tuple[float, int]:
+            loss, targets, likeliest = self.evaluate_tokens(last_answers)
+            return loss, sum(self.gather(count_matches(last_answers, targets, likeliest, ends)))
+
+        loss, matches = self.collectively("counting matches", count) or (math.nan, 0)  # a late rank gets nothing
+        if not all(whole[1].equal(last[1]) for whole, last in zip(samples, last_answers, strict=True)):
+            loss = self.evaluate(self._held_out)
+        return {"loss": loss, "matches": matches, "samples": len(samples)}
+
+    def measure(self, config: Any, ends: Collection[int]) -> Measured:
+        samples = self._held_out
+        figures = self._loss_and_matches(ends) if has_short_answers(samples) else {"loss": self.evaluate(samples)}
+        return {**figures, "answer": self.generate(*question_for(config, samples), ends)}
 
     def _gather_history(self) -> None:
         history = self._history

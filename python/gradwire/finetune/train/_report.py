@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: MIT
 """The validation loss and one answer, before and after training. A member measures them, and the host prints them."""
 import json
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +11,7 @@ from ..result._summary import REPORT, HeldOut
 
 _OPENING = 16  # tokens of a text that the model continues
 
-Measured = dict[str, Any]  # "loss", and the tokens of an "answer"
+Measured = dict[str, Any]  # "loss", and the tokens of an "answer"; if those are short, "matches" of "samples"
 
 
 def _question(validation: TokenSamples) -> tuple[list[int], list[int]]:
@@ -30,12 +29,6 @@ def question_for(config: Any, validation: TokenSamples) -> tuple[list[int], int]
     """Returns the tokens of the question, and the most that its answer may have."""
     question, limit = _question(validation)[0], context_max(config)
     return question, min(ANSWER_MAX, limit + 1 - len(question)) if limit else ANSWER_MAX
-
-
-def measure(loss_of: Callable[[TokenSamples], float], generate: Callable[[list[int], int], list[int]], config: Any,
-            validation: TokenSamples) -> Measured:
-    """`generate` takes the tokens of a question, and the most that its answer may have."""
-    return {"loss": loss_of(validation), "answer": generate(*question_for(config, validation))}
 
 
 def write_report(directory: Path, before: Measured | None, after: Measured, **further: Any) -> None:

@@ -12,12 +12,13 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 
 from ...torch._lm._generation import generate
+from ...torch._lm._scoring import last_answer, score
 from ...torch._lm._whole import WholeModel
 from .._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share, compute_alone
 from .._settings import Settings
-from ..data._tokens import IGNORED, TokenSamples
+from ..data._tokens import IGNORED, TokenSamples, collate
+from ._accuracy import has_short_answers, is_match
 from ._report import Measured, question_for
-from ._training import evaluate
 
 BEFORE, AFTER = "before", "after"
 _PIECE_TOKENS, _PIECE_SAMPLES = 384, 2  # a piece costs at least both, since each computes the common opening again
@@ -88,6 +89,15 @@ class Validation:
         unshared._share = compute_alone
         return unshared
 
+    def _score(self, part: list[int]) -> Figure:
+        loss_sum, matches = 0.0, 0
+        for first in range(0, len(part), _BATCH):
+            samples = [self._samples[index] for index in part[first:first + _BATCH]]
+            for (_, targets), found in zip(samples, score(self._whole, collate(samples)), strict=True):
+                loss_sum += found.loss_sum
+                matches += is_match(found.likeliest, last_answer(targets), self._ends)
+        return Figure(loss_sum / _targets(self._samples, part), [], matches)
+
     def _figure(self, moment: str, part: list[int] | None, check_needed: Callable[[], None]) -> Figure:
         """Generates the answer if `part` is None."""
         model = self._whole.model
@@ -100,12 +110,13 @@ class Validation:
             for block in model.blocks or [model.base]:
                 cleanup.enter_context(block.register_forward_pre_hook(lambda *_: check_needed(), prepend=True))
             if part is not None:
-                return Figure(evaluate(self._whole, self._samples, _BATCH, part), [])
+                return self._score(part)
             question, answer_len = question_for(model.config, self._samples)
             return Figure(0.0, generate(self._whole, question, answer_len, self._ends))
 
-    def _is_plausible(self, figure: Figure) -> bool:
-        return 0 <= figure.loss < math.inf and all(0 <= token < self._samples.vocabulary for token in figure.answer)
+    def _is_plausible(self, figure: Figure, part: list[int] | None) -> bool:
+        has_known_tokens = all(0 <= token < self._samples.vocabulary for token in figure.answer)
+        return 0 <= figure.loss < math.inf and has_known_tokens and 0 <= figure.matches <= len(part or ())
 
     def _figures(self, name: str, pieces: Sequence[tuple[str, list[int] | None]],
                  check_signals: Callable[[], None] = lambda: None) -> list[Figure]:
@@ -114,7 +125,7 @@ class Validation:
             return self._figure(*pieces[index], check_needed)
 
         # One faulty member must not make the host refuse the report.
-        return [figure if self._is_plausible(figure) else compute(index, lambda: None)
+        return [figure if self._is_plausible(figure, pieces[index][1]) else compute(index, lambda: None)
                 for index, figure in enumerate(self._share(name, len(pieces), compute))]
 
     def _mean(self, figures: Sequence[Figure]) -> float:
@@ -129,10 +140,12 @@ class Validation:
         # The answers cannot be divided, so they are started first.
         pieces = [(moment if step else AFTER, part) for part in (None, *self._parts) for moment in moments]
         figures = self._figures(f"{step} {' '.join(moments)}", pieces)
-        measured = {}
+        measured: dict[str, Measured] = {}
         for first, moment in enumerate(moments):
             answer, *losses = figures[first::len(moments)]
             measured[moment] = {"loss": self._mean(losses), "answer": answer.answer}
+            if has_short_answers(self._samples):
+                measured[moment] |= {"matches": sum(figure.matches for figure in losses), "samples": len(self._samples)}
             self.tracked_losses[moment] = self._mean(losses[:len(self._tracked)])
         return measured
 

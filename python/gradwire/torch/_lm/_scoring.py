@@ -22,13 +22,20 @@ class Score(NamedTuple):
     likeliest: list[int]  # for each target
 
     def answer_start(self, expected: list[int], ends: Collection[int]) -> list[int]:
-        """Returns the greedy answer as far as it is known. `expected` are the sample's last consecutive targets."""
+        """Returns the greedy answer as far as it is known. `expected` is the sample's `last_answer`."""
         answer = []
         for token, target in zip(self.likeliest[-len(expected) :], expected, strict=True):
             answer.append(token)
             if token != target or token in ends:
                 break
         return answer
+
+
+def last_answer(targets: Tensor) -> list[int]:
+    """Returns the consecutive targets with which a sample ends."""
+    tokens = targets.tolist()
+    length = [*reversed(tokens), IGNORED].index(IGNORED)
+    return tokens[len(tokens) - length :]
 
 
 def _by_target(whole: WholeModel, batch: Pair) -> tuple[Tensor, Tensor]:

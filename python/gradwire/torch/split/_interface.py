@@ -13,6 +13,7 @@ from torch import Tensor, nn
 
 from .._common._samples import Samples
 from .._lm._arithmetic import Arithmetic
+from .._lm._loss import piece_len, with_targets
 from ._batches import Loop
 from ._language import LanguageChain
 from ._optimizer import Recipe
@@ -86,6 +87,26 @@ class SplitEngine(Split):
     def decide(self, function: Callable[[], Any]) -> Any:
         """Calls the function on rank 0, and returns its result on all."""
         return self._group.decide(function)
+
+    @torch.no_grad()
+    def evaluate_tokens(self, dataset: Any) -> tuple[float, list[int], list[int]]:
+        """Returns the loss as `evaluate` does, the targets, and the likeliest token for each target.
+
+        The samples come in any order. Both lists are empty except on the rank that has the output layer.
+        """
+        attempts: dict[object, tuple[list[int], list[int]]] = {None: ([], [])}  # an overflow causes a further one
+
+        def record(layer: Any, arguments: tuple[Any, ...]) -> None:
+            hidden, targets, tally = arguments
+            hidden, targets = with_targets(hidden.flatten(0, 1), targets.flatten())
+            all_targets, likeliest = attempts.setdefault(tally, ([], []))
+            all_targets += targets.tolist()
+            for piece in hidden.split(piece_len(layer.vocabulary)):
+                likeliest += layer.logits(piece).argmax(1).tolist()
+
+        with self._model.layers[-1].register_forward_pre_hook(record):
+            loss = self._evaluate(self._loaded(), dataset)
+        return loss, *attempts.popitem()[1]
 
     def collect_adapter(self, own: dict[str, Tensor] | None = None) -> dict[str, Tensor]:
         """Returns the adapter on rank 0. `own` has this rank's tensors of it, by default those that it trains."""
