@@ -20,8 +20,9 @@ struct worker_config {
     uint64_t instance;                       /* random: this process */
     char name[BODY_NAME_MAX];
     uint32_t threads;
-    uint64_t wait_ns; /* give up after so long without a coordinator; UINT64_MAX: never */
-    bool stays;       /* after a run, wait for the next one */
+    uint64_t wait_ns;  /* give up after so long without a coordinator; UINT64_MAX: never */
+    bool is_in_script; /* of a user, which has none of the options of gradwire-node */
+    bool stays;        /* after a run, wait for the next one */
 };
 
 /* Takes "HOST:PORT" or "[IPV6]:PORT" without resolving it.  false: invalid, as `why` explains. */

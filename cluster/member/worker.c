@@ -267,7 +267,8 @@ static void tell_silence(struct worker *worker)
     worker->told_silence = true;
     dialer_describe(&worker->dialer, peers);
     actions_event(worker->uplink.out, EVENT_NOTE,
-                  "no response from %s; retrying (Ctrl-C to quit, --doctor to diagnose)", peers);
+                  "no response from %s; retrying (Ctrl-C to quit%s)", peers,
+                  worker->config->is_in_script ? "" : ", --doctor to diagnose");
 }
 
 static uint64_t patience_ends(const struct worker *worker)

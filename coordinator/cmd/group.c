@@ -262,6 +262,7 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
     struct status_model *model = status_board_lock(monitor_board(run->monitor));
 
     model->is_group = true;
+    model->has_ticket = given.port_fd != 0;
     run->is_restart = found == GROUP_DIRECTORY_UNMARKED && has_unfinished_events(model);
     status_board_unlock(monitor_board(run->monitor));
     run->is_restart |= run->stored.identity.run != 0;

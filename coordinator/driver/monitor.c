@@ -349,9 +349,7 @@ void monitor_set_outcome(struct monitor *monitor, int code)
     struct status_model *model = status_board_lock(monitor->board);
 
     model->time = unix_time();
-    status_model_end(model, code == EXIT_DONE      ? RUN_DONE
-                            : code == EXIT_STOPPED ? RUN_STOPPED
-                                                   : RUN_FAILED);
+    status_model_end(model, status_state_of_exit(code));
     status_board_unlock(monitor->board);
 }
 

@@ -82,7 +82,7 @@ static void explain_model(const struct run_identity *identity, struct group_tabl
             return;
     text_format(why, BODY_TEXT_MAX,
                 "its model or settings differ from those of the unfinished run; for a different "
-                "run, start a coordinator with a new --out");
+                "run, give the host or the coordinator a new --out");
 }
 
 bool identity_admits_to(uint64_t run, const struct group_member *who, char why[BODY_TEXT_MAX])
@@ -112,8 +112,8 @@ bool identity_admits(const struct run_identity *identity, struct group_table *ta
     case DIFFERS_IN_DATA:
         text_format(why, BODY_TEXT_MAX,
                     "its data set, batch or number of steps in pass %" PRIu64
-                    " differs from the run's; for a different run, start a coordinator with a new "
-                    "--out",
+                    " differs from the run's; for a different run, give the host or the "
+                    "coordinator a new --out",
                     identity->passes);
         break;
     }

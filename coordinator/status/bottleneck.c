@@ -302,6 +302,17 @@ static void explain_network(const struct status_model *model, double share, stru
                 out->node ? ", drain the node" : "", send_less(model));
 }
 
+static const char *add_node(const struct status_model *model)
+{
+    if (model->has_ticket)
+        return "wait for those that are loading, run gradwire join on a further machine, or check "
+               "one with gradwire join --doctor";
+    if (model->is_group)
+        return "start the script with GRADWIRE_JOIN, or check a machine with gradwire-node "
+               "--doctor";
+    return "start gradwire-node, or check one that does not join with --doctor";
+}
+
 static bool explain_health(const struct status_model *model, struct bottleneck *out)
 {
     const struct outlier silent = worst_by(model, age_s), full = worst_by(model, memory_shortage);
@@ -313,23 +324,21 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
                     model->write_error);
     } else if (model->state == RUN_INTERRUPTED && model->is_group) {
         text_format(blame(out, "coordinator", NULL), cap,
-                    "The coordinator was killed at about this step; start it again with the same "
-                    "--out, and members that are still running continue.");
+                    "The coordinator was killed, or could not write, at this step or later; run "
+                    "the command that started it again, with the same directory.");
     } else if (model->state == RUN_GATHERING || model->state == RUN_WAITING) {
         char needed[32] = "";
 
         if (model->nodes_needed > 0) /* not known before the first turn of the event loop */
             text_format(needed, sizeof needed, " (%u needed)", model->nodes_needed);
         text_format(blame(out, "nodes", NULL), cap, "Too few nodes are ready%s; %s.", needed,
-                    model->is_group
-                        ? "start the script with GRADWIRE_JOIN, or check a machine with "
-                          "gradwire-node --doctor"
-                        : "start gradwire-node, or check one that does not join with --doctor");
+                    add_node(model));
     } else if (status_model_missing_bytes(model) > 0) {
-        text_format(blame(out, "memory", NULL), cap,
-                    "The model does not fit: %.0f MiB of memory is missing; start the script on a "
-                    "further machine.",
-                    ceil((double)status_model_missing_bytes(model) / (1 << 20)));
+        text_format(
+            blame(out, "memory", NULL), cap,
+            "The model does not fit: %.0f MiB of memory is missing; %s on a further machine.",
+            ceil((double)status_model_missing_bytes(model) / (1 << 20)),
+            model->has_ticket ? "run gradwire join" : "start the script");
     } else if (silent.node && silent.node->address[0] && silent.cost > silent_s) {
         text_format(blame(out, "slow_node", silent.node), cap,
                     "%s has not reported for %.0f s; check that machine and its link.",
@@ -337,8 +346,9 @@ static bool explain_health(const struct status_model *model, struct bottleneck *
     } else if (full.node && full.cost > 0) {
         text_format(blame(out, "memory", full.node), cap,
                     "%s has only %.0f MB of free memory; stop other programs there or lower "
-                    "--threads.",
-                    full.node->name, (low_memory_bytes - full.cost) / 1e6);
+                    "%s.",
+                    full.node->name, (low_memory_bytes - full.cost) / 1e6,
+                    model->is_group ? "the micro-batch" : "--threads");
     }
     return out->kind != NULL;
 }

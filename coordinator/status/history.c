@@ -192,10 +192,33 @@ static void read_outcome(struct status_model *model, int dir)
     json_decref(summary);
 }
 
+/* NULL: the latest coordinator has logged no end. */
+static const char *logged_end(const struct status_model *model)
+{
+    const char *end = NULL;
+
+    for (uint32_t i = 0; i < model->events_count; i++) {
+        const struct event *event = &model->events[model->event_order[i]].event;
+
+        if (event->kind == EVENT_END)
+            end = event->text;
+        else if (strcmp(event->text, GROUP_MARKER) == 0)
+            end = NULL;
+    }
+    return end;
+}
+
+/* A full disk may have had room for the last event, but not for status.json. */
 static void read_group(struct status_model *model, int dir)
 {
+    const char *end = logged_end(model);
     struct furthest furthest;
 
+    if (end && !group_files_are_open(dir)) {
+        model->step = to_count(number_after(end, " step="));
+        status_model_end(model, status_state_of_exit((int)to_count(number_after(end, " code="))));
+        return;
+    }
     if (group_files_read_step(dir, &furthest))
         model->step = furthest.steps;
     status_model_end(model, RUN_INTERRUPTED);

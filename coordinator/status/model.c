@@ -2,6 +2,7 @@
 #include <coordinator/status/model.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
 
 #include <math.h>
 #include <stdlib.h>
@@ -25,6 +26,7 @@ void status_model_record(struct status_model *model, const struct record *record
     model->seconds += seconds;
     if (record->kind == RECORD_STEP) {
         model->step = record->step + 1;
+        model->timed_steps++;
         model->epoch = record->epoch + 1.0;
         model->loss = record->loss;
         model->samples += samples;
@@ -112,8 +114,16 @@ void status_model_end(struct status_model *model, enum run_state state)
         return;
     if (model->seconds > 0)
         model->throughput = model->samples / model->seconds;
-    if (model->step > 0 && !model->is_service)
+    if (model->is_group)
+        model->step_s =
+            model->timed_steps > 0 ? model->seconds / (double)model->timed_steps : (double)NAN;
+    else if (model->step > 0 && !model->is_service)
         model->step_s = model->seconds / (double)model->step;
+}
+
+enum run_state status_state_of_exit(int code)
+{
+    return code == EXIT_DONE ? RUN_DONE : code == EXIT_STOPPED ? RUN_STOPPED : RUN_FAILED;
 }
 
 uint64_t status_model_missing_bytes(const struct status_model *model)

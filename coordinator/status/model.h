@@ -65,6 +65,7 @@ struct product_status {
 
 struct status_model {
     bool is_service, is_group, is_product, has_accuracy, stop_requested;
+    bool has_ticket;      /* `gradwire run` or `finetune` has started this group */
     bool nodes_hold_work; /* a resumed run has not yet learned which nodes have its newest steps */
     char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
     enum run_state state;
@@ -72,6 +73,8 @@ struct status_model {
     uint32_t pid, nodes_needed;
     uint32_t gradient_bits; /* of a value that a group exchanges; 0: it exchanges no gradients */
     uint64_t step, departures;
+    uint64_t
+        timed_steps; /* that `seconds` covers, which for a group excludes those before resuming */
     double time, seconds, samples, steps, epoch, epochs;
     double loss, test_loss, test_accuracy, throughput, step_s;
     struct product_status product;
@@ -99,6 +102,7 @@ void status_model_rewind(struct status_model *model, uint64_t step);
 
 /* Sets the final state, and replaces the recent rates by those of the whole run. */
 void status_model_end(struct status_model *model, enum run_state state);
+enum run_state status_state_of_exit(int code);
 
 /* The memory that the ranks of a split model wait for; otherwise 0. */
 uint64_t status_model_missing_bytes(const struct status_model *model);

@@ -62,6 +62,9 @@ static void write_progress(const json_t *document, int width, char *out)
     const bool is_product = strcmp(status_text(document, "job"), "matmul") == 0;
     const double left_s = is_product ? status_number(document, "eta_s")
                                      : (steps - step) * status_number(document, "step_s");
+    const double seconds = status_number(document, "seconds");
+    const bool is_untimed = strcmp(status_text(document, "job"), "group") == 0 && seconds <= 0;
+    const bool is_stalled = !is_product && status_number(document, "throughput") <= 0;
     char rest[VIEW_LINE_MAX];
 
     text_format(rest, sizeof rest, ": %s", status_text(document, "state"));
@@ -74,8 +77,9 @@ static void write_progress(const json_t *document, int width, char *out)
     append_known(rest, "  epoch ", status_number(document, "epoch"), 0, "");
     if (status_number(document, "epoch") > 0)
         append_known(rest, "/", status_number(document, "epochs"), 0, "");
-    append_duration(rest, "  ", status_number(document, "seconds"));
-    if (strcmp(status_text(document, "state"), "running") == 0)
+    if (!is_untimed)
+        append_duration(rest, "  ", seconds);
+    if (strcmp(status_text(document, "state"), "running") == 0 && !is_stalled)
         append_duration(rest, "  ETA ", left_s);
     width -= (int)strlen(rest);
     append_tail(out, status_text(document, "name"), width > NAME_MIN ? width : NAME_MIN);

@@ -29,8 +29,6 @@ def train(address, name):
     with Elastic(model, optimizer, mode="sync", join=address, name=name, checkpoint=False) as run:
         for inputs in run.batches(torch.ones(8, 1), batch=4, micro_batch=2, steps=100000):
             time.sleep(0.02)
-            if Path(f"{name}-fails").exists():
-                raise RuntimeError("a bug in the script")
             model(inputs).mean().backward()
             run.step()
 
@@ -69,6 +67,23 @@ class CoordinatorTest(GroupCase):
         self.assertIn("cannot record the group", str(coordinator.new_events()))
         coordinator.stop()
         self.assertEqual(coordinator.wait(), 4)
+
+    def test_a_resumed_group_has_its_own_step_time_and_outcome(self):
+        first = self.start_group()
+        Child(self, train, first.address, "desk")
+        until(lambda: self.directory.status()["step"] > 0)
+        first.kill()
+        self.assertIsNone(self.directory.status()["step_s"])
+        second = Coordinator.group(self.directory.path, first.address)
+        self.addCleanup(second.kill)
+        until(lambda: self.directory.status()["throughput"])
+        second.stop()
+        second.wait()
+        saved = self.directory.status()
+        self.assertAlmostEqual(saved["step_s"] * saved["throughput"], 4, delta=0.01)  # This is the batch.
+        Path("run/status.json").unlink()  # A full disk has no room for it.
+        logged = self.directory.status()
+        self.assertEqual((logged["state"], logged["step"]), ("stopped", saved["step"]))
 
     def test_a_failure_has_its_message(self):
         coordinator = self.start_group("--run", "x")

@@ -158,6 +158,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
     if (!worker_config_set_coordinator(worker, options->coordinator, why, sizeof why))
         return error_set(GRADWIRE_EINVAL, "%s", why);
     follow_address_file(worker);
+    worker->is_in_script = true;
     worker->wait_ns = waits ? (uint64_t)options->wait_ms * NS_PER_MS : UINT64_MAX;
     *host = (struct host_config){.listen = true,
                                  .is_embedded = true,
