@@ -219,6 +219,9 @@ enum elastic_end {
     END_RELEASE /* end */
 };
 
+/* GROUP_BULLETIN has from 1 to so many bytes, which only the callers interpret. */
+enum { ELASTIC_BULLETIN_MAX = 32768 };
+
 /* GROUP_END. */
 struct elastic_result {
     struct history history;

@@ -130,6 +130,7 @@ static const struct {
     [MSG_SPLIT_REPORT] = {"SPLIT_REPORT", CHANNEL_CONTROL},
     [MSG_SPLIT_VIEW] = {"SPLIT_VIEW", CHANNEL_CONTROL},
     [MSG_GROUP_NOTE] = {"GROUP_NOTE", CHANNEL_CONTROL},
+    [MSG_GROUP_BULLETIN] = {"GROUP_BULLETIN", CHANNEL_CONTROL},
 };
 
 bool message_is_known(unsigned kind)

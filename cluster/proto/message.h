@@ -97,6 +97,7 @@ enum message_kind {
     MSG_SPLIT_REPORT = 156,   /* rank of a split model: its stage */
     MSG_SPLIT_VIEW = 157,     /* coordinator: the ranks */
     MSG_GROUP_NOTE = 158,     /* coordinator: a line for the member's log */
+    MSG_GROUP_BULLETIN = 159, /* member, through the coordinator: bytes for all other members */
 
     MSG_KIND_END
 };

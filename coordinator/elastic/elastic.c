@@ -349,6 +349,24 @@ static void relay(struct elastic *job, const struct input *input)
                           input->body_len);
 }
 
+/* false: the message is malformed. */
+static bool on_bulletin(struct elastic *job, const struct group_member *who,
+                        const struct input *input)
+{
+    struct members *members = members_of(job);
+    const struct message head = {.kind = MSG_GROUP_BULLETIN};
+
+    if (input->body_len == 0 || input->body_len > ELASTIC_BULLETIN_MAX)
+        return false;
+    if (!group_member_is_present(who)) /* it is not known to belong to the run */
+        return true;
+    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
+        if (at != who)
+            actions_copy_body(members->out, member_send(members, at->member, head), input->body,
+                              input->body_len);
+    return true;
+}
+
 /* false: the message is malformed.  `who` may be free afterwards. */
 static bool on_describe(struct elastic *job, struct group_member *who, const struct input *input)
 {
@@ -388,6 +406,8 @@ static void on_message(void *state, struct member *member, const struct input *i
         is_valid = who->has_model && read_done(&r);
         if (is_valid && report.halted >= who->return_halt)
             (who->model.mode == ELASTIC_SPLIT ? on_rank_report : on_report)(job, who, &report);
+    } else if (input->head.kind == MSG_GROUP_BULLETIN) {
+        is_valid = on_bulletin(job, who, input);
     } else if (input->head.kind == MSG_SPLIT_REPORT) {
         is_valid =
             who->model.mode == ELASTIC_SPLIT && stages_on_report(who, input, members_of(job)->out);

@@ -215,7 +215,8 @@ static const char *const names[MSG_KIND_END] = {"unknown",
                                                 "GROUP_END",
                                                 "SPLIT_REPORT",
                                                 "SPLIT_VIEW",
-                                                "GROUP_NOTE"};
+                                                "GROUP_NOTE",
+                                                "GROUP_BULLETIN"};
 
 START_TEST(message__names_and_types_are_those_of_the_protocol)
 {

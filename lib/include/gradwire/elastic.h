@@ -322,6 +322,22 @@ GRADWIRE_API int gradwire_elastic_forecast(struct gradwire_elastic *member, uint
  */
 GRADWIRE_API int gradwire_elastic_name_samples(struct gradwire_elastic *member, const char *text);
 
+enum { GRADWIRE_ELASTIC_BULLETIN_MAX = 32768 };
+
+/*
+ * Sends from 1 to GRADWIRE_ELASTIC_BULLETIN_MAX bytes to the other members that are connected,
+ * without waiting.  The main member can so tell its successor what only it knows.  A bulletin
+ * replaces any earlier one that has not been sent or read yet, and may arrive twice.
+ */
+GRADWIRE_API int gradwire_elastic_post_bulletin(struct gradwire_elastic *member, const void *bytes,
+                                                size_t len);
+
+/* Copies the latest bulletin of a different member.  `len` is 0 if none has arrived since the last
+ * call. */
+GRADWIRE_API int gradwire_elastic_read_bulletin(struct gradwire_elastic *member,
+                                                uint8_t out[GRADWIRE_ELASTIC_BULLETIN_MAX],
+                                                size_t *len);
+
 enum gradwire_role {
     GRADWIRE_ROLE_WAITING = 0, /* for the coordinator, or for the first members */
     GRADWIRE_ROLE_ACTIVE = 1,

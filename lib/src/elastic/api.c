@@ -418,6 +418,44 @@ int gradwire_elastic_name_samples(struct gradwire_elastic *member, const char *t
     return 0;
 }
 
+static_assert((int)GRADWIRE_ELASTIC_BULLETIN_MAX == (int)ELASTIC_BULLETIN_MAX, "it is one message");
+
+int gradwire_elastic_post_bulletin(struct gradwire_elastic *member, const void *bytes, size_t len)
+{
+    const int err = check(member);
+
+    if (err < 0 || !bytes)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "post_bulletin: `bytes` is NULL");
+    pthread_mutex_lock(&member->runner.mutex);
+    const bool fits = bulletin_set(&member->participant.posted, bytes, len);
+
+    member->participant.has_news |= fits;
+    pthread_mutex_unlock(&member->runner.mutex);
+    if (!fits)
+        return error_set(GRADWIRE_EINVAL, "post_bulletin: `len` is %zu (allowed: 1 to %d)", len,
+                         ELASTIC_BULLETIN_MAX);
+    if (!member->trainer.is_alone)
+        host_wake(member->runner.host);
+    return 0;
+}
+
+int gradwire_elastic_read_bulletin(struct gradwire_elastic *member,
+                                   uint8_t out[GRADWIRE_ELASTIC_BULLETIN_MAX], size_t *len)
+{
+    const int err = check(member);
+
+    if (err < 0 || !out || !len)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "read_bulletin: `out` or `len` is NULL");
+    struct bulletin *received = &member->participant.received;
+
+    pthread_mutex_lock(&member->runner.mutex);
+    *len = received->is_new ? received->len : 0;
+    memcpy(out, received->bytes, *len);
+    received->is_new = false;
+    pthread_mutex_unlock(&member->runner.mutex);
+    return 0;
+}
+
 static void describe_view(const struct participant *p, struct gradwire_elastic_status *status)
 {
     /* A member that has finished keeps its last role when the coordinator leaves. */

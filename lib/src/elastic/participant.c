@@ -423,6 +423,8 @@ static const char *on_message(void *state, const struct input *input)
         return on_end(p, input);
     if (input->head.kind == MSG_GROUP_NOTE)
         on_note(p, input);
+    if (input->head.kind == MSG_GROUP_BULLETIN)
+        bulletin_set(&p->received, input->body, input->body_len);
     if (input->head.kind == MSG_GROUP_HALT)
         on_halt(p, &input->head);
     if (input->head.kind == MSG_GROUP_START && input->head.aux == START_AFTER_TRIAL)
@@ -566,6 +568,7 @@ static void halt(void *state)
     end_transfers(p);
     p->is_connected = p->is_described = p->must_save = false;
     p->view_number = p->halt = p->halted = 0;
+    p->posted.is_new = p->posted.len > 0; /* it may have been lost with the connection */
 }
 
 static struct node_job_error prepare(void *state, const struct message *welcome,
@@ -601,6 +604,16 @@ static void advance_probe(struct participant *p)
     p->must_probe = false;
 }
 
+static void send_bulletin(struct participant *p)
+{
+    const struct message head = {.kind = MSG_GROUP_BULLETIN};
+
+    if (!p->posted.is_new || p->view_number == 0)
+        return;
+    p->posted.is_new = false;
+    actions_copy_body(p->uplink->out, uplink_send(p->uplink, head), p->posted.bytes, p->posted.len);
+}
+
 static const char *advance(void *state)
 {
     struct participant *p = of(state);
@@ -613,6 +626,7 @@ static const char *advance(void *state)
     }
     if (!p->is_described)
         reports_describe(p);
+    send_bulletin(p);
     trim_log(p);
     if (!follow(p))
         return "the state from another member does not fit this one";

@@ -8,6 +8,7 @@
  * the caller's thread, empties the log and makes the offers.  Both run under one lock.
  */
 
+#include "bulletin.h"
 #include "exchange.h"
 #include "probe.h"
 #include "transfer.h"
@@ -59,6 +60,7 @@ struct participant {
     uint64_t refresh_ns;
     struct caller caller;
     bool has_news; /* from the trainer: the worker must take a step */
+    struct bulletin posted, received;
 
     struct update_log log;
     struct block *snapshot; /* received, and not yet loaded; the log begins after it */

@@ -28,8 +28,13 @@ def _plain(value: Any) -> Any:
 
 
 def values_of(saved: dict[str, Any]) -> Any:
-    """Returns all but the best weights of a Record's state."""
+    """Returns all but the best weights and the callbacks of a Record's state."""
     return json.loads(loaded(saved["json"]).numpy().tobytes())
+
+
+def _callback_states(saved: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
+    return [(kind, {name: json.loads(text) for name, text in attributes.items()})
+            for kind, of_kind in saved.get("callbacks", {}).items() for attributes in of_kind.values()]
 
 
 class Record(Uncompared):
@@ -49,17 +54,24 @@ class Record(Uncompared):
     def _callbacks(self) -> list[Any]:
         return [each for each in self._trainer.callback_handler.callbacks if isinstance(each, ExportableState)]
 
+    def followed_state(self) -> dict[str, Any]:
+        """A callback may change its attributes only on process 0. Each is JSON, under its class's name and a count."""
+        by_kind: dict[str, dict[int, dict[str, str]]] = {}
+        for callback in self._callbacks():
+            attributes = callback.state().get("attributes", {})
+            of_kind = by_kind.setdefault(type(callback).__name__, {})
+            of_kind[len(of_kind)] = {name: json.dumps(value, default=_plain) for name, value in attributes.items()}
+        return {"callbacks": by_kind}
+
     def state_dict(self) -> dict[str, Any]:
         trainer = self._trainer
         values = {"state": {name: getattr(trainer.state, name) for name in _FIELDS}, "losses": losses_of(trainer),
-                  "callbacks": [[type(each).__name__, each.state().get("attributes", {})]
-                                for each in self._callbacks()],
                   "control": {name: bool(getattr(trainer.control, name)) for name in _FLAGS},
                   "division": self._division.capture(), "first_step": first_step_of(trainer),
                   "restart": self._data.restart,
                   "latest": self.latest, "best_step": self._best_step, "saved_step": self._saved_step}
         text = bytearray(json.dumps(values, default=_plain).encode())
-        return {"json": torch.frombuffer(text, dtype=torch.uint8), "best": self._best}
+        return {"json": torch.frombuffer(text, dtype=torch.uint8), "best": self._best, **self.followed_state()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         values, trainer = values_of(saved), self._trainer
@@ -73,7 +85,7 @@ class Record(Uncompared):
         self._data.restart = values.get("restart", 0)
         self._division.restore(values.get("division"))
         callbacks = self._callbacks()
-        for kind, attributes in values["callbacks"]:
+        for kind, attributes in values.get("callbacks") or _callback_states(saved):  # up to 0.4.0, the former
             if callback := next((each for each in callbacks if type(each).__name__ == kind), None):
                 callbacks.remove(callback)
                 for name, value in attributes.items():

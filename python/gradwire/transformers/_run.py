@@ -45,7 +45,7 @@ class Run(ElasticEngine):
     def __init__(self, model: nn.Module, optimizer: Optimizer, output_dir: str, *, data: Data,
                  division: Division, start: Start | None, **options: Any) -> None:
         """`start` is used unless Elastic has a better checkpoint of this command."""
-        display = None if "progress" in options else _ProgressUnlessMain(lambda: self.is_main)
+        display = None if "progress" in options else _ProgressUnlessMain(lambda: self.has_main_role)
         super().__init__(model, optimizer, display=display, planned_steps=0 if data.is_own else data.total_steps,
                          checkpoint_parent=Path(output_dir, CHECKPOINTS), uncompared_weights=random_copies(model),
                          clips_model_only=True, **options)

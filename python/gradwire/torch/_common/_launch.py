@@ -14,7 +14,7 @@ from torch import distributed as dist
 
 from ..._coordinator import call
 from ..._coordinator_process import Coordinator, start_child
-from ..._finished import note_finish
+from ..._finished import is_supervised, note_finish
 from ..._waiting import slices
 from ...errors import InputError
 from ._checkpointing import RUNS, script_name
@@ -95,8 +95,16 @@ class Placement:
             return self.rank == 0
         return os.environ.get("GRADWIRE_IS_HOST") == "1" and os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
 
-    def announce_substitute(self, substitute: str, is_main: bool) -> None:
-        """Tells the user of a launcher that rank 0 does not save. With a ticket, the commands do that."""
+    @property
+    def is_started_by_hand(self) -> bool:
+        """Whether this is a member of a group without a launcher or a ticket."""
+        return bool(self.address) and not self.size and not is_supervised()
+
+    def announce_main(self, substitute: str, is_main: bool) -> None:
+        """Says where the result is, unless it is where the user expects it. With a ticket, the commands do that."""
+        if self.is_started_by_hand and not is_main:
+            main = substitute or "the one with GRADWIRE_IS_HOST=1"
+            log(f"the main member is {main}, so the script saves the result on that member's machine")
         if self.size and substitute:
             place = f"on {socket.gethostname()}, working in {Path.cwd()}" if is_main else "on that member's machine"
             log(f"warning: the main member is {substitute}, and not rank 0, so the script saves the result {place}")
@@ -106,8 +114,9 @@ class Placement:
         if self.address and key_file is None and not self.is_local:  # every member accepts its peers on all interfaces
             log("warning: without GRADWIRE_KEY_FILE any host can connect, and traffic is not encrypted")
         if self.address in _finished and not self._launcher:
-            log(f"this process has finished a run at {self.address}, and a coordinator exits after its run; start a "
-                "new one there, with a different --out")
+            remedy = ("stop this command, and give each run a `gradwire run` of its own" if is_supervised()
+                      else "start a new one there, with a different --out")
+            log(f"this process has finished a run at {self.address}, and a coordinator exits after its run; {remedy}")
         if self.name != "rank0" or not self._launcher:
             return
         host, port = self._launcher["host"], self._launcher["port"]

@@ -80,6 +80,16 @@ class OpenFile:
             yield piece
 
 
+class MemoryFile(OpenFile):
+    """Has its contents in memory, and no descriptor."""
+
+    def __init__(self, data: bytes, name: str) -> None:
+        self._data, self.name, self.size = data, name, len(data)
+
+    def _read_into(self, memory: memoryview, offset: int) -> None:
+        memory.cast("B")[:] = self._data[offset:offset + len(memory)]
+
+
 class Stored(NamedTuple):
     spec: Spec
     path: Path

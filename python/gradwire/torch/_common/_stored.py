@@ -3,6 +3,7 @@
 import functools
 import json
 import zlib
+from collections.abc import Iterator
 from typing import Any
 
 import torch
@@ -10,7 +11,7 @@ import torch
 from ...errors import InputError
 from ._halves import can_halve, halved, widened
 from ._pieces import Deferred, memory_of
-from ._safetensors import DTYPES, OpenFile, contents, parse_header, write_from_start
+from ._safetensors import DTYPES, MemoryFile, OpenFile, contents, parse_header, write_from_start
 from ._structure import Decoder, Encoder, Namer
 
 _VERSION = "1"
@@ -24,11 +25,7 @@ def check_storable(value: Any, name: str) -> None:
     Encoder(name).encode(value)
 
 
-def write_state(descriptor: int, state: Any, namer: Namer | None = None, *, halves: bool = False) -> int:
-    """Writes to the start of the file, and returns the length. An InputError names what cannot be stored.
-
-    With `halves`, tensors get 16 bits where that loses nothing. Their names change, so it is not for checkpoints.
-    """
+def _file_of(state: Any, namer: Namer | None, *, halves: bool) -> tuple[int, Iterator[torch.Tensor]]:
     encoder = Encoder("the training state", namer)
     text = json.dumps(encoder.encode(state), separators=(",", ":"))
     metadata = {_VERSION_KEY: _VERSION, _CHECKSUM: str(zlib.crc32(text.encode()))}
@@ -39,7 +36,24 @@ def write_state(descriptor: int, state: Any, namer: Namer | None = None, *, halv
     for name, tensor in list(encoder.tensors.items()):
         if halves and can_halve(tensor):
             encoder.tensors[_HALVED + name] = halved(encoder.tensors.pop(name))
-    size, pieces = contents(encoder.tensors, metadata, DTYPES)
+    return contents(encoder.tensors, metadata, DTYPES)
+
+
+def encode_state(state: Any) -> bytes:
+    """Returns the bytes that `write_state` would write."""
+    return b"".join(bytes(memory_of(piece)) for piece in _file_of(state, None, halves=False)[1])
+
+
+def decode_state(data: bytes, name: str) -> Any:
+    return read_state(MemoryFile(data, name))
+
+
+def write_state(descriptor: int, state: Any, namer: Namer | None = None, *, halves: bool = False) -> int:
+    """Writes to the start of the file, and returns the length. An InputError names what cannot be stored.
+
+    With `halves`, tensors get 16 bits where that loses nothing. Their names change, so it is not for checkpoints.
+    """
+    size, pieces = _file_of(state, namer, halves=halves)
     write_from_start(descriptor, pieces)
     return size
 

@@ -80,12 +80,12 @@ class Drift:
         state = self._script.fingerprints().values() if is_checked(step) else [_UNCHECKED] * len(self._script.objects)
         return [*self._hyperparameters.read(), *state]
 
-    def check_state(self, step: int, notes: Sequence[float]) -> None:
+    def check_state(self, step: int, notes: Sequence[float], may_differ: Callable[[str], bool]) -> None:
         theirs = notes[len(self._hyperparameters.names):]
         if not theirs or theirs[0] == _UNCHECKED or "state" in self._warnings:
             return
         for (name, own), first in zip(self._script.fingerprints().items(), theirs, strict=True):
-            if own != first:
+            if own != first and not may_differ(name):
                 self._warnings.once("state", f"state[{name!r}] differs between the micro-batches of step {step + 1}, "
                                     "and only one member's is saved. Change it on every member alike, and only under "
                                     "`if run.step():` or between loops")

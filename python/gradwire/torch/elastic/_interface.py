@@ -145,6 +145,11 @@ class ElasticEngine(Elastic):
         return int(self._status().run)
 
     @property
+    def has_main_role(self) -> bool:
+        """This is `is_main` for code that runs within the engine's own calls, and does not change `state`."""
+        return bool(self._status().is_main)
+
+    @property
     def is_first_active(self) -> bool:
         return self.role == "active" and self._status().rank == 0
 

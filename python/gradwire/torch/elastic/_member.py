@@ -16,6 +16,7 @@ from .._common._signals import Stopped
 MODES = ("auto", "sync", "local")
 MERGES = ("auto", "mean", "equalize")
 ROLES = ("waiting", "active", "catching up", "standby")
+BULLETIN_MAX = 32768
 DESCRIPTION_MAX = 1024
 SAMPLES_TEXT_MAX = 127
 _PROGRESS_MAX = 65536
@@ -82,6 +83,8 @@ def _api() -> ctypes.CDLL:
         "retract": (c_int, c_void_p),
         "forecast": (c_int, c_void_p, c_uint32, POINTER(c_uint64), POINTER(c_size_t), POINTER(c_uint64)),
         "name_samples": (c_int, c_void_p, c_char_p),
+        "post_bulletin": (c_int, c_void_p, c_char_p, c_size_t),
+        "read_bulletin": (c_int, c_void_p, c_char_p, POINTER(c_size_t)),
         "status": (c_int, c_void_p, POINTER(Status)),
         "progress": (c_int, c_void_p, c_char_p, POINTER(c_size_t), POINTER(c_void_p)),
         "close": (None, c_void_p),
@@ -147,6 +150,15 @@ class Member:
 
     def name_samples(self, text: str) -> None:
         check(_api().gradwire_elastic_name_samples(self._handle, text.encode(errors="replace")))
+
+    def post_bulletin(self, data: bytes) -> None:
+        check(_api().gradwire_elastic_post_bulletin(self._handle, data, len(data)))
+
+    def read_bulletin(self) -> bytes:
+        """Returns nothing unless a new one has arrived."""
+        out, length = ctypes.create_string_buffer(BULLETIN_MAX), c_size_t()
+        check(_api().gradwire_elastic_read_bulletin(self._handle, out, byref(length)))
+        return ctypes.string_at(out, length.value)
 
     def status(self) -> Status:
         status = Status(size=ctypes.sizeof(Status))

@@ -20,6 +20,7 @@ from ._fingerprints import Sampler, is_checked
 from ._gradients import Gradients
 from ._layout import floats_at
 from ._leftovers import Leftovers
+from ._main_changes import MainChanges
 from ._member import Kind, Options, Task
 from ._script_state import ScriptState
 from ._serialization import Origin, StateDict
@@ -43,6 +44,8 @@ class Replica:
         self.speculation = self._gradients.speculation
         self.state = State(model, weights, update, self.script)
         self.state.check_loadable()
+        self.main_changes = MainChanges(self.script, self.state.load_script_objects, self.warnings,
+                                        is_in_group=is_in_group)
         self.devices = {tensor.device for tensor in weights.parameters + weights.frozen}
         self.generators = Generators(self.devices)
         self.factor: float = 1  # of each gradient that has a count
@@ -166,7 +169,7 @@ class Replica:
             self.drift.check_frozen()
         notes = self._gradients.notes(task.vector) if self._is_shared(task) else self._notes
         if self.has_computed:
-            self.drift.check_state(task.step, notes)
+            self.drift.check_state(task.step, notes, self.main_changes.explains_difference)
         if self._is_shared(task):
             self.drift.use_hyperparameters(task.step, notes, self.has_computed)
         if task.is_synchronous:

@@ -166,7 +166,7 @@ class Elastic:
     @property
     def is_main(self) -> bool:
         """True on the one member that should evaluate and save: the host's or rank 0, while that is in the group."""
-        return bool(self._session and self._session.is_main())
+        return bool(self._session and self._session.tell_role())
 
     @property
     def times(self) -> Times:
@@ -185,7 +185,10 @@ class Elastic:
             return False
         if self._loop:
             session.missed.note_call(period, session.status().steps, is_after_step=self._started is None)
-        return session.loops.has_crossed(period, self.steps) or is_missed
+        is_due = session.loops.has_crossed(period, self.steps) or is_missed
+        if is_due:  # The script may have asked for its role only once, before the loop.
+            session.tell_role()
+        return is_due
 
     # ---------- joining and leaving ----------
 
@@ -439,6 +442,7 @@ class Elastic:
         session.missed.end_body()
         session.replica.undo_micro_batch()
         if session.member.task.kind == Kind.LOAD:
+            session.keep_extra_body()
             if session.loops.has_arrived():
                 session.rewind()
             self._advance()
@@ -509,6 +513,7 @@ class Elastic:
         """After a `break`, catches up with what the end of the loop's body would have done."""
         session = self._joined()
         self._end_loop()
+        session.note_changes(is_between_loops=True)
         session.replica.may_be_swapped = self._is_batch_open = False
         self._signals.end_grace()
         self._stop_if_asked()

@@ -2,7 +2,7 @@
 """The script's own objects: those of `state=`, and the schedulers that it steps by itself."""
 import weakref
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import torch
@@ -25,8 +25,12 @@ from ._weights import plain_name
 class Uncompared:
     """The base of an object whose contents may differ between members, as measured times do."""
 
+    def followed_state(self) -> StateDict:
+        """Returns the part of its state dict that a script may change on the main member only."""
+        return {}
 
-def _has_state_dict(value: Any) -> bool:
+
+def has_state_dict(value: Any) -> bool:
     return hasattr(value, "state_dict") and hasattr(value, "load_state_dict")
 
 
@@ -36,7 +40,7 @@ def _contents(value: Any) -> Any:
         return {plain_name(name): item for name, item in value.state_dict().items()}
     if isinstance(value, torch.Generator):
         return value.get_state()
-    if _has_state_dict(value):
+    if has_state_dict(value):
         return value.state_dict()
     if isinstance(value, dict):
         return {key: _contents(item) for key, item in value.items()}
@@ -54,7 +58,7 @@ def _load_module(module: nn.Module, saved: StateDict, name: str, origin: Origin)
 def _entries(value: Any, name: str) -> Iterator[tuple[str, Any]]:
     """It and what its dicts and lists hold, with their names."""
     yield name, value
-    if isinstance(value, dict | list) and not _has_state_dict(value):
+    if isinstance(value, dict | list) and not has_state_dict(value):
         for key, item in value.items() if isinstance(value, dict) else enumerate(value):
             if not isinstance(item, int | float | str):
                 yield from _entries(item, f"{name}[{key!r}]")
@@ -62,7 +66,7 @@ def _entries(value: Any, name: str) -> Iterator[tuple[str, Any]]:
 
 def _is_rebuilt(value: Any) -> bool:
     """Whether a member that lacks it can make it from the saved contents."""
-    return not (_has_state_dict(value) or isinstance(value, torch.Generator | defaultdict))
+    return not (has_state_dict(value) or isinstance(value, torch.Generator | defaultdict))
 
 
 def _address(tensor: Tensor) -> int:
@@ -98,7 +102,7 @@ class _Loader:
             _load_module(own, saved, name, self._origin)
         elif isinstance(own, torch.Generator):
             own.set_state(loaded(saved))
-        elif _has_state_dict(own):
+        elif has_state_dict(own):
             self._filler.load_object(own, saved)
         elif isinstance(own, dict) and isinstance(saved, dict):
             for key in [key for key, item in own.items() if key not in saved and not callable(item)]:
@@ -136,7 +140,7 @@ class ScriptState:
         for name, value in self.objects.items():
             if not isinstance(name, str):
                 raise InputError(f"state has the key {name!r}; expected a string")
-            if not (_has_state_dict(value) or isinstance(value, dict | list | Tensor | torch.Generator)):
+            if not (has_state_dict(value) or isinstance(value, dict | list | Tensor | torch.Generator)):
                 raise InputError(f"state[{name!r}] is a {type(value).__name__}, which cannot be restored in place; "
                                  "expected an object with state_dict and load_state_dict, a dict, a list or a tensor")
         self._first_entries = {name for name, value in self._entries() if not _is_rebuilt(value)}
@@ -178,8 +182,18 @@ class ScriptState:
         return {name: 0 if isinstance(value, Uncompared) else fingerprint_of(_contents(value))
                 for name, value in sorted(self.objects.items())}
 
+    def contents(self, names: Iterable[str]) -> StateDict:
+        return {name: plain(_contents(self.objects[name])) for name in sorted(names)}
+
+    @torch.no_grad()
+    def load_contents(self, contents: StateDict, of_model: list[Tensor]) -> None:
+        """Changes only the objects that it names."""
+        loader = _Loader({}, None, of_model, Filler(of_model))
+        for name, saved in contents.items():
+            loader.load(self.objects[name], saved, f"state[{name!r}]")
+
     def capture(self, of_model: list[Tensor]) -> StateDict:
-        objects = {name: plain(_contents(self.objects[name])) for name in sorted(self.objects)}
+        objects = self.contents(self.objects)
         check_storable(objects, "state")
         on_device, separate, seen = [], [], set(map(_address, of_model))
         for name, value in self._entries():

@@ -93,6 +93,55 @@ class Session:
             has_skipped = (MODES[status.mode] == "local" or is_passive_main) and not self.loops.behind
         return bool(self.is_in_group and has_skipped and not status.is_stopped and self.missed.find(status.steps))
 
+    # ---------- what only the main member changes ----------
+
+    def _follows_changes(self) -> bool:
+        """What a script does before it has reached a loaded state is undone."""
+        return self.replica.main_changes.is_used and self.is_open and not self.loops.behind
+
+    def tell_role(self) -> bool:
+        """Returns whether this is the main member, to a script that may change its state accordingly."""
+        status = self.status()
+        if self._follows_changes():
+            self._take_over(status)
+            self.replica.main_changes.note_answer(status.steps, is_main=bool(status.is_main))
+        return bool(status.is_main)
+
+    def _take_over(self, status: Status) -> None:
+        if status.is_main:
+            self.replica.main_changes.receive(self.member)
+            self.replica.main_changes.take_over(status.steps, is_ending=bool(status.is_complete))
+
+    def note_changes(self, *, is_between_loops: bool = False) -> None:
+        """Call it when the script hands over control."""
+        if not self._follows_changes():
+            return
+        changes, status = self.replica.main_changes, self.status()
+        if is_between_loops or changes.is_observation_due:
+            changes.observe(status.steps, is_main=bool(status.is_main))
+        changes.post(self.member, is_urgent=is_between_loops)
+        self._take_over(status)
+
+    def keep_extra_body(self) -> None:
+        """Keeps the next rewind from undoing what only this member has changed."""
+        if self.replica.main_changes.is_used and self.loops.behind:
+            state, origin = self.loops.behind
+            self.loops.behind = self.replica.main_changes.with_extra_body(state, self.status().steps), origin
+
+    def _capture_changes(self) -> StateDict:
+        changes = self.replica.main_changes
+        if not (changes.is_used and self.is_open):
+            return {}
+        if self._follows_changes():
+            changes.observe(self.status().steps, is_main=False)
+        changes.receive(self.member)
+        return {**changes.capture_record(), **changes.capture_posted()}
+
+    def _with_own_changes(self, state: StateDict, steps: int) -> StateDict:
+        if not self.replica.main_changes.is_used:
+            return state
+        return self.replica.main_changes.merged(state, steps, self.loops.behind[0] if self.loops.behind else None)
+
     # ---------- joining and leaving ----------
 
     def resume(self, options: Options, *, loads_checkpoint: bool = True) -> None:
@@ -134,9 +183,10 @@ class Session:
         is_unwritable_home = checkpoints and checkpoints.has_failed and self._placement.is_home and self.is_in_group
         self.member.finish(bool(checkpoints and (keeps_result or checkpoints.exists() or is_unwritable_home)))
         self.advance()
+        self.note_changes()  # This member may have become the main one.
         self._placement.note_finish(self.is_main())
         substitute = self.status().substitute.decode(errors="replace")
-        self._placement.announce_substitute(substitute, self.is_main())
+        self._placement.announce_main(substitute, self.is_main())
         is_at_home = not (substitute or self.is_main())  # the result, even if that member keeps no checkpoints
         self.progress.show(self.position())
         self._check_finite()
@@ -192,14 +242,18 @@ class Session:
     def _capture(self, *, parameters: bool = True, agreed: dict[int, Any] | None = None) -> StateDict:
         """At a barrier a peer may have run the code after the loop already, so the state must include that."""
         held = None if self.loops.waits_before else self._held
-        return {**self.loops.capture(), **self.replica.state.capture(parameters=parameters, agreed=agreed, held=held)}
+        return {**self.loops.capture(), **self._capture_changes(),
+                **self.replica.state.capture(parameters=parameters, agreed=agreed, held=held)}
 
     def hold(self) -> None:
         if not self.loops.behind and (self.checkpoints or self._placement.address):
-            self._held = self.replica.state.hold(self._holder, self.loops.capture_multiples())
+            self.note_changes(is_between_loops=True)
+            more = {**self.loops.capture_multiples(), **self.replica.main_changes.capture_record()}
+            self._held = self.replica.state.hold(self._holder, more)
 
     def _restore(self, state: StateDict, origin: Origin, steps: int) -> None:
         self.replica.restore(state, origin)
+        self.replica.main_changes.restore(state, steps)
         self.loops.restore(state, origin, steps)
         self._held = None
 
@@ -298,6 +352,8 @@ class Session:
         step = task.step
         if not self.replica.is_synchronous(task) and self.replica.update.schedulers and self._placement.address:
             step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
+        if self.replica.main_changes.is_used:
+            self.replica.main_changes.receive(self.member)
         self.replica.apply(task, step)
         task.seconds = time.perf_counter() - start
         if task.may_round_state:
@@ -324,7 +380,7 @@ class Session:
         if not isinstance(state, dict) or "model" not in state:
             reason = state.get("error") if isinstance(state, dict) else None
             raise InputError(f"cannot take the group's state: {reason or 'it has no model'}")
-        self._restore(state, None, status.steps)
+        self._restore(self._with_own_changes(state, status.steps), None, status.steps)
         self._loaded_loss = status.steps, float(state.get("loss", math.nan))
         self.progress.restart(self.position())
         log(f"took the group's state at step {status.steps}")
@@ -360,6 +416,9 @@ class Session:
             case Kind.SAVE_RESULT:
                 assert self.checkpoints
                 self._check_finite()
+                if self._follows_changes():
+                    self.replica.main_changes.receive(self.member)
+                    self.replica.main_changes.take_over(self.status().steps, is_ending=True)
                 task.state_len = self.checkpoints.save_result(self._capture_checkpoint())
             case Kind.LOAD:
                 self._load()
@@ -393,6 +452,7 @@ class Session:
         task, replica = self.member.task, self.replica
         replica.drift.forget()
         with self._signals:
+            self.note_changes()
             while True:
                 self._next()
                 is_over = task.kind in (Kind.COMPUTE, Kind.DONE)

@@ -132,6 +132,9 @@ class State:
         state["model"].update(held.state["model"])
         return {**held.state, "model": state["model"]}
 
+    def load_script_objects(self, contents: StateDict) -> None:
+        self._script.load_contents(contents, self._of_model())
+
     def _own_keys(self, state: StateDict, origin: Origin) -> StateDict:
         """The saved model's tensors, under this model's names."""
         weights, names = self._weights, self._weights.names()

@@ -40,6 +40,7 @@ class Membership:
             _check_variables()
         self.is_alone = self._placement.address is None
         self.is_launched = self._placement.size > 0  # the ranks were started together, and stop together
+        self.is_started_by_hand = self._placement.is_started_by_hand
         self._member: Member | None = None
         self._default_view: int | None = None  # in which it has made the default process group
         self.group = Group(None)

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import math
 import os
+import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
@@ -16,6 +17,7 @@ from torch.utils.data import TensorDataset
 from ..._finished import resume_advice
 from ..._host_memory import parse_limit
 from ..._keys import KeyFile, key_path
+from ..._terminal import plain
 from ...errors import Error, InputError, PeerError
 from .._common._checkpointing import Timer, check_interval, default_directory
 from .._common._console import Position, Progress, log
@@ -513,8 +515,11 @@ class Split:
     def _save(self, directory: Path) -> None:
         assert self._training
         self._check_save(directory)
+        place = self._group.gather(f"{directory.absolute()} on {self._name or socket.gethostname()}")[0]
         self._model.save(Saver(self._group, self._training.tensors()), directory)
         self._has_result = self.is_main
+        if self._membership.is_started_by_hand and not self.is_main:
+            log(f"rank 0 has saved the result in {plain(str(place))}")
 
     def save(self, directory: FilePath) -> None:
         """Writes the adapter, or else the whole model, on rank 0. If that fails, writes a checkpoint."""
