@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Reads and changes the header of a safetensors file. The programs validate and use the tensors."""
 import json
+from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
@@ -9,6 +10,7 @@ from ._coordinator import Json
 from .errors import InputError
 
 _DTYPES = {"F16": "<f2", "F32": "<f4", "F64": "<f8"}
+_HEADER_MAX = 100_000_000  # as in the format's specification
 
 
 def _split(content: bytes) -> tuple[Json, memoryview]:
@@ -18,6 +20,17 @@ def _split(content: bytes) -> tuple[Json, memoryview]:
 
 def metadata(content: bytes) -> dict[str, str]:
     return dict(_split(content)[0].get("__metadata__") or {})
+
+
+def file_metadata(path: Path) -> dict[str, str]:
+    """Reads only the file's header."""
+    with path.open("rb") as file:
+        start = file.read(8)
+        start += file.read(min(int.from_bytes(start, "little"), _HEADER_MAX))
+    try:
+        return metadata(start)
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        raise InputError(f"{path} has a damaged header") from None
 
 
 def preprocessing(content: bytes) -> Json:

@@ -352,6 +352,23 @@ class Group(TrainerCase):
         self.assertTrue(Path(result["best"], "model.safetensors").exists())
         self.assertIn("'train_loss'", members[result["best"].startswith("second")].log())  # from its own progress bar
 
+    def test_a_callback_keeps_what_only_process_0_has_changed(self):
+        class FirstStep(transformers.TrainerCallback, transformers.trainer_callback.ExportableState):
+            step = None
+
+            def state(self):
+                return {"args": {}, "attributes": {"step": self.step}}
+
+            def on_step_end(self, args, state, control, **_):
+                if state.is_world_process_zero:
+                    self.step = self.step or state.global_step
+                    Path("first-step").write_text(str(self.step))
+
+        stock = Child(self, train, causal)
+        results = self.survivors(self.members(2, causal, callbacks=[FirstStep(), signal_main_at(STEPS_PER_EPOCH + 2)]))
+        self.assert_same(stock.result(), *results)
+        self.assertEqual(Path("first-step").read_text(), "1")
+
     def test_a_last_save_that_the_main_member_dies_in_is_made_up_for(self):
         arguments = {"save_strategy": "steps", "save_steps": 2, "eval_strategy": "steps", "eval_steps": 2}
         Child(self, train, causal, **arguments).result()

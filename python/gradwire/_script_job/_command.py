@@ -20,6 +20,7 @@ from ._layout import Layout, modes_and_times
 from ._outputs import record_outputs
 from ._project import Project, module_project, script_project
 from ._results import NOTE
+from ._resuming import choose_lineage, with_lineage
 from ._shipment import Shipment
 from ._snapshot import Snapshot
 from ._variables import Variables, parse_env_options
@@ -179,4 +180,6 @@ def run_script(options: ScriptOptions) -> int:
         if not (has_same_files and has_same_variables) and stored.has_open_group():
             # Members that have outlived a killed host are then refused, and start again with this version.
             stored.forget_group()
-        return _run_job(host, _job(run.project, shipment, snapshot, passed), shipment)
+        lineage = choose_lineage(stored, has_steps=bool(host.earlier_settings))
+        job = with_lineage(_job(run.project, shipment, snapshot, passed), stored, lineage)
+        return _run_job(host, job, shipment)

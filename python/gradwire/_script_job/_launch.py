@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from .. import _lineage
 from .._hosting.local._processes import Launch
 from ..errors import InputError
 from ._variables import Variables, is_passable
@@ -30,4 +31,8 @@ def script_command(settings: dict[str, Any], files: Mapping[str, object]) -> lis
 
 
 def script_launch(settings: dict[str, Any], files: Mapping[str, object], folder: Path) -> Launch:
-    return Launch([sys.executable, *script_command(settings, files)], folder, Variables.of_job(settings).passed)
+    lineage = settings.get("lineage", "")
+    if not (isinstance(lineage, str) and re.fullmatch("[0-9a-f]{0,16}", lineage)):
+        raise InputError("the lineage of the host's checkpoints is invalid; expected up to 16 hexadecimal digits")
+    variables = Variables.of_job(settings).passed | ({_lineage.VARIABLE: lineage} if lineage else {})
+    return Launch([sys.executable, *script_command(settings, files)], folder, variables)

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from transformers.trainer import TRAINER_STATE_NAME
 from transformers.trainer_utils import PREFIX_CHECKPOINT_DIR
 
+from .. import _lineage
 from ..errors import InputError
 from ..torch._common._checkpointing import STORED, name_unfinished
 from ..torch._common._console import log
@@ -34,9 +35,15 @@ class Origin(NamedTuple):
 
 
 def _position(checkpoint: Path) -> tuple[int, int] | None:
-    """Returns its step and its run's last step, or None if it is incomplete. The trainer writes this file last."""
+    """Returns its step and its run's last step, or None if it is incomplete. The trainer writes this file last.
+
+    On a joiner, one that the host's run does not continue counts as incomplete too.
+    """
     with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
         state = json.loads((checkpoint / TRAINER_STATE_NAME).read_bytes())
+        noted = dict(state).get("stateful_callbacks") or {}
+        if _RUN_ENTRY in noted and _lineage.is_foreign(dict(noted[_RUN_ENTRY]).get("lineage")):
+            return None
         return int(state["global_step"]), int(state["max_steps"])
     return None
 
@@ -57,7 +64,7 @@ def find_checkpoint(requested: Any, output_dir: str) -> str | None:
 
 def note_run(state: Any, origin: Origin) -> None:
     """Stores it in the trainer's next checkpoint, so that a member that resumes from there can rejoin its group."""
-    state.stateful_callbacks[_RUN_ENTRY] = origin._asdict()
+    state.stateful_callbacks[_RUN_ENTRY] = {**origin._asdict(), "lineage": _lineage.current()}
 
 
 def _logged_losses(history: list[dict[str, Any]]) -> list[float]:

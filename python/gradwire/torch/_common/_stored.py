@@ -8,6 +8,7 @@ from typing import Any
 
 import torch
 
+from ... import _lineage
 from ...errors import InputError
 from ._halves import can_halve, halved, widened
 from ._pieces import Deferred, memory_of
@@ -29,6 +30,8 @@ def _file_of(state: Any, namer: Namer | None, *, halves: bool) -> tuple[int, Ite
     encoder = Encoder("the training state", namer)
     text = json.dumps(encoder.encode(state), separators=(",", ":"))
     metadata = {_VERSION_KEY: _VERSION, _CHECKSUM: str(zlib.crc32(text.encode()))}
+    if isinstance(state, dict) and _lineage.KEY in state:  # The host reads it without PyTorch.
+        metadata[_lineage.KEY] = state[_lineage.KEY]
     if len(text) <= _INLINE_MAX or _STRUCTURE in encoder.tensors:
         metadata[_STRUCTURE] = text
     else:

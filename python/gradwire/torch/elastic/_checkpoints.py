@@ -18,6 +18,7 @@ from typing import Any, BinaryIO
 
 import torch
 
+from ... import _lineage
 from ..._finished import resume_advice
 from ...errors import InputError
 from .._common._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
@@ -50,6 +51,14 @@ def _read(path: Path) -> Any:
                          "classes given to torch.serialization.add_safe_globals") from error
 
 
+def _stamp(path: Path) -> tuple[int, int] | None:
+    """Returns something that changes when the file is replaced."""
+    with contextlib.suppress(OSError):
+        status = path.stat()
+        return status.st_ino, status.st_mtime_ns
+    return None
+
+
 def reopen_finished(directory: Path) -> None:
     """Makes what a finished run has left a checkpoint again, for a caller that knows that its result was lost."""
     for retired in directory.glob(f"{_RETIRED}step-*"):
@@ -70,6 +79,20 @@ class Checkpoints:
         self.resumed: Path | None = None
         self.has_failed = False  # to write a file
         self._final_step: int | None = None  # of the final.pt that this process has written
+        self._foreign: dict[Path, tuple[int, int] | None] = {}  # the stamps of the files that this member ignores
+        if _lineage.is_joiner() and _lineage.current():
+            self._ignore_foreign()
+        _lineage.note_checkpoints(self.directory)
+
+    def _ignore_foreign(self) -> None:
+        """They stay in place, since the host may share this directory."""
+        files = self._complete()
+        for step, original in dict(files).items():
+            with contextlib.suppress(InputError):  # `load` reports it
+                state = _read(original)
+                if isinstance(state, dict) and _lineage.is_foreign(state.get(_lineage.KEY)):
+                    self._foreign |= {path: _stamp(path) for saved, path in files if saved == step}
+                    log(f"ignoring {original}: the host's run does not continue it")
 
     def _files(self) -> list[tuple[int, Path]]:
         """By step, including those that are still being written. A copy comes before its original."""
@@ -77,7 +100,9 @@ class Checkpoints:
             names = os.listdir(self.directory)
         except OSError:
             return []
-        return sorted((int(match[1]), self.directory / match[0]) for match in map(_STEP.fullmatch, names) if match)
+        files = sorted((int(match[1]), self.directory / match[0]) for match in map(_STEP.fullmatch, names) if match)
+        ignored = {path for path, stamp in self._foreign.items() if stamp == _stamp(path)}
+        return [(step, path) for step, path in files if path not in ignored]
 
     def _complete(self) -> list[tuple[int, Path]]:
         return [(step, path) for step, path in self._files() if path.suffix in SUFFIXES]
@@ -113,6 +138,8 @@ class Checkpoints:
         return [path for path in paths if path.suffix == PICKLED and path.with_suffix(STORED) in paths]
 
     def describe_resumption(self) -> str:
+        if _lineage.is_joiner():  # Only the host can start the run again.
+            return f"resuming from {self.resumed}"
         copies = "".join(f" and {path.name}" for path in self._copies())
         return f"resuming from {self.resumed}; delete it{copies} to start again"
 
@@ -124,6 +151,8 @@ class Checkpoints:
 
     def _write(self, name: str, state: StateDict, write: Callable[[StateDict, BinaryIO], object]) -> Path | None:
         path = self.directory / name
+        if _lineage.current():
+            state = {_lineage.KEY: _lineage.current(), **state}
         try:
             with replacing(path) as file:
                 write({**state, "format": _FORMAT, "description": self._description}, file)
@@ -149,6 +178,7 @@ class Checkpoints:
                            lambda whole, file: write_state(file.fileno(), whole, namer))
         if path:
             self._remove_before(state["step"])
+            _lineage.note_checkpoints(self.directory)
         return path
 
     def copy_newest(self, *, is_leaving: bool) -> None:
@@ -192,6 +222,7 @@ class Checkpoints:
         with contextlib.suppress(OSError):
             for partial in self.directory.glob(f"{_FINAL}.*.partial"):  # of a member that died or hung while saving
                 partial.unlink()
+        _lineage.note_checkpoints(self.directory)
         self._final_step = step
         atexit.register(self._reopen_after_crash, getattr(sys, "last_value", None), os.getpid())
 
@@ -206,6 +237,7 @@ class Checkpoints:
                 os.link(final, path)
             except OSError:  # some file systems have no links
                 final.rename(path)
+            _lineage.note_checkpoints(self.directory)
             log(f"kept {path}{resume_advice()}")
 
     def _reopen_after_crash(self, earlier_error: object, pid: int) -> None:
@@ -224,3 +256,4 @@ class Checkpoints:
                     path.with_suffix(suffix).unlink(missing_ok=True)
                 for other in set(earlier) - {retired}:
                     other.unlink()
+        _lineage.note_checkpoints(self.directory)

@@ -10,6 +10,7 @@ import torch
 
 from ..._finished import resume_advice
 from ..._set_up import end_set_up
+from ..._lineage import note_checkpoints
 from ...errors import Error, InputError, MismatchError, NumericError
 from .._common._console import Position, Progress, log
 from .._common._hashing import checksum
@@ -236,6 +237,7 @@ class Session:
         if self.checkpoints:
             self.close()
             self.checkpoints.copy_newest(is_leaving=True)
+            note_checkpoints(self.checkpoints.directory)  # A joiner that shares it may have written them all.
 
     # ---------- the state ----------
 

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 import torch
 from torch import Tensor
 
+from ... import _lineage
 from ...errors import InputError, MismatchError
 from .._common._checkpointing import FINISHED, MANIFEST, replacing
 from .._common._console import log
@@ -110,6 +111,14 @@ class Checkpoints:
         self.directory = directory.absolute()
         self.step = 0  # of the newest
         self._newest: Path | None = None
+        self._resumed: Path | None = None
+        _lineage.note_checkpoints(self.directory)
+
+    def _manifest(self, directory: Path) -> dict[str, Any] | None:
+        """A joiner offers no checkpoint that the host has given up. It still supplies parts of the host's."""
+        manifest = _read_manifest(directory)
+        is_foreign = manifest and _lineage.is_foreign(manifest.get(_lineage.KEY)) and directory != self._resumed
+        return None if is_foreign else manifest
 
     def _own(self) -> list[Path]:
         with contextlib.suppress(OSError):
@@ -133,7 +142,7 @@ class Checkpoints:
     def newest_run(self) -> int:
         """On this rank's disk, of those that could be resumed; otherwise 0."""
         found = [(manifest["step"], _run_of(manifest)) for path in self._own()
-                 if not os.path.exists(path / FINISHED) and (manifest := _read_manifest(path))
+                 if not os.path.exists(path / FINISHED) and (manifest := self._manifest(path))
                  and manifest["description"] == self._description]
         return max(found, default=(0, 0))[1]
 
@@ -144,7 +153,7 @@ class Checkpoints:
     def check_own(self) -> None:
         """For a newcomer, whose next checkpoint would replace those of a different, unfinished run on its disk."""
         for path in self._own():
-            manifest = _read_manifest(path)
+            manifest = self._manifest(path)
             if manifest and not any(os.path.exists(path / mark) for mark in (FINISHED, _UNSAVED)) and (
                     difference := first_difference(manifest["description"], self._description)):
                 raise self._difference_error(path, difference)
@@ -153,7 +162,7 @@ class Checkpoints:
         """The newest of which the ranks have every part. Unless `run` is 0, those of other runs are ignored."""
         group, manifests = self._group, {}
         self.step, self._newest = 0, None
-        for found in group.gather({path.name: _read_manifest(path) for path in self._own()}):
+        for found in group.gather({path.name: self._manifest(path) for path in self._own()}):
             manifests.update({name: manifest for name, manifest in found.items() if manifest and _NAME.fullmatch(name)})
         failure = None
         for name, manifest in sorted(manifests.items(), key=lambda item: (item[1]["step"], item[0]), reverse=True):
@@ -168,8 +177,10 @@ class Checkpoints:
             count = len({part for names in group.gather(list(parts)) for part in names})
             if count == manifest["parts"]:
                 self.step, self._newest = manifest["step"], self.directory / name
+                self._resumed = self._newest
                 if group.rank == 0 and not is_quiet:
-                    log(f"resuming after step {self.step}; delete {self.directory} on every machine to start again")
+                    where = "the host" if _lineage.current() else "every machine"
+                    log(f"resuming after step {self.step}; delete {self.directory} on {where} to start again")
                 own = {key: stored for tensors in parts.values() for key, stored in tensors.items()}
                 return Saved(self.step, Catalog(group, own, caches=False), _run_of(manifest), manifest["numbers"])
             failure = failure or (f"these ranks have {count} of the {manifest['parts']} parts of "
@@ -213,7 +224,7 @@ class Checkpoints:
             shutil.rmtree(directory, ignore_errors=True)
             return
         manifest = {"format": _FORMAT, "step": step, "parts": group.size, "description": self._description,
-                    "run": run,
+                    "run": run, _lineage.KEY: _lineage.current(),
                     "numbers": {name: entries for part in group.gather(numbers) for name, entries in part.items()}}
         failures = []
         try:
@@ -225,6 +236,7 @@ class Checkpoints:
             if not self.step and group.rank == 0:
                 log(f"wrote the first checkpoint, of step {step}, to {self.directory}")
             self.step, self._newest = step, directory
+            _lineage.note_checkpoints(self.directory)
             self.remove(but=directory)
 
     def keep(self, *, is_finished: bool) -> None:
@@ -248,3 +260,4 @@ class Checkpoints:
             self._group.gather(None)
         for path in old:
             shutil.rmtree(path, ignore_errors=True)
+        _lineage.note_checkpoints(self.directory)

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: MIT
+"""Decides on the host whether the other machines' checkpoints still belong to the run. See gradwire/_lineage.py."""
+
+import dataclasses
+import secrets
+
+from .. import _lineage
+from .._hosting._kind import Job
+from .._hosting.host._stored_run import StoredRun
+from .._hosting.local._processes import write_private
+from .._terminal import log
+
+_LINEAGE, _NOTE = "lineage", "checkpoints.json"  # These files are among the run's private ones.
+
+
+def choose_lineage(stored: StoredRun, *, has_steps: bool) -> str:
+    """Returns the stored lineage, or else stores a new one. The caller holds the run's lock."""
+    path, note = stored.private / _LINEAGE, stored.private / _NOTE
+    lineage = path.read_text() if path.exists() else ""
+    if directory := _lineage.changed_directory(note, lineage):
+        log(
+            f"the checkpoints in {directory} were deleted or replaced, so the run starts from what is there now, and "
+            "the other machines ignore theirs"
+        )
+        stored.forget_group()  # Members that have outlived a killed host are then refused, and start again.
+    elif lineage or has_steps:  # A run of an earlier release continues without one.
+        return lineage
+    lineage = secrets.token_hex(8)
+    write_private(path, lineage)
+    note.unlink(missing_ok=True)
+    return lineage
+
+
+def with_lineage(job: Job, stored: StoredRun, lineage: str) -> Job:
+    variables = {**job.host_environment, _lineage.NOTE_VARIABLE: str(stored.private / _NOTE)}
+    return dataclasses.replace(job, settings={**job.settings, "lineage": lineage}, host_environment=variables)
