@@ -14,6 +14,8 @@ from ._group import Group
 from ._plan import Capacity
 
 RESERVE_BYTES = 48 << 20  # for pieces of files, the transport and the matrix library's buffers
+_GPU_SELECTORS = ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL",
+                  "ZE_AFFINITY_MASK", "ONEAPI_DEVICE_SELECTOR")
 
 
 def capacity(free: int, device: torch.device) -> Capacity:
@@ -29,6 +31,11 @@ def used_bytes(device: torch.device) -> int:
     return resident_bytes() if device.type == "cpu" else 0
 
 
+def _gpu_identity(device: torch.device) -> str:
+    """Is equal for the ranks of a machine that select the same GPU in the same way."""
+    return "/".join([str(device), *(os.environ.get(name, "") for name in _GPU_SELECTORS)])
+
+
 def find_limits(override: int | None, device: torch.device, root: Path = Path("/")) -> list[Limit]:
     trim_heap()
     if override is not None:
@@ -40,7 +47,7 @@ def find_limits(override: int | None, device: torch.device, root: Path = Path("/
         free = _devices.free_gpu_bytes(device)
     except (RuntimeError, AttributeError):
         raise InputError(f"{device} does not report its memory; pass `memory`") from None
-    return [Limit(free, f"{device}", f"{machine_id(root)}/{device}/{os.environ.get('CUDA_VISIBLE_DEVICES')}")]
+    return [Limit(free, f"{device}", f"{machine_id(root)}/{_gpu_identity(device)}")]
 
 
 def tightest(limits: list[list[Limit]]) -> list[Limit]:
