@@ -167,9 +167,9 @@ class Rows(Engines):
         self.assertLess(self.check_whole(saved("phi3", original_max_position_embeddings=16)), ALL_TOKENS)
         self.assertLess(self.check_whole(saved("llama4_text", floor_scale=18)), ALL_TOKENS)
 
-    def test_a_hybrid_is_grouped_by_length(self):
-        self.assertGreater(self.check_whole(saved("lfm2")), ALL_TOKENS)
-        self.assertGreater(self.check_split(saved("lfm2")), ALL_TOKENS)
+    def test_a_mamba_hybrid_is_grouped_by_length(self):
+        self.assertGreater(self.check_whole(saved("nemotron_h")), ALL_TOKENS)
+        self.assertGreater(self.check_split(saved("nemotron_h")), ALL_TOKENS)
         self.assertEqual(self.log.getvalue().count("grouped by length for this model, because it has recurrent"), 2)
 
     def test_the_check_passes_an_8b_model_and_finds_faults_in_it(self):
@@ -227,7 +227,7 @@ class OptionalKernels(Engines):
             self.assertIn(f"optional kernels for RMSNorm, rotary_pos_emb: {reason}", self.log.getvalue())
 
     def test_one_that_fails_later_is_dropped(self):
-        self.offer(lambda x: x.view(1, _kernels._TOKENS, 32))
+        self.offer(lambda x: x.view(1, _kernels.TOKENS, 32))
         self.check_whole(saved("llama"), GPU)
         self.check_split(saved("llama"), GPU)
         self.assertEqual(self.log.getvalue().count("repeating the work without"), 2)

@@ -231,6 +231,33 @@ def scheduler_parts(scheduler: object) -> list[Any]:
     return list(getattr(scheduler, "_schedulers", []))
 
 
+# The models of transformers
+
+def delta_rule_place(mixer: nn.Module) -> tuple[object, str] | None:
+    """Returns the object and the attribute in which a mixer looks up its chunked gated delta rule."""
+    places = (mixer, "chunk_gated_delta_rule"), (sys.modules[type(mixer).__module__], "torch_chunk_gated_delta_rule")
+    return next((place for place in places if hasattr(*place)), None)
+
+
+def eager_attention_place(module: nn.Module) -> tuple[object, str] | None:
+    """Returns the same for the function of an attention module that does not use SDPA."""
+    is_eager = getattr(getattr(module, "config", None), "_attn_implementation", None) == "eager"
+    place = sys.modules.get(type(module).__module__), "eager_attention_forward"
+    return place if is_eager and hasattr(module, "is_causal") and hasattr(*place) else None
+
+
+def kernel_layers(model: nn.Module) -> dict[nn.Module, nn.Module]:
+    """Returns what hub kernels can replace. A module maps to itself, and a function to the module that calls it."""
+    return {layer: module for module in model.modules()
+            for layer in (module, *vars(module).get("_kernel_funcs", {}).values())
+            if hasattr(type(layer), "kernel_layer_name")}
+
+
+def gemma3_needs_token_types() -> bool:
+    """Older versions refuse to train without them, in this function."""
+    return _find("transformers.models.gemma3.modeling_gemma3:create_causal_mask_mapping") is not None
+
+
 # The backend
 
 def never_compiled(cls: _Class) -> _Class:

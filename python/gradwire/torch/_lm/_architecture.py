@@ -12,6 +12,8 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
+from .._internals import gemma3_needs_token_types
+from ._row_blocks import prepare_for_rows
 from ._weights import replace_tensors
 
 _WEIGHT_FILES = ("model.safetensors", "model.safetensors.index.json")
@@ -106,6 +108,8 @@ def build(given: Any, *, unties: bool = False) -> Any:
     for name, part in list(base.named_modules()):
         if type(part).__name__ == "NewGELUActivation":  # the same function, without four intermediate results to keep
             base.set_submodule(name, nn.GELU("tanh"))
+    if blocks := find_blocks(base):
+        prepare_for_rows(base.get_submodule(blocks))
     return base
 
 
@@ -179,6 +183,7 @@ def uncalled_layers(base: nn.Module) -> list[str]:
 
 def text_options(config: Any, tokens: Tensor) -> dict[str, Tensor]:
     """Returns what a forward pass in training needs besides the tokens."""
-    if config.model_type == "gemma3":  # transformers 5.3 must be told that no token is an image
+    # Even zeros select Gemma 3's masks for images, which rule out flash attention.
+    if config.model_type == "gemma3" and gemma3_needs_token_types():
         return {"token_type_ids": torch.zeros_like(tokens)}
     return {}

@@ -19,6 +19,9 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from ._recurrence import Layout, layout_of
+from ._unfused_attention import attend_in_pieces, has_fused_attention
+
 _CPU_SPAN_TOKENS, _GPU_SPAN_TOKENS = 64, 512  # up to which samples go into one span, since each call has a fixed cost
 _MASK_ALIGNMENT = 16  # of a mask's lines, without which a GPU pads a copy in every layer
 
@@ -57,14 +60,25 @@ class Row:
                 del visible[position:]
                 openings[index] = visible.copy()
             visible.append(index)
+        self._openings = openings
+        self.has_several_samples = len(openings) > 1
+        self._span_tokens = _CPU_SPAN_TOKENS if device.type == "cpu" else _GPU_SPAN_TOKENS
+        self._layouts: dict[tuple[int, torch.device], Layout] = {}
 
-        span_tokens = _CPU_SPAN_TOKENS if device.type == "cpu" else _GPU_SPAN_TOKENS
+    def _cuts(self, span_tokens: int) -> list[tuple[int, int, list[int]]]:
+        """Returns the start, the end and the opening of each span."""
+        openings, length = self._openings, len(self._positions)
         starts = [0]
         for start, stop in itertools.pairwise([*openings, length]):
             # A span copies the keys of its opening, so one with a long opening is long too.
             if start and stop - starts[-1] > max(span_tokens, len(openings[starts[-1]])):
                 starts.append(start)
-        self._cuts = [(start, stop, openings[start]) for start, stop in itertools.pairwise([*starts, length])]
+        return [(start, stop, openings[start]) for start, stop in itertools.pairwise([*starts, length])]
+
+    def layout(self, reach: int, device: torch.device) -> Layout:
+        if (reach, device) not in self._layouts:
+            self._layouts[reach, device] = layout_of(self._positions, reach, device)
+        return self._layouts[reach, device]
 
     @contextlib.contextmanager
     def entered(self, device: torch.device) -> Iterator[dict[str, Tensor]]:
@@ -77,15 +91,16 @@ class Row:
         finally:
             _current_row.reset(token)
 
-    def spans(self, rule: Callable[..., Tensor], causal_len: float, device: torch.device) -> _Spans:
+    def spans(self, rule: Callable[..., Tensor], causal_len: float, device: torch.device, *, is_eager: bool) -> _Spans:
         """`rule` is a mask function of transformers. For fewer than `causal_len` tokens, it is merely causal."""
         positions, ends = torch.tensor([self._positions, self._ends]).to(device)
         self.is_used = True
         zero, spans = positions.new_zeros(1, 1), []
-        for start, stop, opening in self._cuts:
+        # Eager attention keeps its scores, so its spans are short on any device.
+        for start, stop, opening in self._cuts(_CPU_SPAN_TOKENS if is_eager else self._span_tokens):
             length = stop - start
             is_one_sample = not opening and self._positions[stop - 1] == length - 1
-            if is_one_sample and length < causal_len:
+            if is_one_sample and length < causal_len and not is_eager:
                 spans.append(_Span(length, None, None))
                 continue
             keys = torch.tensor([*opening, *range(start, stop)]).to(device)
@@ -102,11 +117,17 @@ class Row:
 _current_row: ContextVar[Row | None] = ContextVar("row", default=None)
 
 
-def _mask(plain: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+def current_row() -> Row | None:
+    return _current_row.get()
+
+
+def _mask(plain: Callable[..., Any], *arguments: Any, is_eager: bool, **options: Any) -> Any:
     if not (row := _current_row.get()):
         return plain(*arguments, **options)
+    if not row.has_several_samples:  # on fake tensors, transformers cannot see that its mask hides nothing
+        return plain(*arguments, **{**options, "attention_mask": None})
     causal_len = (options.get("local_size") or math.inf) if options.get("allow_is_causal_skip") else 0
-    return row.spans(options["mask_function"], causal_len, options["attention_mask"].device)
+    return row.spans(options["mask_function"], causal_len, options["attention_mask"].device, is_eager=is_eager)
 
 
 def _with_repeated_heads(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
@@ -123,6 +144,21 @@ def _with_repeated_heads(plain: Callable[..., Any], module: Any, query: Tensor, 
     return plain(module, query, key, value, *arguments, **options)
 
 
+def _in_linear_memory(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
+                      mask: Tensor | None, *arguments: Any, **options: Any) -> Any:
+    def attend(*tensors: Tensor | None) -> Any:
+        return plain(module, *tensors, *arguments, **options)
+
+    kind = query.device.type
+    dtype = torch.get_autocast_dtype(kind) if torch.is_autocast_enabled(kind) else query.dtype
+    is_causal = getattr(module, "is_causal", True) and options.get("is_causal") is not False
+    has_line_per_query = is_causal if mask is None else mask.shape[2] == query.shape[2]
+    can_be_cut = kind != "cpu" and query.shape[2] > 1 and has_line_per_query and options.get("position_bias") is None
+    if can_be_cut and not has_fused_attention(query.device, dtype, query.shape[3], is_masked=mask is not None):
+        return attend_in_pieces(attend, query, key, value, mask), None
+    return attend(query, key, value, mask)
+
+
 def _seen_by(spans: list[_Span], states: Tensor) -> list[Tensor]:
     """Takes a row's keys or values, (1, heads, tokens, width), and returns those of each span."""
     parts = states.split([span.length for span in spans], 2)
@@ -130,8 +166,9 @@ def _seen_by(spans: list[_Span], states: Tensor) -> list[Tensor]:
             for span, own in zip(spans, parts, strict=True)]
 
 
-def _attention(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
-               attention_mask: Any, *arguments: Any, **options: Any) -> Any:
+def attend_by_spans(plain: Callable[..., Any], module: Any, query: Tensor, key: Tensor, value: Tensor,
+                    attention_mask: Any, *arguments: Any, is_sdpa: bool = False, **options: Any) -> Any:
+    """`plain` is an attention function of transformers."""
     if not isinstance(attention_mask, _Spans):
         return plain(module, query, key, value, attention_mask, *arguments, **options)
     spans, outputs = attention_mask.spans, []
@@ -139,7 +176,7 @@ def _attention(plain: Callable[..., Any], module: Any, query: Tensor, key: Tenso
     keys, values = _seen_by(spans, key), _seen_by(spans, value)
     for span, own_query, own_key, own_value in zip(spans, queries, keys, values, strict=True):
         mask = None if span.mask is None else span.mask[..., :own_key.shape[2]]
-        if query.is_cpu and mask is not None:  # transformers would repeat the heads, which a CPU does not need
+        if is_sdpa and query.is_cpu and mask is not None:  # transformers would repeat the heads needlessly
             output = functional.scaled_dot_product_attention(
                 own_query, own_key, own_value, mask, options.get("dropout", 0.0), scale=options.get("scaling"),
                 enable_gqa=True)
@@ -154,6 +191,11 @@ def register_attention() -> None:
     """Outside rows, nothing changes on a CPU."""
     from transformers import AttentionInterface, AttentionMaskInterface
 
-    whole = functools.partial(_with_repeated_heads, AttentionInterface()["sdpa"])
-    AttentionInterface.register("sdpa", functools.partial(_attention, whole))
-    AttentionMaskInterface.register("sdpa", functools.partial(_mask, AttentionMaskInterface()["sdpa"]))
+    # cuDNN, which is the first choice on an H100, plans anew for each shape, and nearly every span has a new one.
+    torch.backends.cuda.enable_cudnn_sdp(False)
+    repeating = functools.partial(_with_repeated_heads, AttentionInterface()["sdpa"])
+    whole = functools.partial(_in_linear_memory, repeating)
+    AttentionInterface.register("sdpa", functools.partial(attend_by_spans, whole, is_sdpa=True))
+    for name in ("sdpa", "eager"):
+        masking = functools.partial(_mask, AttentionMaskInterface()[name], is_eager=name == "eager")
+        AttentionMaskInterface.register(name, masking)

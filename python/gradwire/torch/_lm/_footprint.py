@@ -24,6 +24,7 @@ from ._attention import Row
 from ._forward import Forward, wrapped
 from ._fused import fuse
 from ._language import Checkpoint, LanguageModel
+from ._row_blocks import needs_layout
 from ._row_check import longest_row, why_no_rows
 from ._rows import costly_positions
 from ._weights import Role, Storage, own_tensors, replace_tensors
@@ -122,10 +123,27 @@ def _detached(value: Any) -> Any:
     return value
 
 
-def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype, positions: Tensor | None) -> tuple[int, int]:
+def _costly_passes(model: LanguageModel, tokens: int, width: int, *, has_rows: bool) -> list[Tensor]:
+    """Returns the positions of the passes of that length that may need the most memory.
+
+    A lone sample is given as a row too. On fake tensors, transformers would otherwise build a mask that it never needs.
+    """
+    alone = torch.arange(tokens)[None]
+    row = costly_positions(tokens, tokens, width) if has_rows else None
+    if row is None or any(map(needs_layout, model.blocks)):
+        return [alone]
+    # Beyond a sliding window, a lone sample has a mask too, of which each block keeps a copy.
+    window = getattr(model.config.get_text_config(), "sliding_window", None) or math.inf
+    return [row, alone] if tokens >= max(window, width) else [row]
+
+
+def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype, passes: list[Tensor]) -> tuple[int, int]:
     """Returns the kept and the peak bytes. A model whose work depends on its values gets a generous guess."""
     with contextlib.suppress(Exception):
-        return _Tracer(model).run(tokens, dtype, positions)
+        kept, peaks = zip(*(_Tracer(model).run(tokens, dtype, positions) for positions in passes), strict=True)
+        return max(kept), max(peaks)
+    with contextlib.suppress(Exception):  # some models take no positions, or read the values of their mask
+        return _Tracer(model).run(tokens, dtype, None)
     widths = [sum(sum(tensor.shape[-2:]) for tensor in block.parameters() if tensor.dim() >= 2)
               for block in model.blocks or [model.base]]
     bytes_per_width = _UNTRACED_COPIES * tokens * dtype.itemsize
@@ -176,11 +194,11 @@ def measure_footprint(config: Any, lora: Any, tokens: int, opening: int = 0) -> 
     vocabulary, width = base.get_input_embeddings().weight.shape
     fuse(base)
     has_rows = not why_no_rows(config)
-    positions = costly_positions(tokens, tokens) if has_rows else None
-    kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32, positions)
+    passes = _costly_passes(model, tokens, width, has_rows=has_rows)
+    kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32, passes)
     if model.frozen:
         model.narrow(Storage(torch.bfloat16))
-        kept_16, peak_16 = _activations(model, tokens, torch.bfloat16, positions)
+        kept_16, peak_16 = _activations(model, tokens, torch.bfloat16, passes)
     return Footprint(**counts, active=_active_weights(model, text_config), file_itemsize=files_dtype(config).itemsize,
                      vocabulary=vocabulary, width=width, blocks=len(model.blocks), tokens=tokens,
                      kept_16=kept_16, peak_16=peak_16, kept_32=kept_32, peak_32=peak_32,

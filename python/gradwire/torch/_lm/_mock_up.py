@@ -16,6 +16,7 @@ from ._architecture import block_kind, build, find_blocks
 from ._weights import replace_tensors
 
 _INPUTS, _SCALE = 8, 0.3  # of a matrix product; of the weights
+_PRODUCTS = (torch.matmul, torch.bmm, Tensor.matmul, Tensor.__matmul__)
 _CPU = torch.device("cpu")
 
 
@@ -25,12 +26,20 @@ class FewInputs(TorchFunctionMode):
             args = (args[0][..., :_INPUTS], args[1][..., :_INPUTS], *args[2:])
         elif func is torch.addmm and len(args) == 3:
             args = (args[0], args[1][:, :_INPUTS], args[2][:_INPUTS])
+        elif func in _PRODUCTS and len(args) == 2 and args[1].stride()[-2:] == (1, 1):  # an expert's made-up weight
+            args = (args[0][..., :_INPUTS], args[1][..., :_INPUTS, :])
         return func(*args, **kwargs or {})
 
 
 def ordinary_tokens(config: Any, count: int) -> Tensor:
     """The first tokens of a vocabulary are often special."""
     return (torch.arange(count) + _INPUTS) % config.get_text_config().vocab_size
+
+
+def random_like(tensors: list[Tensor]) -> list[Tensor]:
+    """Returns gradients for these outputs. Equal lists of shapes get equal values."""
+    generator = torch.Generator().manual_seed(0)
+    return [torch.randn(tensor.shape, generator=generator).to(tensor.device, tensor.dtype) for tensor in tensors]
 
 
 def with_made_up_weights(model: Any, device: torch.device = _CPU) -> Any:
@@ -65,6 +74,12 @@ class MockUp:
         self.blocks = list(firsts.values())
         for part in (*self.blocks, *(child for block in self.blocks for child in block.children())):
             part.register_forward_hook(self._record)
+        self.embedded = torch.empty(0)  # the tokens of the latest run, whose results have a gradient for it
+        self.model.get_input_embeddings().register_forward_hook(self._start_graph)
+
+    def _start_graph(self, _module: nn.Module, _arguments: Any, result: Tensor) -> Tensor:
+        self.embedded = result.detach().requires_grad_()
+        return self.embedded.clone()  # the model may scale it in place
 
     def _record(self, module: nn.Module, _arguments: Any, result: Any) -> None:
         self._results[module] = result
@@ -76,7 +91,7 @@ class MockUp:
     def run(self, tokens: Tensor, **options: Any) -> list[Tensor]:
         """Returns (samples, tokens, width) from the blocks and parts, where a fault shows best, and the logits."""
         self._results.clear()
-        with FewInputs():
+        with FewInputs(), torch.enable_grad():
             logits = self.model(input_ids=tokens, use_cache=False, **options).logits
         outputs = [result[0] if isinstance(result, tuple) else result for result in self._results.values()]
         return [output for output in (*outputs, logits)

@@ -52,11 +52,12 @@ def _row(samples: list[_Sample]) -> Pass:
     return Pass(inputs, targets, positions[None], len(samples))
 
 
-def costly_positions(tokens: int, longest: int) -> Tensor | None:
+def costly_positions(tokens: int, longest: int, width: int) -> Tensor | None:
     """Returns the positions of a row that needs much memory for its length, or None if no row has that length."""
     if not 1 < longest <= tokens <= ROW_TOKENS_MAX:
         return None
-    opening = longest // 4
+    shortest_shared = longest**2 // (longest + width * _SCORES_PER_WIDTH)  # by the rule of `_shared_len`
+    opening = max(longest // 4, shortest_shared)
     later_samples = torch.arange(opening, longest).repeat(math.ceil(tokens / (longest - opening)))
     return torch.cat([torch.arange(opening + 1), later_samples])[None, :tokens]
 
@@ -66,6 +67,7 @@ class Arrangement(NamedTuple):
     width: int  # of the model's hidden state
     tokens_max: int  # of a pass, with padding. A longer sample goes alone
     samples_max: float = math.inf
+    sample_cost: int = 0  # the tokens that each further sample of a row counts for, besides its own
 
     def _shared_len(self, previous: _Sample, sample: _Sample) -> int:
         """An opening has no targets. Sharing needs a mask, which excludes flash attention, so it must save enough."""
@@ -81,7 +83,7 @@ class Arrangement(NamedTuple):
         row, tokens = [first], len(first.inputs)
         for sample in others:
             shared = self._shared_len(row[-1], sample)
-            tokens += len(sample.inputs) - shared
+            tokens += len(sample.inputs) - shared + self.sample_cost
             if tokens <= min(self.tokens_max, self.row_tokens) and len(row) < self.samples_max:
                 row.append(sample._replace(shared=shared))
             else:

@@ -22,7 +22,7 @@ from ._kernels import Kernels
 from ._language import LanguageModel
 from ._loss import IGNORED, loss_in_pieces, with_targets
 from ._methods import Method, Planner
-from ._row_check import checked_row_tokens
+from ._row_check import checked_arrangement
 from ._rows import Arrangement, Pair, Pass
 from ._weights import Role, Storage
 
@@ -43,11 +43,11 @@ class WholeModel:
         self._kernels: Kernels | None = None
         if planner:
             fuse(model.base)
-            self._kernels = Kernels(model.base, model.config, model.device, method.dtype)
-            self._kernels.turn_on()
             # The footprint's answer is for the host's version of transformers.
-            self._arrangement = Arrangement(checked_row_tokens(model.config), planner.footprint.width, method.tokens,
-                                            planner.micro_batch)
+            self._arrangement = checked_arrangement(model.base, model.config, planner.micro_batch)
+            self._kernels = Kernels(model.base, model.config, model.device, method.dtype,
+                                    has_rows=self._arrangement.row_tokens > 0)
+            self._kernels.turn_on()
         self.attempt(lambda: None)
         self.parameters = [tensor for tensor in model.module.parameters() if tensor.requires_grad]
 

@@ -23,8 +23,7 @@ from .._lm._fused import fuse
 from .._lm._kernels import Kernels
 from .._lm._language import Checkpoint, LanguageModel
 from .._lm._quantized import NF4, quantized_bytes
-from .._lm._row_check import checked_row_tokens
-from .._lm._rows import Arrangement
+from .._lm._row_check import checked_arrangement
 from .._lm._weights import Storage
 from ._model import Batch, Model, moved
 from ._saving import Saver
@@ -111,9 +110,9 @@ class LanguageChain(Model):
     def speed_up(self, samples_max: int) -> None:
         """Turns on rows, fused products and kernels, which round differently. Samples must be pairs of tokens."""
         fuse(self._base)
-        width = self._base.get_input_embeddings().weight.shape[1]
-        self.arrangement = Arrangement(checked_row_tokens(self._config), width, 0, samples_max)
-        self.kernels = Kernels(self._base, self._config, self.weights.device, self.arithmetic.dtype)
+        self.arrangement = checked_arrangement(self._base, self._config, samples_max)
+        self.kernels = Kernels(self._base, self._config, self.weights.device, self.arithmetic.dtype,
+                               has_rows=self.arrangement.row_tokens > 0)
 
     def _described_spec(self, name: str) -> Spec:
         """Checkpoints describe a weight that `frozen_dtype` may not round as float32, however it is stored."""

@@ -41,9 +41,9 @@ def largest_batch(group: Group, model: Model, samples: Samples, count: int) -> B
     return batch._replace(options={**batch.options, "attention_mask": mask})
 
 
-def as_costly_row(batch: Batch) -> Batch:
+def as_costly_row(batch: Batch, width: int) -> Batch:
     """Returns a row with as many tokens as this padded micro-batch, for the plan."""
-    positions = costly_positions(batch.inputs.numel(), batch.inputs.shape[1])
+    positions = costly_positions(batch.inputs.numel(), batch.inputs.shape[1], width)
     if positions is None:
         return batch
     return Batch(batch.inputs.reshape(1, -1), batch.targets.reshape(1, -1), {}, positions)

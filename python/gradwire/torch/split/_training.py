@@ -137,8 +137,10 @@ class Training:
         with group.together(), seeded(work.device):
             if not self.is_admitted:
                 largest = largest or model.unpack(work.samples.fetch(list(range(count))))
-                has_rows = model.arrangement and model.arrangement.row_tokens
-                self._placement.profile(as_costly_row(largest) if has_rows else largest)
+                if model.arrangement and model.arrangement.row_tokens:
+                    self._placement.profile(as_costly_row(largest, model.arrangement.width))
+                else:
+                    self._placement.profile(largest)
         if model.arrangement:  # all ranks must be able to compute it, within the memory that each has planned for
             row_tokens = min(group.gather(model.arrangement.row_tokens))
             tokens_max = min(group.gather(self._placement.traces[0].inputs.numel()))

@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: MIT
+"""Attention in linear memory on a GPU that has no fused kernel for it, as is the case for some cards under ROCm.
+
+PyTorch's math backend keeps all scores for the backward pass. Here they exist for a few queries at a time, and are
+recomputed. So the plan's estimate holds for such a card too.
+"""
+
+import functools
+import warnings
+from collections.abc import Callable
+from typing import Any
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+from torch.nn.attention import SDPBackend, sdpa_kernel
+from torch.utils.checkpoint import checkpoint
+
+from ... import _devices
+
+_SCORES_MAX = 1 << 23  # of one piece; its few copies in float32 fit into the plan's reserve
+_TRIAL_TOKENS = 16
+_FUSED = [SDPBackend.FLASH_ATTENTION, SDPBackend.EFFICIENT_ATTENTION, SDPBackend.OVERRIDEABLE]
+
+
+@functools.cache
+def has_fused_attention(device: torch.device, dtype: torch.dtype, head_width: int, *, is_masked: bool) -> bool:
+    states = torch.zeros(1, 1, _TRIAL_TOKENS, head_width, dtype=dtype, device=device)
+    mask = states.new_zeros(1, 1, _TRIAL_TOKENS, _TRIAL_TOKENS) if is_masked else None
+    try:
+        with warnings.catch_warnings(action="ignore"), sdpa_kernel(_FUSED):
+            functional.scaled_dot_product_attention(states, states, states, mask, is_causal=not is_masked)
+    except RuntimeError as error:
+        if _devices.is_out_of_memory(error):
+            raise
+        return False
+    return True
+
+
+def attend_in_pieces(
+    attend: Callable[..., Any], query: Tensor, key: Tensor, value: Tensor, mask: Tensor | None
+) -> Tensor:
+    """Takes (samples, heads, tokens, width), and returns (samples, tokens, heads, width). No mask means causal."""
+
+    def piece(start: int, queries: Tensor, keys: Tensor, values: Tensor) -> Tensor:
+        stop = start + queries.shape[2]
+        if mask is not None:
+            return attend(queries, keys, values, mask[:, :, start:stop])[0]
+        indices = torch.arange(stop, device=queries.device)
+        is_seen = indices <= indices[start:, None]
+        return attend(queries, keys[:, :, :stop], values[:, :, :stop], is_seen[None, None])[0]
+
+    samples, heads = query.shape[:2]
+    piece_len = max(1, _SCORES_MAX // (samples * heads * key.shape[2]))
+    outputs = [
+        checkpoint(piece, number * piece_len, queries, key, value, use_reentrant=False)
+        for number, queries in enumerate(query.split(piece_len, 2))
+    ]
+    return torch.cat(outputs, 1)
