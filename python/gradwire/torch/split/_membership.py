@@ -10,6 +10,7 @@ from typing import Any
 import torch
 from torch import distributed as dist
 
+from ..._set_up import end_set_up
 from ...errors import Error, InputError, PeerError
 from .._common._console import log
 from .._common._launch import Placement
@@ -51,6 +52,7 @@ class Membership:
         placement = self._placement
         if placement.address is None:
             return
+        end_set_up()
         placement.start_coordinator(key_file)
         name = name or placement.name
         options = Options(coordinator=placement.address.encode(), name=name.encode() if name else None,
