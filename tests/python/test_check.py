@@ -35,7 +35,7 @@ from gradwire._check._results import (
     combined,
     compared,
 )
-from gradwire.torch._lm import _whole
+from gradwire.torch._lm import _row_blocks, _whole
 from gradwire.torch._lm._arithmetic import Arithmetic, scale_gradient
 from standin_cards import Card, environment
 
@@ -183,6 +183,18 @@ class LanguageModel(Case):
 
         with mock.patch.object(_whole.WholeModel, "loss", after_overwriting):
             self.assert_failing("streaming", "4-bit streaming", passing="offloading")
+
+    def test_a_device_on_which_a_hybrid_loses_its_state(self):
+        by_segments = _row_blocks.delta_rule_by_segments
+
+        def forgetting(layout, rule, *vectors, **options):
+            def without_state(*arguments, initial_state, **further):
+                return rule(*arguments, **further)
+
+            return by_segments(layout, rule if vectors[0].is_cpu else without_state, *vectors, **options)
+
+        with mock.patch.object(_row_blocks, "delta_rule_by_segments", forgetting):
+            self.assert_failing("hybrid", passing="shared prefix")
 
     def write_report(self, **figures):
         (self.root / OUT).mkdir(exist_ok=True)

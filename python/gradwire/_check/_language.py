@@ -7,6 +7,7 @@ import functools
 import importlib.util
 import json
 import sys
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -20,17 +21,20 @@ from ..torch._lm._arithmetic import fastest_dtype
 from ..torch._lm._attention import register_attention
 from ..torch._lm._files import find_files, read_config
 from ..torch._lm._footprint import measure_footprint
+from ..torch._lm._loss import IGNORED
 from ..torch._lm._methods import GPU_RESERVE_BYTES, Method, Planner
 from ..torch._lm._opening import open_model
 from ..torch._lm._whole import WholeModel
+from ._families import write_family_job
 from ._job import BATCH, MODEL, OUT, RANK
 from ._reference import Reference, Tensors, relative_difference
-from ._results import FAILED, GRADIENT_CHECKS, PASSED, SKIPPED, Results, Verdict, compared
+from ._results import FAILED, FAMILY_CHECKS, GRADIENT_CHECKS, PASSED, SKIPPED, Results, Verdict, compared
 
 # The limit of float32 allows for TF32, which some containers turn on.
 _GRADIENT_LIMITS = {torch.float32: 3e-3, torch.float16: 1e-2, torch.bfloat16: 5e-2}
 # These are wider, because AdamW takes a full step even where a gradient is no more than rounding.
 _ADAPTER_LIMITS = {torch.float32: 1e-2, torch.float16: 0.1, torch.bfloat16: 0.2}
+_PREFIX_TOKENS = 40
 _WITH_4_BITS = ("4 bits", "4-bit streaming")
 
 
@@ -44,6 +48,12 @@ def _vary_adapter(model: nn.Module) -> None:
 
 def _gradient_of(model: nn.Module) -> Tensors:
     return {name: tensor.grad.cpu() for name, tensor in model.named_parameters() if tensor.grad is not None}
+
+
+def _with_prefix(batch: Tensors) -> Tensors:
+    prefix = torch.arange(_PREFIX_TOKENS).expand(BATCH, -1)
+    return {"input_ids": torch.cat([prefix, batch["input_ids"]], 1),
+            "labels": torch.cat([torch.full_like(prefix, IGNORED), batch["labels"]], 1)}
 
 
 class LanguageChecks:
@@ -67,7 +77,7 @@ class LanguageChecks:
         return ""
 
     def _method(self, name: str, planner: Planner) -> Method:
-        """Each takes the batch in several passes, so that a buffer that is wrongly reused would show."""
+        """Most take the batch in several passes, so that a buffer that is wrongly reused would show."""
         usual = Method(self._usual_dtype, stores_16_bits=True, tokens=self._footprint.tokens * BATCH // 2)
         recomputing = usual._replace(recomputed_blocks=self._footprint.blocks)
         offloading = recomputing._replace(offloads_tables=True, offloads_activations=not planner.is_cpu)
@@ -76,20 +86,26 @@ class LanguageChecks:
                 "bfloat16": usual._replace(dtype=torch.bfloat16),
                 "float16": usual._replace(dtype=torch.float16),
                 "4 bits": usual,
+                "shared prefix": recomputing._replace(tokens=self._footprint.tokens * BATCH),
                 "recomputation": recomputing,
                 "offloading": offloading,
                 "streaming": streaming,
                 "4-bit streaming": streaming}[name]
 
-    def _plain_gradient(self, has_4_bits: bool) -> Tensors:
+    def _plain_gradient(self, batch: Tensors, has_4_bits: bool) -> Tensors:
         model = self._reference.model(has_4_bits)
         _vary_adapter(model)
-        model(**self._batch).loss.backward()
+        model(**batch).loss.backward()
         return _gradient_of(model)
 
     def gradient(self, name: str) -> Verdict:
         if reason := self._why_skipped(name):
             return Verdict(SKIPPED, reason)
+        if name in FAMILY_CHECKS:
+            directory = Path(tempfile.mkdtemp(dir=self._directory))
+            write_family_job(directory, name)
+            return LanguageChecks(directory, self._device).gradient("shared prefix")
+        batch = _with_prefix(self._batch) if name == "shared prefix" else self._batch
         has_4_bits = name in _WITH_4_BITS
         planner = Planner(self._footprint, "nf4" if has_4_bits else "auto", BATCH, self._described)
         method = self._method(name, planner)
@@ -97,10 +113,13 @@ class LanguageChecks:
         model.scratch = self._directory
         whole = WholeModel(model, method, planner)
         _vary_adapter(model.module.train())
-        whole.loss((self._batch["input_ids"][:, :-1], self._batch["labels"][:, 1:]))
+        pair = batch["input_ids"][:, :-1], batch["labels"][:, 1:]
+        if name == "shared prefix" and all(part.positions is None for part in whole.passes(pair)):
+            return Verdict(SKIPPED, "this model's samples cannot be packed with this version of transformers")
+        whole.loss(pair)
         if whole.method != method or whole.arithmetic.dtype != method.dtype:
             return Verdict(FAILED, f"the device had to change to {whole.method_text()}")
-        difference = relative_difference(_gradient_of(model.module), self._plain_gradient(has_4_bits))
+        difference = relative_difference(_gradient_of(model.module), self._plain_gradient(batch, has_4_bits))
         return compared(difference, _GRADIENT_LIMITS[method.dtype])
 
     def _figures(self) -> dict[str, Any]:

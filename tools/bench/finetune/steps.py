@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import functools
 import math
+import os
 import sys
 import tempfile
 import time
@@ -19,6 +20,7 @@ from unittest import mock
 
 import chats
 import torch
+import transformers
 from gradwire import _devices
 from gradwire.finetune.data._tokens import collate
 from gradwire.torch._lm import _rows, _whole
@@ -34,6 +36,18 @@ sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import tables  # noqa: E402
 
 _CPU, _RANK, _SIDE = torch.device("cpu"), 8, 1536
+
+
+def _write_hybrid(directory: Path) -> str:
+    """Writes four random blocks of Qwen3.5-0.8B's 24. SmolLM2's vocabulary leaves the output layer a similar share."""
+    tokenizer = transformers.AutoTokenizer.from_pretrained(chats.MODEL)
+    config = transformers.AutoConfig.for_model(
+        "qwen3_5_text", hidden_size=1024, intermediate_size=3584, num_hidden_layers=4, num_attention_heads=8,
+        num_key_value_heads=2, linear_num_value_heads=16, vocab_size=len(tokenizer), tie_word_embeddings=True)
+    torch.manual_seed(0)
+    transformers.AutoModelForCausalLM.from_config(config).save_pretrained(directory)
+    tokenizer.save_pretrained(directory)
+    return str(directory)
 
 
 def _trl_step(trainer: Any, micro_batch: int) -> int:
@@ -52,9 +66,9 @@ def _own_step(whole: _whole.WholeModel, batch: _rows.Pair, *, shares: bool = Fal
     return whole.computed_tokens
 
 
-def _own_steps(planner: Planner, batch: _rows.Pair) -> dict[str, Callable[[], int]]:
+def _own_steps(name: str, planner: Planner, batch: _rows.Pair) -> dict[str, Callable[[], int]]:
     def loaded(samples_max: int) -> _whole.WholeModel:
-        model = open_model(read_config(chats.MODEL), find_files(chats.MODEL), default_lora(_RANK), _CPU)
+        model = open_model(read_config(name), find_files(name), default_lora(_RANK), _CPU)
         own = planner._replace(micro_batch=samples_max)
         return _whole.WholeModel(model, own.methods()[0], own)
 
@@ -72,18 +86,21 @@ def main() -> None:
     chats.add_arguments(parser)
     parser.add_argument("--rounds", type=int, default=2, help="of which the fastest counts")
     parser.add_argument("--trl", type=int, nargs="+", default=[1, 4], help="its micro-batches")
+    parser.add_argument("--hybrid", action="store_true", help="a small random Qwen 3.5 instead of SmolLM2")
     args = parser.parse_args()
     torch.set_num_threads(1)
     records = chats.load(args)[:BATCH]
-    with tempfile.TemporaryDirectory() as out:
-        trainer = trainer_for(records, 1, out)
+    scratch = tempfile.TemporaryDirectory()
+    model = _write_hybrid(Path(scratch.name, "model")) if args.hybrid else chats.MODEL
+    trainer = trainer_for(records, 1, scratch.name, model)
     pairs = [chats.tokens(trainer.processing_class, chat) for chat in records]
     batch = collate([(torch.tensor(context + answer[:-1]), torch.tensor([IGNORED] * (len(context) - 1) + answer))
                      for context, answer in pairs])
-    sizes = measure_footprint(read_config(chats.MODEL), default_lora(_RANK), batch[0].shape[1])
+    opening = len(os.path.commonprefix([context for context, _ in pairs]))
+    sizes = measure_footprint(read_config(model), default_lora(_RANK), batch[0].shape[1], opening)
     steps: dict[str, Callable[[], int]] = {f"TRL, micro-batch {size}": functools.partial(_trl_step, trainer, size)
                                            for size in args.trl}
-    steps |= _own_steps(Planner(sizes, "auto", BATCH, _devices.describe(_CPU)), batch)
+    steps |= _own_steps(model, Planner(sizes, "auto", BATCH, _devices.describe(_CPU)), batch)
 
     seconds: dict[str, float] = defaultdict(lambda: math.inf)
     square, flops, tokens = torch.randn(_SIDE, _SIDE), 0.0, {}
@@ -97,9 +114,10 @@ def main() -> None:
     limit, targets = f"limit at {flops / 1e9:.0f} GFLOP/s", sum(len(answer) for _, answer in pairs)
     tokens[limit] = min(tokens.values())
     seconds[limit] = 4 * (sizes.quantizable * tokens[limit] + sizes.head * targets) / flops
-    first = next(iter(seconds.values()))
-    tables.show(f"One step of {args.job}", (
-        {"Side": name, "Tokens": tokens[name], "Seconds": f"{own:.1f}", "Against TRL": f"{first / own:.2f}"}
+    scratch.cleanup()
+    best_trl = min(own for name, own in seconds.items() if name.startswith("TRL"))
+    tables.show(f"One step of {args.job}" + (" on a hybrid" if args.hybrid else ""), (
+        {"Side": name, "Tokens": tokens[name], "Seconds": f"{own:.1f}", "Against TRL": f"{best_trl / own:.2f}"}
         for name, own in seconds.items()))
 
 

@@ -14,7 +14,7 @@ BATCH = 8
 _TRAINED_SHARE = 0.95  # Gradwire holds the rest out
 
 
-def trainer_for(chats: list[Chat], micro_batch: int, out: str) -> Any:
+def trainer_for(chats: list[Chat], micro_batch: int, out: str, model: str = MODEL) -> Any:
     """Recomputation is off, which is faster than TRL's default. Its packing needs flash attention, and so a GPU."""
     config = trl.SFTConfig(out, per_device_train_batch_size=micro_batch, num_train_epochs=1, learning_rate=5e-4,
                            gradient_accumulation_steps=BATCH // micro_batch, warmup_steps=0.05, bf16=False,
@@ -22,7 +22,7 @@ def trainer_for(chats: list[Chat], micro_batch: int, out: str) -> Any:
                            save_strategy="no", report_to=[])
     lora = peft.LoraConfig(task_type="CAUSAL_LM", r=8, lora_alpha=16, target_modules="all-linear")
     records = datasets.Dataset.from_list([{"prompt": chat[:-1], "completion": chat[-1:]} for chat in chats])
-    return trl.SFTTrainer(MODEL, config, peft_config=lora, train_dataset=records)
+    return trl.SFTTrainer(model, config, peft_config=lora, train_dataset=records)
 
 
 def main() -> None:
