@@ -179,7 +179,7 @@ class Quick(ResultCase):
                 outcomes.add(tuple(map(type, read_origin(Path()))))
             except InputError:
                 outcomes.add("refused")
-        self.assertEqual(outcomes, {(str, str, str, bool, bool), "refused"})
+        self.assertEqual(outcomes, {tuple(map(type, Origin())), "refused"})
 
 
 class Layout(ResultCase):

@@ -1,23 +1,42 @@
 # SPDX-License-Identifier: MIT
 """What using a result needs to know about its run, beyond the files of PEFT and transformers."""
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ..._json_files import read_object, write_object
 from ...errors import InputError
 
 ORIGIN = "gradwire.json"
+_EXPECTED = {str: "text", bool: "true or false", int: "a count", dict: "an object", list: "a list of texts"}
 
 
 class Origin(NamedTuple):
+    """Release 0.4.0 stored only the first five fields."""
+
     base: str = ""  # a directory, or a name on the hub
     revision: str = ""
     system: str = ""  # the instruction that the conversations began with
     has_4_bits: bool = False  # whether the base had them in training
     is_full: bool = False
+    base_hash: str = ""  # from `fingerprint`
+    settings: dict[str, Any] = {}  # named after the command's options, with the values that took effect
+    data: dict[str, Any] = {}  # the names under "training" and "validation", and their hashes under "identity"
+    fields: list[str] = []  # This and the next three are the options with which the data was read.
+    encoding: str = ""
+    given_system: str = ""
+    context: int = 0
+    longest: int = 0  # the tokens of the longest sample
+    needs: list[str] = []  # what the prompts had that each request must bring, such as tools
+    step: int = 0  # of the weights if their run was unfinished, and otherwise 0
 
     def write(self, directory: Path) -> None:
         write_object(directory / ORIGIN, self._asdict())
+
+
+def _is_in_range(value: object) -> bool:
+    if isinstance(value, list):
+        return all(isinstance(item, str) for item in value)
+    return not isinstance(value, int) or value >= 0
 
 
 def read_origin(directory: Path) -> Origin:
@@ -25,7 +44,7 @@ def read_origin(directory: Path) -> Origin:
     path = directory / ORIGIN
     stored = read_object(path) if path.exists() else {}
     for name, default in Origin._field_defaults.items():
-        if type(stored.setdefault(name, default)) is not type(default):
-            expected = "text" if isinstance(default, str) else "true or false"
-            raise InputError(f"{name} in {path} is {stored[name]!r:.40}; expected {expected}")
+        value = stored.setdefault(name, default)
+        if type(value) is not type(default) or not _is_in_range(value):
+            raise InputError(f"{name} in {path} is {value!r:.40}; expected {_EXPECTED[type(default)]}")
     return Origin(*(stored[name] for name in Origin._fields))
