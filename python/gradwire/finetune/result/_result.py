@@ -59,6 +59,8 @@ def _copy_contents(source: Path, target: Path) -> None:
 
 
 def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
+    import torch
+
     from ...torch._lm._export import merge, restore_layout
     from ...torch._lm._files import ModelFiles, load_tokenizer
     from ._side_files import write_side_files
@@ -69,7 +71,7 @@ def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
         if not marker.exists():
             _remove_older_layout(model)
         origin.write(model)  # first, so that `gradwire merge` never takes these weights for an earlier merge
-        restore_layout(prepared.model_files, model, marker, keeps_float32=True)
+        restore_layout(prepared.model_files, model, marker, torch.float32)
     else:
         merge(prepared.model_files, out / "adapter", model)
         origin.write(model)

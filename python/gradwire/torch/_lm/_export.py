@@ -5,7 +5,7 @@ import json
 import math
 import shutil
 import tempfile
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,21 +17,26 @@ from torch import Tensor
 from ...errors import InputError
 from .._common._console import log
 from .._common._pieces import Deferred, tensor_pieces
-from .._common._safetensors import DTYPES, Stored, contents, read_header, write_from_start
+from .._common._safetensors import DTYPE_NAMES, DTYPES, Spec, Stored, contents, read_header, write_from_start
 from ._adapter import add_adapter, as_if_loaded, load_adapter, published_name, short_name
-from ._architecture import files_dtype, is_quantized, load_with_transformers
+from ._architecture import build, files_dtype, is_quantized, load_with_transformers
 from ._files import ADAPTER_WEIGHTS, CONFIG, INDEX, WEIGHTS, ModelFiles, read_config, read_object
 from ._frozen import CPU_PIECE_VALUES, is_transposed
-from ._language import LanguageModel
+from ._language import Checkpoint, LanguageModel
 from ._opening import open_checkpoint, read_checkpoint
-from ._quantized import dequantized_rows, repack, state_names
+from ._quantized import NF4, dequantized_rows, quantize, repack, state_names
 
 _TensorsOf = Callable[[Path], dict[str, Deferred]]  # returns what the result has in place of a file of the base
 _Sources = dict[str, tuple[list[Stored], int]]  # for a tensor of the base: trained ones, and its first value in them
+_CPU = torch.device("cpu")
+
+
+class WeightOverflowError(InputError):
+    """A weight is too large for the type in which the model is to be stored."""
 
 
 def _open(config: Any, files: dict[str, Path]) -> LanguageModel:
-    return open_checkpoint(read_checkpoint(config, files), None, torch.device("cpu"), is_frozen=True)
+    return open_checkpoint(read_checkpoint(config, files), None, _CPU, is_frozen=True)
 
 
 def _stored_in(files: dict[str, Path]) -> dict[str, Stored]:
@@ -49,11 +54,41 @@ def _places(model: LanguageModel, name: str) -> dict[str, int]:
     return places
 
 
+def _quantized_in_training(model: LanguageModel) -> dict[str, bool]:
+    """Returns the weights that a run in 4 bits has quantized itself, and whether each is transposed."""
+    transposed = {f"{name}.weight" for name, part in model.base.named_modules() if is_transposed(part)}
+    return {name: name in transposed for name in model.frozen
+            if model.gets_4_bits(name) and model.is_for_text(name) and not model.stored_code(name)}
+
+
+def _rounded_to_4_bits(weight: Tensor, transposes: bool) -> Tensor:
+    """Returns the values that training has computed with, in float32."""
+    matrix = weight.T if transposes else weight.flatten(0, -2)
+    rows = dequantized_rows(quantize(matrix, _CPU), matrix.shape, NF4, torch.float32, CPU_PIECE_VALUES)
+    restored = torch.cat(list(rows))
+    return restored.T if transposes else restored.view(weight.shape)
+
+
+def _result_dtype(stored: torch.dtype, wanted: torch.dtype | None, base: torch.dtype) -> torch.dtype:
+    """Integers keep their type, and so do the few tensors that a 16-bit base holds in float32."""
+    return wanted if wanted and stored in (torch.float16, torch.bfloat16, base) else stored
+
+
+def _converted_pieces(name: str, parts: Iterable[Tensor], dtype: torch.dtype) -> Iterator[Tensor]:
+    for values in parts:
+        converted = values.to(dtype)
+        if converted.isinf().any() and not converted.isinf().equal(values.isinf()):
+            raise WeightOverflowError(f"{name} has values above {torch.finfo(dtype).max:g}, the maximum of {dtype}; "
+                                      "use --dtype float32")
+        yield from tensor_pieces(converted)
+
+
 class _Merger:
     """Knows the tensors by their names in the files."""
 
-    def __init__(self, model: LanguageModel) -> None:
+    def __init__(self, model: LanguageModel, dtype: torch.dtype | None, *, has_4_bits: bool) -> None:
         assert model.catalog
+        self._wanted_dtype = dtype
         self._catalog, self._dtype = model.catalog, files_dtype(model.config)
         self.model, base = model, model.base
         self._quantized = {parts[0]: name for name, parts in model.stored_names.items() if model.stored_code(name)}
@@ -63,6 +98,10 @@ class _Merger:
         # The experts of a block share one delta.
         self._delta_of: Callable[[Any], Tensor] = functools.lru_cache(2)(
             lambda layer: layer.get_delta_weight("default").flatten())
+        self._rounded = _quantized_in_training(model) if has_4_bits else {}
+        self._rounded_places = {part: (name, first) for name in self._rounded
+                                for part, first in _places(model, name).items()}
+        self._rounded_values = functools.lru_cache(2)(self._read_rounded)
 
     def add(self, adapted: Any) -> None:
         for path, layer in adapted.named_modules():
@@ -71,7 +110,16 @@ class _Merger:
                 for part, first in _places(self.model, self.model.aliases[name]).items():
                     self._changes[part] = layer, first
 
+    def _read_rounded(self, own_name: str) -> Tensor:
+        """Joins a weight's parts first, as training does, because a block of 4-bit values may span two of them."""
+        parts = list(self._catalog.read(dict.fromkeys(self.model.stored_names[own_name], (None, None))).values())
+        joined = parts[0] if len(parts) == 1 else torch.cat([part.flatten() for part in parts]).float()
+        return _rounded_to_4_bits(joined.view(self.model.tensor(own_name).shape), self._rounded[own_name]).flatten()
+
     def _base_values(self, name: str) -> Tensor:
+        if name in self._rounded_places:
+            whole, first = self._rounded_places[name]
+            return self._rounded_values(whole)[first:first + math.prod(self._catalog.specs[name].shape)].clone()
         stored = self._catalog.read(dict.fromkeys([name, *state_names(name, self._catalog.specs)], (None, None)))
         if not (own_name := self._quantized.get(name)):
             return stored[name].float()
@@ -81,13 +129,16 @@ class _Merger:
         return matrix.T if own_name in self._transposed else matrix
 
     def _pieces(self, name: str, stored: Stored, dtype: torch.dtype) -> Iterator[Tensor]:
-        if name not in self._changes and name not in self._quantized:
-            return stored.pieces()
+        if name not in self._changes and name not in self._quantized and name not in self._rounded_places:
+            stored_dtype = DTYPES[stored.spec.dtype]
+            if dtype == stored_dtype:
+                return stored.pieces()
+            return _converted_pieces(name, (piece.view(stored_dtype) for piece in stored.pieces()), dtype)
         values = self._base_values(name).flatten()
         if name in self._changes:
             layer, first = self._changes[name]
             values += self._delta_of(layer)[first:first + len(values)]
-        return tensor_pieces(values, dtype)
+        return _converted_pieces(name, values.split(CPU_PIECE_VALUES), dtype)
 
     def tensors_of(self, path: Path) -> dict[str, Deferred]:
         tensors = {}
@@ -96,6 +147,7 @@ class _Merger:
             if name in self._quantized:
                 dtype, shape = self._dtype, self.model.tensor(self._quantized[name]).shape
             if name not in self._scales:
+                dtype = _result_dtype(dtype, self._wanted_dtype, self._dtype)
                 pieces = functools.partial(self._pieces, name, stored, dtype)
                 tensors[name] = Deferred(dtype, shape, tuple(range(len(shape))), pieces)
         return tensors
@@ -123,36 +175,55 @@ def _sources_by_name(files: dict[str, Path], trained_files: dict[str, Path]) -> 
     return sources
 
 
-def _trained_pieces(parts: list[Stored], first: int, like: Stored) -> Iterator[Tensor]:
+def _trained_pieces(name: str, parts: list[Stored], first: int, like: Spec) -> Iterator[Tensor]:
     """Yields as many values as `like` has, in its type, from position `first` of the joined parts."""
-    end = first + math.prod(like.spec.shape)
+    end = first + math.prod(like.shape)
     for part in parts:
         dtype, count = DTYPES[part.spec.dtype], math.prod(part.spec.shape)
         start, stop = max(first, 0), min(end, count)
         if start < stop:
             section = Stored(part.spec._replace(shape=[stop - start]), part.path, part.offset + start * dtype.itemsize)
-            yield from (piece.view(dtype).to(DTYPES[like.spec.dtype]).view(torch.uint8) for piece in section.pieces())
+            yield from _converted_pieces(name, (piece.view(dtype) for piece in section.pieces()), DTYPES[like.dtype])
         first, end = first - count, end - count
 
 
-def _replaced_tensors(sources: _Sources, path: Path, *, keeps_float32: bool) -> dict[str, Deferred]:
+def _replaced_tensors(sources: _Sources, wanted: torch.dtype | None, path: Path) -> dict[str, Deferred]:
     tensors = {}
     for name, stored in read_header(path).items():
         parts, first = sources.get(name, ([stored], 0))
-        dtype = (parts[0] if keeps_float32 else stored).spec.dtype
-        like = Stored(stored.spec._replace(dtype=dtype), stored.path, stored.offset)
-        pieces, shape = functools.partial(_trained_pieces, parts, first, like), torch.Size(stored.spec.shape)
-        tensors[name] = Deferred(DTYPES[dtype], shape, tuple(range(len(shape))), pieces)
+        dtype = DTYPES[stored.spec.dtype]
+        if wanted and name in sources and dtype.is_floating_point:
+            dtype = wanted
+        like = stored.spec._replace(dtype=DTYPE_NAMES[dtype])
+        pieces, shape = functools.partial(_trained_pieces, name, parts, first, like), torch.Size(stored.spec.shape)
+        tensors[name] = Deferred(dtype, shape, tuple(range(len(shape))), pieces)
     return tensors
 
 
-def _in_float32(config: dict[str, Any]) -> dict[str, Any]:
+def _with_dtype(config: dict[str, Any], name: str) -> dict[str, Any]:
     """Otherwise transformers would round the weights as it loads them."""
-    parts = {key: _in_float32(value) for key, value in config.items() if isinstance(value, dict)}
-    return config | parts | {key: "float32" for key in ("dtype", "torch_dtype") if key in config}
+    parts = {key: _with_dtype(value, name) for key, value in config.items() if isinstance(value, dict)}
+    return config | parts | {key: name for key in ("dtype", "torch_dtype") if key in config}
 
 
-def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path, *, keeps_float32: bool = False) -> None:
+def _older_rotary_keys(config: dict[str, Any]) -> dict[str, Any]:
+    """Ollama's importer and transformers 4 ignore `rope_parameters`, and would silently use their defaults."""
+    rotary = config.get("rope_parameters")
+    if not isinstance(rotary, dict) or "rope_theta" not in rotary or "rope_theta" in config:
+        return {}
+    is_scaled = rotary.get("rope_type", "default") != "default" and not config.get("rope_scaling")
+    return {"rope_theta": rotary["rope_theta"]} | ({"rope_scaling": rotary} if is_scaled else {})
+
+
+def _result_config(base: dict[str, Any], dtype: torch.dtype | None) -> dict[str, Any]:
+    config = {key: value for key, value in base.items() if key != "quantization_config"}
+    if dtype is None:
+        return config
+    name = str(dtype).removeprefix("torch.")
+    return _with_dtype(config, name) | {"dtype": name} | _older_rotary_keys(config)
+
+
+def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path, dtype: torch.dtype | None) -> None:
     partials = {name: out / f"{name}.partial" for name in files}
     weight_map, total_size = {}, 0
     for name, path in files.items():
@@ -164,17 +235,15 @@ def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path, *
             write_from_start(file.fileno(), contents(tensors)[1])
         weight_map.update(dict.fromkeys(tensors, name))
         total_size += sum(tensor.nbytes for tensor in tensors.values())
-    if keeps_float32 or read_object(files[CONFIG]).get("quantization_config"):
-        config = {key: value for key, value in read_object(files[CONFIG]).items() if key != "quantization_config"}
-        if keeps_float32:
-            config = _in_float32(config) | {"dtype": "float32"}
+    if dtype or read_object(files[CONFIG]).get("quantization_config"):
+        config = _result_config(read_object(files[CONFIG]), dtype)
         partials[CONFIG].write_text(json.dumps(config, indent=2) + "\n")
         if INDEX in files:
             index = {"metadata": {"total_size": total_size}, "weight_map": weight_map}
             partials[INDEX].write_text(json.dumps(index, indent=2) + "\n")
 
 
-def _remove_weights(directory: Path, kept: Container[str] = ()) -> None:
+def remove_weights(directory: Path, kept: Container[str] = ()) -> None:
     """Those of an earlier result could be loaded in place of the new ones."""
     for path in (directory / WEIGHTS, directory / INDEX, *directory.glob("model*-of-*.safetensors")):
         if path.name not in kept:
@@ -183,15 +252,16 @@ def _remove_weights(directory: Path, kept: Container[str] = ()) -> None:
 
 def _rename_partials(files: dict[str, Path], out: Path) -> None:
     """It can be repeated after an interruption."""
-    _remove_weights(out, kept=files)
+    remove_weights(out, kept=files)
     for name in files:
         if (partial := out / f"{name}.partial").exists():
             partial.replace(out / name)
 
 
-def restore_layout(files: dict[str, Path], out: Path, marker: Path, *, keeps_float32: bool = False) -> None:
+def restore_layout(files: dict[str, Path], out: Path, marker: Path, dtype: torch.dtype | None) -> None:
     """Gives the model in `out` the config, names, types and shards of its base, and the tensors that it lacks.
 
+    With `dtype`, the trained tensors and the config get that type instead.
     It can be repeated after an interruption: it creates `marker` before it replaces the first trained file.
     """
     if not marker.exists():
@@ -202,8 +272,12 @@ def restore_layout(files: dict[str, Path], out: Path, marker: Path, *, keeps_flo
             sources = _sources_by_name(files, trained_files)
         if not sources:
             return
-        tensors_of = functools.partial(_replaced_tensors, sources, keeps_float32=keeps_float32)
-        _write_partials(tensors_of, files, out, keeps_float32=keeps_float32)
+        try:
+            _write_partials(functools.partial(_replaced_tensors, sources, dtype), files, out, dtype)
+        except BaseException:
+            for name in files:
+                (out / f"{name}.partial").unlink(missing_ok=True)
+            raise
         marker.touch()
     _rename_partials(files, out)
 
@@ -221,29 +295,40 @@ def _with_adapter(base: Any, adapter: Path) -> Any:
     return adapted
 
 
-def _merge_in_memory(config: Any, files: dict[str, Path], adapter: Path, out: Path) -> None:
-    base = load_with_transformers(files[CONFIG].parent, config, dtype="auto", use_safetensors=True)
+def _merge_in_memory(config: Any, files: dict[str, Path], adapter: Path, out: Path, dtype: torch.dtype | None, *,
+                     has_4_bits: bool) -> None:
+    base = load_with_transformers(files[CONFIG].parent, config, dtype=dtype or "auto", use_safetensors=True)
+    if has_4_bits:
+        unloaded = LanguageModel(build(config).requires_grad_(False), Checkpoint(config), None, _CPU)
+        for name, transposes in _quantized_in_training(unloaded).items():
+            weight = base.get_parameter(name)
+            weight.copy_(_rounded_to_4_bits(weight.to(files_dtype(config)), transposes))
     merged = _with_adapter(base, adapter).merge_and_unload()
-    _remove_weights(out)
+    remove_weights(out)
     merged.save_pretrained(out)
     with tempfile.TemporaryDirectory() as scratch:
-        restore_layout(files, out, Path(scratch, "marker"))
+        restore_layout(files, out, Path(scratch, "marker"), dtype)
 
 
 @torch.no_grad()
-def merge(files: dict[str, Path], adapter: Path, out: Path) -> None:
-    """The result has the base model's names, types and files. Weights in 4 bits are restored to the config's type."""
+def merge(files: dict[str, Path], adapter: Path, out: Path, dtype: torch.dtype | None = None, *,
+          has_4_bits: bool = False) -> None:
+    """The result has the base model's names and files, and without `dtype` also its types.
+
+    Weights that the files hold in 4 bits are restored. With `has_4_bits`, the adapter is added to the values that a run
+    in 4 bits has trained it on.
+    """
     config = read_config(str(files[CONFIG].parent))
     out.mkdir(parents=True, exist_ok=True)
     try:
-        merger = _Merger(_open(config, files))
+        merger = _Merger(_open(config, files), dtype, has_4_bits=has_4_bits)
     except InputError:  # for a few families, transformers transposes or cuts the stored tensors
         if is_quantized(config):
             raise
-        _merge_in_memory(config, files, adapter, out)
+        _merge_in_memory(config, files, adapter, out, dtype, has_4_bits=has_4_bits)
         return
     with as_if_loaded(merger.model.base):
         merger.add(_with_adapter(merger.model.base, adapter))
-        _remove_weights(out)
-        _write_partials(merger.tensors_of, files, out)
+        remove_weights(out)
+        _write_partials(merger.tensors_of, files, out, dtype)
     _rename_partials(files, out)
