@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Opens the result that `gradwire chat` or `gradwire merge` names. Only that imports PyTorch."""
+"""Opens the result that `gradwire chat`, `eval` or `merge` names. Only that imports PyTorch."""
 import importlib.util
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,15 +11,19 @@ if TYPE_CHECKING:
     from ..finetune.inference._saved import SavedResult
 
 
-def open_result(command: str, path: Path) -> "SavedResult":
-    if not path.is_dir():
-        raise InputError(f"{path} is not a directory; expected the --out of a finished `gradwire finetune`")
+def require_packages(command: str) -> None:
     if missing := [name for name in PACKAGES if not importlib.util.find_spec(name)]:
         raise InputError(f"{command} needs {', '.join(missing)}; run `pip install {' '.join(missing)}`")
     from ..torch._internals import require_torch, require_transformers
 
     require_torch(f"gradwire {command}")
     require_transformers(f"gradwire {command}", peft=True)
+
+
+def open_result(command: str, path: Path) -> "SavedResult":
+    if not path.is_dir():
+        raise InputError(f"{path} is not a directory; expected the --out of a finished `gradwire finetune`")
+    require_packages(command)
     from ..finetune.inference._saved import SavedResult
 
     return SavedResult(path)

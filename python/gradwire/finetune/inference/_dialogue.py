@@ -19,6 +19,7 @@ _INCOMPLETE = "\ufffd"  # stands for a character of which a later token has the 
 class Dialogue:
     def __init__(self, result: SavedResult, system: str | None, *, uses_base: bool) -> None:
         """Without `system`, it takes the trained one. A base that cannot chat gets the result's chat template."""
+        log(f"loading the base model of {result.directory}" if uses_base else f"loading {result.directory}")
         files = result.open_base() if uses_base or result.adapter else result.files
         config, self._tokenizer = files.read_config(), result.load_tokenizer()
         files.find_companions()

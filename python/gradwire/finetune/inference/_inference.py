@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: MIT
 """Loads a model for generation, with the storage and streaming that training uses."""
+import contextlib
 import importlib.util
-from typing import Any
+from collections.abc import Iterator
+from typing import Any, NamedTuple
 
 import torch
 
 from ... import _devices
 from ..._cache import cache_directory
 from ..._terminal import log
+from ...errors import Error
 from ...torch._lm._adapter import default_lora, load_adapter
-from ...torch._lm._architecture import build, is_quantized
+from ...torch._lm._architecture import build, files_dtype, is_quantized
 from ...torch._lm._attention import register_attention
 from ...torch._lm._files import ModelFiles, context_max
 from ...torch._lm._footprint import Footprint, measure_footprint
@@ -19,14 +22,23 @@ from ...torch._lm._whole import WholeModel
 from .._settings import Settings
 from ..plan._choice import Task, choose_anew
 from ..plan._earlier_adapter import EarlierAdapter
+from ..result._origin import read_origin
 from ..train._training import planner_of
 
 _PLANNED_TOKENS = 1024  # of a conversation. If a longer one does not fit, the model takes a cheaper method
 
 
-def _footprint(config: Any, lora: Any) -> Footprint:
+class Workload(NamedTuple):
+    longest: int  # sample, in tokens; 0 if that is not known
+    pass_samples: int  # the most in a pass that computes a loss
+
+
+_CHAT = Workload(longest=0, pass_samples=1)
+
+
+def _footprint(config: Any, lora: Any, longest: int) -> Footprint:
     """Generation keeps keys and values, but no gradients or activations, so it has no blocks to recompute."""
-    tokens = min(_PLANNED_TOKENS, context_max(config) or _PLANNED_TOKENS)
+    tokens = max(longest, min(_PLANNED_TOKENS, context_max(config) or _PLANNED_TOKENS))
     # Without an adapter, the weights would be counted as trainable.
     sizes = measure_footprint(config, lora or default_lora(1, build(config)), tokens)
     cached_values = tokens * sizes.width * sizes.blocks  # keys and values, with two heads in a group
@@ -34,17 +46,29 @@ def _footprint(config: Any, lora: Any) -> Footprint:
                           kept_32=0, restored_whole_sum=0)
 
 
-def plan_generation(config: Any, lora: Any, device: _devices.Device, *, prefers_4_bits: bool) -> Planner:
+def plan_generation(config: Any, lora: Any, device: _devices.Device, *, prefers_4_bits: bool,
+                    workload: Workload = _CHAT) -> Planner:
     """Otherwise the model gets 4 bits by the same rule as in training."""
     has_4_bits = is_quantized(config) or (prefers_4_bits and importlib.util.find_spec("bitsandbytes"))
-    sizes = _footprint(config, lora)
+    sizes = _footprint(config, lora, workload.longest)
     settings = Settings(samples=1, batch=1, micro_batch=1, lr=0.0, rank=1, precision="nf4" if has_4_bits else "auto",
                         footprint=sizes._asdict(), process_bytes=_devices.used_bytes(torch.device("cpu")))
     choice = choose_anew(settings, Task(config, sizes.tokens, sizes.tokens, [device]))
-    return planner_of(choice.settings, device)
+    return planner_of(choice.settings, device)._replace(micro_batch=workload.pass_samples)
 
 
-def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, prefers_4_bits: bool) -> WholeModel:
+def _without_rounding(planner: Planner, dtype: torch.dtype | None) -> Planner:
+    """Rounding trained weights to bfloat16, as a GPU would, can undo much of their training. `dtype` is the files'."""
+    if planner.is_cpu or planner.precision != "auto" or dtype == torch.bfloat16:
+        return planner
+    exact = planner._replace(precision="float32")
+    if dtype == torch.float32 and (method := exact.choose()) and not method.streamed_bytes:
+        return exact
+    return planner._replace(device=planner.device._replace(has_bfloat16=False))
+
+
+def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, prefers_4_bits: bool,
+                        workload: Workload = _CHAT) -> WholeModel:
     config, device = files.read_config(), _devices.current()
     _devices.limit_memory(device)
     register_attention()
@@ -55,10 +79,27 @@ def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, pr
     model.scratch = cache_directory()  # the directory of temporary files may be in memory
     model.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
 
-    planner = plan_generation(config, lora, _devices.describe(device), prefers_4_bits=prefers_4_bits)
+    planner = plan_generation(config, lora, _devices.describe(device), prefers_4_bits=prefers_4_bits, workload=workload)
+    if not adapter and read_origin(files.find_config().parent).base:
+        planner = _without_rounding(planner, files_dtype(config))
     method = planner.choose() or planner.smallest()
     storage = ", with weights in 4 bits" if planner.precision == "nf4" else ""
     log(f"running on {planner.device.name} in {method.text()}{storage}")
+    if prefers_4_bits and not storage:
+        log("warning: the base had 4 bits in training, and answers differ without them; run `pip install bitsandbytes`")
+    elif storage and not (prefers_4_bits or is_quantized(config)):
+        log("warning: the model takes 4 bits only to fit into memory, so its answers can differ from the trained ones")
     whole = WholeModel(model, method, planner)
     model.module.eval()
     return whole
+
+
+@contextlib.contextmanager
+def explaining_memory(remedy: str) -> Iterator[None]:
+    try:
+        yield
+    except (RuntimeError, MemoryError) as error:
+        if not _devices.is_out_of_memory(error):
+            raise
+        raise Error("the device is out of memory, and has no cheaper way to compute; free some memory, raise --memory "
+                    f"or {remedy}") from None
