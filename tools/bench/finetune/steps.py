@@ -89,6 +89,7 @@ def main() -> None:
     parser.add_argument("--hybrid", action="store_true", help="a small random Qwen 3.5 instead of SmolLM2")
     args = parser.parse_args()
     torch.set_num_threads(1)
+    torch.set_flush_denormal(args.hybrid)  # a random delta rule decays into subnormal numbers, which slow TRL the most
     records = chats.load(args)[:BATCH]
     scratch = tempfile.TemporaryDirectory()
     model = _write_hybrid(Path(scratch.name, "model")) if args.hybrid else chats.MODEL

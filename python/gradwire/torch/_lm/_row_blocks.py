@@ -78,6 +78,7 @@ def _add_layout(reach: int, _block: nn.Module, arguments: Any, options: dict[str
 
 def prepare_for_rows(blocks: Iterable[nn.Module]) -> None:
     """Whether rows are then exact is for _row_check.py to find out."""
+    block: Any
     for block in filter(needs_layout, blocks):
         reach = max((part.dilation[0] * (part.kernel_size[0] - 1) for part in _convolutions([block])), default=0)
         block.__class__ = _taking_layout(block.__class__)
