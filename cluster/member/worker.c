@@ -816,6 +816,11 @@ struct peering *worker_peering(struct worker *worker)
     return &worker->peering;
 }
 
+bool worker_is_cut_off(const struct worker *worker)
+{
+    return worker->is_absent;
+}
+
 bool worker_is_refused(const struct worker *worker)
 {
     return worker->is_refused;

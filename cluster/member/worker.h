@@ -46,6 +46,9 @@ struct reporter *worker_due_reporter(struct worker *worker, uint64_t now_ns);
 
 struct peering *worker_peering(struct worker *worker);
 
+/* Whether it keeps a connection on which the coordinator has fallen silent. */
+bool worker_is_cut_off(const struct worker *worker);
+
 /* After WORKER_NOT_STARTED: whether the cause was that the coordinator does not admit it. */
 bool worker_is_refused(const struct worker *worker);
 

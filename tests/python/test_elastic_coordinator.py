@@ -3,9 +3,11 @@
 
 import functools
 import resource
+import signal
 import time
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import torch
 
@@ -84,6 +86,15 @@ class CoordinatorTest(GroupCase):
         Path("run/status.json").unlink()  # A full disk has no room for it.
         logged = self.directory.status()
         self.assertEqual((logged["state"], logged["step"]), ("stopped", saved["step"]))
+
+    @mock.patch("gradwire.torch._common._console._EVERY_S", 0.2)
+    def test_a_member_that_is_cut_off_shows_no_speed_and_no_members(self):
+        coordinator = self.start_group()
+        member = Child(self, train, coordinator.address, "desk")
+        until(lambda: coordinator.has_steps)
+        coordinator.process.send_signal(signal.SIGSTOP)
+        until(lambda: member.log().partition("lost coordinator")[2].count("gradwire: step") >= 2)
+        self.assertRegex(member.log(), r"step \d+/100000, cut off from the coordinator\n")
 
     def test_a_failure_has_its_message(self):
         coordinator = self.start_group("--run", "x")

@@ -52,6 +52,7 @@ from trainer_case import (
 import gradwire
 from gradwire.errors import InputError, MismatchError
 from gradwire.torch.elastic._session import Session
+from gradwire.transformers._resuming import find_checkpoint
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
 import manual  # noqa: E402
@@ -829,6 +830,14 @@ class Resuming(TrainerCase):
         for member in members:
             assert_close(member.result()["weights"], expected["weights"], rtol=0, atol=2e-5)
             self.assertEqual(steps_taken(member.result()), list(range(6, 13)))
+
+    def test_a_joiner_ignores_a_checkpoint_that_the_host_has_given_up(self):
+        joiner = {"GRADWIRE_FINISHED_FILE": "finished", "GRADWIRE_IS_HOST": "0", "GRADWIRE_LINEAGE": "a"}
+        Child(self, train, causal, SYNC, environment=joiner, **self.SAVED).result()
+        for changed, is_found in (({}, True), ({"GRADWIRE_LINEAGE": "b"}, False),
+                                  ({"GRADWIRE_LINEAGE": "b", "GRADWIRE_IS_HOST": "1"}, True)):
+            found = Child(self, find_checkpoint, True, "out", environment=joiner | changed).result()
+            self.assertEqual(bool(found), is_found, changed)
 
     def test_a_crashed_member_returns_to_its_group(self):
         arguments = self.SAVED | {"num_train_epochs": 14, "learning_rate": 0.002, "save_steps": 4}

@@ -379,6 +379,8 @@ struct gradwire_elastic_status {
     /* Since joining: the steps in which this member has handed in buckets early and kept them, and
      * the times that it has taken buckets back. */
     uint64_t overlapped_steps, retractions;
+    /* 1 while the coordinator is silent.  The others may then have left the view shown here. */
+    uint64_t is_cut_off;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

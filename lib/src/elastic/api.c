@@ -525,6 +525,7 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
     status.unmerged_steps =
         progress_steps(&trainer->progress, status.unmerged_samples) - totals.steps;
     status.gradient_bits = codec_bits(member->participant.view.gradient_codec);
+    status.is_cut_off = !trainer->is_alone && worker_is_cut_off(member->runner.worker);
     status.is_refused = member->is_refused;
     status.is_complete = member->participant.is_released;
     status.is_saved = member->participant.result.is_saved;

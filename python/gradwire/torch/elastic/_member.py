@@ -65,7 +65,8 @@ class Status(ctypes.Structure):
                 ("is_saved", c_uint32), ("unmerged_steps", c_uint64), ("unmerged_samples", c_uint64),
                 ("is_refused", c_uint64),
                 ("run", c_uint64), ("is_main", c_uint64), ("substitute", ctypes.c_char * 128),
-                ("gradient_bits", c_uint64), ("overlapped_steps", c_uint64), ("retractions", c_uint64)]
+                ("gradient_bits", c_uint64), ("overlapped_steps", c_uint64), ("retractions", c_uint64),
+                ("is_cut_off", c_uint64)]
 
 
 @functools.cache

@@ -64,7 +64,9 @@ class Session:
 
     def position(self) -> Position:
         status, note = self.status(), ""
-        if ROLES[status.role] == "waiting":
+        if status.is_cut_off:
+            note = "cut off from the coordinator"
+        elif ROLES[status.role] == "waiting":
             note = "waiting for the coordinator or the other members"
         elif ROLES[status.role] != "active":
             note = ROLES[status.role]
@@ -77,7 +79,7 @@ class Session:
             steps = min(steps, status.steps_total - 1)
         has_rounds = self.is_in_group and MODES[status.mode] == "local"
         return Position(steps, status.steps_total, status.samples + status.unmerged_samples, status.loss, note,
-                        members=status.members if ROLES[status.role] == "active" else 0,
+                        members=status.members if ROLES[status.role] == "active" and not status.is_cut_off else 0,
                         rounds=status.exchanges if has_rounds else None,
                         is_known=ROLES[status.role] != "standby" or bool(status.is_complete))
 
