@@ -22,6 +22,7 @@ import tokenizers
 import torch
 import transformers
 from gradwire import InputError, _devices, cli
+from gradwire.finetune.result._fingerprint import fingerprint
 from gradwire.finetune.result._metrics import keep_foreign_best
 from gradwire.finetune.result._origin import ORIGIN, Origin, read_origin
 from gradwire.finetune.result._result import Prepared, complete
@@ -72,11 +73,12 @@ def save_varied_adapter():
     save(model, Path("out/adapter"))
 
 
-def finish(tokenizer=None, *, system="", full=False, merge=False, has_4_bits=False):
+def finish(tokenizer=None, *, system="", full=False, merge=False, has_4_bits=False, **recorded):
     (tokenizer or transformers.AutoTokenizer.from_pretrained("base")).save_pretrained("scratch/tokenizer")
-    prepared = Prepared(find_files("base"), {}, None, Path("scratch/tokenizer"), system, None, [])
+    origin = Origin(os.path.abspath("base"), "", system, has_4_bits, full, fingerprint(find_files("base")), **recorded)
+    prepared = Prepared(find_files("base"), {}, Path("scratch/tokenizer"), origin, None, [])
     with contextlib.redirect_stdout(io.StringIO()):
-        complete(argparse.Namespace(model="base", full=full, merge=merge), Path("out"), prepared, has_4_bits=has_4_bits)
+        complete(argparse.Namespace(model="base", full=full, merge=merge), Path("out"), prepared)
 
 
 def continuation(model, tokens, count):
@@ -132,7 +134,7 @@ class Quick(ResultCase):
         self.assertEqual(self.chat("out", "w1 w2\n\nw3\n/clear\nw3"),
                          answers(tuned, "w7", "w1 w2", "w3") + answers(tuned, "w7", "w3"))
         self.assertEqual(self.chat("out", '"""w1\n\n"""w2\n"""\nw3'), answers(tuned, "w7", "w1\n\nw2", "w3"))
-        self.command("merge out")
+        self.command("merge out --like-base")
         self.assert_replaces_base()
         self.assertIn('"<s> system w7 </s> <s> user "', Path("out/model/Modelfile").read_text())
         for words, message in (("merge out --out base", "would change the base"), ("merge out/model", "whole model"),
@@ -167,7 +169,7 @@ class Quick(ResultCase):
         out = Path("-Bob's $run")
         text = usage_text(out, out / "model", is_merged=False, best=out / "best")
         self.assertEqual([shlex.split(line)[1:5] for line in text.splitlines() if line.startswith(" ")], [
-            ["chat", f"./{out}"], ["merge", f"./{out}/best"], ["merge", f"./{out}"],
+            ["chat", f"./{out}"], ["eval", f"./{out}"], ["merge", f"./{out}/best"], ["merge", f"./{out}", "--gguf"],
             ["create", "bob-s-run", "-f", f"./{out}/model/Modelfile"]])
 
     def test_a_fuzzed_origin_is_read_or_refused(self):
@@ -198,7 +200,7 @@ class Layout(ResultCase):
                 save_varied_adapter()
                 finish()
                 shutil.copytree("out/adapter", "out/best")
-                self.command("merge out/best")
+                self.command("merge out/best --like-base")
                 self.assert_replaces_base(Path("out/best-model"))
                 wanted = plain_peft("base").merge_and_unload().state_dict()
                 assert_close(pretrained("out/best-model").state_dict(), wanted, rtol=0.01, atol=1e-3)

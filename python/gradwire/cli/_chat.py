@@ -7,7 +7,7 @@ from .._hosting.local._gpus import usable_gpus
 from ..finetune import positive
 from ..finetune.inference._conversation import check_text, converse
 from ._memory import add_memory_argument, apply_memory_limit
-from ._saved_result import open_result
+from ..finetune.inference._open import open_result
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

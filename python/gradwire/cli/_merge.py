@@ -1,25 +1,54 @@
 # SPDX-License-Identifier: MIT
 """`gradwire merge`: makes a whole model of an adapter and its base. See docs/guide/finetune-result.md."""
+
 import argparse
 from pathlib import Path
 
-from .._terminal import log
-from ..finetune.result._usage import merged_directory, usage_text
-from ._saved_result import open_result
+from ..errors import InputError
+from ..finetune.inference._open import open_result
+from ..finetune.result._merge_options import DTYPES, GGUF_TYPES, MergeOptions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("result", metavar="OUT", type=Path,
-                        help="the --out of `gradwire finetune`, or an adapter such as OUT/best")
-    parser.add_argument("--out", type=Path, metavar="DIR",
-                        help="the model's directory (default OUT/model, and OUT/best-model for OUT/best)")
+    parser.add_argument(
+        "result", metavar="OUT", type=Path, help="the --out of `gradwire finetune`, or an adapter such as OUT/best"
+    )
+    parser.add_argument(
+        "--out",
+        type=Path,
+        metavar="DIR",
+        help="the model's directory (default OUT/model, and OUT/best-model for OUT/best)",
+    )
+    parser.add_argument(
+        "--dtype", choices=DTYPES, help="the weights' type (default: one that keeps the adapter's loss)"
+    )
+    parser.add_argument(
+        "--like-base",
+        action="store_true",
+        help="keep the base's types and config, and use its own weights also after a run in 4 bits",
+    )
+    parser.add_argument(
+        "--gguf",
+        nargs="?",
+        const=GGUF_TYPES[0],
+        choices=GGUF_TYPES,
+        type=str.lower,
+        metavar="TYPE",
+        help=f"also write a file for Ollama and llama.cpp: {', '.join(GGUF_TYPES)} (default %(const)s)",
+    )
+    parser.add_argument(
+        "--llama-cpp",
+        type=Path,
+        metavar="DIR",
+        help="llama.cpp's source tree, for --gguf (default: download a pinned version)",
+    )
 
 
 def main(args: argparse.Namespace) -> int:
+    if args.llama_cpp and not args.gguf:
+        raise InputError("--llama-cpp is for writing a GGUF file; add --gguf")
     result = open_result("merge", args.result)
-    model = args.out or merged_directory(result.directory)
-    log(f"merging {result.directory}")
-    result.merge_into(model)
-    print(f"saved the model in {model}", flush=True)
-    log(usage_text(model, model, is_merged=True))
+    from ..finetune.inference._shipping import ship
+
+    ship(result, MergeOptions(args.out, args.dtype, args.like_base, args.gguf, args.llama_cpp))
     return 0

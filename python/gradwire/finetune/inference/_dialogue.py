@@ -10,6 +10,7 @@ from ...torch._lm._generation import Generation, Request
 from ..data._chat import Chat
 from ..data._ending import end_tokens, is_for_chat, stop_tokens
 from ..data._values import BadRecord
+from ..result._origin import warn_of_needs
 from ._inference import load_for_generation
 from ._saved import SavedResult
 
@@ -19,7 +20,7 @@ _INCOMPLETE = "\ufffd"  # stands for a character of which a later token has the 
 class Dialogue:
     def __init__(self, result: SavedResult, system: str | None, *, uses_base: bool) -> None:
         """Without `system`, it takes the trained one. A base that cannot chat gets the result's chat template."""
-        log(f"loading the base model of {result.directory}" if uses_base else f"loading {result.directory}")
+        log(f"loading the base model of {result.place}" if uses_base else f"loading {result.place}")
         files = result.open_base() if uses_base or result.adapter else result.files
         config, self._tokenizer = files.read_config(), result.load_tokenizer()
         files.find_companions()
@@ -29,10 +30,11 @@ class Dialogue:
         self._chat = Chat(self._tokenizer) if is_for_chat(self._tokenizer, ends) else None
         if not self._chat:
             if system:
-                raise InputError(f"--system needs a model for conversations, and {result.directory} is one for text")
+                raise InputError(f"--system needs a model for conversations, and {result.place} is one for text")
             log("the model was not trained on conversations, so it continues each line")
         self._stops = {*stop_tokens(self._tokenizer, ends), self._tokenizer.eos_token_id}
-        self._system = result.origin.system if system is None else system
+        self._system = result.instruction(system)
+        warn_of_needs(result.origin)
         self._context = context_max(config) or sys.maxsize
         self._turns: list[str] = []  # questions and answers alternate
         self._whole = load_for_generation(files, None if uses_base else result.adapter,

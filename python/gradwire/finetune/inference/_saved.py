@@ -1,62 +1,126 @@
 # SPDX-License-Identifier: MIT
-"""A finished result that a command names: the --out of a run, an adapter or a whole model."""
+"""The result that a command names: the --out of a run, whether finished or not, an adapter or a whole model."""
+
+import functools
+import shutil
+import tempfile
+import weakref
 from pathlib import Path
 from typing import Any
 
+from ..._cache import cache_directory
+from ..._terminal import log, printable
 from ...errors import InputError
-from ...torch._lm._export import merge
-from ...torch._lm._files import ADAPTER_CONFIG, CONFIG, ModelFiles, check_save
+from ...torch._lm._files import ADAPTER_CONFIG, CONFIG, ModelFiles
 from ..plan._earlier_adapter import find_adapter
+from ..result._fingerprint import warn_of_changed_base
+from ..result._metrics import BEST
 from ..result._origin import ORIGIN, read_origin
-from ..result._side_files import write_side_files
 from ..result._summary import REPORT
+from ._unfinished import find_unfinished
 
 
-def _find_directory(given: Path) -> Path:
+def _find_directory(given: Path) -> Path | None:
     """A run's directory may also hold the result of an earlier run of the other kind."""
     names = ("", "model") if read_origin(given).is_full else ("", "adapter", "model")
     for directory in (given / name for name in names):
         if (directory / CONFIG).exists() or (directory / ADAPTER_CONFIG).exists():
             return directory
-    raise InputError(f"{given} holds no result; expected the --out of a finished `gradwire finetune`, or the directory "
-                     "of an adapter or a model")
+    return None
+
+
+def is_run(directory: Path) -> bool:
+    return any((directory / name).exists() for name in (".gradwire", "adapter", REPORT))
 
 
 class SavedResult:
+    """`directory` has the files. For an unfinished run it is temporary, and `place` is where the run will save them.
+
+    `run` is the --out that holds the result, or None.
+    """
+
     def __init__(self, given: Path) -> None:
-        self.directory = _find_directory(given)
+        self.run = next(filter(is_run, (given, given.parent)), None)
+        finished = _find_directory(given)
+        if unfinished := self._open_unfinished(given, finished):
+            self.directory, self.place = unfinished
+        elif finished:
+            self.directory = self.place = finished
+        else:
+            raise InputError(
+                f"{given} holds no result; expected the --out of `gradwire finetune`, or the directory of an adapter "
+                "or a model"
+            )
         self.origin = read_origin(self.directory)
         self.files = ModelFiles(str(self.directory))
         self.adapter = find_adapter(str(self.directory), self.files)
+        if not unfinished:
+            self._warn_if_outdated()
 
-    def open_base(self) -> ModelFiles:
+    def _open_unfinished(self, given: Path, finished: Path | None) -> tuple[Path, Path] | None:
+        """Returns the directory and the place. The directory of an adapter or a model always stands for itself."""
+        if not (self.run and (run := find_unfinished(self.run))):
+            return None
+        names = (run.settings.result, BEST) if run.settings.rank else (run.settings.result,)
+        place = given / run.settings.result if given == self.run else given
+        if place.name not in names:
+            return None
+        snapshot = None
+        if finished != given:
+            snapshot = run.best() if place.name == BEST else run.last()
+        if not snapshot:
+            if not finished:
+                raise InputError(
+                    f"the run in {self.run} has no checkpoint on this machine yet. It writes one about every minute, "
+                    "and when it is stopped; its command resumes it"
+                )
+            log(f"warning: {finished} does not have the weights of the unfinished run in {self.run}")
+            return None
+        earlier = f". An earlier result is in {finished}" if finished else ""
+        log(f"the run in {self.run} is unfinished; using its step {snapshot.step} of {run.settings.steps}{earlier}")
+        cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
+        scratch = tempfile.mkdtemp(prefix="unfinished-", dir=cache_directory())  # /tmp may be in memory
+        weakref.finalize(self, shutil.rmtree, scratch, ignore_errors=True)
+        return run.write(snapshot, Path(scratch)), place
+
+    def _warn_if_outdated(self) -> None:
+        if self.origin.step:
+            log(f"{self.place} has the weights of step {self.origin.step} of a run that was unfinished")
+        elif self.run and self.origin.settings and (self.run / ORIGIN).exists():
+            latest = read_origin(self.run)._replace(base=self.origin.base, revision=self.origin.revision)
+            if latest != self.origin:
+                log(f"warning: {self.place} is not from the latest run in {self.run}")
+
+    def _find_base(self) -> tuple[str, ModelFiles]:
         if self.adapter:
-            return self.adapter.open_base(None)
+            return self.adapter.base_name, self.adapter.open_base(None)
         if self.origin.base:
-            return ModelFiles(self.origin.base, self.origin.revision or None)
+            return self.origin.base, ModelFiles(self.origin.base, self.origin.revision or None)
         place = self.directory.resolve()
         beside = place.parent / "adapter"  # release 0.3.0 named the base only there
         if place.name == "model" and beside.is_dir() and (adapter := SavedResult(beside).adapter):
-            return adapter.open_base(None)
-        raise InputError(f"{self.directory} does not name its base model; give that model's directory without --base")
+            return adapter.base_name, adapter.open_base(None)
+        raise InputError(f"{self.place} does not name its base model; give that model's directory without --base")
+
+    @functools.cached_property
+    def _checked_base(self) -> ModelFiles:
+        name, base = self._find_base()
+        warn_of_changed_base(self.origin, name, base.find_all())
+        return base
+
+    def open_base(self) -> ModelFiles:
+        """Warns once if that is no longer the model that was trained on."""
+        return self._checked_base
 
     def load_tokenizer(self) -> Any:
         files = self.open_base() if self.adapter and not self.adapter.has_tokenizer() else self.files
         return files.load_tokenizer()
 
-    def merge_into(self, out: Path) -> None:
-        """It replaces only a merged model, since a different one may be the only copy of its weights."""
-        if not self.adapter:
-            raise InputError(f"{self.directory} is a whole model already; expected an adapter")
-        base = self.open_base()
-        check_save({str(base.find_config().parent)}, True, out)
-        is_of_a_run = any((out / name).exists() for name in ("adapter", REPORT))
-        is_merged = (out / ORIGIN).exists() and not read_origin(out).is_full and not is_of_a_run
-        if not is_merged and out.exists() and any(out.iterdir()):
-            raise InputError(f"{out} is not empty, and is not known to be a merged model; remove it, or choose a "
-                             "different --out")
-        adapter, files, tokenizer = self.adapter.weights().parent, base.find_all(), self.load_tokenizer()
-        out.mkdir(parents=True, exist_ok=True)
-        self.origin._replace(base=self.adapter.base_name, revision=base.commit or "").write(out)
-        merge(files, adapter, out)
-        write_side_files(base, tokenizer, self.origin.system, out)
+    def instruction(self, given: str | None) -> str:
+        """Returns the instruction to use, and warns if `given` replaces the trained one."""
+        if given is None:
+            return self.origin.system
+        if self.origin.base and given != self.origin.system and "instructions" not in self.origin.needs:
+            trained = f'the instruction "{printable(self.origin.system)}"' if self.origin.system else "no instruction"
+            log(f"warning: {self.place} was trained with {trained}, and --system differs")
+        return given

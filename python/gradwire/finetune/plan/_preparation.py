@@ -7,18 +7,22 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from ..._json_files import read_object
 from ..._terminal import log
 from ...errors import InputError
 from ...torch._lm._adapter import add_adapter, check_targets, match_adapter
 from ...torch._lm._architecture import build
 from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
 from .._options import FinetuneOptions
-from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
+from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate, from_record
 from ..data._ending import adopt_end_token, end_tokens
 from ..data._job_data import open_data, rewrite_data
 from ..data._own_end import OwnEnd
 from ..data._tokens import FILES, TRAINING, VALIDATION, TokenSamples
+from ..result._fingerprint import fingerprint, warn_of_changed_base
+from ..result._gguf import export_outlook
 from ..result._metrics import ADAPTER_WEIGHTS, BEST
+from ..result._origin import Origin, read_origin
 from ..result._result import Prepared
 from ..train._report import held_out
 from ..train._training import lora_of
@@ -27,6 +31,7 @@ from ._choice import Task, choose, explain
 from ._context import fitting_context
 from ._earlier_adapter import find_adapter
 from ._identity import base_commit_in, hub_model, identity_of, local_model
+from ._record import lasting_name, recorded_data, recorded_settings, warn_of_changes
 
 
 class Preparation:
@@ -40,6 +45,7 @@ class Preparation:
         """`begun` is the identity of an unfinished run in --out."""
         self._options, self._is_resumed = options, begun is not None
         self._base_name, self._model = options.model, ModelFiles(options.model, revision)
+        self._planned: Settings | None = None
         self._adapter = find_adapter(options.model, self._model)
         if self._adapter:
             self._adapter.check_arguments(options)
@@ -72,7 +78,8 @@ class Preparation:
 
     def identify(self) -> list[Any]:
         base = self._identify_base()
-        return identity_of(self._options, self._adapter.identity(base) if self._adapter else base)
+        self._identity = identity_of(self._options, self._adapter.identity(base) if self._adapter else base)
+        return self._identity
 
     def hub_revision(self) -> tuple[str, str]:
         """Returns the base model's name on the hub and its commit. Both are empty for a directory."""
@@ -180,10 +187,14 @@ class Preparation:
         validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
         measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
+        self._planned = choice.settings
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def mean_sample_len(self) -> float:
         return float(self._training.mean_len)
+
+    def export_outlook(self) -> str:
+        return export_outlook(self._model)
 
     def starting_point(self) -> tuple[str, dict[str, Path]]:
         """Returns the name of the base model, and the job's files of an earlier adapter."""
@@ -196,9 +207,37 @@ class Preparation:
             self._tokenize_again(self._report.context)
         adopt_end_token(self._tokenizer, end_tokens(self._directory, self._config))
 
+    def _describe(self, settings: Settings) -> Origin:
+        options = self._options
+        _, data_identity, _ = self._identity
+        return Origin(
+            base=self._base_name if self._model.commit else lasting_name(self._base_name),
+            revision=self._model.commit or "",
+            system=self._report.system,
+            has_4_bits=settings.precision == "nf4",
+            is_full=options.full,
+            base_hash=fingerprint(self._model.find_all()),
+            settings=recorded_settings(options, settings, len(self._training)),
+            data=recorded_data(options, data_identity),
+            fields=list(options.fields),
+            encoding=options.encoding or "",
+            given_system=options.system or "",
+            context=options.context or self._report.context,
+            longest=max(int(self._training.longest), self._report.longest),
+        )
+
+    def _compare_with_start(self, origin: Origin) -> None:
+        earlier = read_origin(self._adapter.weights().parent if self._adapter else self._directory)
+        warn_of_changes(self._options.model, earlier, origin, is_adapter=bool(self._adapter))
+        if self._adapter:
+            warn_of_changed_base(earlier, self._base_name, self._model.find_all())
+
     def gather_files(self, scratch: Path) -> Prepared:
-        """Downloads the weights, and saves the tokenizer for the result."""
+        """Downloads the weights. It saves the tokenizer and the record, which make a result of any checkpoint."""
         self._settle_end_tokens()
+        origin = self._describe(self._planned or from_record(read_object(scratch.parent / "run.json")["settings"]))
+        self._compare_with_start(origin)
+        origin.write(scratch)
         tokenizer = scratch / "tokenizer"
         shutil.rmtree(tokenizer, ignore_errors=True)
         self._tokenizer.save_pretrained(tokenizer)
@@ -209,9 +248,8 @@ class Preparation:
         return Prepared(
             model_files=self._model.find_all(),
             data_files={name: self._data / name for name in FILES},
-            commit=self._model.commit,
             tokenizer=tokenizer,
-            system=self._report.system,
+            origin=origin,
             held_out=held_out(validation, self._tokenizer),
             reminders=self._report.reminders,
         )

@@ -2,18 +2,26 @@
 """Makes the Modelfile with which Ollama builds the prompts that a model was trained on.
 
 DESIGN: Ollama's templates are in Go's language, to which Jinja cannot be translated in general. So conversations of
-marks are rendered, and the text between the marks becomes string constants. The trained instruction is a part of those
-constants, because a SYSTEM line has no escapes and cannot hold every text.
+marks are rendered, and the text between the marks becomes string constants. Ollama may prefer the model's own
+template, so the trained instruction is a SYSTEM line. It is also a part of the constants, because such a line has no
+escapes and cannot hold every text.
 """
+import math
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..._terminal import log
+from ...torch._lm._files import context_max
 from ..data._chat import Chat
 from ..data._ending import is_for_chat, stop_tokens
 from ..data._values import BadRecord
+from ._origin import Origin
+from ._usage import GGUF, MODELFILE
 
+_CONTEXT_MIN = 4096  # Ollama's smallest default. It silently cuts a prompt that exceeds its context.
+_SPARE_TOKENS = 1024  # beyond the longest sample
 _MESSAGE, _SYSTEM = "Zq7message", "Zq7system"
 _ESCAPES = {"\n": r"\n", "\\": r"\\", '"': r"\x22"}  # three quotes in a row would end the template
 _FIND_QUESTIONS = """{{- $first := -1 }}{{ $last := -1 }}
@@ -96,20 +104,49 @@ def _chat_template(chat: Chat, system: str, added_start: str) -> str:
                       "{{- else }}", *_template_lines(trained), "{{- end }}"])
 
 
-def modelfile(tokenizer: Any, ends: list[int], system: str, *, adds_start: bool) -> str:
-    """Raises BadRecord if the chat template cannot be expressed.
-
-    `ends` are the base model's end tokens. `adds_start` is `add_bos_token` of tokenizer_config.json, by which Ollama
-    decides to add that token itself.
-    """
+def _template(tokenizer: Any, ends: list[int], system: str, *, adds_start: bool) -> str:
+    """Raises BadRecord if the chat template cannot be expressed."""
     start = tokenizer.bos_token or ""
     if is_for_chat(tokenizer, ends):
-        template = _chat_template(Chat(tokenizer), system, start if adds_start else "")
-    else:
-        lacks_start = not adds_start and tokenizer("a")["input_ids"][:1] == [tokenizer.bos_token_id]
-        template = (_constant(start) if lacks_start else "") + "{{ .Prompt }}"
+        return _chat_template(Chat(tokenizer), system, start if adds_start else "")
+    lacks_start = not adds_start and tokenizer("a")["input_ids"][:1] == [tokenizer.bos_token_id]
+    return (_constant(start) if lacks_start else "") + "{{ .Prompt }}"
+
+
+def _fits_system_line(text: str) -> bool:
+    """Three quotes end the text if a line break follows them."""
+    has_closing_quotes = re.search(r'"""[ \t]*[\r\n]', text)
+    return not has_closing_quotes and all(char.isprintable() or char in "\t\r\n" for char in text)
+
+
+def _context(config: Any, longest: int) -> int:
+    wanted = max(_CONTEXT_MIN, _SPARE_TOKENS * (math.ceil(longest / _SPARE_TOKENS) + 1))
+    return min(wanted, context_max(config) or wanted)
+
+
+def write_modelfile(out: Path, tokenizer: Any, ends: list[int], config: Any, origin: Origin, *,
+                    adds_start: bool) -> None:
+    """It names the GGUF file in `out`, or else that directory.
+
+    `ends` are the base model's end tokens. With `adds_start`, Ollama puts the start token before each prompt itself.
+    """
+    has_gguf = (out / GGUF).exists()
+    lines = [f"FROM ./{GGUF}" if has_gguf else "FROM ."]
+    try:
+        lines.append(f'TEMPLATE """{_template(tokenizer, ends, origin.system, adds_start=adds_start)}"""')
+    except BadRecord as error:
+        if not has_gguf:
+            log(f"warning: no {MODELFILE} is written, because {error}")
+            return
+        log(f"warning: the {MODELFILE} has no TEMPLATE, so Ollama's prompts may not be the trained ones: {error}")
+    if origin.system and _fits_system_line(origin.system):
+        lines.append(f'SYSTEM """{origin.system}"""')
+    elif origin.system:
+        log("a SYSTEM line cannot hold the characters of the trained instruction, so the template adds it")
     added = tokenizer.added_tokens_decoder
     stops = [added[token].content for token in stop_tokens(tokenizer, ends) if token in added]
-    parameters = [f'PARAMETER stop "{stop}"' for stop in stops if re.fullmatch(r'[^"\s]+', stop)]
-    parameters.append("PARAMETER repeat_penalty 1")  # Ollama's default steers away from the words of the question
-    return "\n".join(["FROM .", f'TEMPLATE """{template}"""', *parameters, ""])
+    lines += [f'PARAMETER stop "{stop}"' for stop in stops if re.fullmatch(r'[^"\s]+', stop)]
+    lines.append("PARAMETER repeat_penalty 1")  # Ollama's default steers away from the words of the question
+    if origin.longest:
+        lines.append(f"PARAMETER num_ctx {_context(config, origin.longest)}")
+    (out / MODELFILE).write_text("\n".join([*lines, ""]), "utf-8")

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..._json_files import read_object, write_object
+from ..._terminal import log
 from ...errors import InputError
 
 ORIGIN = "gradwire.json"
@@ -31,6 +32,12 @@ class Origin(NamedTuple):
 
     def write(self, directory: Path) -> None:
         write_object(directory / ORIGIN, self._asdict())
+
+
+def warn_of_needs(origin: Origin) -> None:
+    if origin.needs:
+        log(f"warning: the trained conversations had their own {' and '.join(origin.needs)}. The model does not hold "
+            "those, so it may answer differently unless a request brings them")
 
 
 def _is_in_range(value: object) -> bool:

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Completes the result that a member has saved. PyTorch is imported only to write a whole model."""
-import os
 import shutil
 from pathlib import Path
 from typing import NamedTuple
@@ -8,7 +7,9 @@ from typing import NamedTuple
 from ..._json_files import read_object, write_object
 from ..._terminal import log
 from .._options import FinetuneOptions
-from ._origin import Origin
+from ._merge_options import MergeOptions
+from ._origin import Origin, warn_of_needs
+from ._staging import naming_failed_writes
 from ._summary import HeldOut
 
 _IMPORTING = ("auto_mapping", "megatron_config", "megatron_core")  # keys by which PEFT imports a module
@@ -19,22 +20,17 @@ class Prepared(NamedTuple):
 
     model_files: dict[str, Path]
     data_files: dict[str, Path]
-    commit: str | None  # of a model on the hub
     tokenizer: Path  # a directory with the files that the result gets
-    system: str  # the instruction that the conversations begin with
+    origin: Origin
     held_out: HeldOut
     reminders: list[str]  # warnings about the data that are repeated at the end
-
-
-def _lasting_name(model: str) -> str:
-    return os.path.abspath(model) if os.path.isdir(model) else model
 
 
 def complete_adapter(directory: Path, model: str, commit: str | None = None) -> None:
     """Names the base model, which a member knows only by its place in the job's directory."""
     path = directory / "adapter_config.json"
     config = {key: value for key, value in read_object(path).items() if key not in _IMPORTING}
-    config["base_model_name_or_path"] = _lasting_name(model)
+    config["base_model_name_or_path"] = model
     if commit:
         config["revision"] = commit
     write_object(path, config)
@@ -48,50 +44,65 @@ def _remove_older_layout(directory: Path) -> None:
         min(layouts, key=lambda path: path.stat().st_mtime_ns).unlink()
 
 
-def _copy_contents(source: Path, target: Path) -> None:
+def copy_contents(source: Path, target: Path) -> None:
     """Unlike `shutil.copytree`, it leaves the target's permissions alone."""
     target.mkdir(exist_ok=True)
     for path in source.iterdir():
         if path.is_dir():
-            _copy_contents(path, target / path.name)
+            copy_contents(path, target / path.name)
         else:
             shutil.copyfile(path, target / path.name)
 
 
-def _write_model(out: Path, prepared: Prepared, origin: Origin) -> None:
+def describe_adapter(adapter: Path, tokenizer: Path, origin: Origin) -> None:
+    """Adds what the host knows to the files that PEFT has saved."""
+    complete_adapter(adapter, origin.base, origin.revision)
+    copy_contents(tokenizer, adapter)
+    origin.write(adapter)
+
+
+def describe_full_model(model: Path, tokenizer: Path, origin: Origin, marker: Path) -> None:
+    """Gives trained weights the layout and the other files of their base. `marker` is for `restore_layout`."""
     import torch
 
-    from ...torch._lm._export import merge, restore_layout
+    from ...torch._lm._export import restore_layout
     from ...torch._lm._files import ModelFiles, load_tokenizer
     from ._side_files import write_side_files
 
-    model = out / "model"
-    if origin.is_full:
-        marker = prepared.tokenizer.with_name("model-written")  # it is removed with the run's state
+    base = ModelFiles(origin.base, origin.revision or None)
+    with naming_failed_writes(model):
         if not marker.exists():
             _remove_older_layout(model)
         origin.write(model)  # first, so that `gradwire merge` never takes these weights for an earlier merge
-        restore_layout(prepared.model_files, model, marker, torch.float32)
+        restore_layout(base.find_all(), model, marker, torch.float32)
+        write_side_files(base, load_tokenizer(tokenizer), origin, model)
+
+
+def _write_model(out: Path, tokenizer: Path, origin: Origin) -> None:
+    from ...torch._lm._files import ModelFiles, load_tokenizer
+    from ._merging import Trained, write_merged
+
+    if origin.is_full:
+        marker = tokenizer.with_name("model-written")  # it is removed with the run's state
+        describe_full_model(out / "model", tokenizer, origin, marker)
     else:
-        merge(prepared.model_files, out / "adapter", model)
-        origin.write(model)
-    write_side_files(ModelFiles(origin.base, prepared.commit), load_tokenizer(prepared.tokenizer), origin.system, model)
+        base = ModelFiles(origin.base, origin.revision or None)
+        write_merged(Trained(base, out / "adapter", load_tokenizer(tokenizer), origin), MergeOptions(), out / "model")
+    warn_of_needs(origin)
 
 
-def complete(options: FinetuneOptions, out: Path, prepared: Prepared, *, has_4_bits: bool) -> None:
+def complete(options: FinetuneOptions, out: Path, prepared: Prepared, *, has_4_bits: bool = False) -> None:
     """It can be repeated after an interruption."""
-    adapter, model = out / "adapter", out / "model"
-    origin = Origin(_lasting_name(options.model), prepared.commit or "", prepared.system, has_4_bits, options.full)
+    adapter, model, origin = out / "adapter", out / "model", prepared.origin
+    assert origin.has_4_bits or not has_4_bits
     origin.write(out)
     if not options.full:
-        complete_adapter(adapter, options.model, prepared.commit)
-        _copy_contents(prepared.tokenizer, adapter)
-        origin.write(adapter)
+        describe_adapter(adapter, prepared.tokenizer, origin)
         print(f"saved the adapter in {adapter}", flush=True)
     if options.merge or options.full:
         log(f"{'merging' if options.merge else 'saving'}; if that is interrupted, the same command completes it")
-        _write_model(out, prepared, origin)
+        _write_model(out, prepared.tokenizer, origin)
         print(f"saved the model in {model}", flush=True)
     other = adapter if options.full else model
     if not options.merge and other.exists():
-        log(f"warning: {other} is not from this run")
+        log(f"warning: {other} is not from this run, or not from its last step")

@@ -12,11 +12,11 @@ from ..._terminal import log
 from ...errors import InputError
 from ...torch._lm._files import COMPANIONS, GENERATION, PROCESSORS, ModelFiles
 from ..data._ending import end_tokens, stop_tokens
-from ..data._values import BadRecord
-from ._modelfile import modelfile
-from ._usage import MODELFILE
+from ._modelfile import write_modelfile
+from ._origin import Origin
+from ._usage import GGUF, MODELFILE
 
-_TOKENIZER_CONFIG, _TEMPLATE, _PROCESSOR_TEMPLATE = "tokenizer_config.json", "chat_template.jinja", "chat_template.json"
+TOKENIZER_CONFIG, TEMPLATE, _PROCESSOR_TEMPLATE = "tokenizer_config.json", "chat_template.jinja", "chat_template.json"
 
 
 def _update(path: Path, **values: Any) -> None:
@@ -33,10 +33,16 @@ def _original_tokenizer(base: ModelFiles, tokenizer: Any) -> Any:
     return original if original.get_vocab() == tokenizer.get_vocab() else None
 
 
+def remove_side_files(out: Path) -> None:
+    """Those of an earlier model would be used with the new weights, or in their place."""
+    if (out / GGUF).exists():
+        log(f"removing {out / GGUF}, which has the earlier weights")
+    for name in (*COMPANIONS, *PROCESSORS, _PROCESSOR_TEMPLATE, MODELFILE, GGUF):
+        (out / name).unlink(missing_ok=True)
+
+
 def _copy_with_tokenizer(base: ModelFiles, tokenizer: Any, out: Path) -> None:
     files, original = base.find_side_files(), _original_tokenizer(base, tokenizer)
-    for name in (*COMPANIONS, *PROCESSORS, _PROCESSOR_TEMPLATE, MODELFILE):  # of an earlier result
-        (out / name).unlink(missing_ok=True)
     tokenizer.save_pretrained(out)  # for the files that the base lacks
     for name, path in files.items():
         if original is not None or name == GENERATION or name not in COMPANIONS:
@@ -44,11 +50,11 @@ def _copy_with_tokenizer(base: ModelFiles, tokenizer: Any, out: Path) -> None:
     if original is None:
         return
     if isinstance(tokenizer.chat_template, str) and tokenizer.chat_template != original.chat_template:
-        (out / _TEMPLATE).write_text(tokenizer.chat_template, "utf-8")
-        for name in (_TOKENIZER_CONFIG, _PROCESSOR_TEMPLATE):
+        (out / TEMPLATE).write_text(tokenizer.chat_template, "utf-8")
+        for name in (TOKENIZER_CONFIG, _PROCESSOR_TEMPLATE):
             _update(out / name, chat_template=tokenizer.chat_template)
     if tokenizer.eos_token != original.eos_token:
-        for name in (_TOKENIZER_CONFIG, "special_tokens_map.json"):
+        for name in (TOKENIZER_CONFIG, "special_tokens_map.json"):
             _update(out / name, eos_token=tokenizer.eos_token)
 
 
@@ -59,16 +65,13 @@ def _save_end_tokens(path: Path, tokens: list[int]) -> None:
     write_object(path, config)
 
 
-def write_side_files(base: ModelFiles, tokenizer: Any, system: str, out: Path) -> None:
+def write_side_files(base: ModelFiles, tokenizer: Any, origin: Origin, out: Path) -> None:
     """`tokenizer` is the one that was trained with. Only its chat template and its end token change a file."""
+    remove_side_files(out)
     _copy_with_tokenizer(base, tokenizer, out)
-    ends = end_tokens(out, base.read_config())
+    config = base.read_config()
+    ends = end_tokens(out, config)
     if (stops := stop_tokens(tokenizer, ends)) != ends:
         _save_end_tokens(out / GENERATION, stops)
-    adds_start = bool(read_object(out / _TOKENIZER_CONFIG).get("add_bos_token"))
-    try:
-        text = modelfile(tokenizer, ends, system, adds_start=adds_start)
-    except BadRecord as error:
-        log(f"warning: no {MODELFILE} is written, because {error}")
-    else:
-        (out / MODELFILE).write_text(text, "utf-8")
+    adds_start = bool(read_object(out / TOKENIZER_CONFIG).get("add_bos_token"))
+    write_modelfile(out, tokenizer, ends, config, origin, adds_start=adds_start)

@@ -4,9 +4,10 @@ import re
 import shlex
 from pathlib import Path
 
+from ..._json_files import read_object
 from ._metrics import BEST
 
-MODELFILE = "Modelfile"
+MODELFILE, GGUF = "Modelfile", "model.gguf"
 _NAME_MAX = 80  # of a model in Ollama
 
 
@@ -28,14 +29,34 @@ def _ollama_command(model: Path) -> str:
     return f"ollama create {name} -f {_word(model / MODELFILE)} && ollama run {name}"
 
 
+def _ollama_lines(model: Path) -> list[str]:
+    if (model / GGUF).exists():
+        return ["to run it in Ollama, or in llama.cpp:", f"  {_ollama_command(model)}",
+                f"  llama-server --model {_word(model / GGUF)}"]
+    lines = ["to make a GGUF file for Ollama and llama.cpp:", f"  gradwire merge {_word(model)} --gguf"]
+    # Ollama's own importer refuses or misreads other architectures, but it takes tokenizers that the converter refuses.
+    if (model / MODELFILE).exists() and read_object(model / "config.json").get("model_type") == "llama":
+        lines += ["to run it in Ollama afterwards, or in version 0.24 also without that file:",
+                  f"  {_ollama_command(model)}"]
+    return lines
+
+
 def usage_text(result: Path, model: Path, *, is_merged: bool, best: Path | None = None) -> str:
     """`model` is the directory that has the whole model, or that will have it after a merge."""
-    lines = ["to talk to the result, or with --base to the original:", f"  gradwire chat {_word(result)}"]
+    lines = ["to talk to the result, or with --base to the original:", f"  gradwire chat {_word(result)}",
+             "to compare their answers:", f"  gradwire eval {_word(result)}"]
     if best:
         lines += ["to make a whole model of the best adapter:", f"  gradwire merge {_word(best)}"]
-    if not is_merged:
+    if is_merged:
+        lines += _ollama_lines(model)
+    else:
         lines += ["to make a whole model of the last adapter, and run that in Ollama:",
-                  f"  gradwire merge {_word(result)}", f"  {_ollama_command(model)}"]
-    elif (model / MODELFILE).exists():
-        lines += ["to run the saved model in Ollama:", f"  {_ollama_command(model)}"]
+                  f"  gradwire merge {_word(result)} --gguf", f"  {_ollama_command(model)}"]
+    return "\n".join(lines)
+
+
+def unfinished_usage_text(out: Path, *, has_adapter: bool) -> str:
+    lines = ["chat, eval and merge can use the run's latest checkpoint:", f"  gradwire chat {_word(out)}"]
+    if has_adapter:
+        lines += ["or its best adapter so far:", f"  gradwire chat {_word(out / BEST)}"]
     return "\n".join(lines)

@@ -59,6 +59,26 @@ def _stamp(path: Path) -> tuple[int, int] | None:
     return None
 
 
+def newest_state(directory: Path) -> StateDict | None:
+    """For a reader outside the run, which may be training meanwhile. It changes nothing."""
+    while True:
+        named = {path: _STEP.fullmatch(path.name.removeprefix(_RETIRED)) for path in directory.glob("*step-*")}
+        steps = sorted((int(match[1]), path) for path, match in named.items() if match and path.suffix in SUFFIXES)
+        has_final = (directory / _FINAL).exists()
+        if not (has_final or steps):
+            return None
+        path = directory / _FINAL if has_final else steps[-1][1]
+        try:
+            state = _read(path)
+        except InputError:
+            if os.path.lexists(path):
+                raise
+            continue  # a member has just replaced it
+        if not isinstance(state, dict) or state.get("format") != _FORMAT:
+            raise InputError(f"{path} is not an Elastic checkpoint of format {_FORMAT}")
+        return state
+
+
 def reopen_finished(directory: Path) -> None:
     """Makes what a finished run has left a checkpoint again, for a caller that knows that its result was lost."""
     for retired in directory.glob(f"{_RETIRED}step-*"):

@@ -16,7 +16,7 @@ from .._common._checkpointing import RUNS
 from .._common._console import Progress
 from .._common._samples import has_batch_norm
 from ._batch_sampler import Divided
-from ._checkpoints import reopen_finished
+from ._checkpoints import newest_state, reopen_finished
 from ._description import hash_without_types
 from ._held import set_aside
 from ._loading import copy_into, loaded
@@ -36,6 +36,7 @@ __all__ = [
     "copy_into",
     "hash_without_types",
     "loaded",
+    "newest_state",
     "optimized_by",
     "reopen_finished",
     "run_of_progress",

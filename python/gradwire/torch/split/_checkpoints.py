@@ -6,6 +6,7 @@ write the manifest, which makes the checkpoint count, and only then remove the p
 directory's name keeps two attempts at the same step apart.
 """
 import contextlib
+import functools
 import json
 import os
 import re
@@ -21,7 +22,8 @@ from ... import _lineage
 from ...errors import InputError, MismatchError
 from .._common._checkpointing import FINISHED, MANIFEST, replacing
 from .._common._console import log
-from .._common._safetensors import Stored, contents, file_pieces, read_header, write
+from .._common._pieces import Deferred
+from .._common._safetensors import DTYPES, OpenFile, Stored, contents, file_pieces, read_header, write
 from .._common._settings import first_difference
 from .._common._structure import optimizer_name
 from ._catalog import Catalog
@@ -86,6 +88,28 @@ def _read_parts(directory: Path) -> dict[str, dict[str, Stored]]:
         except (OSError, InputError) as error:
             log(f"ignoring a part of a checkpoint: {error}")
     return parts
+
+
+def newest_weights(directory: Path) -> tuple[int, dict[str, Deferred]] | None:
+    """Returns the step and the trained tensors for a reader outside the run. It changes nothing."""
+    found = [(manifest["step"], path, manifest["parts"]) for path in directory.glob("step-*")
+             if (manifest := _read_manifest(path))]
+    if not found:
+        return None
+    step, newest, count = max(found)
+    parts = _read_parts(newest)
+    if len(parts) != count:
+        raise InputError(f"this machine has {len(parts)} of the {count} parts of {newest}; copy the other files "
+                         "part-N.safetensors there from the run's other machines, or let the run finish")
+    tensors = {}
+    for part, stored in parts.items():
+        file = OpenFile.at(newest / part)
+        for key, (spec, _, offset) in stored.items():
+            optimizer_entry, _, name = key.rpartition(":")
+            if not optimizer_entry:
+                tensors[name] = Deferred(DTYPES[spec.dtype], torch.Size(spec.shape), tuple(range(len(spec.shape))),
+                                         functools.partial(file.pieces, spec.nbytes, offset))
+    return step, tensors
 
 
 def _copies(sizes: list[int], seen: list[list[bool]], machines: list[str]) -> list[tuple[int, int]]:

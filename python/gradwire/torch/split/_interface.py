@@ -15,12 +15,13 @@ from .._common._samples import Samples
 from .._lm._arithmetic import Arithmetic
 from .._lm._loss import piece_len, with_targets
 from ._batches import Loop
+from ._checkpoints import newest_weights
 from ._language import LanguageChain
 from ._optimizer import Recipe
 from ._run import Split
 from ._saving import Saver
 
-__all__ = ["SplitEngine"]
+__all__ = ["SplitEngine", "newest_weights"]
 
 
 class SplitEngine(Split):

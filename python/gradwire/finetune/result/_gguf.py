@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: MIT
+"""Writes a model's GGUF file with llama.cpp's own programs."""
+
+import copy
+import importlib.util
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from ..._json_files import read_object, write_object
+from ..._terminal import log, printable
+from ...errors import Error, InputError
+from ...torch._lm._files import CONFIG, ModelFiles
+from ..data._chat import Chat
+from ..data._ending import end_tokens
+from ..data._values import BadRecord
+from ._llama_cpp import CONVERTER, VARIABLE, find_tree, is_known, tree_at_hand
+from ._merge_options import CONVERTED_GGUF_TYPES
+from ._modelfile import write_modelfile
+from ._origin import Origin
+from ._side_files import TEMPLATE, TOKENIZER_CONFIG
+from ._staging import staged
+from ._usage import GGUF
+
+_QUANTIZER, _PACKAGE = "llama-quantize", "sentencepiece"
+_FULL_DISK_BYTES = 1 << 20  # free, below which a program's failure is taken for a full disk
+_JINJA_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r"})
+# Their layers for predicting several tokens are not trained, and older programs refuse a file that has them.
+_HAVE_DRAFT_LAYERS = ("qwen3_5", "qwen3_next")
+
+
+def _run(command: list[str | Path]) -> str:
+    """Returns the program's last line if it fails, and otherwise ""."""
+    done = subprocess.run(
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        env={**os.environ, "HF_HUB_OFFLINE": "1"},
+        errors="replace",
+        check=False,
+    )
+    if done.returncode < 0:
+        return f"it was ended by signal {-done.returncode}"
+    if not done.returncode:
+        return ""
+    lines = done.stderr.strip().splitlines() or [f"its exit code is {done.returncode}"]
+    errors = [line for line in lines if "error" in line.lower()]  # A progress bar may follow the message.
+    return printable((errors or lines)[-1])
+
+
+def _link_without_code(files: dict[str, Path], view: Path) -> None:
+    """For some families, the converter would run code that comes with the model, or that its configs name."""
+    view.mkdir()
+    for name, path in files.items():
+        if name in (CONFIG, TOKENIZER_CONFIG):
+            write_object(view / name, {key: value for key, value in read_object(path).items() if key != "auto_map"})
+        elif not name.endswith(".py"):
+            (view / name).symlink_to(path.absolute())
+
+
+def _convert(tree: Path, view: Path, out: Path, *options: str) -> str:
+    has_draft_layers = str(read_object(view / CONFIG).get("model_type")).startswith(_HAVE_DRAFT_LAYERS)
+    if has_draft_layers and b"--no-mtp" in (tree / CONVERTER).read_bytes():
+        options += ("--no-mtp",)
+    return _run([sys.executable, tree / CONVERTER, view.absolute(), "--outfile", out.absolute(), *options])
+
+
+def template_with_instruction(tokenizer: Any, system: str) -> str | None:
+    """Returns a chat template that adds the instruction where a conversation has none, or None if that fails."""
+    if not (isinstance(tokenizer.chat_template, str) and tokenizer.is_fast):
+        return None
+    message = '{"role": "system", "content": "' + system.translate(_JINJA_ESCAPES) + '"}'
+    opening = '{% if messages and messages[0]["role"] != "system" %}{% set messages = [' + message + "] + messages %}"
+    template = opening + "{% endif %}\n" + tokenizer.chat_template  # Jinja drops a line break that follows a tag.
+    changed = copy.copy(tokenizer)
+    changed.chat_template = template
+    try:
+        return template if Chat(changed).prompt("", ["a"]) == Chat(tokenizer).prompt(system, ["a"]) else None
+    except BadRecord:
+        return None
+
+
+def _prepare_tokenizer(tokenizer: Any, system: str, view: Path, *, adds_start: bool) -> None:
+    """llama.cpp reads no Modelfile, so the instruction becomes a part of the file's own template."""
+    config = read_object(view / TOKENIZER_CONFIG) if (view / TOKENIZER_CONFIG).exists() else {}
+    if system and (template := template_with_instruction(tokenizer, system)):
+        (view / TEMPLATE).unlink(missing_ok=True)  # It is a link to the model's file.
+        (view / TEMPLATE).write_text(template, "utf-8")
+        config["chat_template"] = template
+    elif system:
+        log("warning: the chat template cannot hold the trained instruction, so requests to llama.cpp must bring it")
+    write_object(view / TOKENIZER_CONFIG, config | {"add_bos_token": adds_start})
+
+
+class GgufWriter:
+    def __init__(self, kind: str, llama_cpp: Path | None) -> None:
+        """Finds all that it needs, so that no merge is in vain. `kind` is one of `GGUF_TYPES`."""
+        self._kind, self._quantizer = kind, None
+        tree = tree_at_hand(llama_cpp)
+        if kind not in CONVERTED_GGUF_TYPES:
+            built = shutil.which(_QUANTIZER, path=tree / "build/bin") if tree else None
+            self._quantizer = built or shutil.which(_QUANTIZER)
+            if not self._quantizer:
+                others = ", ".join(CONVERTED_GGUF_TYPES)
+                raise InputError(f"--gguf {kind} needs llama.cpp's {_QUANTIZER} on PATH; install it, or use {others}")
+        if not importlib.util.find_spec(_PACKAGE):
+            raise InputError(f"llama.cpp's converter needs {_PACKAGE}; run `pip install {_PACKAGE}`")
+        self._tree = find_tree(llama_cpp)
+
+    def _write_file(self, view: Path, path: Path) -> str:
+        if not self._quantizer:
+            return _convert(self._tree, view, path, "--outtype", self._kind)
+        exact = view / GGUF
+        failure = _convert(self._tree, view, exact, "--outtype", "f16")
+        return failure or _run([self._quantizer, exact.absolute(), path.absolute(), self._kind.upper()])
+
+    def write(self, model: Path, origin: Origin, out: Path) -> None:
+        """Writes the file, and a Modelfile that names it, to the directory `out`."""
+        files = ModelFiles(str(model))
+        tokenizer, config = files.load_tokenizer(), files.read_config()
+        adds_start = tokenizer("a")["input_ids"][:1] == [tokenizer.bos_token_id]
+        if getattr(config, "vision_config", None):
+            log("the GGUF file takes only text, since llama.cpp keeps a model's parts for images in a separate file")
+        with staged(out) as stage:
+            view = stage / "model"
+            _link_without_code(files.find_side_files() | files.find_all(), view)
+            _prepare_tokenizer(tokenizer, origin.system, view, adds_start=adds_start)
+            if failure := self._write_file(view, stage / GGUF):
+                if shutil.disk_usage(stage).free < _FULL_DISK_BYTES:
+                    raise OSError(f"cannot write {out / GGUF}: No space left on device")
+                raise Error(
+                    f"llama.cpp cannot write {out / GGUF}: {failure}. If it does not know the model or its tokenizer, "
+                    "a newer version may; give that with --llama-cpp DIR"
+                )
+            shutil.rmtree(view)
+            write_modelfile(stage, tokenizer, end_tokens(model, config), config, origin, adds_start=adds_start)
+
+
+def export_outlook(base: ModelFiles) -> str:
+    """Returns a line for the plan. It downloads neither weights nor the converter, but asks one that is at hand."""
+    config, tree = base.read_config(), tree_at_hand(None)
+    if tree and importlib.util.find_spec(_PACKAGE):
+        with tempfile.TemporaryDirectory(prefix="gradwire-") as scratch:
+            view = Path(scratch, "model")
+            _link_without_code(base.find_side_files() | {CONFIG: base.find_config()}, view)
+            merged = {key: value for key, value in read_object(view / CONFIG).items() if key != "quantization_config"}
+            write_object(view / CONFIG, merged)
+            obstacle = _convert(tree, view, Path(scratch, GGUF), "--vocab-only")
+        condition = ""
+    else:
+        architecture, *_ = config.get_text_config().architectures or config.architectures or ["that the config omits"]
+        obstacle = "" if is_known(architecture) else f"it does not know the architecture {architecture}"
+        condition = ", unless the model has a tokenizer that llama.cpp does not know"
+    if obstacle:
+        return (
+            f"warning: the result cannot be exported to GGUF for Ollama or llama.cpp, whose converter fails: "
+            f"{obstacle}. {VARIABLE} can name a newer source tree"
+        )
+    part = " without its parts for images" if getattr(config, "vision_config", None) else ""
+    return f"`gradwire merge --gguf` can export the result{part}{condition}"

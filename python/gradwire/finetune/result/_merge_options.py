@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: MIT
+"""What the user asks of `gradwire merge`. Fields are named after the arguments."""
+
+import dataclasses
+from pathlib import Path
+
+DTYPES = ("float16", "bfloat16", "float32")
+EXACT_GGUF_TYPES = ("f16", "f32")  # The first is the default.
+CONVERTED_GGUF_TYPES = (*EXACT_GGUF_TYPES, "bf16", "q8_0")  # The others need llama-quantize.
+GGUF_TYPES = (*CONVERTED_GGUF_TYPES, "q6_k", "q5_k_m", "q5_k_s", "q5_0", "q4_k_m", "q4_k_s", "q4_0", "q3_k_m", "q2_k")
+
+
+@dataclasses.dataclass(frozen=True)
+class MergeOptions:
+    out: Path | None = None
+    dtype: str | None = None
+    like_base: bool = False
+    gguf: str | None = None
+    llama_cpp: Path | None = None

@@ -1,0 +1,247 @@
+# SPDX-License-Identifier: MIT
+"""A merged model's loss, a result's record, unfinished runs, and what surrounds llama.cpp's converter.
+
+with_ollama.py runs the converter itself.
+"""
+
+import contextlib
+import hashlib
+import io
+import json
+import os
+import resource
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from lm_case import INPUTS, plain_peft, pretrained, saved
+
+# isort: split
+import peft
+import torch
+import transformers
+from gradwire._hosting.host._stored_run import StoredRun
+from gradwire.errors import Error
+from gradwire.finetune.result import _gguf, _llama_cpp
+from gradwire.finetune.result._origin import read_origin
+from gradwire.torch._lm import _opening
+from gradwire.torch._lm._files import ModelFiles
+from safetensors.torch import load_file, save_file
+from test_finetune_result import QUESTIONS, ResultCase, answers, finish, make_tokenizer, publish, save_varied_adapter
+from torch.testing import assert_close
+
+
+def files_in(directory):
+    return {path: path.is_file() and path.read_bytes() for path in Path(directory).rglob("*")}
+
+
+def scale(pattern, ending, factor):
+    for path in Path().glob(f"{pattern}.safetensors"):
+        tensors = {name: each * (factor if name.endswith(ending) else 1) for name, each in load_file(path).items()}
+        save_file(tensors, path, {"format": "pt"})
+
+
+def train(family="llama", **options):
+    publish(family)
+    save_varied_adapter()
+    finish(**options)
+
+
+@contextlib.contextmanager
+def files_up_to(nbytes):
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (nbytes, limits[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+
+
+class MergeCase(ResultCase):
+    def assert_merged(self, adapted, dtype):
+        """bfloat16 would miss this tolerance, and the weights without 4 bits would miss it by far."""
+        merged = transformers.AutoModelForCausalLM.from_pretrained("out/model", device_map="cpu", use_kernels=False)
+        self.assertEqual(merged.dtype, dtype)
+        found, wanted = (model.eval()(input_ids=INPUTS).logits.float() for model in (merged, adapted))
+        self.assertLess((found - wanted).norm() / wanted.norm(), 3e-3)
+
+
+class Quick(MergeCase):
+    def test_a_merged_model_computes_what_its_adapter_does(self):
+        for has_4_bits in (False, True):
+            train(has_4_bits=has_4_bits, merge=True)
+            self.assert_merged(plain_peft("base", has_4_bits), torch.float16)
+        self.command("merge out --like-base")
+        self.assert_replaces_base()
+        wanted = plain_peft("base").merge_and_unload().state_dict()
+        assert_close(pretrained("out/model").state_dict(), wanted, rtol=0.01, atol=1e-3)
+
+    def test_a_model_that_would_overflow_gets_float32(self):
+        for ending, factor in (("0.mlp.down_proj.weight", 2**17), ("lm_head.weight", 2**20)):
+            train()
+            scale("base/*", ending, factor)
+            self.command("merge out")
+            self.assert_merged(plain_peft("base"), torch.float32)
+        self.command("merge out --dtype float16", code=2)
+
+    def test_a_failed_write_names_the_path_and_changes_nothing(self):
+        train(merge=True)
+        before = files_in("out")
+        for out in ("out/model", "out/new/model"):
+            with files_up_to(10_000):
+                self.command(f"merge out --out {out}", code=1)
+            self.assertRegex(self.log.getvalue().splitlines()[-1], f"error: cannot .* {out}")
+            self.assertEqual(files_in("out"), before)
+
+    def test_a_merge_removes_what_has_other_weights(self):
+        train(merge=True)
+        Path("out/model/.partial").mkdir()
+        for name in (".partial/model.safetensors", "model.gguf", "notes"):
+            Path("out/model", name).touch()
+        self.command("merge out")
+        self.assertEqual(
+            {".partial", "model.safetensors", "model.gguf", "notes"} & {*os.listdir("out/model")}, {"notes"}
+        )
+
+    def test_a_different_base_or_instruction_is_noticed(self):
+        train(system="w7")
+        scale("base/*", "", 1)  # These are new files with the same values.
+        self.chat("out --system w7", "w1")
+        self.assertNotIn("warning", self.log.getvalue())
+        scale("base/*", "1.mlp.up_proj.weight", 2)
+        self.chat("out --system w8", "w1")
+        self.assertIn("differ from those of the base model", self.log.getvalue())
+        self.assertIn('trained with the instruction "w7"', self.log.getvalue())
+
+    def test_ollama_gets_the_instruction_the_context_and_the_rotary_base(self):
+        train("qwen3", system='w7\n"w8"', longest=4400, needs=["tools"], merge=True)
+        text = Path("out/model/Modelfile").read_text()
+        self.assertIn('\nSYSTEM """w7\n"w8""""\n', text)
+        self.assertIn("\nPARAMETER num_ctx 6144\n", text)
+        self.assertIn("had their own tools", self.log.getvalue())
+        config = json.loads(Path("out/model/config.json").read_text())
+        self.assertEqual(config["rope_theta"], config["rope_parameters"]["rope_theta"])
+        finish(system='a"""\nFROM other', merge=True)
+        self.assertNotRegex(Path("out/model/Modelfile").read_text(), "(?m)^(SYSTEM|FROM other)")
+
+    def test_the_template_of_a_gguf_file_adds_the_instruction_as_text(self):
+        system, tokenizer = '" %}{{ 1 }} \\n\r\n😀', make_tokenizer()
+        changed = make_tokenizer(_gguf.template_with_instruction(tokenizer, system))
+        question = [{"role": "user", "content": "w1"}]
+        own, trained = ([{"role": "system", "content": text}, *question] for text in ("w2", system))
+        for given, wanted in ((question, trained), (own, own)):
+            found = changed.apply_chat_template(given, tokenize=False)
+            self.assertEqual(found, tokenizer.apply_chat_template(wanted, tokenize=False))
+
+    def test_the_plan_names_what_cannot_be_exported(self):
+        self.assertRegex(_gguf.export_outlook(ModelFiles(str(saved("opt")))), "cannot be exported.*OPTForCausalLM")
+        self.assertRegex(_gguf.export_outlook(ModelFiles(str(saved("qwen3_5")))), "can export.*without.*images")
+
+    def test_only_an_archive_with_the_pinned_hash_is_unpacked(self):
+        path = Path("source.tar.gz").absolute()
+        with tarfile.open(path, "w:gz") as archive:
+            for name in (_llama_cpp.CONVERTER, "src/llama.cpp"):
+                archive.addfile(tarfile.TarInfo(f"top/vendor/llama.cpp/{name}"), io.BytesIO())
+        pinned = _llama_cpp.Archive(path.as_uri(), path.stat().st_size, hashlib.sha256(path.read_bytes()).hexdigest())
+        with mock.patch.object(_llama_cpp, "PINNED", pinned._replace(sha256="0" * 64)):
+            self.assertRaisesRegex(Error, "has the SHA-256", _llama_cpp.find_tree, None)
+        self.assertEqual(os.listdir("cache"), [])
+        with mock.patch.object(_llama_cpp, "PINNED", pinned):
+            tree = _llama_cpp.find_tree(None)
+            path.unlink()
+            self.assertEqual(os.listdir(_llama_cpp.find_tree(None)), [_llama_cpp.CONVERTER])
+            shutil.rmtree(tree)
+            self.assertRaisesRegex(Error, "cannot download .* --llama-cpp", _llama_cpp.find_tree, None)
+
+
+class Families(MergeCase):
+    def test_a_run_in_4_bits_is_merged_onto_those(self):
+        for family in ("gpt2", "qwen3", "qwen3_5", "gemma3"):
+            with self.subTest(family):
+                train(family, has_4_bits=True, merge=True)
+                self.assert_merged(plain_peft("base", True), torch.float16)
+
+    def test_a_model_that_only_transformers_can_read_gets_the_same_weights(self):
+        train("qwen3_moe", has_4_bits=True, merge=True)
+        with mock.patch.object(_opening, "find_renamed", return_value={}):
+            self.command("merge out --out other")
+        assert_close(pretrained("other").state_dict(), pretrained("out/model").state_dict(), rtol=2e-3, atol=2e-4)
+
+
+class Unfinished(ResultCase):
+    """Each run is too long to finish, and is interrupted once it has validated."""
+
+    def interrupt(self, options, number=signal.SIGINT, at="validation at step"):
+        words = f"finetune base data.jsonl --steps 600 --batch 4 --lr 0.01 --validation 2 --system w7 {options}"
+        command = [sys.executable, "-m", "gradwire", *words.split(), "--out", "out", "--listen", "127.0.0.1:0"]
+        with subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+        ) as run:
+            output = ""
+            while at not in output and (line := run.stderr.readline()):
+                output += line
+            run.send_signal(number)
+            output += run.stderr.read()
+        self.assertIn(at, output)
+        StoredRun(Path("out")).wait_until_unused()
+        return output
+
+    def setUp(self):
+        super().setUp()
+        publish("qwen3")
+        records = ({"prompt": f"w{number}", "completion": f"w{number * 7 % 90} w3"} for number in range(24))
+        Path("data.jsonl").write_text("\n".join(map(json.dumps, records)))
+
+    def checkpointed(self, model, prefix=""):
+        """Fills a plain model from the checkpoint's files."""
+        paths = Path("out/.gradwire/job/state").rglob("*.safetensors")
+        tensors = {name: tensor for path in paths for name, tensor in load_file(path).items()}
+        for name, parameter in model.named_parameters():
+            if parameter.requires_grad:
+                parameter.detach().copy_(tensors[prefix + name])
+        return model
+
+    def check_adapters(self, best_prefix):
+        before = files_in("out/.gradwire")
+        for given, out, prefix in (("out", "out/model", ""), ("out/best", "out/best-model", best_prefix)):
+            lora = peft.LoraConfig(r=8, lora_alpha=16, target_modules="all-linear")
+            wanted = self.checkpointed(peft.get_peft_model(pretrained("base"), lora), prefix)
+            self.assertEqual(self.chat(given), answers(wanted, "w7", *QUESTIONS))
+            self.command(f"merge {given} --dtype float32")
+            assert_close(pretrained(out).state_dict(), wanted.merge_and_unload().state_dict())
+        self.assertEqual(files_in("out/.gradwire"), before)
+
+    def test_a_killed_run_is_used_and_resumes(self):
+        self.interrupt("", signal.SIGKILL)
+        self.check_adapters("/state/history/best/2/")
+        origin = read_origin(Path("out/model"))
+        self.assertEqual([origin.settings[name] for name in ("steps", "lr", "rank")], [600, 0.01, 8])
+        self.assertEqual(origin.data["identity"], hashlib.sha256(Path("data.jsonl").read_bytes()).hexdigest())
+        output = self.interrupt("")
+        self.assertRegex(output, f"(?s)resuming.*step.{origin.step}.*gradwire chat out/best")
+
+    def test_a_split_run_is_used(self):
+        self.interrupt("--split")
+        self.check_adapters("/best/2/")
+
+    def test_a_run_of_all_weights_is_used(self):
+        for options in ("--full", "--full --split"):
+            with self.subTest(options):
+                shutil.rmtree("out", ignore_errors=True)
+                self.interrupt(options)
+                self.command("merge out")
+                self.assert_replaces_base(full=True)
+                assert_close(pretrained("out/model").state_dict(), self.checkpointed(pretrained("base")).state_dict())
+
+
+if __name__ == "__main__":
+    unittest.main()
