@@ -66,12 +66,14 @@ def _own_step(whole: _whole.WholeModel, batch: _rows.Pair, *, shares: bool = Fal
     return whole.computed_tokens
 
 
-def _own_steps(name: str, planner: Planner, batch: _rows.Pair) -> dict[str, Callable[[], int]]:
+def _own_steps(name: str, planner: Planner, batch: _rows.Pair, *, is_brief: bool) -> dict[str, Callable[[], int]]:
     def loaded(samples_max: int) -> _whole.WholeModel:
         model = open_model(read_config(name), find_files(name), default_lora(_RANK), _CPU)
         own = planner._replace(micro_batch=samples_max)
         return _whole.WholeModel(model, own.methods()[0], own)
 
+    if is_brief:
+        return {"Gradwire": functools.partial(_own_step, loaded(BATCH), batch, shares=True)}
     with mock.patch.object(_whole, "fuse"):
         unfused = loaded(1)
     in_rows = loaded(BATCH)
@@ -86,10 +88,10 @@ def main() -> None:
     chats.add_arguments(parser)
     parser.add_argument("--rounds", type=int, default=2, help="of which the fastest counts")
     parser.add_argument("--trl", type=int, nargs="+", default=[1, 4], help="its micro-batches")
-    parser.add_argument("--hybrid", action="store_true", help="a small random Qwen 3.5 instead of SmolLM2")
+    parser.add_argument("--hybrid", action="store_true", help="a small random Qwen 3.5 with all techniques at once")
     args = parser.parse_args()
     torch.set_num_threads(1)
-    torch.set_flush_denormal(args.hybrid)  # a random delta rule decays into subnormal numbers, which slow TRL the most
+    torch.set_flush_denormal(args.hybrid)  # a random delta rule decays into subnormal numbers, which are slow
     records = chats.load(args)[:BATCH]
     scratch = tempfile.TemporaryDirectory()
     model = _write_hybrid(Path(scratch.name, "model")) if args.hybrid else chats.MODEL
@@ -101,7 +103,7 @@ def main() -> None:
     sizes = measure_footprint(read_config(model), default_lora(_RANK), batch[0].shape[1], opening)
     steps: dict[str, Callable[[], int]] = {f"TRL, micro-batch {size}": functools.partial(_trl_step, trainer, size)
                                            for size in args.trl}
-    steps |= _own_steps(model, Planner(sizes, "auto", BATCH, _devices.describe(_CPU)), batch)
+    steps |= _own_steps(model, Planner(sizes, "auto", BATCH, _devices.describe(_CPU)), batch, is_brief=args.hybrid)
 
     seconds: dict[str, float] = defaultdict(lambda: math.inf)
     square, flops, tokens = torch.randn(_SIDE, _SIDE), 0.0, {}
