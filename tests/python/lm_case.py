@@ -68,7 +68,7 @@ FAMILIES = {
     "granitemoehybrid": {**TEXT, **MAMBA, "layer_types": ["mamba", "attention"], "num_local_experts": 2,
                          "shared_intermediate_size": 32, "logits_scaling": 2.0},
 }
-HYBRIDS = ("qwen3_5", "lfm2", "falcon_h1", "nemotron_h", "granitemoehybrid")
+HYBRIDS = ("falcon_h1", "nemotron_h", "granitemoehybrid")  # those with Mamba layers, which take no rows
 GEMMA_3N = {**FAMILIES["gemma4"]["text_config"], "activation_sparsity_pattern": [0.0] * 4, "laurel_rank": 8}
 _MODELS = tempfile.TemporaryDirectory()
 

@@ -18,7 +18,7 @@ from gradwire.finetune._settings import Settings
 from gradwire.finetune.train._training import lora_of, planner_of
 from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
-from gradwire.torch._lm import _whole
+from gradwire.torch._lm import _row_check, _whole
 from gradwire.torch._lm._architecture import build
 from gradwire.torch._lm._language import Checkpoint, LanguageModel
 from gradwire.torch._lm._rows import Pass
@@ -51,7 +51,7 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tabl
 
     # A fake tensor has no values to select the targets by.
     all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
-    unchecked = mock.patch.object(_whole, "checked_row_tokens")
+    unchecked = mock.patch.object(_row_check, "why_no_rows", return_value="")
     with fake_tensors(), observe_operations(observe), all_targets, unchecked:
         whole = _whole.WholeModel(model, method, planner)
         held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
