@@ -133,12 +133,12 @@ def command_line(rng):
     check_variables(_variables.parse_env_options(filter(_variables.is_passable, words)))
 
 
-def main():
+def main(targets):
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--runs", type=int, default=5000, help="inputs for each target")
     args = parser.parse_args()
-    for target in (ticket, manifest, message, layout, command_line):
+    for target in targets:
         rng, accepted = random.Random(args.seed), 0
         for _ in range(args.runs):
             with contextlib.suppress(InputError):
@@ -149,4 +149,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    main((ticket, manifest, message, layout, command_line))

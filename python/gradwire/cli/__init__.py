@@ -12,6 +12,7 @@ from ..errors import STOPPED, Error, InputError, NumericError, PeerError
 _COMMANDS = {
     "finetune": ("gradwire.cli._finetune", "fine-tune a language model, and print a ticket for other machines"),
     "chat": ("gradwire.cli._chat", "talk to a fine-tuned model"),
+    "eval": ("gradwire.cli._eval", "measure fine-tuned models against their base"),
     "merge": ("gradwire.cli._merge", "make a whole model of a fine-tuned adapter"),
     "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
     "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),

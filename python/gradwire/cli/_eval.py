@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire eval`: its arguments. See docs/guide/finetune-eval.md."""
+
+import argparse
+from pathlib import Path
+
+from .._hosting.local._gpus import usable_gpus
+from ..errors import InputError
+from ..finetune import positive
+from ..finetune.evaluation._options import EvalOptions
+from ..finetune.inference._conversation import check_text, show
+from ..finetune.inference._open import open_result, require_packages
+from ._data_options import encoding_name, field_names
+from ._memory import add_memory_argument, apply_memory_limit
+
+# A directory with one of these is an OUT, and any other one is DATA.
+_RESULT_FILES = ("gradwire.json", ".gradwire", "adapter_config.json", "config.json", "adapter", "model/config.json")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s OUT [OUT ...] [DATA ...] [options]"
+    add = parser.add_argument
+    add(
+        "paths",
+        metavar="OUT, DATA",
+        type=Path,
+        nargs="+",
+        help="each OUT is the --out of `gradwire finetune`, an adapter or a model. DATA is as for finetune "
+        "(default: the held-out records)",
+    )
+    add("--answers", type=Path, metavar="FILE", help="where every answer goes (default: OUT/eval-answers.jsonl)")
+    add("--limit", type=positive, metavar="N", help="take only so many records, from all over the data")
+    add("--max-tokens", type=positive, metavar="N", help="the most tokens of an answer (default: chosen from the data)")
+    add("--no-base", action="store_true", help="do not measure the original model")
+    add("--system", metavar="TEXT", help="replace the instruction of every conversation")
+    add("--fields", type=field_names, metavar="PROMPT,ANSWER", default=(), help="of DATA (default: as in training)")
+    add("--encoding", type=encoding_name, metavar="NAME", help="of DATA, such as cp1251")
+    add_memory_argument(parser)
+
+    add = parser.add_argument_group("a served model").add_argument
+    add("--url", help="also ask an OpenAI-style server, such as http://localhost:11434; a key goes in GRADWIRE_API_KEY")
+    add("--model", metavar="NAME", help="the server's model (default: its only one, or the one that is named like OUT)")
+    add("--server-only", action="store_true", help="load no model here; OUT only gives the records and the instruction")
+
+
+def _is_result(path: Path) -> bool:
+    is_of_unfinished_run = path.name in ("adapter", "best", "model") and (path.parent / ".gradwire").is_dir()
+    return is_of_unfinished_run or any((path / name).exists() for name in _RESULT_FILES)
+
+
+def main(args: argparse.Namespace) -> int:
+    check_text("--system", args.system or "")
+    if args.url is None and (args.model or args.server_only):
+        raise InputError("--model and --server-only are for a served model; give its address with --url")
+    outs = [path for path in dict.fromkeys(args.paths) if _is_result(path)]
+    if not outs and args.url is None:
+        outs = args.paths[:1]  # opening it reports what it lacks
+    options = EvalOptions(
+        data=tuple(path for path in args.paths if path not in outs),
+        fields=args.fields,
+        encoding=args.encoding,
+        system=args.system,
+        limit=args.limit,
+        max_tokens=args.max_tokens,
+        answers=args.answers,
+        measures_base=not args.no_base,
+        measures_results=not args.server_only,
+        url=args.url,
+        served_model=args.model,
+    )
+    apply_memory_limit(args)
+    usable_gpus()  # hides the others from PyTorch
+    results = [open_result("eval", path) for path in outs]
+    require_packages("eval")
+    from ..finetune.evaluation._comparison import compare
+
+    show([compare(results, options), "\n"])
+    return 0

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: MIT
+"""Reads the records on which models are compared, with the readers of training."""
+
+import heapq
+import random
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+from ..._terminal import counted, log
+from ...errors import InputError
+from ..data._formats import DataFile, open_files
+from ..data._records import Layouts, MarkedBad
+from ..data._values import BadRecord, Conversation
+
+_Item = TypeVar("_Item")
+_NAMED_MAX = 5  # skipped records
+_RECORDS_MAX = 100_000  # which are all held in memory
+
+
+class Record(NamedTuple):
+    place: str
+    sample: Conversation | str
+    is_plain_text: bool = False  # unlike a document, it gets no end token
+
+    @property
+    def instruction(self) -> str:
+        if isinstance(self.sample, str) or self.sample.messages[0]["role"] != "system":
+            return ""
+        return str(self.sample.messages[0]["content"])
+
+    def with_instruction(self, text: str) -> "Record":
+        if isinstance(self.sample, str) or text == self.instruction:
+            return self
+        messages, answers, tools = self.sample
+        turns = messages[1:] if messages[0]["role"] == "system" else messages
+        changed = [{"role": "system", "content": text}, *turns] if text else turns
+        shift = len(changed) - len(messages)
+        return self._replace(sample=Conversation(changed, [index + shift for index in answers], tools))
+
+
+class Skipped:
+    """Collects the reasons for which records are left out."""
+
+    def __init__(self) -> None:
+        self._named: list[str] = []
+        self._count = 0
+
+    def add(self, place: str, reason: object) -> None:
+        self._count += 1
+        if len(self._named) < _NAMED_MAX:
+            self._named.append(f"{place}: {reason}")
+
+    def report(self, usable_count: int) -> None:
+        if not usable_count:
+            raise InputError("; ".join(["the data has no usable record", *self._named[:1]]))
+        for line in self._named:
+            log(f"warning: skipped {line}")
+        if further := self._count - len(self._named):
+            log(f"warning: skipped {counted(further, 'further record')}")
+
+
+def _sample_of(value: object, layouts: Layouts) -> Conversation | str:
+    """As in training, a record that cannot be corrected is taken literally."""
+    if isinstance(value, BadRecord):
+        raise value
+    try:
+        return layouts.read(value)
+    except MarkedBad as mark:
+        raise BadRecord(f"`{mark}` marks its answer as bad") from None
+    except BadRecord as fault:
+        try:
+            return layouts.literal().read(value)
+        except BadRecord:
+            raise fault from None
+
+
+def _records_of(data: DataFile, skipped: Skipped) -> Iterator[Record]:
+    if data.format == "text":
+        for number, piece in enumerate(data.pieces(), 1):
+            yield Record(f"{data.path}, part {number}", piece, is_plain_text=True)
+        return
+    for place, value in data.records():
+        try:
+            yield Record(f"{data.path}, {place}", _sample_of(value, data.layouts))
+        except BadRecord as error:
+            skipped.add(f"{data.path}, {place}", error)
+
+
+def read_records(paths: Sequence[Path], fields: Sequence[str] = (), encoding: str | None = None) -> Iterator[Record]:
+    layouts, skipped, count = Layouts(fields), Skipped(), 0
+    for data in open_files(paths, layouts, encoding):
+        for record in _records_of(data, skipped):
+            count += 1
+            yield record
+    skipped.report(count)
+    if missing := layouts.never_found():
+        raise InputError(f"no record of {paths[0]} has {', '.join(missing)}; name the fields with --fields")
+
+
+def at_most(items: Iterable[_Item], limit: int | None) -> list[_Item]:
+    """Chooses at random, since a file may be sorted by label. The choice is always the same, and keeps the order."""
+    generator = random.Random(0)
+    count = min(limit or _RECORDS_MAX + 1, _RECORDS_MAX + 1)
+    chosen = dict(heapq.nsmallest(count, enumerate(items), key=lambda _: generator.random()))
+    if len(chosen) > _RECORDS_MAX:
+        raise InputError(f"the data has over {_RECORDS_MAX:,} records, which is the maximum; take some with --limit N")
+    return [chosen[index] for index in sorted(chosen)]

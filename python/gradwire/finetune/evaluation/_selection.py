@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: MIT
+"""Chooses the records of a comparison: those of DATA, or those that all results have held out.
+
+Each result gets the same records, but with the instruction that it was trained with.
+"""
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+
+from ..._terminal import counted, log
+from ...errors import InputError
+from ..data._sources import Source, file_hash
+from ..inference._saved import SavedResult
+from ..result._origin import read_origin
+from ._options import EvalOptions
+from ._records import Record, at_most, read_records
+
+HELD_OUT = "held-out.jsonl"
+
+
+def _data_files(options: EvalOptions) -> list[Path]:
+    paths = []
+    for given in options.data:
+        files = Source(given, is_for_validation=True).files(wants_validation=True)
+        for note in files.notes:
+            log(note)
+        paths += files.validation
+    return list(dict.fromkeys(paths))
+
+
+def _read_data(paths: list[Path], results: Sequence[SavedResult], options: EvalOptions) -> list[Record]:
+    """The fields of training apply if the files have them."""
+
+    def read(fields: Sequence[str]) -> list[Record]:
+        return at_most(read_records(paths, fields, options.encoding), options.limit)
+
+    trained = list(dict.fromkeys(tuple(result.origin.fields) for result in results if result.origin.fields))
+    for fields in [] if options.fields else trained:
+        with contextlib.suppress(InputError):
+            records = read(fields)
+            remark = "; the results were trained with different ones" if len(trained) > 1 else ", as in training"
+            log(f"reading the fields {','.join(fields)}{remark}")
+            return records
+    return read(options.fields)
+
+
+def _trained_hashes(identity: object) -> str:
+    """Returns a text that contains them. A folder has a list of hashes for training, and one for validation."""
+    sources = identity.get("training") if isinstance(identity, dict) else [identity]
+    if not isinstance(sources, list):
+        return ""
+    return repr([source[:1] if isinstance(source, list) else source for source in sources])
+
+
+def _warn_of_training_data(paths: list[Path], results: Sequence[SavedResult]) -> None:
+    for path in paths:
+        digest = file_hash(path)
+        for result in results:
+            if digest in _trained_hashes(result.origin.data.get("identity")):
+                log(f"warning: {result.place} was trained on {path}, so its figures say little about new records")
+
+
+def _own_run(result: SavedResult) -> Path | None:
+    """Returns the --out, unless a different run has written its held-out records."""
+    if not result.run:
+        return None
+    own, latest = result.origin, read_origin(result.run)
+    return result.run if (own.data, own.settings, own.fields) == (latest.data, latest.settings, latest.fields) else None
+
+
+def _held_out(result: SavedResult) -> list[Record]:
+    for directory in filter(None, (result.directory, _own_run(result))):
+        if (path := directory / HELD_OUT).is_file() and path.stat().st_size:
+            return list(read_records([path], encoding="utf-8"))
+    return []
+
+
+def _as_in_data(record: Record, result: SavedResult) -> Record:
+    """Removes what the run's --system has added."""
+    given = result.origin.given_system
+    return record.with_instruction(record.instruction.removeprefix(given).removeprefix("\n\n")) if given else record
+
+
+def _common_held_out(results: Sequence[SavedResult]) -> list[Record]:
+    """A record that only one run has held out may have been trained on by a different one."""
+    by_result = {result: [_as_in_data(record, result) for record in _held_out(result)] for result in results}
+    saved = [records for records in by_result.values() if records]
+    if not saved:
+        raise InputError(
+            f"{results[0].place} has no held-out records: only the latest run in an --out keeps them, and not with "
+            "--validation 0 or up to release 0.4.0. Name records that it was not trained on: gradwire eval OUT DATA"
+        )
+    shared = set.intersection(*({repr(record.sample) for record in records} for records in saved))
+    common = [record for record in saved[0] if repr(record.sample) in shared]
+    if not common:
+        raise InputError("no record was held out by all of the results; name DATA that none of them was trained on")
+    if len(common) < max(map(len, saved)):
+        log(f"the results have held out different records; using the {len(common)} that all have held out")
+    for result, records in by_result.items():
+        if not records:
+            log(f"warning: {result.place} has saved no held-out records, and may have been trained on these")
+    return common
+
+
+def choose_records(results: Sequence[SavedResult], options: EvalOptions) -> list[Record]:
+    if not options.data:
+        if options.fields or options.encoding:
+            raise InputError("--fields and --encoding describe DATA; name that too, or leave them out")
+        return at_most(_common_held_out(results), options.limit)
+    paths = _data_files(options)
+    _warn_of_training_data(paths, results)
+    if results and results[0].origin.encoding and not options.encoding:
+        log(f"warning: training read its data with --encoding {results[0].origin.encoding}; give that if DATA needs it")
+    return _read_data(paths, results, options)
+
+
+def instructed(records: list[Record], result: SavedResult | None, system: str | None) -> list[Record]:
+    """Gives the conversations `system`, or else the instruction that they would have had in the result's training."""
+    if system is not None:
+        text = result.instruction(system) if result else system
+        return [record.with_instruction(text) for record in records]
+    if not result:
+        return records
+    trained, given = result.origin.system, result.origin.given_system
+
+    def completed(own: str) -> str:
+        if not own:
+            return trained
+        return own if own.startswith(given) else f"{given}\n\n{own}"
+
+    records = [record.with_instruction(completed(record.instruction)) for record in records]
+    if differing := sum(not record.instruction.startswith(trained) for record in records if record.instruction):
+        log(f"warning: in {counted(differing, 'record')}, the instruction is not the trained one of {result.place}")
+    return records

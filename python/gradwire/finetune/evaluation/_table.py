@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: MIT
+"""The tables that `gradwire eval` prints."""
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from ..._terminal import plain
+from ._measures import Mean, Measured, Share, answer_shares, label_shares, mean_loss
+
+_ABSENT, _UNKNOWN = "-", "?"
+_SETTING_LEN = 40  # characters
+
+
+def _share_text(share: Share) -> str:
+    low, high = share.interval
+    return f"{share.hits / share.total:.1%} ({100 * low:.1f}-{100 * high:.1f}) {share.hits}/{share.total}"
+
+
+def _loss_text(loss: Mean) -> str:
+    interval = f" ({loss.interval[0]:.3f}-{loss.interval[1]:.3f})" if loss.interval else ""
+    return f"{loss.value:.4f}{interval}"
+
+
+def _setting_text(value: Any) -> str:
+    if value is None or value == "":
+        return "none"
+    if isinstance(value, float):
+        return f"{value:g}"
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= _SETTING_LEN else f"{text[: _SETTING_LEN // 2]}...{text[-_SETTING_LEN // 2 :]}"
+
+
+def _differing_settings(models: Sequence[Measured]) -> list[str]:
+    values: dict[str, set[str]] = {}
+    for model in models:
+        for name, value in (model.settings or {}).items():
+            values.setdefault(name, set()).add(repr(value))
+    return [name for name, distinct in values.items() if len(distinct) > 1]
+
+
+def _setting_cells(model: Measured, names: list[str]) -> list[str]:
+    if model.settings is None:
+        return [_ABSENT] * len(names)
+    return [_setting_text(model.settings.get(name, _UNKNOWN)) for name in names]
+
+
+def _aligned(rows: list[list[str]]) -> str:
+    """Names, labels and settings come from files or a server, and must not control the terminal."""
+    rows = [list(map(plain, row)) for row in rows]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("   ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def _figures(model: Measured) -> dict[str, str]:
+    figures = {"records": str(len(model.outcomes))}
+    if loss := mean_loss(model.outcomes):
+        figures["loss"] = _loss_text(loss)
+    return figures | {title: _share_text(share) for title, share in answer_shares(model.answers).items()}
+
+
+def model_table(models: Sequence[Measured]) -> str:
+    all_figures, settings = list(map(_figures, models)), _differing_settings(models)
+    titles = list(dict.fromkeys(title for figures in all_figures for title in figures))
+    rows = [
+        [model.name, *(figures.get(title, _ABSENT) for title in titles), *_setting_cells(model, settings)]
+        for model, figures in zip(models, all_figures, strict=True)
+    ]
+    return _aligned([["model", *titles, *settings], *rows])
+
+
+def label_table(models: Sequence[Measured]) -> str:
+    """Returns "" unless the answers are labels."""
+    all_shares = [label_shares(model.answers) for model in models]
+    rows = [
+        [label, *(_share_text(shares[label]) if label in shares else _ABSENT for shares in all_shares)]
+        for label in sorted({label for shares in all_shares for label in shares})
+    ]
+    return _aligned([["accuracy by label", *(model.name for model in models)], *rows]) if rows else ""

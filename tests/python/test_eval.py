@@ -1,0 +1,194 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire eval`, against plain PEFT and a mock server on the loopback interface."""
+
+import http.server
+import json
+import os
+import shutil
+import threading
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from lm_case import plain_peft, pretrained
+
+# isort: split
+import standin
+import test_finetune_result as results
+import torch
+from gradwire import _devices
+from gradwire.finetune.evaluation._measures import Answer, Loss, Outcome, Share, answer_shares, mean_loss
+from gradwire.finetune.evaluation._selection import HELD_OUT
+from gradwire.finetune.result._origin import ORIGIN, read_origin
+
+QUESTIONS = ("w1 w2", "w30", "w4 w50 w6", "w9")
+
+
+def chat(question, answer, system=""):
+    turns = {"system": system, "user": question, "assistant": answer}
+    return [{"role": role, "content": text} for role, text in turns.items() if text]
+
+
+def write(path, records):
+    Path(path).write_text("".join(json.dumps(record) + "\n" for record in records))
+
+
+def entries(model, path="out/eval-answers.jsonl"):
+    return [entry for entry in map(json.loads, Path(path).read_bytes().splitlines()) if entry["model"] == model]
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    """Repeats the question, unless the server has a `fault`."""
+
+    def reply(self, status, value):
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(json.dumps(value).encode())
+
+    def do_GET(self):
+        self.reply(200, {"data": [{"id": name} for name in self.server.models]})
+
+    def do_POST(self):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.server.requests.append({**request, "path": self.path, "key": self.headers["Authorization"]})
+        self.reply(*self.server.fault or (200, {"choices": [{"message": request["messages"][-1]}]}))
+
+    def log_message(self, *_):
+        pass
+
+
+class EvalCase(results.ResultCase):
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch("gradwire.cli._eval.usable_gpus"))
+        write("data.jsonl", [{"messages": chat(question, "w30")} for question in QUESTIONS])
+
+    def train(self, family="llama", **options):
+        results.publish(family)
+        results.save_varied_adapter()
+        results.finish(**options)
+
+    def eval(self, words):
+        return "\n".join(self.command(f"eval {words} --max-tokens 4"))
+
+    def assert_refused(self, words, message, code=2):
+        self.command(f"eval {words}", code=code)
+        self.assertRegex(self.log.getvalue().splitlines()[-1], message)
+
+    def assert_like(self, name, model, system="", delta=1e-3):
+        for entry, question in zip(entries(name), QUESTIONS, strict=True):
+            messages = chat(question, "w30", system)
+            tokens = torch.tensor([results.make_tokenizer().apply_chat_template(messages)["input_ids"]])
+            logits = model.eval()(input_ids=tokens).logits[0, -3:-1]
+            loss = torch.nn.functional.cross_entropy(logits, tokens[0, -2:]).item()
+            self.assertAlmostEqual(entry["loss"], loss, delta=delta)
+            self.assertEqual((entry["prompt"], entry["expected"]), (messages[:-1], "w30"))
+            self.assertEqual([entry["generated"]], results.answers(model, system, question))
+
+    def serve(self, *models):
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        server.models, server.requests, server.fault = models, [], None
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        self.addCleanup(server.shutdown)
+        return server, f"127.0.0.1:{server.server_port}"
+
+
+class Quick(EvalCase):
+    def test_the_intervals_are_those_of_wilson_and_student(self):
+        # Wilson's bounds are the shares from which the observed one is 1.96 standard errors away.
+        for bound in Share(8, 10).interval:
+            self.assertAlmostEqual(abs(0.8 - bound) / (bound * (1 - bound) / 10) ** 0.5, 1.96)
+        loss = mean_loss([Outcome(None, (Loss(2.0 * value, 2),)) for value in range(1, 11)])
+        self.assertEqual([round(value, 2) for value in (loss.value, *loss.interval)], [5.5, 3.33, 7.67])
+
+    def test_json_is_strict_and_long_answers_have_no_accuracy(self):
+        expected = '{"a": 1, "b": 2}'
+        texts = [f"<think>x</think>\n{expected}", '{"b":2,"a":1}', '{"a": true, "b": 2}', "[NaN]", "7", "[" * 10**5]
+        shares = answer_shares([Answer(expected, text) for text in texts])
+        self.assertEqual(shares, {"exact match": (1, 6), "valid JSON": (3, 6), "equal JSON": (2, 6)})
+        self.assertEqual(answer_shares([Answer("word " * 100, "")]), {})
+
+    def test_the_base_the_result_and_a_server_answer_the_held_out_records(self):
+        self.train(system="w7")
+        shutil.copy("data.jsonl", Path("out", HELD_OUT))
+        server, address = self.serve("other", "out:latest")
+        table = self.eval(f"out --url {address}")
+        self.assert_like("base", pretrained("base"), "w7")
+        self.assert_like("out/adapter", plain_peft("base"), "w7")
+        self.assertRegex(table, rf"(?s)\nw30 .*1/4\n.*out:latest at {address} +4 +- +25.0% \(4.6-69.9\) 1/4")
+        sent = [(each["path"], each["temperature"], each["messages"]) for each in server.requests]
+        self.assertCountEqual(sent, [("/v1/chat/completions", 0, chat(text, "", "w7")) for text in QUESTIONS])
+
+    def test_a_failing_server_gets_one_error_and_keeps_the_earlier_answers(self):
+        server, address = self.serve("a", "b")
+        words = f"data.jsonl --url http://{address}/v1/"
+        self.assert_refused(words, "has the models a, b; choose one with --model")
+        with mock.patch.dict(os.environ, GRADWIRE_API_KEY="made-up"):
+            self.eval(f"{words} --model b --limit 3")
+        self.assertEqual([(each["model"], each["key"]) for each in server.requests], [("b", "Bearer made-up")] * 3)
+        for status, message in ((200, "expected JSON with choices"), (401, "GRADWIRE_API_KEY"), (307, "HTTP 307")):
+            server.fault = status, {"error": "no"}
+            self.assert_refused(f"{words} --model b --limit 1", message, code=3)
+        self.assertEqual(len(entries(f"b at {address}", "eval-answers.jsonl")), 3)
+
+    def test_bad_arguments_are_refused_before_a_model_is_loaded(self):
+        self.train()
+        self.assert_refused("out", "has no held-out records.*gradwire eval OUT DATA")
+        self.assert_refused("out absent.jsonl", "absent.jsonl does not exist")
+        self.assert_refused("out data.jsonl --answers data.jsonl", "is kept")
+        self.assert_refused("out data.jsonl --answers absent/a.jsonl", "cannot write absent/a.jsonl")
+        self.assert_refused("out data.jsonl --fields a,b", "no usable record; data.jsonl, line 1")
+        self.assert_refused("out data.jsonl --url http://", "--url is not valid")
+        self.assertNotIn("loading", self.log.getvalue())
+
+
+class Results(EvalCase):
+    def test_an_adapter_keeps_its_4_bits_and_its_merged_model_shares_the_base(self):
+        self.train(merge=True, has_4_bits=True)
+        self.eval("out/model out data.jsonl")
+        self.assert_like("base (4 bits)", pretrained("base", bnb_4bit_quant_type="nf4"), delta=0.02)
+        self.assert_like("out/adapter (4 bits)", plain_peft("base", True), delta=0.02)
+        self.assert_like("out/model", pretrained("out/model"))
+
+    def test_a_gpu_does_not_round_a_merged_model_to_bfloat16(self):
+        self.train(merge=True)
+        self.device.return_value = standin.DEVICE
+        with mock.patch.object(_devices, "describe", return_value=_devices.Device("standin", "card", 1 << 33, True)):
+            self.eval("out/model data.jsonl --no-base")
+        self.assertIn("running on card in float", self.log.getvalue())
+        self.assert_like("out/model", pretrained("out/model"), delta=3e-3)
+
+    def test_a_hybrid_of_an_earlier_release(self):
+        self.train("lfm2")
+        for path in list(Path("out").rglob(ORIGIN)):
+            path.unlink()
+        self.eval("out data.jsonl --no-base --answers out/eval-answers.jsonl")
+        self.assert_like("out/adapter", plain_peft("base"))
+
+    def test_several_results_get_their_own_instruction_and_only_what_all_have_held_out(self):
+        self.train()
+        shutil.copytree("out", "other")
+        for out, system, rate, own in (("out", "w7", 0.1, "w60"), ("other", "w8", 0.25, "w61")):
+            changes = {"system": system, "given_system": system, "settings": {"lr": rate, "seed": 0}}
+            for directory in (Path(out), Path(out, "adapter")):
+                read_origin(directory)._replace(**changes).write(directory)
+            write(Path(out, HELD_OUT), [{"messages": chat(text, "w30", system)} for text in (own, *QUESTIONS)])
+        self.assertRegex(self.eval("out other"), r"(?s)exact match +system +lr\n.*w7 +0.1\n.*w8 +0.25$")
+        self.assert_like("other/adapter", plain_peft("base"), "w8")
+        self.assert_like("base of other/adapter", pretrained("base"), "w8")
+        shutil.copytree("other/adapter", "out/earlier")
+        self.assert_refused("out/earlier", "has no held-out records")
+
+    def test_a_gpu_takes_documents_and_skips_what_is_bad_or_too_long(self):
+        self.train()
+        self.device.return_value = standin.DEVICE
+        write("data.jsonl", [{"text": "w1 w2"}, {"messages": chat("w1 " * 3000, "w2")}, {}, chat("w1", "w2")])
+        self.assertIn("2 records", self.eval("out data.jsonl"))
+        self.assertRegex(self.log.getvalue(), "(?s)skipped data.jsonl, line 3.*line 2: it has 3,006 tokens")
+        tokens = torch.tensor([[7, 8, 1]])
+        loss = plain_peft("base")(input_ids=tokens, labels=tokens).loss.item()
+        self.assertAlmostEqual(entries("out/adapter")[0]["loss"], loss, delta=0.03)
+
+
+if __name__ == "__main__":
+    unittest.main()
