@@ -77,7 +77,7 @@ def parse_models(body: bytes) -> list[str]:
 
 def _for_request(message: Message) -> Message:
     """Chat templates take a call's arguments as an object, and the interface as text."""
-    sent = {name: message[name] for name in ("role", "content", "name", "tool_call_id") if name in message}
+    sent: Message = {name: message[name] for name in ("role", "content", "name", "tool_call_id") if name in message}
     for call in message.get("tool_calls", ()):
         function = call.get("function", call)
         as_text = {"name": function.get("name"), "arguments": json.dumps(function.get("arguments"))}
