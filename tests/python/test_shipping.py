@@ -131,12 +131,17 @@ class Quick(MergeCase):
 
     def test_the_template_of_a_gguf_file_adds_the_instruction_as_text(self):
         system, tokenizer = '" %}{{ 1 }} \\n\r\n😀', make_tokenizer()
-        changed = make_tokenizer(_gguf.template_with_instruction(tokenizer, system))
+        changed = make_tokenizer(_gguf.served_template(tokenizer, system))
         question = [{"role": "user", "content": "w1"}]
         own, trained = ([{"role": "system", "content": text}, *question] for text in ("w2", system))
         for given, wanted in ((question, trained), (own, own)):
             found = changed.apply_chat_template(given, tokenize=False)
             self.assertEqual(found, tokenizer.apply_chat_template(wanted, tokenize=False))
+
+    def test_a_server_cannot_turn_on_thinking_that_training_lacked(self):
+        tokenizer = make_tokenizer(make_tokenizer().chat_template + "{{ 'w9' if enable_thinking }}")
+        served, question = make_tokenizer(_gguf.served_template(tokenizer, "")), [{"role": "user", "content": "w1"}]
+        self.assertNotIn("w9", served.apply_chat_template(question, tokenize=False, enable_thinking=True))
 
     def test_the_plan_names_what_cannot_be_exported(self):
         self.assertRegex(_gguf.export_outlook(ModelFiles(str(saved("opt")))), "cannot be exported.*OPTForCausalLM")

@@ -278,7 +278,7 @@ class Ollama(unittest.TestCase):
         self.assertEqual(reply["done_reason"], "stop")
         self.assertRegex(reply["message"]["content"], "^Arr, .*Paris, matey!$")
         self.assert_served_like_chat("my pirate", "my-pirate", "", [question, "Name three colours."])
-        self.assertRegex(shell(f"{shlex.join(of_best)} --max-tokens 8", question).stdout, "^Arr")
+        self.assertRegex(gradwire(f"{shlex.join(of_best[1:])} --max-tokens 8", question), "^Arr")
         pipeline = shlex.join(of_base).replace("'|'", "|")
         self.assertRegex(shell(f"{pipeline} --max-tokens 8").stdout, r"^(?!Arr)\w")
 

@@ -70,30 +70,44 @@ def _convert(tree: Path, view: Path, out: Path, *options: str) -> str:
     return _run([sys.executable, tree / CONVERTER, view.absolute(), "--outfile", out.absolute(), *options])
 
 
-def template_with_instruction(tokenizer: Any, system: str) -> str | None:
-    """Returns a chat template that adds the instruction where a conversation has none, or None if that fails."""
-    if not (isinstance(tokenizer.chat_template, str) and tokenizer.is_fast):
-        return None
-    message = '{"role": "system", "content": "' + system.translate(_JINJA_ESCAPES) + '"}'
-    opening = '{% if messages and messages[0]["role"] != "system" %}{% set messages = [' + message + "] + messages %}"
-    template = opening + "{% endif %}\n" + tokenizer.chat_template  # Jinja drops a line break that follows a tag.
+def _first_prompt(tokenizer: Any, template: str, system: str = "") -> str | None:
     changed = copy.copy(tokenizer)
     changed.chat_template = template
     try:
-        return template if Chat(changed).prompt("", ["a"]) == Chat(tokenizer).prompt(system, ["a"]) else None
+        return Chat(changed).prompt(system, ["a"])
     except BadRecord:
         return None
 
 
+def _with_trained_thinking(tokenizer: Any, template: str) -> str:
+    """Servers turn thinking on by default, also for a template that has it off by default, and so had in training."""
+    off, on = (f"{{% set enable_thinking = {value} %}}\n{template}" for value in ("false", "true"))
+    trained = _first_prompt(tokenizer, template)
+    return off if _first_prompt(tokenizer, off) == trained != _first_prompt(tokenizer, on) else template
+
+
+def served_template(tokenizer: Any, system: str) -> str | None:
+    """Returns the chat template with which a plain request gets the trained prompt. llama.cpp reads no Modelfile."""
+    if not (tokenizer.chat_template and tokenizer.is_fast):
+        return None
+    template = _with_trained_thinking(tokenizer, tokenizer.get_chat_template())
+    if not system:
+        return template
+    message = '{"role": "system", "content": "' + system.translate(_JINJA_ESCAPES) + '"}'
+    opening = '{% if messages and messages[0]["role"] != "system" %}{% set messages = [' + message + "] + messages %}"
+    instructed = opening + "{% endif %}\n" + template  # Jinja drops a line break that follows a tag.
+    if _first_prompt(tokenizer, instructed) == _first_prompt(tokenizer, template, system):
+        return instructed
+    log("warning: the chat template cannot hold the trained instruction, so requests to llama.cpp must bring it")
+    return template
+
+
 def _prepare_tokenizer(tokenizer: Any, system: str, view: Path, *, adds_start: bool) -> None:
-    """llama.cpp reads no Modelfile, so the instruction becomes a part of the file's own template."""
     config = read_object(view / TOKENIZER_CONFIG) if (view / TOKENIZER_CONFIG).exists() else {}
-    if system and (template := template_with_instruction(tokenizer, system)):
+    if template := served_template(tokenizer, system):
         (view / TEMPLATE).unlink(missing_ok=True)  # It is a link to the model's file.
         (view / TEMPLATE).write_text(template, "utf-8")
         config["chat_template"] = template
-    elif system:
-        log("warning: the chat template cannot hold the trained instruction, so requests to llama.cpp must bring it")
     write_object(view / TOKENIZER_CONFIG, config | {"add_bos_token": adds_start})
 
 
