@@ -108,6 +108,12 @@ class Quick(MergeCase):
             {".partial", "model.safetensors", "model.gguf", "notes"} & {*os.listdir("out/model")}, {"notes"}
         )
 
+    def test_a_finished_result_needs_no_private_files(self):
+        train()
+        Path("out/.gradwire").mkdir()
+        Path("out/.gradwire/run.json").write_text("damaged")
+        self.command("merge out --like-base")
+
     def test_a_different_base_or_instruction_is_noticed(self):
         train(system="w7")
         scale("base/*", "", 1)  # These are new files with the same values.

@@ -59,7 +59,13 @@ class SavedResult:
 
     def _open_unfinished(self, given: Path, finished: Path | None) -> tuple[Path, Path] | None:
         """Returns the directory and the place. The directory of an adapter or a model always stands for itself."""
-        if not (self.run and (run := find_unfinished(self.run))):
+        try:
+            run = find_unfinished(self.run) if self.run else None
+        except (InputError, PermissionError):  # The run's private files are damaged, or a different user's.
+            if not finished:
+                raise
+            return None
+        if not run:
             return None
         names = (run.settings.result, BEST) if run.settings.rank else (run.settings.result,)
         place = given / run.settings.result if given == self.run else given
