@@ -18,7 +18,7 @@ LAYERS = (
     ("gradwire._hosting.files",),
     ("gradwire._hosting",),
     ("gradwire._hosting.host", "gradwire._hosting.joiner"),
-    ("gradwire._hosting._operations",),
+    ("gradwire._hosting._operations", "gradwire._hosting.launcher"),
     ("gradwire.torch._internals",),
     ("gradwire.torch._common",),
     ("gradwire.torch",),
@@ -59,7 +59,8 @@ _FORBIDDEN = {
     "gradwire._check": ("argparse",),
     **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "plan", "train", "result", "data")},
 }
-_GPU_PROBE = "gradwire._hosting.local._gpu_probe"  # It is a program of its own, which no module imports.
+# These are programs of their own, which no module imports.
+_PROGRAMS = ("gradwire._hosting.local._gpu_probe", "gradwire._hosting.launcher._store_program")
 # The state machines get the time and all else as events, so that the simulator runs the real code.
 _PURE = ("_reminder", "_phase", "host._state_machine", "host._collection", "joiner._state_machine")
 _INPUT_AND_OUTPUT = ("os", "pathlib", "random", "socket", "subprocess", "threading", "time", "gradwire._terminal.log")
@@ -97,7 +98,7 @@ def faults() -> Iterator[str]:
         allowed = {own, *_ENTRY_POINTS.get(module, ())}
         forbidden = [name for part, names in _FORBIDDEN.items() if _is_inside(module, part) for name in names]
         for line, name in _imports(path, module):
-            if any(_is_inside(name, package) for package in forbidden) and module != _GPU_PROBE:
+            if any(_is_inside(name, package) for package in forbidden) and module not in _PROGRAMS:
                 yield f"{path}:{line}: {module} must not import {name}"
             other = _part_of(name)
             if other and other not in allowed and _HEIGHTS[other] >= _HEIGHTS[own]:

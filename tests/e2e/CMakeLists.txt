@@ -53,6 +53,10 @@ foreach(case slurm mpirun mpich torchrun elastic)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()
+foreach(case finetune_srun finetune_mpirun finetune_torchrun)
+  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 600 LABELS e2e integration
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
+endforeach()
 foreach(case metrics_and_drain stop_kill_resume resumed_run_gathers drain_as_the_run_begins
              killed_while_stopping saved_runs top federated bottlenecks)
   gradwire_script_test(NAME e2e_monitoring_${case} TIMEOUT 180 LABELS e2e

@@ -5,6 +5,7 @@
 The script moves into network, mount, host name and process namespaces of its own, so the daemons
 reach nothing outside and end with it.
 """
+import json
 import os
 import pathlib
 import re
@@ -207,6 +208,55 @@ def elastic():
             check((folder / "model.pt").exists(), f"{words} saved no model")
 
 
+def finetune_command(place, *options):
+    set_up_pytorch()
+    os.environ.update(HOME=str(place.path), HF_HUB_OFFLINE="1")
+    run(place, "python", "-c", "import pathlib, gradwire._check._job as job; job.write_job(pathlib.Path())")
+    return ("gradwire", "finetune", "model", "chats.jsonl", "--out", "tuned", "--use-all-nodes", *options)
+
+
+def check_tuned(place):
+    report = json.loads((place.path / "tuned/report.json").read_text())
+    check(report["after"]["loss"] < report["before"]["loss"], report)
+    check(re.search(r"plan .* nodes=2 ", place.events("tuned/coordinator")), place.events("tuned/coordinator"))
+
+
+def finetune_srun():
+    """The time limit sends SIGTERM to every process, and the same command then resumes."""
+    require("slurmctld")
+    with Place() as place:
+        command = ("srun", "--nodes", 2, *finetune_command(place, "--steps", 100))
+        start_slurm(place)
+        first, record = place.start(*command, stdin=subprocess.DEVNULL), place.path / "tuned/.gradwire/run.json"
+        wait_until(lambda: record.exists() and '"phase": "training"' in record.read_text(), "a step")
+        run(place, "scancel", "--signal", "TERM", 1)
+        finish(first, expect=4)
+        check(any(place.path.glob("tuned/.gradwire/job/state/step-*")), "there is no checkpoint")
+        check("resuming the run" in "".join(finish(place.start(*command, stdin=subprocess.DEVNULL))), "it began anew")
+        check_tuned(place)
+
+
+def finetune_mpirun():
+    with Place() as place:
+        set_up_open_mpi(place)
+        run(place, "mpirun", "-n", 2, "--bind-to", "none", *finetune_command(place, "--merge"))
+        check_tuned(place)
+        check((place.path / "tuned/model/config.json").exists(), "there is no merged model")
+
+
+def finetune_torchrun():
+    """The second machine shares no files with the first."""
+    with Place() as place:
+        command, other = finetune_command(place), place.path / "other"
+        other.mkdir()
+        agents = [place.start("env", f"HOME={home}", "torchrun", "--nnodes", 2, "--node-rank", rank, "--master-addr",
+                              "192.0.2.1", "-m", *command, stdin=subprocess.DEVNULL, cwd=home)
+                  for rank, home in enumerate((place.path, other))]
+        for agent in agents:
+            finish(agent)
+        check_tuned(place)
+
+
 if __name__ == "__main__":
     if "GRADWIRE_LAUNCHERS_ISOLATED" not in os.environ:
         if subprocess.run([*UNSHARE, "true"], check=False).returncode != 0:
@@ -216,4 +266,5 @@ if __name__ == "__main__":
         os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
                    environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
     set_up_host()
-    main({case.__name__: case for case in (slurm, mpirun, mpich, torchrun, elastic)})
+    cases = (slurm, mpirun, mpich, torchrun, elastic, finetune_srun, finetune_mpirun, finetune_torchrun)
+    main({case.__name__: case for case in cases})

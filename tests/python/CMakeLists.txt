@@ -6,7 +6,7 @@ if(GRADWIRE_SANITIZE)
 endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
-foreach(part eviction group job_kind join keys model phases project rdt session)
+foreach(part eviction group job_kind join keys launcher_ranks model phases project rdt session)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
@@ -40,7 +40,7 @@ gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
-  test_trainer*.py test_lm*.py test_check*.py test_machine*.py test_standin*.py)
+  test_trainer*.py test_lm*.py test_check*.py test_defaults*.py test_machine*.py test_standin*.py)
 list(REMOVE_ITEM files test_finetune_gpu.py) # it needs the installed package: tools/test finetune
 foreach(file IN LISTS files)
   string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})

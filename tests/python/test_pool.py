@@ -134,7 +134,7 @@ class StayTest(PoolCase):
     def test_a_stop_that_comes_while_a_run_ends_is_not_lost(self):
         session = Session()
         session.note_stopping()
-        session._stop()
+        session.stop()
         self.assertRaises(KeyboardInterrupt, session.note_waiting)
 
 

@@ -8,11 +8,16 @@ import math
 import re
 from pathlib import Path
 
+from .._hosting.host._options import HostOptions
+from .._hosting.launcher._placement import find_placement
+from .._hosting.launcher._ranks import OnOpen, run_rank
 from ..finetune import positive
 from ..finetune._lora_options import ALPHA_MAX
 from ..finetune._options import FinetuneOptions
 from ..finetune._settings import DEFAULT_RANK, MODES, SEED_MAX
 from ..finetune.job._command import fine_tune
+from ..finetune.job._kind import FINETUNE
+from . import _exit_code
 from ._memory import add_memory_argument, apply_memory_limit
 from .host import add_host_arguments, host_options
 
@@ -91,6 +96,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     add_memory_argument(parser)
     add_host_arguments(parser)
+    parser.add_argument(
+        "--ignore-launcher",
+        action="store_true",
+        help="under srun, mpirun or torchrun, make a run on each rank instead of one of all ranks",
+    )
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--steps", type=positive, metavar="N", help="optimizer steps (default: those of --epochs)")
     length.add_argument("--epochs", type=positive, metavar="N", default=1, help="passes over the data (default 1)")
@@ -199,4 +209,12 @@ def finetune_options(args: argparse.Namespace) -> FinetuneOptions:
 
 def main(args: argparse.Namespace) -> int:
     apply_memory_limit(args)
-    return fine_tune(finetune_options(args))
+    options = finetune_options(args)
+    placement = None if vars(args).get("ignore_launcher") else find_placement()
+    if not placement:
+        return fine_tune(options)
+
+    def run_host(host: HostOptions, on_open: OnOpen) -> int:
+        return _exit_code(lambda: fine_tune(dataclasses.replace(options, host=host), on_open))
+
+    return run_rank(placement, repr(options), FINETUNE, options.host, run_host)

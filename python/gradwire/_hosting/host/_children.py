@@ -51,6 +51,10 @@ class Children:
         self._has_started = False
         self.has_members = bool(self._usable.indices)
 
+    @property
+    def has_steps(self) -> bool:
+        return bool(self._coordinator and self._coordinator.has_steps)
+
     def start(self) -> None:
         """Only the first call has an effect, even if it was interrupted."""
         if self._has_started:

@@ -24,7 +24,7 @@ from ..local._machine import Machine, installed_version, this_machine
 from ..local._processes import POLL_S, Processes
 from ..local._session import SESSION
 from ..net._messages import Outcome, encode
-from ..net._ticket import Ticket
+from ..net._ticket import Address, Ticket
 from ._children import Children, Setup
 from ._driver import Driver
 from ._events import Exit
@@ -65,6 +65,7 @@ class Host:
         self._stored, self._upgrade = StoredRun(self.out), upgrade
         self.directory, self.scratch = self._stored.job, self._stored.scratch
         self._offered = self._stored.private / "offered"
+        self._children: Children | None = None
         self._machines: list[Machine] = []
         self._senders: set[str] = set()  # This command has stored files of these machines.
         self._hashing: threading.Thread | None = None  # It reads the files that are offered before the job.
@@ -110,6 +111,11 @@ class Host:
     @property
     def ticket(self) -> Ticket:
         return self._listener.ticket
+
+    @property
+    def address(self) -> Address:
+        """The host listens there."""
+        return self._listener.address
 
     @property
     def service(self) -> Service:
@@ -193,6 +199,10 @@ class Host:
         """Releases the machines that have connected only to be part of a plan."""
         self._roster.outcome = Outcome.PLANNED
 
+    def has_taken_steps(self) -> bool:
+        """Returns whether the group of this command has, which then no longer waits for --nodes."""
+        return bool(self._children and self._children.has_steps)
+
     def has_trained(self) -> bool:
         """Returns whether an earlier command has probably left nothing to do but to collect and complete the result."""
         return not self._stored.phase.needs_members
@@ -241,7 +251,7 @@ class Host:
             coordinator_arguments=self._coordinator_arguments(job),
             offer_job=lambda: self._offer_job(job),
         )
-        children = Children(setup, self._stored, self._listener, self._processes, self.service)
+        children = self._children = Children(setup, self._stored, self._listener, self._processes, self.service)
         rules = Rules(
             has_single_result=kind.has_single_result,
             has_members=children.has_members,

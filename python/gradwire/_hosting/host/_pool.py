@@ -20,10 +20,14 @@ from ._stored_run import Record
 POOL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
-def _pools_directory() -> Path:
+def state_directory() -> Path:
     """It is outside the cache, which users delete or turn off."""
     state = os.environ.get("XDG_STATE_HOME", "")
-    return Path(state if os.path.isabs(state) else os.path.expanduser("~/.local/state"), "gradwire", "pools")
+    return Path(state if os.path.isabs(state) else os.path.expanduser("~/.local/state"), "gradwire")
+
+
+def _pools_directory() -> Path:
+    return state_directory() / "pools"
 
 
 def _read(path: Path) -> dict[str, Any]:

@@ -62,7 +62,11 @@ class Driver:
         self._options, self._slot, self._connection = options, slot, connection
         self._kind, self._workspace, self._members = connection.kind, workspace, members
         self._machine = JoinerMachine(
-            slot.phase, members.status(), stays=options.stays, has_single_result=self._kind.has_single_result
+            slot.phase,
+            members.status(),
+            stays=options.stays,
+            has_single_result=self._kind.has_single_result,
+            return_s=options.return_s,
         )
         self._events: collections.deque[Event] = collections.deque()
         self._exit: Exit | None = None

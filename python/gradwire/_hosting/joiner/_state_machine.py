@@ -39,10 +39,10 @@ from ._events import (
     StartMembers,
     Store,
 )
+from ._options import RETURN_S
 
 ALREADY_FINISHED = "the run of this ticket has finished"
 CUT_OFF_S = 180  # Without the host for this long, the members stop and free their devices.
-RETURN_S = 24 * 3600  # The host has this long to come back.
 RESTART_MIN_S, RESTART_MAX_S = 5, 600  # The delay doubles with each crash, until a member has run for the maximum.
 _OUTCOME_S = 1  # The host may learn this much later than the members that the run has ended.
 _RESULT_S = 30  # A machine that has nothing left to do waits this long to learn that the host has the result.
@@ -52,10 +52,19 @@ _QUIET_S = 60  # A shorter wait is not worth a line.
 class JoinerMachine:
     """It starts with the first `Connected`."""
 
-    def __init__(self, phase: JoinerPhase, members: MemberStatus, *, stays: bool, has_single_result: bool) -> None:
+    def __init__(
+        self,
+        phase: JoinerPhase,
+        members: MemberStatus,
+        *,
+        stays: bool,
+        has_single_result: bool,
+        return_s: float = RETURN_S,
+    ) -> None:
         """`members` says how far those of an earlier command have come."""
         self._phase, self._members = phase, members
         self._stays, self._has_single_result = stays, has_single_result
+        self._return_s, self._cut_off_s = return_s, min(CUT_OFF_S, return_s)
         self._now = 0.0
         self._reminder = Reminder()
         self._is_interrupted = self._has_exited = False
@@ -169,14 +178,14 @@ class JoinerMachine:
             return
         is_training = not self._members.has_finished
         is_trained = self._outcome in (Outcome.TRAINED, Outcome.FINISHED)
-        is_cut_off = self._has_been_cut_off_for(CUT_OFF_S)
+        is_cut_off = self._has_been_cut_off_for(self._cut_off_s)
         has_new_job = self._offer not in (None, self._started_offer)
         is_unwanted = is_cut_off or has_new_job or (self._outcome and not is_trained)
         if self._is_interrupted or (is_training and is_unwanted):
             if is_cut_off and not self._is_interrupted:
                 yield Log(
-                    f"there has been no connection to the host for {duration_text(CUT_OFF_S)}, so the members stop and "
-                    "free this machine's devices. They start again when the host answers"
+                    f"there has been no connection to the host for {duration_text(self._cut_off_s)}, so the members "
+                    "stop and free this machine's devices. They start again when the host answers"
                 )
             self._is_stopping = True
             yield StopMembers()
@@ -253,7 +262,7 @@ class JoinerMachine:
     def _is_done(self) -> bool:
         if self._members.is_running:
             return False
-        if self._is_interrupted or self._has_been_cut_off_for(RETURN_S):
+        if self._is_interrupted or self._has_been_cut_off_for(self._return_s):
             return True
         if not self._is_connected:
             is_needed = self._held_count != 0 or (self._members.is_main and self._outcome != Outcome.FINISHED)
@@ -292,7 +301,7 @@ class JoinerMachine:
         outcome, members = self._outcome, self._members
         if self._is_interrupted:
             yield Exit(STOPPED)
-        elif self._has_been_cut_off_for(RETURN_S):
+        elif self._has_been_cut_off_for(self._return_s):
             yield Exit(1, has_lost_host=True)
         elif members.failure:
             yield Log(self._failure_text() + self._advice())

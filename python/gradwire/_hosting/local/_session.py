@@ -39,7 +39,7 @@ class Session:
             if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
                 stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, self._interrupt))
             try:
-                stack.callback(_control.Listener(self._describe, self._stop).close)
+                stack.callback(_control.Listener(self._describe, self.stop).close)
             except OSError as error:
                 log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
                     f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
@@ -57,7 +57,8 @@ class Session:
         self.note_stopping()
         raise KeyboardInterrupt
 
-    def _stop(self) -> None:
+    def stop(self) -> None:
+        """Has the effect of Ctrl-C, from any thread."""
         self._is_stop_requested = True
         if not self._is_stopping:
             self.note_stopping()

@@ -13,6 +13,7 @@ import math
 import os
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -131,8 +132,8 @@ def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
 
 
 class _Command:
-    def __init__(self, options: FinetuneOptions) -> None:
-        self._options = options
+    def __init__(self, options: FinetuneOptions, on_open: Callable[[Host], None]) -> None:
+        self._options, self._on_open = options, on_open
         self._out = options.out or default_out(options)
         self._stored = stored = StoredRun(self._out.absolute())
         if not options.plan:
@@ -171,6 +172,7 @@ class _Command:
         if self._options.host.nodes == 1:
             return [self._machine]
         with Host(self._options.host, FINETUNE, scratch, packages=FINETUNE.packages) as host:
+            self._on_open(host)
             machines = host.wait_for_machines(self._options.host.nodes, self._machine)
             host.end_without_run()
         return machines
@@ -242,6 +244,7 @@ class _Command:
     def fine_tune(self) -> int:
         options, out = self._options, self._out
         with Host(options.host, FINETUNE, out, self._open_model(), FINETUNE.packages, self._upgrade) as host:
+            self._on_open(host)
             if not host.earlier_settings:
                 host.remember(revision=options.revision)
             if not host.has_trained():
@@ -290,7 +293,8 @@ def _print(text: str) -> None:
     print(plain(text, "\n").encode(encoding, "backslashreplace").decode(encoding), flush=True)
 
 
-def fine_tune(options: FinetuneOptions) -> int:
+def fine_tune(options: FinetuneOptions, on_open: Callable[[Host], None] = lambda _: None) -> int:
+    """Returns the exit code. `on_open` is called as soon as there is a ticket."""
     _check_options(options)
-    with contextlib.closing(_Command(options)) as command:
+    with contextlib.closing(_Command(options, on_open)) as command:
         return command.show_plan() if options.plan else command.fine_tune()
