@@ -31,6 +31,7 @@ LAYERS = (
     ("gradwire.finetune.train",),
     ("gradwire.finetune.plan",),
     ("gradwire.finetune.inference",),
+    ("gradwire.finetune.evaluation",),
     ("gradwire.finetune.job", "gradwire.finetune._script", "gradwire._script_job"),
     ("gradwire._check",),
     ("gradwire.cli",),
@@ -57,6 +58,7 @@ _FORBIDDEN = {
     "gradwire._hosting": ("argparse", "torch", "transformers", "peft"),
     "gradwire._script_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
     "gradwire._check": ("argparse",),
+    "gradwire.finetune.evaluation": ("argparse",),
     **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "plan", "train", "result", "data")},
 }
 # These are programs of their own, which no module imports.

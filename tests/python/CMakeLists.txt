@@ -25,6 +25,7 @@ gradwire_script_test(NAME python_hosting_sim LABELS python
 gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_hosting_sim.py PlantedFaults)
 gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_join.py)
+gradwire_script_test(NAME python_fuzz_eval LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_eval.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 
 if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
@@ -40,6 +41,7 @@ gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
+  test_eval*.py test_generation.py
   test_trainer*.py test_lm*.py test_check*.py test_defaults*.py test_machine*.py test_standin*.py)
 list(REMOVE_ITEM files test_finetune_gpu.py) # it needs the installed package: tools/test finetune
 foreach(file IN LISTS files)
