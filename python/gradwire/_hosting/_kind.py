@@ -32,6 +32,7 @@ class Job:
     folder: Path | None = None  # The host's own members run there, if the kind has such a folder.
     complete: Callable[[], None] = lambda: None  # It works on the result. Until it has returned, the run can resume.
     takeover: Takeover | None = None  # It supplies members that have started early.
+    host_goes_first: bool = False  # Other machines get the job only once a member of the host has joined the group.
 
 
 class Offer(NamedTuple):

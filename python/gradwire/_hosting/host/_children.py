@@ -3,7 +3,7 @@
 
 import dataclasses
 import signal
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 
 from ..._coordinator import Json
 from ..._coordinator_process import Coordinator
@@ -29,7 +29,6 @@ class Setup:
     machine: Machine
     is_only_machine: bool  # The run starts without waiting for any other.
     coordinator_arguments: list[str]
-    offer_job: Callable[[], None]  # It hashes the files, which the host's own members need not wait for.
 
 
 def show_notes(events: Iterable[Json]) -> None:
@@ -73,7 +72,6 @@ class Children:
         )
         self._start_members()
         self._service.note_host_loading(self.has_members and self._setup.is_only_machine)
-        self._setup.offer_job()
 
     def _start_members(self) -> None:
         setup = self._setup

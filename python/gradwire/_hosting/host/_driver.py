@@ -5,6 +5,7 @@ import collections
 import contextlib
 import queue
 import time
+from collections.abc import Callable
 from typing import assert_never
 
 from ..._terminal import log
@@ -22,6 +23,7 @@ from ._events import (
     Collect,
     Event,
     Exit,
+    OfferJob,
     Refuse,
     Release,
     StartTraining,
@@ -34,7 +36,16 @@ from ._stored_run import StoredRun
 
 
 class Driver:
-    def __init__(self, kind: JobKind, rules: Rules, stored: StoredRun, roster: Roster, children: Children) -> None:
+    def __init__(
+        self,
+        kind: JobKind,
+        rules: Rules,
+        stored: StoredRun,
+        roster: Roster,
+        children: Children,
+        offer_job: Callable[[], None],
+    ) -> None:
+        self._offer_job = offer_job
         self._kind, self._stored, self._roster, self._children = kind, stored, roster, children
         self._machine = HostMachine(stored.progress, rules, time.monotonic())
         self._events: collections.deque[Event] = collections.deque()
@@ -47,6 +58,8 @@ class Driver:
         try:
             return self._run_until_exit()
         except KeyboardInterrupt:
+            # Offering a job reads all its files, which a stop must not wait for.
+            self._actions = collections.deque(action for action in self._actions if action != OfferJob())
             self._events.append(Interrupted())
             return self._run_until_exit()
         except Exception:
@@ -81,6 +94,8 @@ class Driver:
                 self._store(progress)
             case StartTraining():
                 self._children.start()
+            case OfferJob():
+                self._offer_job()
             case DismissLateMembers():
                 self._children.dismiss_late()
             case StopMembers():

@@ -75,7 +75,12 @@ class Store:
 
 @dataclass(frozen=True)
 class StartTraining:
-    """Starts the coordinator and the host's members, and offers the job to present and future joiners."""
+    """Starts the coordinator and the host's members."""
+
+
+@dataclass(frozen=True)
+class OfferJob:
+    """Sends the job to present and future joiners."""
 
 
 @dataclass(frozen=True)
@@ -122,6 +127,7 @@ class Exit:
 Action = (
     Store
     | StartTraining
+    | OfferJob
     | DismissLateMembers
     | StopMembers
     | Announce

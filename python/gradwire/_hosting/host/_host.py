@@ -249,19 +249,19 @@ class Host:
             machine=self._machines[0],
             is_only_machine=options.nodes == len(self._machines) == 1,
             coordinator_arguments=self._coordinator_arguments(job),
-            offer_job=lambda: self._offer_job(job),
         )
         children = self._children = Children(setup, self._stored, self._listener, self._processes, self.service)
         rules = Rules(
             has_single_result=kind.has_single_result,
             has_members=children.has_members,
             nodes=1 if options.skips_absent else options.nodes,
+            host_goes_first=job.host_goes_first,
             grace_s=options.grace_s,
             gives_up_absent=options.skips_absent,
             unjoined_warning=kind.unjoined_warning,
         )
         had_result = self._stored.progress.has_result
-        driver = Driver(kind, rules, self._stored, self._roster, children)
+        driver = Driver(kind, rules, self._stored, self._roster, children, lambda: self._offer_job(job))
         ending = driver.run()
         if ending.missing:
             raise PeerError(_missing_result_text(ending))

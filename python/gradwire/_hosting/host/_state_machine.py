@@ -29,6 +29,7 @@ from ._events import (
     Exit,
     Left,
     MemberJoined,
+    OfferJob,
     Reported,
     StartTraining,
     StepSeen,
@@ -48,6 +49,7 @@ class Rules:
     has_single_result: bool
     has_members: bool = True  # Otherwise this machine only hosts.
     nodes: int = 1
+    host_goes_first: bool = False
     grace_s: int = 30
     gives_up_absent: bool = False  # The user has said that the machines which do not connect are gone for good.
     unjoined_warning: str = ""
@@ -81,7 +83,7 @@ class HostMachine:
         self._members = MemberStatus(code=0)
         self._coordinator: CoordinatorExited | None = None
         self._has_started = False  # This command has started a coordinator.
-        self._has_had_member = False
+        self._has_had_member = self._has_offered = False
         self._has_warned_unjoined = False
         self._has_dismissed_late = False
         self._has_seen_result = False
@@ -230,6 +232,10 @@ class HostMachine:
             yield from self._warn_if_unjoined("the script never joined the group, so nothing was trained together")
             self._enter(Stage.ENDING)
         else:
+            is_host_due = self._rules.host_goes_first and members.is_running and not self._has_had_member
+            if not (self._has_offered or is_host_due):
+                self._has_offered = True
+                yield OfferJob()
             yield from self._wait(self._training_wait(working), _QUIET_S)
             if not self._has_warned_unjoined and self._now > self._stage_start + _JOIN_S:
                 self._has_warned_unjoined = True
