@@ -49,8 +49,6 @@ SHAPE = {
     "num_attention_heads": 2,
     "num_key_value_heads": 1,
     "head_dim": 64,
-    "initializer_range": 0.1,
-    "tie_word_embeddings": True,
 }
 
 
@@ -185,13 +183,16 @@ class Ollama(unittest.TestCase):
                     reply["choices"][0]["message"]["content"].strip(), answer.split("</think>")[-1].strip()
                 )
 
-    def check_family(self, family, tokenizer, template, system, **shape):
+    def check_family(self, family, tokenizer, template, system, head_std=0.3, **shape):
         tokenizer.chat_template = template_of(template)
         tokenizer.save_pretrained("base")
         special = {f"{name}_token_id": getattr(tokenizer, f"{name}_token_id") for name in ("bos", "eos", "pad")}
         config = transformers.AutoConfig.for_model(family, vocab_size=len(tokenizer), **special | SHAPE | shape)
         torch.manual_seed(0)
-        transformers.AutoModelForCausalLM.from_config(config).bfloat16().save_pretrained("base")
+        model = transformers.AutoModelForCausalLM.from_config(config)
+        # With small logits, an adapter cannot give a token a lead that rounding leaves intact.
+        torch.nn.init.normal_(model.get_output_embeddings().weight, std=head_std)
+        model.bfloat16().save_pretrained("base")
         records = [json.dumps({"messages": conversation(system, *pair)}) for pair in CODES.items()]
         Path("data.jsonl").write_text("\n".join(records))
         Path("held.jsonl").write_text(json.dumps({"messages": conversation(system, "And Joe?", "1")}))
@@ -242,6 +243,8 @@ class Ollama(unittest.TestCase):
             gemma_tokenizer(),
             "gemma3",
             "Give the code",
+            head_std=0.1,
+            initializer_range=0.1,
             num_hidden_layers=6,
             query_pre_attn_scalar=64,
             eos_token_id=[1, 5],
