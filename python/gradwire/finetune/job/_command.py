@@ -36,7 +36,7 @@ from ..result._group_work import add_group_work, group_work_notes
 from ..result._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
 from ..result._result import Prepared, complete
 from ..result._summary import REPORT, summary_lines
-from ..result._usage import usage_text
+from ..result._usage import unfinished_usage_text, usage_text
 from ._head_start import HeadStart
 from ._kind import FINETUNE, require_quantizer, service_of
 from ._member_program import import_libraries, lasting_objects
@@ -190,6 +190,7 @@ class _Command:
             machines = self._machines_for_plan(Path(scratch))
             settings, fits, explanation = self._plan(machines, stored)
         _print(explanation)
+        _print(self._preparation.export_outlook())
         if not fits:
             raise InputError(f"the run does not fit; add a machine with --nodes, {_REMEDY}")
         for machine in machines:
@@ -236,8 +237,8 @@ class _Command:
         if precision != "nf4":  # the 4-bit form is offered only with the job
             host.offer_model(_below("model", self._preparation.files_at_hand()))
 
-    def _complete(self, options: FinetuneOptions, prepared: Prepared, settings: Settings, own_members: int) -> None:
-        complete(options, self._out, prepared, has_4_bits=settings.precision == "nf4")
+    def _complete(self, options: FinetuneOptions, prepared: Prepared, own_members: int) -> None:
+        complete(options, self._out, prepared)
         write_metrics(self._out, has_adapter=not options.full)
         add_group_work(self._out, self._stored.coordinator, own_members)
 
@@ -272,12 +273,12 @@ class _Command:
                 files,
                 advice_options,
                 takeover=self._head_start.take,
-                complete=lambda: self._complete(options, prepared, settings, len(usable.indices)),
+                complete=lambda: self._complete(options, prepared, len(usable.indices)),
             )
             if code := host.run(job):
+                if any(self._stored.job.glob("state/step-*")):
+                    log(unfinished_usage_text(out, has_adapter=not options.full))
                 return code
-        if options.merge and settings.precision == "nf4":
-            log("the losses below are with the base in 4 bits. The merged model is not quantized, so its loss differs")
         _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
         for note in group_work_notes(out):
             log(note)
