@@ -195,7 +195,7 @@ class VersionTest(CopyCase):
         self.write({"t.py": "import os; os.mkdir('logs'); os.system('touch logs/x native.pt'); open('m.csv', 'w')"})
         first = self.ship()
         self.on_host()
-        self.write({"results/new/shipped.txt": ""})
+        self.write({"results/new/shipped.txt": "", "model_best.pth.tar": ""})
         self.assertEqual(self.ship(["t.py"]), first)
         self.write({"extra.yaml": ""})
         self.assertEqual(set(self.ship(["t.py"]).manifest), {"t.py", "extra.yaml"})
@@ -232,6 +232,17 @@ class ResultTest(CopyCase):
             "history": self.DURING,
         }
         self.assertCountEqual(self.divide(data | results).sent, results)
+
+    def test_results_return_from_paths_that_mention_data(self):
+        during = ["data/model_best.pth.tar", "full-data/pytorch_model.bin", "cache/best.pkl", "runs/data_aug/net.npz"]
+        after = ["data/submission.csv.gz", "data/model.tar.gz", *(f"data/generated/{n}.png" for n in range(300))]
+        results = dict.fromkeys(during, self.DURING) | dict.fromkeys(after, self.AFTER)
+        data = dict.fromkeys((f"data/exp_{index}.avi" for index in range(300)), self.DURING)
+        self.assertCountEqual(self.divide(results | data).sent, results)
+
+    def test_a_model_returns_that_a_restarted_script_has_renamed(self):
+        timeline = Timeline([range(10, 20), range(26, 28)], 30)
+        self.assertEqual(list(divide({"old.pt": self.DURING._replace(changed_ns=27)}, timeline).sent), ["old.pt"])
 
     def test_a_script_that_never_trains_has_no_set_up(self):
         self.assertEqual(list(divide({"x": self.BEFORE}, Timeline([], math.inf)).sent), ["x"])

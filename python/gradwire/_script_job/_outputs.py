@@ -16,6 +16,9 @@ _MARKS = (".gradwire", ".hydra", "trainer_state.json", "training_args.bin")
 WEIGHT_SUFFIXES = (".pt", ".pth", ".ckpt", ".safetensors", ".onnx", ".gguf")
 # The user may add data or edit settings during a run, so only weights and logs are attributed to the script.
 _RECORDED_SUFFIXES = (*WEIGHT_SUFFIXES, ".log")
+# Data has these suffixes too, so the name must also be that of a model.
+_MODEL_FILE = re.compile(r"(?i)(.*[-_.])?(model|weights|params|checkpoint|ckpt|best|last|final|epoch|pth)"
+                         r"([-_.\d].*)?\.(bin|pkl|pickle|joblib|npz|h5|msgpack|tar|gz|zip)")
 _RECORD = "written.json"
 
 Stamps = dict[str, int]  # the modification time of each path, in nanoseconds
@@ -26,6 +29,10 @@ def looks_like_output(path: Path) -> bool:
         return bool(_FILE.fullmatch(path.name))
     is_marked = _DIRECTORY.fullmatch(path.name) or any((path / mark).exists() for mark in _MARKS)
     return bool(is_marked) and not any(path.glob("*.py"))
+
+
+def looks_like_weights(name: str) -> bool:
+    return name.endswith(WEIGHT_SUFFIXES) or bool(_MODEL_FILE.fullmatch(os.path.basename(name)))
 
 
 def has_output_suffix(path: Path) -> bool:

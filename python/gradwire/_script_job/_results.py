@@ -17,11 +17,15 @@ from typing import NamedTuple
 from .._hosting.files._manifest import FILES_MAX, name_problem
 from .._hosting.net._messages import MESSAGE_MAX
 from .._terminal import counted, plain, size_text
-from ._outputs import WEIGHT_SUFFIXES
+from ._outputs import looks_like_weights
 
 NOTE = "gradwire-not-sent.txt"
 _ARCHIVE_SUFFIXES = (".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst", ".zip", ".7z")
 _DATA_DIRECTORY = re.compile(r"(?i)(^|[-_./])(data|datasets?|corpus|cache|downloads?)([-_.][^/]*)?/")
+_RESULT_WORD = re.compile(
+    r"(?i)(^|[-_./])(out|output|result|runs|exp|experiment|logs|checkpoint|ckpt|saved?|pred|prediction|submission"
+    r"|generated|history|metric)s?[-_./\d]"
+)
 _SMALL_COUNT, _SMALL_BYTES = 200, 4 << 20  # This much data travels, since it delays nothing.
 _ENTRY_BYTES = 100  # A manifest's entry takes at most this much besides its name.
 _MANIFEST_BYTES = MESSAGE_MAX - 4096
@@ -65,15 +69,30 @@ def _kinds(names: Sequence[str]) -> list[list[str]]:
     )
 
 
+def _is_in_data_directory(name: str, *, is_numerous: bool) -> bool:
+    """runs/full-data/ and data/predictions/ hold results. The name of one sample among many proves nothing."""
+    described = f"{posixpath.dirname(name)}/" if is_numerous else name
+    is_hidden = "/." in f"/{name}"
+    return bool(_DATA_DIRECTORY.search(name)) and (is_hidden or not _RESULT_WORD.search(described))
+
+
+def _is_from_set_up(file: Written, timeline: Timeline, start_ns: int) -> bool:
+    """A script that starts again may rename or link what it has saved, which changes only `changed_ns`."""
+    times_ns = [file.changed_ns]
+    if start_ns <= file.modified_ns < file.changed_ns:
+        times_ns.append(file.modified_ns)
+    return all(any(time_ns in period for period in timeline.set_up) for time_ns in times_ns)
+
+
 def _find_data(files: Mapping[str, Written], timeline: Timeline) -> set[str]:
     start_ns = min((period.start for period in timeline.set_up), default=0)
-    early = {name for name, file in files.items() if any(file.changed_ns in period for period in timeline.set_up)}
-    weights = {name for name in files.keys() - early if name.endswith(WEIGHT_SUFFIXES)}
+    early = {name for name, file in files.items() if _is_from_set_up(file, timeline, start_ns)}
+    weights = {name for name in files.keys() - early if looks_like_weights(name)}
     model_directories = set(map(posixpath.dirname, weights)) - {""}
     numerous = {name for kind in _kinds(list(files)) if len(kind) > _SMALL_COUNT for name in kind}
 
     def is_data(name: str, file: Written) -> bool:
-        is_in_data_directory = bool(_DATA_DIRECTORY.search(name))
+        is_in_data_directory = _is_in_data_directory(name, is_numerous=name in numerous)
         if name in weights:
             return is_in_data_directory and name in numerous
         if posixpath.dirname(name) in model_directories and not (is_in_data_directory or name in numerous):

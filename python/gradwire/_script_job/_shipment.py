@@ -13,7 +13,7 @@ from ..errors import InputError
 from ._credentials import is_credential, is_owner_only
 from ._folder import Choices, Reason, select
 from ._ignore import Rule, parse_rules
-from ._outputs import Stamps, has_output_suffix, recorded_outputs, stamps_of
+from ._outputs import Stamps, has_output_suffix, looks_like_weights, recorded_outputs, stamps_of
 from ._project import Project, existing_paths
 from ._references import in_arguments, in_source, sources
 from .startup.sitecustomize import is_covered
@@ -98,7 +98,8 @@ class Shipment:
                 is_output = name in self.files and not name.endswith(".py")
             else:  # Native code writes weights without a trace in the journal.
                 real_name = os.path.relpath(os.path.realpath(path), self._folder)
-                is_output = is_covered(name, written) or is_covered(real_name, written) or has_output_suffix(path)
+                is_in_journal = is_covered(name, written) or is_covered(real_name, written)
+                is_output = is_in_journal or has_output_suffix(path) or looks_like_weights(name)
             if is_output or self._out.is_relative_to(path):
                 self.outputs.append(name)
             elif not name.endswith(".py"):
