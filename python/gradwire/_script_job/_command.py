@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .._hosting._kind import Job
+from .._hosting._phase import Phase
 from .._hosting.host._host import Host
 from .._hosting.host._options import HostOptions
 from .._hosting.host._stored_run import StoredRun
@@ -180,6 +181,13 @@ def run_script(options: ScriptOptions) -> int:
         if not (has_same_files and has_same_variables) and stored.has_open_group():
             # Members that have outlived a killed host are then refused, and start again with this version.
             stored.forget_group()
+        if host.has_trained() and not has_same_files:
+            log(
+                "warning: the project has changed since this run finished training, so the result that it collects is "
+                f"from the earlier version. To train this version, run the command again, or delete {stored.private}"
+            )
         lineage = choose_lineage(stored, has_steps=bool(host.earlier_settings))
-        job = with_lineage(_job(run.project, shipment, snapshot, passed), stored, lineage)
+        job = with_lineage(
+            _job(run.project, shipment, snapshot, passed), stored, lineage, was_training=host.phase is Phase.TRAINING
+        )
         return _run_job(host, job, shipment)

@@ -6,7 +6,6 @@ import secrets
 
 from .. import _lineage
 from .._hosting._kind import Job
-from .._hosting._phase import Phase
 from .._hosting.host._stored_run import StoredRun
 from .._hosting.local._processes import write_private
 from .._terminal import log
@@ -32,11 +31,9 @@ def choose_lineage(stored: StoredRun, *, has_steps: bool) -> str:
     return lineage
 
 
-def with_lineage(job: Job, stored: StoredRun, lineage: str) -> Job:
+def with_lineage(job: Job, stored: StoredRun, lineage: str, *, was_training: bool) -> Job:
     variables = {**job.host_environment, _lineage.NOTE_VARIABLE: str(stored.private / _NOTE)}
     # A faster joiner would otherwise begin anew before the host has loaded the checkpoint that the user has put there.
-    is_renewed = (
-        stored.phase is Phase.TRAINING and not (stored.private / _NOTE).exists() and not stored.has_open_group()
-    )
+    is_renewed = was_training and not (stored.private / _NOTE).exists() and not stored.has_open_group()
     settings = {**job.settings, "lineage": lineage}
     return dataclasses.replace(job, settings=settings, host_environment=variables, host_goes_first=is_renewed)

@@ -36,7 +36,13 @@ class Host(Computer):
         self.attempt += 1
         self.start_time, self.offer, self.outcome = self.world.now, None, None
         gives_up = self.was_told_of_absence and any(joiner.is_gone for joiner in self.world.joiners)
-        rules = Rules(self.world.has_single_result, has_members=self.devices > 0, gives_up_absent=gives_up)
+        self.goes_first = self.devices > 0 and self.world.random.random() < 0.2
+        rules = Rules(
+            self.world.has_single_result,
+            has_members=self.devices > 0,
+            host_goes_first=self.goes_first,
+            gives_up_absent=gives_up,
+        )
         self.begin(HostMachine(self.record, rules, self.world.now))
         self.world.trace(self.name, "starts with", self.record)
         self.tick()
@@ -90,9 +96,11 @@ class Host(Computer):
             case events.StartTraining():
                 self.check_training_is_needed()
                 self.start_members()
+                self.world.start_group()
+            case events.OfferJob():
+                require(self.world.has_had_member or not self.goes_first, "lost: a joiner may overtake the host")
                 self.offer = Offer({"version": self.world.random.choice([0, 0, 0, 1])}, {})
                 self.broadcast(JobOffered(self.offer))
-                self.world.start_group()
             case StopMembers():
                 if self.has_coordinator:
                     self.events.append(events.CoordinatorExited(STOPPED))

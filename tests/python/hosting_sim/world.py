@@ -82,7 +82,7 @@ class World:
     # ---------- the group ----------
 
     def start_group(self):
-        self.host.has_coordinator, self.needless_steps = True, 0
+        self.host.has_coordinator, self.has_had_member, self.needless_steps = True, False, 0
         self.steps = self.random.randint(0, min(self.steps, self.last_step - 1))
         self.host.later(STEP_S, self.take_step)
         self.plan_faults(60)
@@ -102,6 +102,7 @@ class World:
             self.host.later(pause_s, lambda: self.take_step(idle_s + pause_s))
             return
         self.steps += 1
+        self.has_had_member = True
         self.needless_steps += any(joiner.holds_result for joiner in connected)
         require(self.needless_steps <= 3, "repeated: the training goes on although a connected machine has the result")
         for computer, _ in present:  # Its members print their progress.

@@ -118,6 +118,10 @@ class Host:
         return self._listener.address
 
     @property
+    def phase(self) -> Phase:
+        return self._stored.phase
+
+    @property
     def service(self) -> Service:
         return self._roster.service
 
