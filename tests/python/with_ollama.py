@@ -97,6 +97,13 @@ def template_of(family):
     return (Path(trl.__file__).parent / f"chat_templates/{family}.jinja").read_text()
 
 
+def qwen_tokenizer():
+    """Returns SmolLM2's with Qwen's tags. Ollama splits text by Qwen's rules, which agree on the tested prompts."""
+    tokenizer = transformers.AutoTokenizer.from_pretrained(MODEL)
+    tokenizer.add_tokens(["<think>", "</think>"])
+    return tokenizer
+
+
 def gemma_tokenizer():
     """Returns a small one of Gemma's kind, whose file for SentencePiece is then in base/."""
     os.mkdir("base")
@@ -225,7 +232,7 @@ class Ollama(unittest.TestCase):
         }
         self.check_family(
             "qwen3_5_text",
-            transformers.AutoTokenizer.from_pretrained(MODEL),
+            qwen_tokenizer(),
             "qwen3_5_nothink",
             "Give the code",
             num_hidden_layers=4,
