@@ -48,6 +48,14 @@ pathlib.Path("seen").write_text(open("added.txt").read() + lazy.VALUE)
 while os.environ["GRADWIRE_IS_HOST"] == "1" and not os.path.exists("end"):
     time.sleep(0.05)
 """
+READING_IN_POOL = """
+import multiprocessing.pool, os, pathlib, sys, time
+print("started", flush=True)
+while not os.path.exists("../go"):
+    time.sleep(0.05)
+with getattr(multiprocessing.pool, sys.argv[1])(1) as pool:
+    print("read", pool.apply(pathlib.Path("c.json").read_text))
+"""
 # Each member prints its version with each step. The file `end` beside the project ends the run.
 TRAINING = """
 import os, time, torch, version
@@ -170,6 +178,23 @@ class VersionTest(CopyCase):
         done = self.on_host()
         self.assertEqual((done.returncode, done.stdout), (1, ""))
         self.assertIn("c.json, which has changed", done.stderr)
+
+    def test_logs_native_output_and_quoted_source_only_get_a_warning(self):
+        script = "import linecache, tokenizers; open('train.log'); open('o/tokenizer.json'); linecache.getline('m', 1)"
+        names = ["train.log", "o/tokenizer.json", "m"]
+        self.write({"t.py": script, "tokenizers.py": "", **dict.fromkeys(names, "1")})
+        self.ship()
+        self.write(dict.fromkeys(names, "22"))
+        done = self.on_host()
+        self.assertEqual((done.returncode, done.stderr.count("warning")), (0, 3), done.stderr)
+
+    def test_a_plain_directory_does_not_hide_a_package_that_the_script_adds(self):
+        script = f"import sys; sys.path.insert(0, '{self.root}/hub'); import models.net"
+        self.write({"t.py": script, "models/own.py": ""})
+        self.write({"models/__init__.py": "", "models/net.py": "print('hub')"}, "hub")
+        self.ship()
+        runs = [self.python(self.folder, {}), self.on_host(), self.on_joiner()]
+        self.assertEqual([done.stdout for done in runs], ["hub\n"] * 3)
 
     def test_the_script_reads_what_it_has_written_itself(self):
         script = "import os\nopen('m.py', 'w').write('V = 22')\nos.system('echo 33 >c')\n"
@@ -301,6 +326,16 @@ class CommandTest(ProjectCase):
         host.expect(0, "5.0 MiB  archive", "lazy.py has changed")
         self.assertEqual([path.read_text() for path in self.folder.rglob("seen")], ["new second"] * 2)
         self.assertEqual(list(self.folder.glob("o/*/archive")), [])
+
+    def test_a_worker_that_reads_an_edited_file_stops_the_run(self):
+        self.write({"t.py": READING_IN_POOL, "c.json": "1"})
+        for pool in ("Pool", "ThreadPool"):
+            (self.root / "go").unlink(missing_ok=True)
+            host = self.start("host", "run", *LOOPBACK, "t.py", pool)
+            host.wait_for("started\n")
+            self.write({"c.json": pool, "../go": ""})
+            host.expect(1, "c.json, which has changed")
+        self.start("host", "run", *LOOPBACK, "t.py", pool).expect(0, f"read {pool}")
 
 
 class KilledHostTest(ProjectCase):

@@ -190,4 +190,6 @@ def run_script(options: ScriptOptions) -> int:
         job = with_lineage(
             _job(run.project, shipment, snapshot, passed), stored, lineage, was_training=host.phase is Phase.TRAINING
         )
-        return _run_job(host, job, shipment)
+        with snapshot.stopping_on_request():
+            code = _run_job(host, job, shipment)
+        return 1 if snapshot.stop_request.exists() else code

@@ -5,10 +5,13 @@ import contextlib
 import filecmp
 import os
 import shutil
-from collections.abc import Mapping
+import threading
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from .._hosting.local._processes import POLL_S
+from .._hosting.local._session import SESSION
 from ._imports import startup_variables
 from .startup.sitecustomize import read_journal
 
@@ -17,6 +20,7 @@ class Snapshot:
     def __init__(self, scratch: Path) -> None:
         """`scratch` lasts until the run has finished."""
         self._scratch, self._tree, self._journal = scratch, scratch / "files", scratch / "written"
+        self.stop_request = scratch / "stop"  # A member's thread or child makes it after reading an edited file.
         self.files: dict[str, Path] = {}
 
     def written_by_script(self) -> set[str] | None:
@@ -59,4 +63,23 @@ class Snapshot:
             snapshot=str(self._tree),
             journal=str(self._journal),
             journal_offset=offset,
+            stop_request=str(self.stop_request),
+            command_pid=os.getpid(),
         )
+
+    @contextlib.contextmanager
+    def stopping_on_request(self) -> Iterator[None]:
+        has_ended = threading.Event()
+
+        def watch() -> None:
+            while not has_ended.wait(POLL_S):
+                if self.stop_request.exists():
+                    SESSION.stop()
+                    return
+
+        self.stop_request.unlink(missing_ok=True)
+        threading.Thread(target=watch, daemon=True).start()
+        try:
+            yield
+        finally:
+            has_ended.set()

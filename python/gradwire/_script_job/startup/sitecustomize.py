@@ -22,14 +22,23 @@ import threading
 from collections.abc import Container, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import CodeType, FrameType
-from typing import IO, Any
+from typing import IO, Any, NoReturn
 
 VARIABLE = "GRADWIRE_PROJECT_FILE"
 _CHILD_STARTED = "/"  # This entry of the journal says that the script has run a program, which may write any file.
 _DESTINATION_INDICES = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1, "os.truncate": 0}
 _CHILD_EVENTS = ("subprocess.Popen", "os.system")
 _EVENTS = frozenset(("open", "cpython.run_file", *_DESTINATION_INDICES, *_CHILD_EVENTS))
-_COPYING_MODULES = ("shutil", "tarfile", "zipfile")  # Scripts back up their whole folder with these.
+# These back up the folder or quote a source line, so what they read does not change the model.
+_COPYING_PACKAGES = ("shutil", "tarfile", "zipfile", "tokenize", "wandb", "mlflow", "comet_ml", "clearml", "neptune")
+_LOG_ENDINGS = (".log", ".out", ".err", "log.txt")  # The shell or `tee` may write the command's output there.
+_TABLE_ENDINGS = (".csv", ".tsv", ".jsonl", ".ndjson")
+_NATIVE_WRITERS = {  # These write text files without an audit event.
+    "tokenizers": ("tokenizer.json", "vocab.json", "vocab.txt", "merges.txt"),
+    "sentencepiece": (".vocab",),
+    "polars": _TABLE_ENDINGS,
+    "duckdb": _TABLE_ENDINGS,
+}
 _TEXT_PROBE_BYTES = 8192
 _open_code = io.open_code
 
@@ -49,6 +58,11 @@ def _with_parents(name: str) -> Iterator[str]:
 
 def is_covered(name: str, names: Container[str]) -> bool:
     return any(part in names for part in _with_parents(name))
+
+
+def _may_be_written_natively(name: str) -> bool:
+    of_loaded = [ending for package, endings in _NATIVE_WRITERS.items() if package in sys.modules for ending in endings]
+    return name.endswith((*_LOG_ENDINGS, *of_loaded))
 
 
 class _Project:
@@ -71,6 +85,7 @@ class _Guard:
         self._project = project
         self.snapshot: str = description["snapshot"]
         self._journal, self._journal_offset = description["journal"], description["journal_offset"]
+        self._stop_request, self._command_pid = description["stop_request"], description["command_pid"]
         self._written: set[str] = set()
         self._settled: set[str] = set()  # These are loaded already, or the user has been warned of them.
         self._thread = threading.local()
@@ -110,8 +125,16 @@ class _Guard:
         is_frozen = name in self._project.files and self.takes_from_snapshot(name)
         return _open_code(os.path.join(self.snapshot, name) if is_frozen else path)
 
+    def _stop_run(self) -> NoReturn:
+        """The script may wait without limit for a thread or a pool's worker that exits, so the command must stop it."""
+        is_member = os.getppid() == self._command_pid
+        if not (is_member and threading.current_thread() is threading.main_thread()):
+            with contextlib.suppress(OSError):
+                open(self._stop_request, "w").close()
+        raise SystemExit(1)
+
     def _check_read(self, name: str, caller: FrameType | None) -> None:
-        reader = caller.f_globals.get("__name__") if caller else None
+        reader = str(caller.f_globals.get("__name__")).partition(".")[0] if caller else None
         if reader == "zipimport":  # It only tests whether a script is an archive.
             return
         if name in self._settled or not self._differs(name) or self._is_written_by_script(name):
@@ -121,10 +144,14 @@ class _Guard:
         with open(os.path.join(self._project.folder, name), "rb") as file:
             is_text = b"\0" not in file.read(_TEXT_PROBE_BYTES)
         finding = f"the script reads {name}, which has changed on the host since the run began"
-        if is_text and reader not in _COPYING_MODULES and _CHILD_STARTED not in self._written:
-            advice = "The same command gives the present version to all. If they need not agree, add --exclude for it"
+        may_be_own = not is_text or _CHILD_STARTED in self._written or _may_be_written_natively(name)
+        if not may_be_own and reader not in _COPYING_PACKAGES:
+            advice = (
+                "The same command gives the present version to all. If the script writes it, or they need not agree, "
+                "add --exclude for it"
+            )
             print(f"gradwire: error: {finding}, and other machines get the earlier version. {advice}", file=sys.stderr)
-            raise SystemExit(1)
+            self._stop_run()
         self._settled.add(name)
         advice = "Unless the script has changed it itself, stop and resume the run, so that all machines get it"
         print(f"gradwire: warning: {finding}. {advice}", file=sys.stderr)
@@ -187,6 +214,15 @@ class _Finder:
         self._project, self._guard = project, guard
         sources = [name.removesuffix(".py") for name in project.files if name.endswith(".py")]
         self._last_parts = {part for source in sources for part in source.split("/")}
+        self._installed_places = set(sys.path)
+
+    def _is_outranked(self, module: str, search: Sequence[str]) -> bool:
+        """A directory without __init__.py yields to a package that the script puts on its path, as torch.hub does."""
+        stem = os.path.normpath(os.path.join(self._project.import_roots[module], module))
+        if not self._project.files.isdisjoint((f"{stem}.py", f"{stem}/__init__.py")):
+            return False
+        added = PathFinder.find_spec(module, [place for place in search if place not in self._installed_places])
+        return bool(added and added.origin)
 
     def _in_snapshot(self, guard: _Guard, module: str, search: Sequence[str]) -> ModuleSpec | None:
         places = []
@@ -209,7 +245,7 @@ class _Finder:
         if module.rpartition(".")[2] not in self._last_parts:
             return None
         search = [place for place in (sys.path if path is None else path) if isinstance(place, str)]
-        is_pinned = module in project.import_roots
+        is_pinned = module in project.import_roots and not self._is_outranked(module, search)
         if is_pinned:  # An installed copy of it is passed over.
             search = [place for place in search if project.name_of(place) in project.directories]
             search.append(os.path.normpath(os.path.join(project.folder, project.import_roots[module])))
