@@ -55,8 +55,8 @@ class CleanTest(CacheCase):
         self.assertFalse(self.cache.exists())
 
     def test_an_undelivered_result_goes_only_on_request(self):
-        self.slot("stopped", "working", CHECKPOINT, MODEL)
-        self.slot("had-nothing-to-send", "holding", "job/files/runs/t/finished-step-3.safetensors")
+        self.slot("stopped", "working", MODEL)
+        self.slot("had-nothing-to-send", "holding", "job/files/runs/t/finished-step-3.safetensors", "../finished")
         kept = [
             self.slot("holding", "holding", MODEL),
             self.slot("damaged", "?", MODEL),
@@ -70,6 +70,18 @@ class CleanTest(CacheCase):
         self.assertEqual(len(self.runs()), 7)
         self.assertEqual(self.clean().count("an undelivered result of 1 file"), 5)
         self.assertEqual(set(self.cache.glob("runs/*/0/job/*/*")), {slot / MODEL for slot in kept})
+        self.clean("--results")
+        self.assertEqual(self.runs(), set())
+
+    def test_what_may_be_the_only_checkpoint_goes_only_on_request(self):
+        self.slot("finetune", "working", CHECKPOINT)
+        self.slot("split", "working", "job/files/c/step-3-0123abcd/manifest.json")
+        for run in ("old-script", "latest-script"):
+            self.slot(run, "working", "job/files/c/step-3.safetensors")
+        self.slot("failed-at-once", "working", "job/files/log")
+        self.slot("done", "working", CHECKPOINT, "../finished")
+        self.assertEqual(self.clean().count("its only checkpoint"), 3)
+        self.assertEqual(self.runs(), {"finetune", "split", "latest-script"})
         self.clean("--results")
         self.assertEqual(self.runs(), set())
 
@@ -112,6 +124,12 @@ class TrimTest(CacheCase):
         os.environ["GRADWIRE_CACHE_LIMIT"] = "0"
         trim_cache()
         self.assertEqual(self.runs(), {"holding", "a"})
+
+    def test_a_run_that_fails_at_once_does_not_displace_the_latest_checkpoint(self):
+        self.slot("failed", "working", "job/files/log")
+        os.environ["GRADWIRE_CACHE_LIMIT"] = "0"
+        trim_cache()
+        self.assertEqual(self.runs(), {"holding", "a", "failed"})
 
     def test_a_full_disk_gets_space_for_the_next_run_and_for_its_files(self):
         os.environ["GRADWIRE_CACHE_LIMIT"] = "1G"

@@ -28,6 +28,9 @@ from ._slot import read_phase
 _UNDELIVERED = "undelivered.json"
 # Without such a list, everything else in the directory of a job that has reached its end may be a result.
 _NO_RESULT = re.compile(r"settings\.json|state/.*|(.*/)?(__pycache__/.*|finished-step-\d+\.\w+)")
+_CHECKPOINT = re.compile(r"(.*/)?(finished-)?step-\d+(\.safetensors|\.pt|-[0-9a-f]{8}/.*)")
+# The host of a job that keeps its checkpoints in `state` need not train, and that of a split model has only its part.
+_CHECKPOINT_THAT_HOST_MAY_LACK = re.compile(r"state/.*|(.*/)?step-\d+-[0-9a-f]{8}/.*")
 
 
 def note_undelivered(job: Path, names: Iterable[str] | None) -> None:
@@ -76,6 +79,9 @@ class _UnusedSlot:
         except InputError:
             self._phase = JoinerPhase.HOLDING
         self.undelivered = self._find_undelivered()
+        self.is_unfinished = not _records.has_finished(self.run) and (directory / "job").exists()
+        names = (path.removeprefix(f"{directory}/job/") for path in self._statuses)
+        self.checkpoints = list(filter(_CHECKPOINT.fullmatch, names)) if self.is_unfinished else []
 
     def _find_undelivered(self) -> set[str]:
         # A command that was killed while its members saved has not recorded their success.
@@ -131,16 +137,21 @@ def _unused_slots() -> list[_UnusedSlot]:
     return [_UnusedSlot(slot, os.path.realpath(slot) in named) for slot in unused]
 
 
+def _latest_run(slots: Iterable[_UnusedSlot]) -> str | None:
+    latest = max(slots, key=lambda slot: slot.used_ns, default=None)
+    return latest.run if latest else None
+
+
 # ---------- join --stay ----------
 
 
 def evictable_slots() -> list[Evictable]:
-    """The latest unfinished run is spared, since this machine may have its only checkpoint."""
+    """The latest unfinished run is spared, and so is the latest with a checkpoint, which may be its only one."""
     slots = _unused_slots()
-    unfinished = [slot for slot in slots if not _records.has_finished(slot.run) and (slot.directory / "job").exists()]
-    spared_run = max(unfinished, key=lambda slot: slot.used_ns).run if unfinished else None
+    unfinished = [slot for slot in slots if slot.is_unfinished]
+    spared_runs = {_latest_run(unfinished), _latest_run(slot for slot in unfinished if slot.checkpoints)}
     return [
-        Evictable(slot.used_ns, size, "old run", None if slot.run == spared_run else slot.remove)
+        Evictable(slot.used_ns, size, "old run", None if slot.run in spared_runs else slot.remove)
         for slot in slots
         if (size := slot.removable_bytes())
     ]
@@ -169,7 +180,11 @@ def _slot_findings(removes_results: bool) -> Iterator[_Finding]:
     slots = _unused_slots()
     for directory in sorted(set(_slot_directories()) - {slot.directory for slot in slots}):
         yield _Finding(f"{directory}: a running command uses it", None, [])
+    latest_run = _latest_run(slot for slot in slots if slot.checkpoints)  # Its host may have been killed without one.
     for slot in slots:
+        may_have_only_checkpoint = any(
+            slot.run == latest_run or _CHECKPOINT_THAT_HOST_MAY_LACK.fullmatch(name) for name in slot.checkpoints
+        )
         text = "a finished run" if _records.has_finished(slot.run) else "an unfinished run, with its checkpoints"
         if slot.undelivered and removes_results:
             text = "a run with an undelivered result"
@@ -177,7 +192,11 @@ def _slot_findings(removes_results: bool) -> Iterator[_Finding]:
             text = "the rest of that run"
             result = f"an undelivered result of {counted(len(slot.undelivered), 'file')}; --results removes it"
             yield _Finding(f"{slot.directory / 'job'}: {result}", slot.size_of(slot.undelivered), [])
-        if size := slot.removable_bytes(removes_results):
+        size = slot.removable_bytes(removes_results)
+        if size and may_have_only_checkpoint and not removes_results:
+            text = "an unfinished run, with what may be its only checkpoint; --results removes it"
+            yield _Finding(f"{slot.directory}: {text}", size, [])
+        elif size:
             yield _Finding(f"{slot.directory}: {text}", size, [functools.partial(slot.remove, removes_results)])
 
 
