@@ -14,6 +14,7 @@ from gradwire import InputError
 from gradwire._devices import Device
 from gradwire._hosting._kind import Job, JobKind, Service, Workspace
 from gradwire._hosting.files._manifest import regular_files
+from gradwire._hosting.host import _roster
 from gradwire._hosting.host._host import Host
 from gradwire._hosting.host._options import HostOptions
 from gradwire._hosting.joiner._command import join
@@ -21,7 +22,7 @@ from gradwire._hosting.joiner._options import JoinOptions
 from gradwire._hosting.local._machine import Machine
 from gradwire._hosting.local._processes import Launch
 from gradwire._hosting.net._link import dial
-from gradwire._hosting.net._messages import declare_messages
+from gradwire._hosting.net._messages import PROTOCOL, declare_messages
 from join_case import LIMIT_S, LISTEN, JoinCase
 
 COUNT = "import sys; open('result/count.txt', 'w').write(str(open(sys.argv[1]).read().split().count(sys.argv[2])))"
@@ -80,6 +81,30 @@ class ThirdKindTest(JoinCase):
             host.wait_for_machines(2, Machine("pc", 1, 1, [Device("cpu", "Tiny", 1, False)]))
             self.assertEqual(host.run(Job({"word": "be"}, {"text.txt": text})), 0)
         self.assertEqual((joiner.result(), (out / "count.txt").read_text()), (0, "2"))
+
+    def test_files_are_requested_only_once_reported_and_are_not_awaited_for_ever(self):
+        roster = _roster.Roster(_roster.Welcome("run", Counting(), {}), self.root, print)
+        clock = self.enterContext(mock.patch.object(_roster, "time", mock.Mock(monotonic=lambda: 0), create=True))
+        link = mock.Mock(is_tcp=False, present_host=lambda: "127.0.0.1")
+        link.receive.side_effect = [
+            {"type": "hello", "protocol": PROTOCOL, "run": "run"},
+            {"type": "ready", "instance": "a", "machine": ["pc", 1, 1, [["cpu", "CPU", 1, False]]], "port": 1},
+        ]
+
+        def messages():
+            roster.collect("pc")  # This was decided for its earlier connection.
+            files = {"count.txt": ["0" * 64, 1]}
+            yield {"type": "report", "activity": "holding", "has_finished": True, "is_main": True, "files": files}
+            self.assertNotIn(mock.call("collect"), link.send.mock_calls)
+            roster.collect("pc")
+            yield None
+            clock.monotonic = lambda: 3600
+            yield None
+            self.fail("the host still waits")
+
+        link.poll.side_effect = messages()
+        roster.handle(link)
+        link.send.assert_called_with("collect")
 
 
 if __name__ == "__main__":

@@ -3,10 +3,12 @@
 
 import contextlib
 import dataclasses
+import math
 import queue
 import secrets
 import shutil
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -30,6 +32,7 @@ from ._names import MachineNames
 MACHINES_MAX = 64
 _RESULT_MAX = 256 << 30
 _INSTANCE_MAX = 64
+_DELIVERY_S = 60  # A joiner has this long to make the connection for its files. Then it must connect anew.
 _QUOTED_LINES_MAX, _QUOTED_LEN_MAX = 8, 1000
 
 
@@ -49,6 +52,7 @@ class Joiner:
     can_help: bool = True  # Otherwise the host has already said why not.
     held: Manifest = dataclasses.field(default_factory=dict)
     may_deliver: bool = False
+    delivery_deadline: float = math.inf
     outbox: queue.SimpleQueue[tuple[str, Message]] = dataclasses.field(default_factory=queue.SimpleQueue)
     sent: dict[str, Message] = dataclasses.field(default_factory=dict)  # It has the latest message of each type.
 
@@ -105,8 +109,10 @@ class Roster:
             joiner.outbox.put((name, fields))
 
     def collect(self, machine: str) -> None:
+        """The machine may have connected again meanwhile. It is then asked once it has reported its files."""
         joiner = self._joiners.get(machine)
-        if joiner and not joiner.may_deliver:
+        if joiner and joiner.held and not joiner.may_deliver:
+            joiner.delivery_deadline = time.monotonic() + _DELIVERY_S
             joiner.may_deliver = True
             self.send(machine, "collect")
 
@@ -183,6 +189,8 @@ class Roster:
                 self._send_changes(joiner)
                 if message := link.poll(POLL_S, "report", "declined", "failed"):
                     self._on_message(joiner, message)
+                if time.monotonic() > joiner.delivery_deadline:
+                    raise Disconnected("its delivery has not begun")
         except Disconnected:
             if self._is_latest(joiner) and (not self.outcome or joiner.activity is not Activity.IDLE):
                 log(f"{name} has disconnected")
@@ -254,6 +262,7 @@ class Roster:
         joiner = next((joiner for joiner in self.joiners() if joiner.instance == instance), None)
         if not joiner or not joiner.may_deliver:
             return
+        joiner.delivery_deadline = math.inf
         name, held, incoming = joiner.machine.name, joiner.held, self._directory / "incoming"
         log(f"receiving {counted(len(held), 'file')} ({size_text(total_size(held))}) from {name}")
         failure = ""
