@@ -8,6 +8,7 @@ from ..errors import InputError
 from ._lora_options import RANK_MAX, check_options
 
 DEFAULT_RANK, SEED_MAX = 8, (1 << 32) - 1
+DEFAULT_VALIDATION = 32  # the most samples that are held out unasked
 MODES = ("auto", "sync", "local")
 _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 << 16), "rank": (0, RANK_MAX),
            "micro_batch_max": (0, 1 << 16), "process_bytes": (0, 1 << 40), "seed": (0, SEED_MAX)}

@@ -8,7 +8,6 @@ the turns. If a template reacts to the separators, each answer is found with ren
 """
 import functools
 import json
-import os
 import re
 from typing import Any, NamedTuple, Protocol
 
@@ -33,7 +32,14 @@ class Span(NamedTuple):
 
 
 def shared_len(first: str, second: str) -> int:
-    return len(os.path.commonprefix([first, second]))
+    low, high = 0, min(len(first), len(second))
+    while low < high:  # a binary search, because comparing single characters is slow in Python
+        middle = (low + high + 1) // 2
+        if first.startswith(second[low:middle], low):
+            low = middle
+        else:
+            high = middle - 1
+    return low
 
 
 def _placeholder_for(message: Message) -> Message:

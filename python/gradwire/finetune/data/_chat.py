@@ -5,6 +5,7 @@ The whole conversation is rendered and tokenized once, as for inference. An answ
 generation prompt to the end token that follows it.
 """
 import collections
+import contextlib
 import functools
 import re
 from typing import Any, NamedTuple
@@ -13,16 +14,20 @@ import numpy as np
 from jinja2 import TemplateError
 from numpy.typing import NDArray
 
+from ..._terminal import printable
 from ...errors import InputError
-from ._answers import ANSWER, PLACEHOLDER, QUESTION, AnswerFinder, Span, shared_len
+from ._answers import ANSWER, PLACEHOLDER, QUESTION, AnswerFinder, Render, Span, shared_len
+from ._render_cache import RenderCache
 from ._template_gaps import HIDDEN_END, REASONING, REASONING_END, REASONING_START, TemplateGaps
-from ._values import BadRecord, Conversation, Message
+from ._values import BadRecord, Conversation, Message, check_length, has_surrogate
+from ._word_cache import WordCache
 
 _PLAIN_TEMPLATE = (
     "{% for message in messages %}{{ '### ' + message.role | capitalize + ':\\n' + message.content }}"
     "{% if message.role == 'assistant' %}{{ eos_token }}{% endif %}{{ '\\n\\n' }}{% endfor %}"
     "{% if add_generation_prompt %}{{ '### Assistant:\\n' }}{% endif %}")
 _END_TOKEN_REACH = 256  # characters, for white space and the token itself
+_WARNINGS_MAX = 20  # after which no further end tokens are named
 _ADAPTED = ("the model's chat template opens an answer differently for generation, so the last answer is trained after "
             "that prompt")
 _EARLIER_DIFFER = ("the model's chat template opens earlier answers differently from its generation prompt, and they "
@@ -33,6 +38,13 @@ _TOKEN_DIFFERS = ("the end of the generation prompt and the start of the answer 
                   "reasoning, generate with enable_thinking=False")
 _LEADING_SPACE = "the answer begins with white space, which changes the last token of its prompt"
 _FORMATTED = "a message contains the token that ends a turn; if the data is formatted already, train it as text"
+_FOREIGN_END = "an answer has {}, which is not this chat template's end token; remove it, or the model learns to write it"
+# The second group also occurs in HTML and in code, so it counts only at the end.
+_END_TOKENS = re.compile(r"<\|(endoftext|end_of_text|im_end|eot_id|eom_id|eot|eos|end|return|end_of_turn(_token)?)\|>"
+                         r"|<end_of_turn>|<turn\|>|<\uff5cend\u2581of\u2581sentence\uff5c>"
+                         r"|(</s>|<eos>|<\|\w+\|>)(?=\s*\Z)", re.IGNORECASE)
+_INDENTED = re.compile(r"\n*( ?\t|  )")  # A single space is the separator that older data puts before an answer.
+_GUARD = "\U0010fffa"  # This private character keeps a template from trimming the white space behind it.
 
 
 class Encoded(NamedTuple):
@@ -46,8 +58,14 @@ def add_plain_template(tokenizer: Any) -> None:
     tokenizer.chat_template = "{{ bos_token }}" * adds_bos + _PLAIN_TEMPLATE
 
 
+def _guarded(message: Message) -> Message:
+    is_indented = message["role"] == "assistant" and _INDENTED.match(message["content"])
+    return {**message, "content": _GUARD + message["content"]} if is_indented else message
+
+
 class Chat:
-    def __init__(self, tokenizer: Any, *, is_literal: bool = False) -> None:
+    def __init__(self, tokenizer: Any, *, is_literal: bool = False, caches: bool = False) -> None:
+        """With `caches` it is faster for many records, but any method may raise `NotCopied`."""
         if not tokenizer.is_fast:
             raise InputError("the model's tokenizer does not report the positions of its tokens, which finding the "
                              "answers needs; use a model with a tokenizer.json, or plain text")
@@ -61,17 +79,31 @@ class Chat:
         self._special = re.compile("|".join(map(re.escape, names)) or "(?!)")
         self._start_token, self._end_token = tokenizer.bos_token or "", tokenizer.eos_token or ""
         self._is_literal = is_literal
+        self._words = WordCache(tokenizer)
+        self._apply: Render = RenderCache(self._apply_template, tokenizer) if caches else self._apply_template
+        self._guards_indentation = False
         self._gaps, self._finder = TemplateGaps(self._render, is_literal=is_literal), AnswerFinder(self._render)
         self.warnings: collections.Counter[str] = collections.Counter()  # with the number of records
         self._notes: set[str] = set()  # the warnings about the current record
+        with contextlib.suppress(BadRecord):
+            indented = {**ANSWER, "content": f"  {PLACEHOLDER}"}
+            is_trimmed = indented["content"] not in self._finder.probe([QUESTION, indented])
+            self._guards_indentation = is_trimmed and not is_literal
 
-    def _render(self, messages: list[Message], tools: list[Any] | None, *, prompts: bool = False) -> str:
+    def _apply_template(self, messages: list[Message], tools: list[Any] | None, *, prompts: bool = False) -> str:
         try:
             text = self._tokenizer.apply_chat_template(messages, tools=tools, tokenize=False,
                                                        add_generation_prompt=prompts)
         except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError, RecursionError) as error:
             raise BadRecord(f"the model's chat template refuses it: {error}") from None
-        return str(text).replace(HIDDEN_END, REASONING_END)
+        return str(text)
+
+    def _render(self, messages: list[Message], tools: list[Any] | None, *, prompts: bool = False) -> str:
+        if self._guards_indentation:
+            text = self._apply(list(map(_guarded, messages)), tools, prompts=prompts).replace(_GUARD, "")
+        else:
+            text = self._apply(messages, tools, prompts=prompts)
+        return text.replace(HIDDEN_END, REASONING_END)
 
     @functools.cached_property
     def _turn_end(self) -> str:
@@ -98,6 +130,10 @@ class Chat:
             self._notes.add(_FORMATTED)
         else:
             content = content.removeprefix(self._start_token)
+        if message["role"] == "assistant" and "<" in content:
+            foreign = {found[0] for found in _END_TOKENS.finditer(content)} - {self._turn_end}
+            if foreign and len(self.warnings) < _WARNINGS_MAX:
+                self._notes.add(_FOREIGN_END.format(printable(min(foreign))))
         return {**message, "content": content or message["content"]}
 
     def _after_prompt(self, text: str, spans: list[Span], prompt: str, message: Message) -> tuple[str, Span]:
@@ -129,6 +165,7 @@ class Chat:
         """The template must be able to render all of the conversation. The result ends with the last end token."""
         messages, answers, tools = conversation
         text = self._render(messages, tools)
+        check_length(len(text))
         prompt = self._render(messages[:answers[-1]], tools, prompts=True)
         if self._is_literal:
             spans = [self._finder.find_literally(conversation, index, text) for index in answers]
@@ -141,22 +178,26 @@ class Chat:
         closing = self._finder.closing if spans[-1].has_end_token else text[spans[-1].end:]
         if not self._special.search(closing):
             text += self._end_token
-        if re.search("[\ud800-\udfff]", text):
+        if has_surrogate(text):
             raise BadRecord("it has bytes that are not valid in the file's encoding")
-        encoding = self._tokenizer(text, add_special_tokens=False, return_offsets_mapping=True, verbose=False)
-        starts, ends = np.array(encoding["offset_mapping"]).reshape(-1, 2).T.copy()
-        is_target = np.zeros(len(starts), bool)
+        tokenized = self._words.tokenize(text)
+        is_target, count = np.zeros(len(tokenized.tokens), bool), 0
         for span in spans:
             end = span.end if span.has_end_token else self._with_end_token(text, span.end, closing)
-            first = ends.searchsorted(span.start, "right")
-            is_target[first:starts.searchsorted(end)] = True
-        if first < len(starts) and starts[first] < len(prompt) == spans[-1].start:
+            first, begins_earlier = tokenized.first_after(span.start)
+            first, stop = max(first, 1), tokenized.count_before(end)  # nothing predicts the first token
+            if first < stop:
+                is_target[first:stop] = True
+                count = max(count, stop)
+        if begins_earlier and len(prompt) == spans[-1].start:
             self._notes.add(_LEADING_SPACE if messages[answers[-1]]["content"][:1].isspace() else _TOKEN_DIFFERS)
-        is_target[:1] = False  # nothing predicts the first token
-        if not is_target.any():
+        if not count:
             raise BadRecord("its answer has no tokens")
-        count = np.flatnonzero(is_target)[-1] + 1
-        return Encoded(np.array(encoding["input_ids"][:count], np.uint32), is_target[:count])
+        return Encoded(tokenized.tokens[:count], is_target[:count])
+
+    def with_separate_reasoning(self, conversation: Conversation) -> Conversation:
+        """Returns a conversation with the same tokens that does not depend on --fields."""
+        return conversation._replace(messages=list(map(self._gaps.with_separate_reasoning, conversation.messages)))
 
     def prompt(self, system: str, turns: list[str]) -> str:
         """Returns the text after which an answer is trained. `turns` alternate, and begin and end with a question."""
@@ -168,8 +209,11 @@ class Chat:
     def samples(self, conversation: Conversation) -> list[Encoded]:
         """Returns the samples of one record, and counts its warnings."""
         self._notes = set()
+        messages, answers, tools = conversation
+        check_length(sum([len(message["role"]) + len(message["content"]) for message in messages]))
         if not self._is_literal:
-            conversation = conversation._replace(messages=list(map(self._without_own_tokens, conversation.messages)))
+            conversation = Conversation(list(map(self._without_own_tokens, messages)), answers, tools)
         samples = list(map(self.encode, self._gaps.samples(conversation, self._notes)))
-        self.warnings.update(sorted(self._notes))
+        if self._notes:
+            self.warnings.update(sorted(self._notes))
         return samples

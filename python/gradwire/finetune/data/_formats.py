@@ -17,7 +17,7 @@ from ...errors import InputError
 from ._encodings import INVALID, find_encoding, open_text
 from ._records import Layouts
 from ._tools import without_padding
-from ._values import BadRecord, key_of, quoted
+from ._values import TOO_DEEP, BadRecord, OverLimit, key_of, quoted
 
 Placed = tuple[str, Any]  # "line 7" and the record there, or a BadRecord
 
@@ -40,12 +40,16 @@ def _value_at(text: str, index: int = 0) -> Any:
 def _json_lines(file: TextIO) -> Iterator[Placed]:
     for number, line in enumerate(iter(lambda: file.readline(_RECORD_MAX), ""), 1):
         if len(line) == _RECORD_MAX:
-            raise InputError(f"line {number} has over {_RECORD_MAX} characters")
+            raise InputError(f"line {number} has over {_RECORD_MAX:,} characters, which is the limit")
         if not (text := line.strip(_BLANK + ",")) or text.startswith(("#", "//")):
             continue
         try:
             yield f"line {number}", _DECODER.decode(text)
-        except (ValueError, RecursionError) as error:
+        except RecursionError:
+            yield f"line {number}", OverLimit(TOO_DEEP)
+        except MemoryError:
+            raise InputError(f"line {number} has {len(line):,} characters, which do not fit in memory") from None
+        except ValueError as error:
             reason = f"{error.msg}: column {error.colno}" if isinstance(error, json.JSONDecodeError) else error
             yield f"line {number}", BadRecord(f"it is not JSON ({reason})")
 
@@ -60,7 +64,7 @@ class _JsonValues:
     def _read_more(self) -> bool:
         rest = self._text[self._index:]
         if len(rest) > _RECORD_MAX:
-            raise InputError(f"the record in line {self._line} has over {_RECORD_MAX} characters")
+            raise InputError(f"the record in line {self._line} has over {_RECORD_MAX:,} characters, which is the limit")
         more = self._file.read(max(_PIECE_LEN, len(rest)))
         self._text, self._index = rest + more, 0
         return bool(more)
@@ -86,7 +90,11 @@ class _JsonValues:
                 may_continue = error.msg.startswith("Unterminated") or error.pos > len(self._text) - _TOKEN_LEN_MAX
                 if not (may_continue and self._read_more()):
                     raise InputError(f"line {line} is not JSON ({error.msg.removesuffix(' at')})") from None
-            except (ValueError, RecursionError) as error:
+            except RecursionError:
+                raise InputError(f"line {self._line}: {TOO_DEEP}") from None
+            except MemoryError:
+                raise InputError(f"the record in line {self._line} does not fit in memory") from None
+            except ValueError as error:
                 raise InputError(f"the record in line {self._line} cannot be read ({error})") from None
             else:
                 self._move_to(end)
@@ -106,11 +114,29 @@ class _JsonValues:
             raise InputError(f"the array has no end in line {self._line}; the file may have been cut off")
 
 
-def _rows(file: TextIO, delimiter: str) -> Iterator[tuple[int, list[str] | BadRecord]]:
+def _with_indentation(row: list[str], lines: list[str], delimiter: str) -> list[str]:
+    """Restores the spaces at the start of a row's cells. Those before a quote are not a part of their cell."""
+    if not any(line.startswith(" ") or f"{delimiter} " in line for line in lines):
+        return row
+    exact = next(csv.reader(lines, delimiter=delimiter))
+    if len(exact) != len(row):
+        return row
+    return [whole if whole.lstrip(" ") == cell else cell for whole, cell in zip(exact, row, strict=True)]
+
+
+def _rows(file: TextIO, delimiter: str, *, indents: bool = False) -> Iterator[tuple[int, list[str] | BadRecord]]:
     """Those that are not empty, each with its first line."""
+    lines: list[str] = []
+
+    def remembered() -> Iterator[str]:
+        for text in file:
+            lines.append(text)
+            yield text
+
     csv.field_size_limit(_RECORD_MAX)
-    reader = csv.reader(file, delimiter=delimiter, strict=True, skipinitialspace=True)
+    reader = csv.reader(remembered(), delimiter=delimiter, strict=True, skipinitialspace=True)
     while True:
+        lines.clear()
         line = reader.line_num + 1
         try:
             row = next(reader)
@@ -120,11 +146,11 @@ def _rows(file: TextIO, delimiter: str) -> Iterator[tuple[int, list[str] | BadRe
             yield line, BadRecord(f"its quotes do not match, up to line {reader.line_num} ({error})")
         else:
             if any(cell.strip(_BLANK) for cell in row):
-                yield line, row
+                yield line, _with_indentation(row, lines, delimiter) if indents else row
 
 
-def _table(file: TextIO, delimiter: str, header_line: int) -> Iterator[Placed]:
-    rows = itertools.dropwhile(lambda row: row[0] < header_line, _rows(file, delimiter))
+def _table(file: TextIO, delimiter: str, header_line: int, *, indents: bool) -> Iterator[Placed]:
+    rows = itertools.dropwhile(lambda row: row[0] < header_line, _rows(file, delimiter, indents=indents))
     header = next(rows)[1]
     assert isinstance(header, list)
     while not header[-1].strip():
@@ -171,6 +197,7 @@ class DataFile:
         check_is_file(path)
         self.path, self.layouts, self.format = path, layouts, "Parquet"
         self._start, self._delimiter, self._header_line = 0, ",", 0
+        self._indents = False  # whether spaces at the start of a cell belong to it
         with path.open("rb") as file:
             if file.read(4) == b"PAR1":
                 return
@@ -220,6 +247,8 @@ class DataFile:
         if headers:
             _, line, self._delimiter = max(headers, key=lambda header: (*header[:2], header[2] == ","))
             self._header_line = -line
+            is_padded = f"{self._delimiter} " in head.split("\n", self._header_line)[self._header_line - 1]
+            self._indents = not (is_padded or self.layouts.is_literal)
             return "CSV"
         if is_named:
             first = quoted(head.strip().partition("\n")[0])
@@ -233,7 +262,7 @@ class DataFile:
                 return
             with open_text(self.path, self._encoding) as file:
                 if self.format == "CSV":
-                    yield from _table(file, self._delimiter, self._header_line)
+                    yield from _table(file, self._delimiter, self._header_line, indents=self._indents)
                 elif self.format == "JSON":
                     yield from _JsonValues(file, self._start).records(is_wrapped=self._start > 0)
                 else:

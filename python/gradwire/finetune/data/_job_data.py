@@ -29,6 +29,8 @@ class JobData(NamedTuple):
     longest: int = 0  # the context that would cut no conversation; 0 if the user has chosen one
     context: int = 0  # at which the conversations are cut, if `longest` is set
     system: str = ""  # the instruction that all conversations begin with
+    needs: list[str] = []
+    validation: int | None = -1  # as the option gave it; -1 for the split of release 0.4.0 or an earlier one
 
 
 def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
@@ -53,7 +55,16 @@ def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, di
         longest=longest,
         context=longest,
         system=report.system,
+        needs=report.needs,
+        validation=options.validation,
     )
+
+
+def discard_other_split(options: FinetuneOptions, directory: Path) -> None:
+    """Is for a run without steps. Its identity does not tell the default --validation from the same number."""
+    report = directory / _REPORT
+    if report.exists() and JobData(**read_object(report)).validation != options.validation:
+        report.unlink()
 
 
 def open_data(

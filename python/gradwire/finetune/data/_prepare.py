@@ -4,27 +4,40 @@ import array
 import collections
 import itertools
 import math
+import pickle
+import sys
+import tempfile
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple
+from typing import Any, BinaryIO, NamedTuple, TypeVar
 
 import numpy as np
 from tqdm import tqdm
 
+from ..._terminal import log
 from ...errors import InputError
 from ._chat import Chat, Encoded
 from ._formats import DataFile, open_files
+from ._held_out import write_held_out
+from ._partition import Partition, Units
 from ._preview import preview
 from ._records import Layouts, MarkedBad
+from ._render_cache import NotCopied
 from ._tokens import NO_TARGET, POSITION, TOKENS, TRAINING, VALIDATION, WORD
-from ._values import BadRecord, Conversation
+from ._values import BadRecord, Conversation, OverLimit
 
 TEXT_CONTEXT, RECORD_CONTEXT = 256, 1024  # the default windows of a plain text and of a document
 _CONTEXT_MAX = 1 << 15  # by default, for a model that states no limit
-_VALIDATION_FRACTION = 0.05
+# A document is held out whole, unless it is so long, or the documents are so few, that training would lose much.
+_WHOLE_WINDOWS_MAX, _WHOLE_RECORDS_MIN = 32, 10
+_BAR_DELAY_S, _PROGRESS_LINE_S = 1, 3
 _BAD_FRACTION_MAX, _BAD_NAMED_MAX, _BAD_AT_START_MAX = 0.1, 10, 100
 _MARGIN, _PIECE_LEN = 1024, 1 << 16  # characters
+_NO_TARGET = np.uint32(NO_TARGET)
 _ENDING_LEN = 4  # tokens: an end token, and white space after it
+
+_Item = TypeVar("_Item")
 
 
 class Reading(NamedTuple):
@@ -32,7 +45,7 @@ class Reading(NamedTuple):
 
     context: int | None  # the most tokens of a model's input
     context_max: int | None  # that the model allows
-    validation: int  # the most samples that are held out
+    validation: int | None  # the records that are held out; None chooses by the size of the data
     fields: tuple[str, ...] = ()
     encoding: str | None = None
     system: str | None = None
@@ -46,6 +59,7 @@ class Report(NamedTuple):
     reminders: list[str]  # the warnings among the lines that are repeated after the training
     longest: int  # the context that would cut no conversation, as far as `Reading` allows it
     system: str  # the instruction that all conversations begin with
+    needs: list[str]  # what the prompts have that a request to the result must bring
 
 
 def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
@@ -75,9 +89,30 @@ def _counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'s' * (count != 1)}"
 
 
+def _with_progress(items: Iterable[_Item], path: Path, unit: str) -> Iterator[_Item]:
+    if sys.stderr.isatty():
+        yield from tqdm(items, "tokenizing", unit=f" {unit}s", delay=_BAR_DELAY_S, leave=False)
+        return
+    start = time.monotonic()
+    due = start + _PROGRESS_LINE_S
+    for count, item in enumerate(items):
+        if (now := time.monotonic()) >= due:
+            log(f"tokenizing {path}: {_counted(count, unit)} so far")
+            due = now + max(_PROGRESS_LINE_S, (now - start) / 4)
+        yield item
+
+
 class _Writer:
-    def __init__(self, file: BinaryIO, tokenizer: Any, context: int, window: int, *, is_literal: bool) -> None:
-        """Conversations are cut at `context` tokens, and texts are divided into windows of `window`."""
+    def __init__(self, file: BinaryIO, spool: BinaryIO, tokenizer: Any, lengths: tuple[int, int], *, is_literal: bool,
+                 caches: bool) -> None:
+        """Conversations are cut at the first of `lengths`, and texts are divided into windows of the second.
+
+        `spool` is an empty private file. It keeps the records until it is known which of them are held out.
+        """
+        context, window = lengths
+        self._spool, self._caches = spool, caches
+        self._spooled = array.array("q")  # for each record: its first sample, the one after its last, and its offset
+        self._further_windows = array.array("q")  # as `further`, for documents
         self._file, self._tokenizer, self.context, self.window = file, tokenizer, context, window
         self._before, self._after = _added_tokens(tokenizer)
         self._is_literal = is_literal
@@ -89,6 +124,10 @@ class _Writer:
         self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
         self.tokens = self.targets = self.records = self.truncated = self.emptied = self.longest = 0
         self.write_header()
+
+    @property
+    def further_count(self) -> int:
+        return len(self.further) + len(self._further_windows)
 
     def write_header(self) -> None:
         """NumPy pads it to the same length for any number of tokens."""
@@ -120,11 +159,23 @@ class _Writer:
         self.targets += max(0, self.tokens - start - 1)
 
     def add_record(self, record: Any, layouts: Layouts) -> None:
-        if isinstance(sample := layouts.read(record), str):
+        sample, first = layouts.read(record), len(self.spans) // 2
+        self._add_sample(sample, layouts)
+        end = len(self.spans) // 2
+        if isinstance(sample, str):
+            if end - first > _WHOLE_WINDOWS_MAX:
+                return
+            self._further_windows.extend(range(first + 1, end))
+        if first < end:
+            self._spooled.extend((first, end, self._spool.tell()))
+            self._spool.write(pickle.dumps(sample if isinstance(sample, str) else tuple(sample)))
+
+    def _add_sample(self, sample: Conversation | str, layouts: Layouts) -> None:
+        if isinstance(sample, str):
             pieces = (sample[start:start + _PIECE_LEN] for start in range(0, len(sample), _PIECE_LEN))
             self.add_text(pieces, is_record=True)
             return
-        chat = self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal)
+        chat = self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal, caches=self._caches)
         if layouts.is_literal and not self._is_literal:
             self._literal_chat = self._literal_chat or Chat(self._tokenizer, is_literal=True)
             self._literal_chat.warnings = chat.warnings
@@ -148,13 +199,36 @@ class _Writer:
     def _add_encoded(self, encoded: Encoded) -> None:
         tokens, is_target = encoded
         self.longest = max(self.longest, len(tokens) - 1)
-        targets = np.flatnonzero(is_target[:self.context + 1])
-        if not len(targets):
-            return
-        tokens, is_target = tokens[:targets[-1] + 1], is_target[:targets[-1] + 1]
+        if len(tokens) > self.context + 1:
+            targets = np.flatnonzero(is_target[:self.context + 1])
+            if not len(targets):
+                return
+            tokens, is_target = tokens[:targets[-1] + 1], is_target[:targets[-1] + 1]
         self.spans.extend((self.tokens, self.tokens + len(tokens)))
-        self._append(np.where(is_target, tokens, tokens | np.uint32(NO_TARGET)))
-        self.targets += len(targets)
+        self._append(np.where(is_target, tokens, tokens | _NO_TARGET))
+        self.targets += int(np.count_nonzero(is_target))
+
+    def units(self, words: Any, record_count: int, noun: str) -> Units:
+        keeps_documents = record_count >= _WHOLE_RECORDS_MIN and not self._is_literal
+        further = self.further + self._further_windows if keeps_documents else self.further
+        return Units(words, np.frombuffer(self.spans, np.int64).reshape(-1, 2), np.frombuffer(further, np.int64), noun)
+
+    def held_records(self, words: Any, units: Units, partition: Partition) -> Iterator[Conversation | str]:
+        """A window that is only a part of its text is decoded from its tokens."""
+        firsts, ends, offsets = np.frombuffer(self._spooled, np.int64).reshape(-1, 3).T.copy()
+        for unit in partition.held_units:
+            first, end = units.firsts[unit:unit + 2]
+            index = firsts.searchsorted(first)
+            if index == len(firsts) or (firsts[index], ends[index]) != (first, end):
+                tokens = words[units.starts[unit]:units.ends[unit]].tolist()
+                yield self._tokenizer.decode(tokens, skip_special_tokens=False, clean_up_tokenization_spaces=False)
+                continue
+            self._spool.seek(offsets[index])
+            if isinstance(sample := pickle.load(self._spool), str):
+                yield sample
+            else:
+                assert self.chat
+                yield self.chat.with_separate_reasoning(Conversation(*sample))
 
 
 def _add_record(writer: _Writer, record: Any, layouts: Layouts) -> BadRecord | None:
@@ -162,7 +236,7 @@ def _add_record(writer: _Writer, record: Any, layouts: Layouts) -> BadRecord | N
     try:
         writer.add_record(record, layouts)
     except BadRecord as fault:
-        if layouts.is_literal or isinstance(fault, MarkedBad):
+        if layouts.is_literal or isinstance(fault, MarkedBad | OverLimit):
             raise
         try:
             writer.add_record(record, layouts.literal())
@@ -177,7 +251,7 @@ def _add_records(writer: _Writer, data: DataFile) -> list[str]:
     named, good, bad = [], 0, 0
     damaged, first_damage = 0, ""
     marked: collections.Counter[str] = collections.Counter()
-    for place, record in tqdm(data.records(), "tokenizing", unit=" records", delay=2, leave=False, disable=None):
+    for place, record in _with_progress(data.records(), data.path, "record"):
         try:
             if isinstance(record, BadRecord):
                 raise record
@@ -185,6 +259,8 @@ def _add_records(writer: _Writer, data: DataFile) -> list[str]:
                 damaged += 1
                 first_damage = first_damage or f"{place}: {fault}"
             good += 1
+        except OverLimit as error:
+            raise InputError(f"{data.path}, {place}: {error}") from None
         except MarkedBad as mark:
             marked[str(mark)] += 1
         except BadRecord as error:
@@ -217,28 +293,14 @@ def _truncation(writer: _Writer) -> list[str]:
             "skipped because no answer was left"]
 
 
-def _hold_out(writer: _Writer, directory: Path, most: int, is_text: bool) -> tuple[int, int]:
-    """The end of a text, whose neighbouring windows are alike. Records from all over the file, which may be sorted."""
-    spans = np.frombuffer(writer.spans, np.int64).reshape(-1, 2).astype(POSITION, copy=False)
-    # A conversation's samples stay on one side.
-    firsts = np.delete(np.arange(len(spans) + 1), np.frombuffer(writer.further, np.int64))
-    total = len(firsts) - 1
-    count = min(most, math.ceil(_VALIDATION_FRACTION * total))
-    chosen = range(total - count, total) if is_text else np.random.RandomState(0).choice(total, count, replace=False)
-    held = np.concatenate([np.arange(firsts[index], firsts[index + 1]) for index in chosen])
-    np.save(directory / VALIDATION, spans[held[:most]])
-    np.save(directory / TRAINING, np.delete(spans, held, axis=0))
-    return len(spans) - len(held), min(most, len(held))
-
-
-def _use_own_validation(writer: _Writer, directory: Path, most: int, training_count: int) -> tuple[int, int]:
+def _partition(units: Units, reading: Reading, files: list[DataFile], training_count: int) -> Partition:
     """The samples after the first `training_count` are from the validation files."""
-    spans = np.frombuffer(writer.spans, np.int64).reshape(-1, 2).astype(POSITION, copy=False)
-    held = spans[training_count:]
-    chosen = np.sort(np.random.RandomState(0).permutation(len(held))[:most])
-    np.save(directory / VALIDATION, held[chosen])
-    np.save(directory / TRAINING, spans[:training_count])
-    return training_count, len(chosen)
+    is_text = all(data.format == "text" for data in files)
+    if training_count < units.firsts[-1]:
+        return units.validate_from(training_count, reading.validation)
+    if reading.is_literal and reading.validation:
+        return units.hold_out_as_released(reading.validation, is_text=is_text)
+    return units.hold_out(reading.validation, is_text=is_text, drops_copies=not is_text or len(files) > 1)
 
 
 def _add_files(writer: _Writer, files: list[DataFile], *, is_one_text: bool = False) -> list[str]:
@@ -246,7 +308,7 @@ def _add_files(writer: _Writer, files: list[DataFile], *, is_one_text: bool = Fa
     warnings = []
     for data in files:
         if data.format == "text":
-            pieces = tqdm(data.pieces(), "tokenizing", delay=2, leave=False, disable=None)
+            pieces = _with_progress(data.pieces(), data.path, "piece")
             writer.add_text(pieces, is_record=not is_one_text)
             writer.records += 1
         else:
@@ -274,9 +336,8 @@ def _chat_lines(chat: Chat) -> list[str]:
     return lines
 
 
-def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
-                  directory: Path) -> Report:
-    """Gives the tokenizer a chat template if the data needs one and it has none."""
+def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
+                   directory: Path, spool: BinaryIO, *, caches: bool) -> Report:
     layouts, name = Layouts(reading.fields, reading.system, is_literal=reading.is_literal), _name_of(paths)
     all_files = open_files([*paths, *validation_paths], layouts, reading.encoding)
     files, validation_files = all_files[:len(paths)], all_files[len(paths):]
@@ -286,19 +347,19 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
     context, window = _lengths(reading, is_text)
     if is_text and reading.fields:
         raise InputError(f"--fields needs records with {layouts.expected}, but {name} is plain text")
-    directory.mkdir(parents=True, exist_ok=True)
     with (directory / TOKENS).open("wb") as file:
-        writer = _Writer(file, tokenizer, context, window, is_literal=reading.is_literal)
+        writer = _Writer(file, spool, tokenizer, (context, window), is_literal=reading.is_literal, caches=caches)
         warnings = _add_files(writer, files, is_one_text=is_one_text)
         count, tokens = len(writer.spans) // 2, writer.tokens
         system = next(iter(writer.systems)) if len(writer.systems) == 1 else reading.system or ""
-        usable = count - len(writer.further)
+        needs = ["tools"] * writer.has_tools + ["instructions"] * (len(writer.systems) > 1)
+        usable, record_count = count - len(writer.further), min(writer.records, count - writer.further_count)
         contents = f"in windows of {window}" if is_text else f"in {_counted(writer.records, 'record')}"
         answers = f", {writer.targets:,} of them in answers" if writer.chat else ""
         warnings += _add_files(writer, validation_files) + _truncation(writer)
         writer.write_header()
 
-    if usable < (needed := 1 if validation_files else 2):
+    if usable < (needed := 1 if validation_files or reading.validation == 0 else 2):
         if is_one_text:
             raise InputError(f"{name} has {tokens} tokens; --context {window} needs {needed * window + 1}")
         raise InputError("; ".join([f"{name} has {_counted(usable, 'usable record')}; training and "
@@ -308,18 +369,24 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
     if reading.system and not writer.chat:
         raise InputError(f"--system needs conversations, but {name} has only text; name the fields of a question and "
                          "its answer with --fields PROMPT,ANSWER")
-    if not validation_files:
-        training, validation = _hold_out(writer, directory, reading.validation, is_text)
-        held = f"{validation} held out"
-    elif available := len(writer.spans) // 2 - count:
-        training, validation = _use_own_validation(writer, directory, reading.validation, count)
-        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with"
-        if validation < available:
-            held += " (--validation)"
-    else:
+    available = len(writer.spans) // 2 - count
+    if validation_files and not available:
         raise InputError("; ".join([f"{_name_of(validation_paths)} has no usable record to validate with", *warnings]))
 
+    words, spans = np.load(directory / TOKENS, "r"), np.asarray(writer.spans, POSITION).reshape(-1, 2)
+    units = writer.units(words, record_count, "window" if is_text else "record")
+    partition = _partition(units, reading, files, count)
+    np.save(directory / TRAINING, spans[partition.training])
+    np.save(directory / VALIDATION, spans[partition.validation])
+    write_held_out(directory, writer.held_records(words, units, partition))
+    training, validation = len(partition.training), len(partition.validation)
+    held = f"{validation} held out"
+    if validation_files:
+        held = f"{validation} of the {available:,} in {_name_of(validation_paths)} to validate with"
+        held += " (--validation)" if validation < available else ""
+
     notes, reminders = layouts.unused.report(is_chosen=bool(reading.fields))
+    notes, reminders = partition.notes + notes, partition.warnings + reminders
     if writer.has_tools and not reading.is_literal:
         reminders.append("the data has tools, which `gradwire chat` and the Modelfile do not pass to the model; use "
                          "the result with a program that reads its chat template, such as transformers")
@@ -327,10 +394,24 @@ def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], token
         notes.append(f"the fields of --fields are not in {_name_of(unchosen)}, so the usual ones are read there")
     summary = (f"{name} ({formats}): {tokens:,} tokens {contents}{answers}; "
                f"{_counted(training, 'sample')} to train on and {held}")
-    first_sample = np.load(directory / TOKENS, "r")[writer.spans[0]:writer.spans[1]].tolist()
+    first_sample = words[writer.spans[0]:writer.spans[1]].tolist()
     lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
              preview(tokenizer, first_sample)]
-    return Report(lines, reminders, min(writer.longest, context), system)
+    return Report(lines, reminders, min(writer.longest, context), system, needs)
+
+
+def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,
+                  directory: Path) -> Report:
+    """Gives the tokenizer a chat template if the data needs one and it has none."""
+    def attempt(*, caches: bool) -> Report:
+        with tempfile.TemporaryFile(dir=directory) as spool:
+            return _prepare_files(paths, validation_paths, tokenizer, reading, directory, spool, caches=caches)
+
+    directory.mkdir(parents=True, exist_ok=True)
+    try:
+        return attempt(caches=True)
+    except NotCopied:
+        return attempt(caches=False)
 
 
 def prepare(path: Path, tokenizer: Any, reading: Reading, directory: Path) -> list[str]:

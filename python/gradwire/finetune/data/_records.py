@@ -17,6 +17,7 @@ from ._values import (
     as_literal_text,
     as_structure,
     as_text,
+    check_depth,
     first_of,
     is_empty,
     key_of,
@@ -34,6 +35,8 @@ _ROLES = {"system": "system", "developer": "system", "user": "user", "human": "u
           "function_call": "assistant", "tool": "tool", "function": "tool", "observation": "tool"}
 _ALL_ROLES = {**_ROLES, "tool_call": "assistant", "tool_response": "tool", "function_response": "tool",
               "ipython": "tool"}
+_USUAL_FIELDS = (("role", "content"), ("from", "value"))  # A message with only these needs no search for others.
+_USUAL_SPEAKERS = ("user", "assistant", "system", "human", "gpt")
 _PASSED_ON = ("name", "tool_call_id", "reasoning_content", "thinking")  # to the chat template
 _FALSE, _TRUE = ("false", "no", "0", "0.0"), ("true", "yes", "1", "1.0")
 _BAD = ("false", "bad", "wrong", "incorrect", "rejected", "undesirable", "thumbs_down")  # a 0 may be a class
@@ -99,6 +102,7 @@ class Layouts:
         self._calls = read_literal_calls if is_literal else read_calls
         self._takes_documents = True
         self._found: set[str] = set()
+        self._latest: tuple[object, Selection | None] = None, None
         self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
         self.unused = UnusedFields()
 
@@ -155,6 +159,13 @@ class Layouts:
                 return Selection((name,), is_chat=name in _CHATS)
         return None
 
+    def _select_again(self, fields: dict[str, Any]) -> Selection | None:
+        """Neighbouring records mostly have the same fields. Only for a single chosen one does its value matter."""
+        shape = (*fields, *map(is_empty, fields.values()))
+        if shape != self._latest[0] or len(self._chosen) == 1:
+            self._latest = shape, self._select(fields)
+        return self._latest[1]
+
     def is_header(self, names: Iterable[object]) -> bool:
         return bool(self._select(dict.fromkeys(map(key_of, names))))
 
@@ -165,6 +176,10 @@ class Layouts:
 
     def _message(self, given: Any) -> Message:
         """An answer that is not to be trained on gets the entry `mark`."""
+        if isinstance(given, dict) and tuple(given) in _USUAL_FIELDS:
+            name, value = given.values()
+            if name in _USUAL_SPEAKERS and self._obeys_marks:
+                return {"role": _ROLES[name], "content": self._text(f"the {_ROLES[name]}'s message", value)}
         if isinstance(given, str) and given.startswith("{") and not self.is_literal:  # Parquet's type for JSON
             given = as_structure("a message", given)
         fields = {key_of(name): value for name, value in given.items()} if isinstance(given, dict) else {}
@@ -299,12 +314,13 @@ class Layouts:
         return Conversation(messages, answers, tools or None)
 
     def read(self, record: Any) -> Conversation | str:
+        check_depth(record)
         if isinstance(record, list):
             return self._conversation(list(map(self._message, record)), len(record), {})
         if not isinstance(record, dict):
             raise BadRecord(f"it is {quoted(record)}; expected an object")
         fields = {key_of(name): value for name, value in record.items()}
-        if not (selection := self._select(fields)):
+        if not (selection := self._select_again(fields)):
             raise BadRecord(f"its fields are {quoted(list(record))}; expected {self.expected}")
         used = selection.prompt + selection.answer
         self._found.update(used)

@@ -8,12 +8,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from ..._json_files import read_object, write_object
+from ..._terminal import log
 from ...errors import InputError
 from .._options import FinetuneOptions
 from ._formats import check_is_file
 from ._splits import CARD, divide, is_data_name, listed
 
 _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*", re.ASCII)
+_LISTING_TIMEOUT_S = 30
 
 
 class Files(NamedTuple):
@@ -46,14 +49,47 @@ class _HubSet:
     """One commit of a data set. Only its data files are read, and none of its code is run."""
 
     def __init__(self, name: str) -> None:
-        from huggingface_hub import HfApi
-
         self._name = name
         with self._explaining(f"{name} is no file or folder, and the data set"):
-            info = HfApi().dataset_info(name)
-        self._commit, self.title = info.sha, f"revision {info.sha} of {name}"
-        names = (file.rfilename for file in info.siblings or ())
+            self._commit, names = self._list()
+        self.title = f"revision {self._commit} of {name}"
         self.names = sorted(name for name in names if not re.search(r"^/|(^|/)\.", name))
+
+    def _listing_path(self) -> Path:
+        from huggingface_hub import cached_assets_path
+
+        return Path(cached_assets_path("gradwire", self._name), "files.json")
+
+    def keep_listing(self) -> None:
+        """The hub's cache does not tell which files it lacks, so alone it could pass a part of a split for all."""
+        with contextlib.suppress(OSError):
+            write_object(self._listing_path(), {"commit": self._commit, "names": self.names})
+
+    def _cached_listing(self) -> tuple[str, list[str]] | None:
+        from huggingface_hub import snapshot_download
+
+        with contextlib.suppress(OSError, InputError, KeyError, TypeError):
+            listing = read_object(self._listing_path())
+            return str(listing["commit"]), list(map(str, listing["names"]))
+        with contextlib.suppress(OSError):
+            snapshot = Path(snapshot_download(self._name, repo_type="dataset", local_files_only=True))
+            log(f"warning: a different program has cached {self._name}, so check that no file of it is missing")
+            return snapshot.name, _Folder(snapshot).names
+        return None
+
+    def _list(self) -> tuple[str, list[str]]:
+        """Returns the commit and its files. If the hub cannot answer, they come from the cache."""
+        from huggingface_hub import HfApi
+
+        try:
+            info = HfApi().dataset_info(self._name, timeout=_LISTING_TIMEOUT_S)
+        except Exception as error:  # as in `_explaining`
+            is_refused = getattr(getattr(error, "response", None), "status_code", None) in (401, 403, 404)
+            if is_refused or not (cached := self._cached_listing()):
+                raise
+            log(f"the Hugging Face Hub is not available, so {self._name} comes from the cache")
+            return cached
+        return str(info.sha), [file.rfilename for file in info.siblings or ()]
 
     @contextlib.contextmanager
     def _explaining(self, subject: str) -> Iterator[None]:
@@ -100,7 +136,10 @@ class Source:
         unused = sorted(set(names) - {*training, *validation, CARD})
         uses = {"training on": training, "validating with": validation, "not using": unused}
         note = f"{place.title}: " + "; ".join(f"{use} {listed(files)}" for use, files in uses.items() if files)
-        return Files(list(map(place.fetch, training)), list(map(place.fetch, validation)), [note])
+        found = Files(list(map(place.fetch, training)), list(map(place.fetch, validation)), [note])
+        if isinstance(place, _HubSet):
+            place.keep_listing()
+        return found
 
     def identity(self) -> Any:
         """A data set on the hub is known by its name, because a run keeps its tokens when the data set changes."""
@@ -126,7 +165,8 @@ def sources_of(options: FinetuneOptions) -> tuple[list[Source], list[Source]]:
 def find_data(options: FinetuneOptions) -> Files:
     """A file that is named twice is read once, and one for validation is never trained on."""
     sources, own_validation = sources_of(options)
-    found = [source.files(wants_validation=not own_validation) for source in sources + own_validation]
+    wants_validation = not own_validation and options.validation != 0
+    found = [source.files(wants_validation=wants_validation) for source in sources + own_validation]
     training = {os.path.abspath(path): path for files in found for path in files.training}
     validation = {os.path.abspath(path): path for files in found for path in files.validation}
     notes = [note for files in found for note in files.notes]

@@ -128,7 +128,7 @@ class TemplateGaps:
     def _prompts_reasoning(self) -> bool:
         return REASONING_START in self._render([_USER], None, prompts=True)
 
-    def _with_separate_reasoning(self, message: Message) -> Message:
+    def with_separate_reasoning(self, message: Message) -> Message:
         """Moves the reasoning that --fields has joined to an answer to the template's place for it, if there is one."""
         message = dict(message)
         reasoning = message.pop(JOINED_REASONING, "")
@@ -143,7 +143,7 @@ class TemplateGaps:
 
     def _with_reasoning_field(self, message: Message) -> Message:
         """Files and templates have different names for it."""
-        message = self._with_separate_reasoning(message)
+        message = self.with_separate_reasoning(message)
         given = next((message[name] for name in REASONING if name in message), None)
         return {self._reasoning_field: given, **message} if given and self._reasoning_field else message
 
@@ -199,9 +199,19 @@ class TemplateGaps:
             notes.add(_NO_TOOLS)
         return conversation
 
+    def _is_plain(self, conversation: Conversation) -> bool:
+        """Most conversations have only roles and texts, and end with an answer."""
+        messages, answers, tools = conversation
+        for message in messages:
+            if len(message) > 2 or message["role"] == "tool" or REASONING_END in message["content"]:
+                return False
+        return not tools and answers[-1] == len(messages) - 1 and (self._has_system or messages[0]["role"] != "system")
+
     def samples(self, conversation: Conversation, notes: set[str]) -> list[Conversation]:
         """Adds a warning to `notes` for each kind of change."""
         messages, answers, tools = conversation
+        if self._is_plain(conversation):
+            return [conversation]
         notes.update(_UNANSWERED for message in messages[answers[-1]:] if message["role"] == "user")
         messages = list(map(self._with_reasoning_field, messages[:answers[-1] + 1]))
         if not self._has_system and [message["role"] for message in messages[:2]] == ["system", "user"]:

@@ -29,12 +29,12 @@ _ROW_SAMPLES = 8  # that are taken to share the cost of an opening
 Pair = tuple[Tensor, Tensor]  # tokens, and the target of each: the next token or IGNORED
 
 
-def _mapped(path: Path, dtype: np.dtype[Any], row: tuple[int, ...]) -> NDArray[Any]:
+def _mapped(path: Path, dtype: np.dtype[Any], row: tuple[int, ...], *, may_be_empty: bool = False) -> NDArray[Any]:
     try:
         array: NDArray[Any] = np.lib.format.open_memmap(path, "r")
     except (ValueError, TypeError, SyntaxError, OverflowError, tokenize.TokenError) as error:
         raise InputError(f"{path} is damaged: {error}") from None
-    if array.dtype != dtype or array.shape[1:] != row or not (array.ndim and array.size):
+    if array.dtype != dtype or array.shape[1:] != row or not array.ndim or not (array.size or may_be_empty):
         raise InputError(f"{path} holds {list(array.shape)} of {array.dtype}; expected rows {list(row)} of {dtype}")
     return array
 
@@ -45,12 +45,13 @@ class TokenSamples:
     def __init__(self, directory: Path, part: str, vocabulary: int) -> None:
         self._path, self.vocabulary = directory / TOKENS, vocabulary
         self._words = _mapped(self._path, WORD, ())
-        self._spans = _mapped(directory / part, POSITION, (2,))
+        self._spans = _mapped(directory / part, POSITION, (2,), may_be_empty=part == VALIDATION)
         lengths = self._spans[:, 1] - self._spans[:, 0]
-        if self._spans.min() < 0 or self._spans.max() > len(self._words) or lengths.min() < 2:
+        if len(lengths) and (self._spans.min() < 0 or self._spans.max() > len(self._words) or lengths.min() < 2):
             raise InputError(f"{directory / part} has a sample of under 2 tokens, or outside the {len(self._words)} "
                              f"of {self._path}")
-        self.longest, self.mean_len = int(lengths.max()) - 1, float(lengths.mean()) - 1  # of a model's input
+        self.longest = int(lengths.max(initial=1)) - 1  # of a model's input
+        self.mean_len = float(lengths.mean()) - 1 if len(lengths) else 0.0
         self._order: Tensor | None = None
 
     def has_conversations(self) -> bool:

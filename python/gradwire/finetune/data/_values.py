@@ -11,7 +11,12 @@ from typing import Any, NamedTuple
 Message = dict[str, Any]
 JOINED_REASONING = "joined_reasoning"  # an answer's entry for the start of its content that a field of reasoning gave
 
+# Tokenizing a conversation takes some hundred bytes for each character, and templates recurse into nested values.
+CONVERSATION_LEN_MAX, _DEPTH_MAX = 2_000_000, 100
+TOO_DEEP = f"its lists and objects are nested too deeply; the limit is {_DEPTH_MAX} levels"
+
 _QUOTED_MAX = 120
+_SURROGATE = re.compile("[\ud800-\udfff]")
 _TEXT_TYPES = ("text", "input_text", "output_text")
 _OTHER_TYPES = ("image", "image_url", "input_image", "audio", "input_audio", "video", "file", "input_file", "tool_use",
                 "tool_result", "thinking")  # of the parts of a message
@@ -21,10 +26,34 @@ class BadRecord(ValueError):
     """The rest of the file may still be usable."""
 
 
+class OverLimit(BadRecord):
+    """The record is too long or too deeply nested to be read in any way."""
+
+
 class Conversation(NamedTuple):
     messages: list[Message]  # with role and content
     answers: list[int]  # the indices of the messages that are trained on
     tools: list[Any] | None
+
+
+def check_length(length: int) -> None:
+    if length > CONVERSATION_LEN_MAX:
+        raise OverLimit(f"it has {length:,} characters or more; the limit for a conversation is "
+                        f"{CONVERSATION_LEN_MAX:,}")
+
+
+def check_depth(value: Any, levels: int = _DEPTH_MAX) -> None:
+    if not isinstance(value, (dict, list, tuple)):
+        return
+    if not levels:
+        raise OverLimit(TOO_DEEP)
+    for item in value.values() if isinstance(value, dict) else value:
+        if type(item) is not str:
+            check_depth(item, levels - 1)
+
+
+def has_surrogate(text: str) -> bool:
+    return not text.isascii() and bool(_SURROGATE.search(text))
 
 
 @functools.lru_cache(maxsize=1024)
@@ -49,18 +78,30 @@ def is_empty(value: object) -> bool:
 def first_of(names: Iterable[str], fields: dict[str, Any]) -> str | None:
     """Returns the first name that has a value, or else the first that is present."""
     present = [name for name in names if name in fields]
-    return min(present, key=lambda name: is_empty(fields[name]), default=None)
+    if len(present) < 2:
+        return present[0] if present else None
+    return min(present, key=lambda name: is_empty(fields[name]))
+
+
+def _parsed(name: str, value: str) -> Any:
+    try:
+        with contextlib.suppress(ValueError):
+            return json.loads(value, strict=False)
+    except RecursionError:
+        raise OverLimit(TOO_DEEP) from None
+    with contextlib.suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+        return ast.literal_eval(re.sub(r"}\n\s*{", "}, {", value.strip()))
+    raise BadRecord(f"{name} is {quoted(value)}; expected JSON")
 
 
 def as_structure(name: str, value: Any) -> Any:
     """A table's cell holds it as JSON, or as Python or NumPy print it."""
     if not isinstance(value, str):
         return value
-    with contextlib.suppress(ValueError, RecursionError):
-        return json.loads(value, strict=False)
-    with contextlib.suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
-        return ast.literal_eval(re.sub(r"}\n\s*{", "}, {", value.strip()))
-    raise BadRecord(f"{name} is {quoted(value)}; expected JSON")
+    check_length(len(value))
+    structure = _parsed(name, value)
+    check_depth(structure)
+    return structure
 
 
 def as_list(name: str, value: Any) -> list[Any]:
@@ -110,7 +151,7 @@ def as_text(name: str, value: Any) -> str:
         value = value["text"]
     elif not isinstance(value, str):
         value = as_json(name, value)
-    if re.search("[\ud800-\udfff]", value):
+    if has_surrogate(value):
         raise BadRecord(f"{name} has bytes that are not valid in the file's encoding, or half of a surrogate pair")
     return str(value).replace("\r\n", "\n")
 

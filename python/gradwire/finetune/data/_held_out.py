@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: MIT
+"""The file of a run's held-out records. It is ordinary data, which needs no options to be read again."""
+
+import json
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from ._values import Conversation
+
+HELD_OUT = "held-out.jsonl"
+
+
+def _record_of(sample: Conversation | str) -> dict[str, Any]:
+    if isinstance(sample, str):
+        return {"text": sample}
+    messages = [
+        {**message, "weight": 0} if message["role"] == "assistant" and index not in sample.answers else message
+        for index, message in enumerate(sample.messages)
+    ]
+    return {"messages": messages, "tools": sample.tools} if sample.tools else {"messages": messages}
+
+
+def write_held_out(directory: Path, samples: Iterable[Conversation | str]) -> None:
+    with (directory / HELD_OUT).open("w", encoding="utf-8", errors="backslashreplace") as file:
+        for sample in samples:
+            file.write(json.dumps(_record_of(sample), ensure_ascii=False, default=str) + "\n")
+
+
+def copy_held_out(source: Path, target: Path) -> None:
+    """Takes two directories. A run that release 0.4.0 or an earlier one has begun has no such file."""
+    if (source / HELD_OUT).exists():
+        partial = target / f"{HELD_OUT}.partial"
+        shutil.copyfile(source / HELD_OUT, partial)
+        partial.replace(target / HELD_OUT)
