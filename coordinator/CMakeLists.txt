@@ -45,6 +45,7 @@ target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC cluster nn PRIVATE gradwire_options m)
 
 add_library(coordinator_status STATIC status/board.c status/bottleneck.c status/control_socket.c
+  status/finetune_status.c
   status/curve.c status/document.c status/history.c status/load.c status/model.c status/view.c)
 target_compile_definitions(coordinator_status PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_listen PkgConfig::JANSSON

@@ -277,6 +277,7 @@ static void publish_status(struct group_run *run)
     struct event event;
 
     update_status(run);
+    run->dashboard.finetune_dir = given.finetune ? run->dir.handle : NULL;
     run->dashboard.board = monitor_board(run->monitor);
     const char *reason = monitor_listen(run->monitor, why, sizeof why);
 

@@ -263,6 +263,11 @@ void status_clean(json_t *value)
     }
 }
 
+json_t *status_json_number(double value)
+{
+    return number(value);
+}
+
 double status_number(const json_t *object, const char *key)
 {
     const json_t *value = json_object_get(object, key);

@@ -27,4 +27,7 @@ void status_clean(struct json_t *value);
 double status_number(const struct json_t *object, const char *key);
 const char *status_text(const struct json_t *object, const char *key);
 
+/* A new reference: an integer if the value is one, and null if it is not finite. */
+struct json_t *status_json_number(double value);
+
 #endif

@@ -2,6 +2,7 @@
 #include <coordinator/status/load.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/status/finetune_status.h>
 #include <coordinator/status/history.h>
 #include <coordinator/store/product_dir.h>
 
@@ -123,6 +124,7 @@ json_t *status_source_read(const struct status_source *source, unsigned parts, c
     else if (!document && errno == EACCES && !is_in_use(source))
         document = history_load(source->dir); /* the socket is left over from a different user */
     json_object_set_new(document, "name", json_string_nocheck(source->name));
+    finetune_status_add(document, source->dir);
     status_clean(document);
     return document;
 }

@@ -74,9 +74,12 @@ static void write_progress(const json_t *document, int width, char *out)
         append_known(rest, is_product ? "  block " : "  step ", step, 0, "");
     append_known(rest, "/", steps, 0, "");
     append_known(rest, "  ", floor(100 * status_number(document, "progress")), 0, " %");
-    append_known(rest, "  epoch ", status_number(document, "epoch"), 0, "");
-    if (status_number(document, "epoch") > 0)
-        append_known(rest, "/", status_number(document, "epochs"), 0, "");
+    const bool is_fractional = status_number(document, "epochs_done") >= 0;
+    const double epoch = status_number(document, is_fractional ? "epochs_done" : "epoch");
+
+    append_known(rest, "  epoch ", epoch, is_fractional ? 2 : 0, "");
+    if (epoch > 0)
+        append_known(rest, "/", status_number(document, "epochs"), is_fractional ? 2 : 0, "");
     if (!is_untimed)
         append_duration(rest, "  ", seconds);
     if (strcmp(status_text(document, "state"), "running") == 0 && !is_stalled)
@@ -97,10 +100,12 @@ static void write_results(const json_t *document, char *out)
     if (!isnan(rate))
         text_append(out, VIEW_LINE_MAX, "%s%.*f %s", out[0] ? "  " : "", rate < 10, rate,
                     status_text(document, "throughput_unit"));
+    append_known(out, "  ", status_number(document, "tokens_per_s"), 0, " tokens/s");
     if (!isnan(loss))
         text_append(out, VIEW_LINE_MAX, "  loss %.4g", loss);
     if (!isnan(test))
-        text_append(out, VIEW_LINE_MAX, "  test loss %.4g", test);
+        text_append(out, VIEW_LINE_MAX, "  %s loss %.4g",
+                    *status_text(document, "model") ? "validation" : "test", test);
     append_known(out, "  accuracy ", 100 * status_number(document, "test_accuracy"), 2, " %");
 }
 

@@ -66,7 +66,7 @@ class CoordinatorDirectory:
 
     def forget_group(self) -> None:
         """Makes the next coordinator admit members with a different model or data. None may be running."""
-        for name in ("group.id", "group.step", "status.json"):
+        for name in ("group.id", "group.step", "status.json", "finetune.json"):
             (self.path / name).unlink(missing_ok=True)
 
 

@@ -15,7 +15,7 @@ from gradwire._hosting.net import _inspection, _messages
 from gradwire._hosting.files import _job_files, _manifest
 from gradwire._script_job._launch import script_command
 from gradwire._script_job import _references, _variables
-from gradwire.finetune.job import _shared_validation
+from gradwire.finetune.job import _live_figures, _shared_validation
 from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire._script_job._imports import parse_import_roots
 from gradwire._script_job._layout import Layout
@@ -33,6 +33,8 @@ MESSAGES = [
      "settings": {"module": "a.b", "arguments": [], "environment": {"A": "1"}, "variables": {"B": True}}},
     {"type": "locate", "convert": ["a"]},
     {"type": "located", "repository": "a/b", "commit": "c" * 40, "converts": True, "packed": {"a": ["a" * 64, 1]}},
+    {"type": "figures", "training": [[1, 0.5]], "validation": [[1, 0.25]], "samples": 2, "device": "a: CPU",
+     "peak_bytes": 1, "usable_bytes": 2},
     {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2], "matches": 1},
     {"type": "declined", "reason": "no"},
     {"type": "failed", "code": 1, "output": ["a", "b"]},
@@ -97,6 +99,9 @@ def message(rng):
         assert _manifest.name_problem(_messages.parse_machine(parsed["machine"]).name, allows_code=False) is None
     if parsed["type"] == "description":
         assert len(bytes.fromhex(_inspection.checked_description(parsed)["run"])) == 8
+    if parsed["type"] == "figures":
+        figures = _live_figures.parse_figures(parsed)
+        assert figures.device.isprintable() and json.dumps(figures, allow_nan=False)
     if parsed["type"] == "figure":
         index, figure = _shared_validation.parse_figure(parsed, 2)
         assert index in (0, 1) and type(figure.loss) is float and all(type(token) is int for token in figure.answer)

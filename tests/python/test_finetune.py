@@ -152,7 +152,7 @@ class Case(unittest.TestCase):
         """Returns the report, and the words of the token file."""
         if contents is not None:
             Path(name).write_bytes(contents.encode() if isinstance(contents, str) else contents)
-        report = prepare(Path(name), self.tokenizer, Reading(context, None, 32, **options), Path("data"))
+        report = prepare(Path(name), self.tokenizer, Reading(context, None, None, **options), Path("data"))
         return "\n".join(report), np.load(f"data/{TOKENS}").tolist()
 
     def text_of(self, words):
@@ -163,6 +163,7 @@ class Case(unittest.TestCase):
     def read(self, record, **options):
         """Returns the report, and the text of the record."""
         report, words = self.prepare("a.jsonl", lines([record] * 2), **options)
+        report = re.sub("warning: what is held out is also trained on.*\n", "", report)
         return report, self.text_of(words[:len(words) // 2])
 
     def use_turns(self, turn="{{ m.content }}</s>", opening=""):
@@ -667,7 +668,8 @@ class Command(Case):
                 figures[index] = figures[index]._replace(**fault)
             return figures
 
-        chats = [chat(prompt, answer[:3 + 2 * index]) for index, (prompt, answer) in enumerate(PAIRS)] * 9
+        chats = [chat(f"{prompt}{copy}", answer[:3 + 2 * index])
+                 for copy in range(9) for index, (prompt, answer) in enumerate(PAIRS)]
         words = torch.tensor(self.prepare("chats.jsonl", lines(chats))[1])
         with (mock.patch.object(_member, "main", lambda job, main=_member.main: main(job, share)),
               mock.patch.multiple("gradwire.finetune.train._validation", _PIECE_TOKENS=1, _PIECE_SAMPLES=0.5)):

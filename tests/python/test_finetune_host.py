@@ -215,15 +215,19 @@ class Preparing(Case):
     def test_a_data_set_on_the_hub_is_fetched_once_and_only_in_the_splits_that_are_used(self):
         splits = {"train": CHATS, "validation": CHATS * 2, "test": CHATS * 3}
         card = "---\nconfigs:\n- {config_name: en, data_dir: en}\n- {config_name: de, data_files: de.jsonl}\n---\n"
-        HUB.push(DATA_COMMIT, {"README.md": card, **{f"en/{name}.jsonl": text for name, text in splits.items()}})
+        HUB.push(DATA_COMMIT, {"README.md": card, "de.jsonl": CHATS * 4,
+                               **{f"en/{name}.jsonl": text for name, text in splits.items()}})
         self.assertIn("does not exist", self.command("base absent/chats.jsonl", 2))
         self.assertEqual(HUB.requested, [])
         self.assertIn("the subsets en, de", self.command("base some/set --plan", 2))
         self.stop_after_steps("base some/set:en")
         self.assertNotIn("en/test.jsonl", HUB.requested)
-        self.assertIn("32 of the 60", self.command("base chats.jsonl --validation-data some/set:en:test --plan", 0))
+        self.assertIn("1 of the 60", self.command("base chats.jsonl --validation-data some/set:en:test --plan", 0))
+        with mock.patch("huggingface_hub.constants.HF_HUB_OFFLINE", True):
+            self.assertIn("20 samples to train on", self.command("base some/set:en --plan", 0))
+            self.assertIn("de.jsonl of some/set cannot be downloaded", self.command("base some/set:de --plan", 2))
         HUB.troubles["set"] = 401
-        self.assertIn("20 samples to train on and 32 of the 40", self.command("base some/set:en", 0))
+        self.assertIn("20 samples to train on and 1 of the 40", self.command("base some/set:en", 0))
         self.assertIn("gated data set needs", self.command("base some/set:en --plan", 2))
 
     def test_the_options_for_data_bind_a_run_and_its_warnings_are_repeated(self):
@@ -238,7 +242,7 @@ class Preparing(Case):
         self.assertRegex(output, r"(?s)in 40 records.*(--fields prompt\+choices,completion).*validation loss.*\1")
         self.assertEqual(Path("out/adapter/chat_template.jinja").read_text(), template)
         self.assertEqual(json.loads(Path("out/adapter/gradwire.json").read_text())["system"], "pong")
-        self.assertRegex(output, r"(?s)gradwire chat out\n.*gradwire merge out\n.*ollama run out\n$")
+        self.assertRegex(output, r"(?s)gradwire chat out\n.*gradwire merge out --gguf\n.*ollama run out\n$")
 
     def test_side_files_are_fetched_but_no_other_weights(self):
         HUB.push(FIRST, {**tiny_llama(), "LICENSE.txt": "a", "tekken.json": "{}", "original/tokenizer.model": "a",

@@ -95,7 +95,15 @@ class Display(unittest.TestCase):
             self.assertEqual(self.output.getvalue().strip(), "standby")
             for step in range(50, 54):
                 self.after(2, bar, position(step, members=2))
-        self.assertIn("53/100, 4.0 samples/s, 0:01:40 left, 2 active, mode sync", self.output.getvalue())
+        self.assertIn("53/100, 4.0 samples/s, 0:01:40 left, 2 active", self.output.getvalue())
+
+    def test_one_machine_reads_nothing_of_members_and_modes(self) -> None:
+        bar = _progress.Bar(True)
+        self.after(20, bar, position(0, role="waiting"))
+        for step in range(3):
+            self.after(20, bar, position(step, members=1))
+        self.assertIn("step 2/100", self.output.getvalue())
+        self.assertNotRegex(self.output.getvalue(), "member|mode|active")
 
 
 if __name__ == "__main__":

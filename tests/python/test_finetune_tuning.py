@@ -127,7 +127,8 @@ class Case(common.Case):
 
 class Parts(common.Case):
     def test_the_planned_validations_take_under_a_twentieth_of_the_work(self):
-        self.prepare("a.jsonl", common.lines(common.CHATS * 30))
+        chats = [common.chat(f"{prompt}{copy}", answer) for copy in range(30) for prompt, answer in common.PAIRS]
+        self.prepare("a.jsonl", common.lines(chats))
         training, held_out = (TokenSamples(Path("data"), part, 280) for part in (TRAINING, VALIDATION))
         for samples, split in itertools.product((8, 342, 1000, 10**6), (False, True)):
             steps, parts = plan_tracking(Settings(samples, 8, 1, 0.1, 8, split=split), training, held_out)

@@ -5,6 +5,7 @@
 #include <coordinator/driver/progress.h>
 #include <coordinator/serve/dashboard/page.h>
 #include <coordinator/serve/dashboard/prometheus.h>
+#include <coordinator/status/finetune_status.h>
 
 #include <string.h>
 
@@ -12,7 +13,13 @@ static json_t *current_status(const struct dashboard *dashboard, unsigned parts)
 {
     struct status_board *board = dashboard->board;
 
-    return board ? status_board_json(board, parts) : json_pack("{ss}", "state", "starting");
+    if (!board)
+        return json_pack("{ss}", "state", "starting");
+    json_t *document = status_board_json(board, parts);
+
+    if (dashboard->finetune_dir)
+        finetune_status_add(document, dirfd(dashboard->finetune_dir));
+    return document;
 }
 
 static char *status_line(void *dashboard)

@@ -8,9 +8,12 @@
 #include <coordinator/listen/http.h>
 #include <coordinator/status/board.h>
 
+#include <dirent.h>
+
 /* The context of the routes. */
 struct dashboard {
     struct status_board *_Atomic board; /* borrowed until http_close; NULL: the job is starting */
+    DIR *finetune_dir; /* borrowed, and set before `board`; NULL: the job is not of `finetune` */
 };
 
 extern const struct http_route dashboard_routes[];

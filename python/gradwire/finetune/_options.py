@@ -18,12 +18,12 @@ class FinetuneOptions:
     host: HostOptions = HostOptions()
     out: Path | None = None
     steps: int | None = None
-    epochs: int = 1
+    epochs: float = 1
     merge: bool = False
     full: bool = False
 
     context: int | None = None
-    validation: int = 32
+    validation: int | None = None
     validation_data: Sequence[Path] = ()
     fields: tuple[str, ...] = ()
     system: str | None = None

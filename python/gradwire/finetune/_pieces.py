@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The interface through which members share the pieces of a validation. It needs no PyTorch."""
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import NamedTuple
 
 PIECES_MAX = 64
@@ -23,3 +24,17 @@ Share = Callable[[str, int, Compute], list[Figure]]
 
 def compute_alone(_name: str, count: int, compute: Compute) -> list[Figure]:
     return [compute(index, lambda: None) for index in range(count)]
+
+
+class Figures(NamedTuple):
+    """What a member shows of the run while it trains."""
+
+    training: dict[int, float]  # losses by step
+    validation: dict[int, float]
+    samples: int  # from which the validation losses come
+    device: str
+    peak_bytes: int
+    usable_bytes: int
+
+
+Watch = Callable[[Callable[[], Figures]], AbstractContextManager[object]]  # reads the figures while it is entered

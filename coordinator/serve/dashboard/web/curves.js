@@ -15,6 +15,7 @@ const throughputChart = new Chart(byId("throughput"), compact);
 export function drawCurves(runs) {
   const { hasSteps, throughputUnit } = runs[0];
   const isSingle = runs.length === 1;
+  const heldOut = runs[0].model ? "validation" : "test";
   const isLog = inputById("log-scale").checked;
   /** @type {(key: keyof Run["curves"], label: string) => import("./chart.js").Series[]} */
   const series = (key, label) => runs.map((run) => ({ label: isSingle ? label : run.name, points: run.curves[key] }));
@@ -25,7 +26,7 @@ export function drawCurves(runs) {
   byId("accuracy").hidden = !runs.some((run) => run.curves.testAccuracy.length);
   setText(byId("throughput-unit"), throughputUnit);
 
-  lossChart.draw(series("loss", "training").concat(isSingle ? series("testLoss", "test") : []), { isLog });
+  lossChart.draw(series("loss", "training").concat(isSingle ? series("testLoss", heldOut) : []), { isLog });
   if (!isSingle) testLossChart.draw(series("testLoss", "test"), { isLog });
   accuracyChart.draw(series("testAccuracy", "test"));
   throughputChart.draw(series("throughput", "total"), { fromZero: true, xLabel: hasSteps ? "step" : "second" });

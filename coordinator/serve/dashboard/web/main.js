@@ -7,7 +7,7 @@ import { drawEvents } from "./events.js";
 import { dateTime } from "./format.js";
 import { drawLinks, setUpLinks } from "./links.js";
 import { readRun } from "./model.js";
-import { drawNodes, setUpNodes } from "./nodes.js";
+import { drawDevices, drawNodes, setUpNodes } from "./nodes.js";
 import { drawComparison, drawOverview } from "./overview.js";
 import { drawSplit } from "./split.js";
 
@@ -50,6 +50,7 @@ function draw() {
   if (!run || document.hidden) return;
   byId("main").hidden = run.state === "starting";
   drawOverview(run);
+  drawDevices(run);
   drawNodes(run);
   drawSplit(run);
   drawEvents(run);
@@ -62,7 +63,8 @@ function showRun(run) {
   shownRuns = [run];
   showHeading(run.name, run.state);
   const details = [
-    run.strategy && `strategy ${run.strategy}`,
+    run.model && `fine-tuning ${run.model}`,
+    (!run.model || run.nodes.length > 1) && run.strategy && `strategy ${run.strategy}`,
     run.gradientBits && `${run.gradientBits}-bit gradients`,
     run.time && `updated ${dateTime(run.time)}`,
   ];

@@ -38,6 +38,16 @@ function readNode(node) {
   };
 }
 
+/** @param {any} device */
+function readDevice(device) {
+  return {
+    name: asText(device.name),
+    peakBytes: asNumber(device.peak_bytes),
+    usableBytes: asNumber(device.usable_bytes),
+    isConnected: device.is_connected === true,
+  };
+}
+
 /** @param {unknown[]} row */
 function readLink(row) {
   return { from: asNumber(row[0]), to: asNumber(row[1]), values: [row[2], row[3], row[4]].map(asNumber) };
@@ -74,6 +84,10 @@ export function readRun(status) {
     steps: asNumber(status.steps),
     epoch: asNumber(status.epoch),
     epochs: asNumber(status.epochs),
+    model: asText(status.model), // Only a run of `gradwire finetune` has this and the next three.
+    epochsDone: asNumber(status.epochs_done),
+    tokensPerSecond: asNumber(status.tokens_per_s),
+    devices: asList(status.devices).map(readDevice),
     loss: asNumber(status.loss),
     testLoss: asNumber(status.test_loss),
     testAccuracy: asNumber(status.test_accuracy),

@@ -94,6 +94,17 @@ export function setUpNodes(redraw) {
 }
 
 /** @param {import("./model.js").Run} run */
+export function drawDevices({ devices, hasEnded }) {
+  byId("device-memory").hidden = !devices.length;
+  const rows = devices.map(({ name, peakBytes, usableBytes, isConnected }) => {
+    const className = isConnected || hasEnded ? "" : "muted";
+    const texts = [name, bytes(peakBytes), bytes(usableBytes), percent(peakBytes / usableBytes)];
+    return texts.map((text) => ({ text, title: text, className }));
+  });
+  fillTable(byId("devices"), rows);
+}
+
+/** @param {import("./model.js").Run} run */
 export function drawNodes(run) {
   const nodes = [...run.nodes].sort(bySelectedColumn);
   const measured = COLUMNS.filter(({ key }) => nodes.some((node) => Number.isFinite(node.metric(key))));

@@ -29,14 +29,25 @@ function nodesTile({ nodes, hasEnded }) {
 }
 
 /** @param {Run} run */
+function epochText(run) {
+  if (run.model) return `epoch ${compact(run.epochsDone)} of ${compact(run.epochs)}`;
+  return run.epochs > 0 ? `epoch ${count(run.epoch)} of ${count(run.epochs)}` : "";
+}
+
+/** @param {Run} run */
+function validationText({ curves: { testLoss } }) {
+  return testLoss.length ? `at step ${count(testLoss[testLoss.length - 1].x)}` : "not measured";
+}
+
+/** @param {Run} run */
 function trainingTiles(run) {
   const remaining = run.state === "running" ? ((run.steps - run.step) * run.seconds) / run.step : NaN;
   return [
     tile("Step", count(run.step), run.steps > 0 ? `${percent(run.step / run.steps)} of ${count(run.steps)}` : ""),
     tile("Time", duration(run.seconds), Number.isFinite(remaining) ? `about ${duration(remaining)} left` : ""),
-    tile("Training loss", decimal(run.loss), run.epochs > 0 ? `epoch ${count(run.epoch)} of ${count(run.epochs)}` : ""),
+    tile("Training loss", decimal(run.loss), epochText(run)),
     Number.isNaN(run.testAccuracy)
-      ? tile("Test loss", decimal(run.testLoss))
+      ? tile(run.model ? "Validation loss" : "Test loss", decimal(run.testLoss), run.model && validationText(run))
       : tile("Test accuracy", precisePercent(run.testAccuracy), `test loss ${decimal(run.testLoss)}`),
   ];
 }
@@ -57,7 +68,9 @@ export function drawOverview(run) {
   setText(byId("advice"), run.advice);
   byId("tiles").replaceChildren(
     ...progressTiles(run),
-    tile("Throughput", compact(run.throughput), run.throughputUnit),
+    run.model
+      ? tile("Throughput", compact(run.tokensPerSecond), `tokens/s, ${compact(run.throughput)} ${run.throughputUnit}`)
+      : tile("Throughput", compact(run.throughput), run.throughputUnit),
     nodesTile(run),
   );
 }

@@ -38,7 +38,7 @@ _TOKEN_DIFFERS = ("the end of the generation prompt and the start of the answer 
                   "reasoning, generate with enable_thinking=False")
 _LEADING_SPACE = "the answer begins with white space, which changes the last token of its prompt"
 _FORMATTED = "a message contains the token that ends a turn; if the data is formatted already, train it as text"
-_FOREIGN_END = "an answer has {}, which is not this chat template's end token; remove it, or the model learns to write it"
+_FOREIGN_END = "an answer has {}, which is not this chat template's end token; the model will learn to write it"
 # The second group also occurs in HTML and in code, so it counts only at the end.
 _END_TOKENS = re.compile(r"<\|(endoftext|end_of_text|im_end|eot_id|eom_id|eot|eos|end|return|end_of_turn(_token)?)\|>"
                          r"|<end_of_turn>|<turn\|>|<\uff5cend\u2581of\u2581sentence\uff5c>"

@@ -35,6 +35,8 @@ def _eight_bit_encoding(path: Path) -> str:
     with _open_bytes(path) as file:
         while valid + invalid < _HEAD_LEN and (piece := file.read(_PIECE_LEN)):
             text = decoder.decode(piece)
+            if text.isascii():
+                continue
             bad = len(INVALID.findall(text))
             valid, invalid = valid + len(text) - len(text.encode("ascii", "ignore")) - bad, invalid + bad
             has_runs |= bool(re.search(rb"[\x80-\xff]{5}", piece))

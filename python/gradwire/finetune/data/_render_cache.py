@@ -55,7 +55,7 @@ def _sought_strings(source: str) -> tuple[set[str], set[str]]:
     """Returns those that the template may seek anywhere in a text, and those that it may seek at either end."""
     without_marks = re.sub(r"\{%[-+]?\s*(end)?generation\s*[-+]?%\}", "", source)
     tree = jinja2.Environment(extensions=["jinja2.ext.loopcontrols"]).parse(without_marks)
-    assigned = collections.defaultdict(list)
+    assigned: dict[str, list[nodes.Node]] = collections.defaultdict(list)
     for node in _descendants(tree):
         if isinstance(node, nodes.Assign | nodes.For) and isinstance(node.target, nodes.Name):
             assigned[node.target.name] += _descendants(node.node if isinstance(node, nodes.Assign) else node.iter)

@@ -9,8 +9,9 @@ known here, the whole text is one word.
 import bisect
 import itertools
 import json
+import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
@@ -119,6 +120,8 @@ class WordCache:
         self._tokenizer, self._backend = tokenizer, tokenizer.backend_tokenizer
         self._text_count = 0
         self._word_starts: re.Pattern[str] | None = None
+        self._prefix_words: Sequence[str] | None = None  # All texts have begun with these.
+        self._prefix = ""
         self._packed: dict[str, bytes] = {}
         self._offsets: dict[str, Offsets] = {}
         self._encodings: dict[str, Any] = {}  # These are of the latest text's new words.
@@ -130,7 +133,7 @@ class WordCache:
 
     def _pack(self, word: str) -> bytes:
         packed = np.array(self._encode(word).ids, np.uint32).tobytes()
-        if len(word) <= _WORD_LEN_MAX:
+        if len(word) <= _WORD_LEN_MAX or word is self._prefix:
             self._packed[word] = packed
         return packed
 
@@ -149,11 +152,22 @@ class WordCache:
         if len(self._offsets) > _LOCATED_MAX:
             self._offsets.clear()
 
+    def _split(self, text: str, word_starts: re.Pattern[str]) -> list[str]:
+        """The shared prefix, which is often a long instruction, counts as one word."""
+        prefix = self._prefix
+        if prefix and text.startswith(prefix) and word_starts.match(text, len(prefix)):
+            return [prefix, *filter(None, word_starts.split(text[len(prefix) :]))]
+        words = list(filter(None, word_starts.split(text))) or [text]
+        earlier = words if self._prefix_words is None else list(self._prefix_words)
+        self._prefix_words = os.path.commonprefix([earlier, words])
+        self._prefix = "".join(self._prefix_words)
+        return words
+
     def tokenize(self, text: str) -> Tokenized:
         self._trim()
         self._text_count += 1
         if self._word_starts:
-            words = list(filter(None, self._word_starts.split(text))) or [text]
+            words = self._split(text, self._word_starts)
         else:
             # This call also turns off any truncation and padding that the tokenizer's file asks for.
             words = [text]

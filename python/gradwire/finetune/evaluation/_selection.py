@@ -10,13 +10,12 @@ from pathlib import Path
 
 from ..._terminal import counted, log
 from ...errors import InputError
+from ..data._held_out import HELD_OUT
 from ..data._sources import Source, file_hash
 from ..inference._saved import SavedResult
 from ..result._origin import read_origin
 from ._options import EvalOptions
 from ._records import Record, at_most, read_records
-
-HELD_OUT = "held-out.jsonl"
 
 
 def _data_files(options: EvalOptions) -> list[Path]:
@@ -70,9 +69,9 @@ def _own_run(result: SavedResult) -> Path | None:
 
 
 def _held_out(result: SavedResult) -> list[Record]:
-    for directory in filter(None, (result.directory, _own_run(result))):
-        if (path := directory / HELD_OUT).is_file() and path.stat().st_size:
-            return list(read_records([path], encoding="utf-8"))
+    directory = result.unfinished_data or _own_run(result)
+    if directory and (path := directory / HELD_OUT).is_file() and path.stat().st_size:
+        return list(read_records([path], encoding="utf-8"))
     return []
 
 

@@ -41,6 +41,7 @@ class SavedResult:
 
     def __init__(self, given: Path) -> None:
         self.run = next(filter(is_run, (given, given.parent)), None)
+        self.unfinished_data: Path | None = None  # An unfinished run keeps its held-out records there.
         finished = _find_directory(given)
         if unfinished := self._open_unfinished(given, finished):
             self.directory, self.place = unfinished
@@ -87,6 +88,7 @@ class SavedResult:
         cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
         scratch = tempfile.mkdtemp(prefix="unfinished-", dir=cache_directory())  # /tmp may be in memory
         weakref.finalize(self, shutil.rmtree, scratch, ignore_errors=True)
+        self.unfinished_data = run.data
         return run.write(snapshot, Path(scratch)), place
 
     def _warn_if_outdated(self) -> None:

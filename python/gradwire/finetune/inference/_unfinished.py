@@ -34,6 +34,7 @@ class UnfinishedRun:
     def __init__(self, stored: StoredRun, record: Record) -> None:
         self._stored, self._record = stored, record
         self.settings = from_record(record["settings"])
+        self.data = stored.scratch / "data"
         self._state, self._tokenizer = stored.job / "state", stored.scratch / "tokenizer"
 
     def last(self) -> Snapshot | None:
@@ -67,7 +68,7 @@ class UnfinishedRun:
         if not (self._tokenizer.is_dir() and link.is_symlink()):
             raise InputError(f"an earlier release has begun {self._stored.out}; resume the run, and stop it again")
         name, commit = (base["name"], base["commit"]) if isinstance(base, dict) else (str(link.readlink().parent), "")
-        system = read_object(self._stored.scratch / "data/report.json").get("system", "")
+        system = read_object(self.data / "report.json").get("system", "")
         return Origin(name, commit, system, self.settings.precision == "nf4", not self.settings.rank)
 
     def write(self, snapshot: Snapshot, scratch: Path) -> Path:

@@ -30,15 +30,17 @@ from ...errors import InputError
 from .. import PACKAGES
 from .._options import FinetuneOptions
 from .._settings import Settings, from_record
+from ..data._held_out import HELD_OUT, copy_held_out
 from ..data._sources import sources_of
 from ..plan._identity import commit_in, upgraded
 from ..result._group_work import add_group_work, group_work_notes
-from ..result._metrics import BEST, closing_notes, keep_foreign_best, write_metrics
+from ..result._metrics import BEST, closing_notes, keep_foreign_best, read_metrics, write_metrics
 from ..result._result import Prepared, complete
 from ..result._summary import REPORT, summary_lines
 from ..result._usage import unfinished_usage_text, usage_text
 from ._head_start import HeadStart
 from ._kind import FINETUNE, require_quantizer, service_of
+from ._live_figures import WatchedRun
 from ._member_program import import_libraries, lasting_objects
 
 if TYPE_CHECKING:
@@ -68,6 +70,8 @@ def _check_options(options: FinetuneOptions) -> None:
         raise InputError("--mode local needs the whole model on each machine, and --split divides it; leave out one")
     if options.revision and os.path.isdir(options.model):
         raise InputError(f"--revision is for a model on the Hugging Face Hub, and {options.model} is a directory")
+    if options.validation == 0 and options.validation_data:
+        raise InputError("--validation 0 validates with nothing, and --validation-data names records; leave out one")
     sources_of(options)
 
 
@@ -110,7 +114,7 @@ def _coordinator_options(options: FinetuneOptions, settings: Settings, mean_len:
 
 
 def _advice_on_length(options: FinetuneOptions, settings: Settings) -> list[str]:
-    if options.steps or options.epochs > 1 or settings.steps >= _FEW_STEPS:
+    if options.steps or options.epochs != 1 or settings.steps >= _FEW_STEPS:
         return []
     epochs = math.ceil(_ADVISED_STEPS * settings.batch / settings.samples)
     return [
@@ -127,6 +131,14 @@ def _warn_of_earlier_result(out: Path) -> None:
         )
 
 
+def _check_held_out_is_free(options: FinetuneOptions, out: Path) -> None:
+    for path in (options.data, *options.more_data, *options.validation_data):
+        if path.resolve() == out.resolve() / HELD_OUT:
+            raise InputError(
+                f"the run would replace {path} with the records that it holds out; rename that file, or change --out"
+            )
+
+
 def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
     return {f"{folder}/{name}": path for name, path in files.items()}
 
@@ -137,6 +149,7 @@ class _Command:
         self._out = options.out or default_out(options)
         self._stored = stored = StoredRun(self._out.absolute())
         if not options.plan:
+            _check_held_out_is_free(options, self._out)
             stored.wait_until_unused()
             SESSION.note_directory(self._out)
         self._upgrade = functools.partial(upgraded, options.model, stored.job)
@@ -237,7 +250,16 @@ class _Command:
         if precision != "nf4":  # the 4-bit form is offered only with the job
             host.offer_model(_below("model", self._preparation.files_at_hand()))
 
-    def _complete(self, options: FinetuneOptions, prepared: Prepared, own_members: int) -> None:
+    def _begin_watching(self, host: Host, settings: Settings) -> None:
+        if not (self._out / REPORT).exists():  # An earlier result keeps its records until it is replaced.
+            copy_held_out(host.scratch / "data", self._out)
+        sizes = self._preparation.epoch_samples(), self._preparation.mean_sample_len()
+        run = WatchedRun(self._stored.out, self._stored.coordinator, self._options.model, settings, *sizes)
+        service_of(host.service).live_figures.begin(run)
+
+    def _complete(self, host: Host, options: FinetuneOptions, prepared: Prepared, own_members: int) -> None:
+        service_of(host.service).live_figures.end(read_metrics(self._out))
+        copy_held_out(host.scratch / "data", self._out)
         complete(options, self._out, prepared)
         write_metrics(self._out, has_adapter=not options.full)
         add_group_work(self._out, self._stored.coordinator, own_members)
@@ -263,6 +285,7 @@ class _Command:
             base_name, adapter_files = self._preparation.starting_point()
             options = dataclasses.replace(options, model=base_name)
             advice_options = _coordinator_options(options, settings, self._preparation.mean_sample_len())
+            self._begin_watching(host, settings)
             self._head_start.adopt(self._worker)
             usable = Usable(self._machine, FINETUNE, settings._asdict())
             self._head_start.keep_only([] if host.has_trained() else usable.indices)
@@ -273,18 +296,19 @@ class _Command:
                 files,
                 advice_options,
                 takeover=self._head_start.take,
-                complete=lambda: self._complete(options, prepared, len(usable.indices)),
+                complete=lambda: self._complete(host, options, prepared, len(usable.indices)),
             )
             if code := host.run(job):
                 if any(self._stored.job.glob("state/step-*")):
                     log(unfinished_usage_text(out, has_adapter=not options.full))
                 return code
-        _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
+        if prepared.held_out:
+            _print("\n".join(summary_lines(out, out / settings.result, prepared.held_out)))
         for note in group_work_notes(out):
             log(note)
         for warning in (*closing_notes(out, has_adapter=not options.full), *advice, *prepared.reminders):
             log(warning)
-        best = out / BEST if (out / BEST).exists() and not options.full else None
+        best = out / BEST if (out / BEST).exists() and prepared.held_out and not options.full else None
         log(usage_text(out, out / "model", is_merged=options.merge or options.full, best=best))
         return 0
 

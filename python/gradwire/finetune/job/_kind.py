@@ -18,6 +18,7 @@ from .. import PACKAGES
 from .._settings import checked, why_unusable
 from ._directory import QUANTIZER, fill_directory
 from ._head_start import HeadStart
+from ._live_figures import LiveFigures
 from ._model_offer import ModelOffer
 from ._shared_validation import Validations
 
@@ -35,15 +36,18 @@ def require_quantizer() -> None:
 
 
 class FinetuneService(Service):
-    requests = ("locate", "validate")
+    requests = ("locate", "validate", "watch")
 
     def __init__(self, job_directory: Path, offered: Path) -> None:
         self.model_offer = ModelOffer(job_directory / "files", offered)
+        self.live_figures = LiveFigures()
         self._validations = Validations()
 
     def answer(self, link: Link, request: Message, offer: Offer | None) -> None:
         if request["type"] == "locate":
             self.model_offer.answer(link, request["convert"], offer)
+        elif request["type"] == "watch":
+            self.live_figures.serve(link)
         else:
             self._validations.serve(link, request["name"], request["pieces"])
 
@@ -51,6 +55,7 @@ class FinetuneService(Service):
         self.model_offer.is_host_loading = is_loading
 
     def close(self) -> None:
+        self.live_figures.end()
         self.model_offer.close()
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from ._directory import QUANTIZER
+from ._live_figures import sending_to_host
 from ._shared_validation import share_through_host
 
 
@@ -53,7 +54,7 @@ def main(directory: Path) -> NoReturn:
         import_libraries()
         from ..train import _member
 
-        code = _member.main(directory, share_through_host)
+        code = _member.main(directory, share_through_host, sending_to_host)
     except SystemExit as stop:  # the member was told to leave
         code = stop.code if isinstance(stop.code, int) else 1
     except Exception:

@@ -134,7 +134,7 @@ def _work(link: Link, count: int, compute: Compute, figures: dict[int, Figure]) 
             link.send("figure", index=piece, **figure._asdict())
 
 
-def _dial_host() -> Link:
+def dial_host() -> Link:
     try:
         return dial(present_host_address(), Path(os.environ["GRADWIRE_KEY_FILE"]), _DIAL_S)
     except Error as error:
@@ -144,7 +144,7 @@ def _dial_host() -> Link:
 def share_through_host(name: str, count: int, compute: Compute) -> list[Figure]:
     figures: dict[int, Figure] = {}
     try:
-        with _dial_host() as link:
+        with dial_host() as link:
             link.send("validate", name=name, pieces=count)
             _work(link, count, compute, figures)
     except Disconnected:

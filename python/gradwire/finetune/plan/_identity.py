@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from .._options import FinetuneOptions
-from .._settings import DEFAULT_RANK, SMALLEST_BATCH
+from .._settings import DEFAULT_RANK, DEFAULT_VALIDATION, SMALLEST_BATCH
 from ..data._sources import file_hash, sources_of
 
 # The options that change what is learned. Whether the base has 4 bits does too, but that can be chosen automatically,
@@ -35,6 +35,7 @@ def identity_of(options: FinetuneOptions, model: Any) -> list[Any]:
     if options.template and os.path.isfile(options.template):
         values["template"] = file_hash(Path(options.template))
     values["batch"] = options.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
+    values["validation"] = DEFAULT_VALIDATION if options.validation is None else options.validation
     values.update(rank=options.rank or DEFAULT_RANK, seed=options.seed or None)
     return [model, data, json.loads(json.dumps(values))]  # as they are stored, without tuples
 

@@ -16,7 +16,7 @@ from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max,
 from .._options import FinetuneOptions
 from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate, from_record
 from ..data._ending import adopt_end_token, end_tokens
-from ..data._job_data import open_data, rewrite_data
+from ..data._job_data import discard_other_split, open_data, rewrite_data
 from ..data._own_end import OwnEnd
 from ..data._tokens import FILES, TRAINING, VALIDATION, TokenSamples
 from ..result._fingerprint import fingerprint, warn_of_changed_base
@@ -104,11 +104,15 @@ class Preparation:
         self._model.find_companions()  # fetches the generation config, also if the tokenizer is an adapter's
         self._own_end = OwnEnd(self._config, end_tokens(self._directory, self._config))
         self._data = scratch / "data"
+        if not self._is_resumed:
+            discard_other_split(self._options, self._data)
         self._report = open_data(
             self._options, self._tokenizer, context_max(self._config), self._data, self._own_end.adapt_template
         )
         for line in self._report.lines:
             log(line)
+        if self._options.validation not in (None, self._report.validation):
+            log("the unfinished run keeps the samples that it has held out")
         self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
 
     def _with_adapter(self, settings: Settings) -> Settings:
@@ -140,7 +144,7 @@ class Preparation:
         usual = SMALLEST_BATCH if options.batch or options.steps or options.lr else default_batch(len(self._training))
         batch = earlier.batch if earlier else options.batch or usual
         wanted = Settings(
-            samples=options.steps * batch if options.steps else options.epochs * len(self._training),
+            samples=options.steps * batch if options.steps else max(1, round(options.epochs * len(self._training))),
             batch=batch,
             micro_batch=options.micro_batch or 1,
             lr=options.lr or default_rate(usual, trains_all=options.full),
@@ -190,6 +194,9 @@ class Preparation:
         self._planned = choice.settings
         return choice.settings, bool(choice.fits), explain(choice, task)
 
+    def epoch_samples(self) -> int:
+        return len(self._training)
+
     def mean_sample_len(self) -> float:
         return float(self._training.mean_len)
 
@@ -223,6 +230,7 @@ class Preparation:
             encoding=options.encoding or "",
             given_system=options.system or "",
             context=options.context or self._report.context,
+            needs=self._report.needs,
             longest=max(int(self._training.longest), self._report.longest),
         )
 
@@ -250,6 +258,6 @@ class Preparation:
             data_files={name: self._data / name for name in FILES},
             tokenizer=tokenizer,
             origin=origin,
-            held_out=held_out(validation, self._tokenizer),
+            held_out=held_out(validation, self._tokenizer) if len(validation) else None,
             reminders=self._report.reminders,
         )

@@ -43,7 +43,7 @@ def loss_chart(training: Mapping[int, float], validation: Mapping[int, float], b
     parts.append(_text((_LEFT + _RIGHT) / 2, _BOTTOM + 40, "step"))
 
     curves = [("training loss", training, _TRAINING_COLOR, 1), ("validation loss", validation, _VALIDATION_COLOR, 3)]
-    for index, (name, curve, color, radius) in enumerate(curves):
+    for index, (name, curve, color, radius) in enumerate(curves if validation else curves[:1]):
         points = [(x.at(step), y.at(loss)) for step, loss in curve.items()]
         line = " ".join(f"{left},{top}" for left, top in points)
         parts.append(f'<polyline points="{line}" fill="none" stroke="{color}" stroke-width="1.5"/>')

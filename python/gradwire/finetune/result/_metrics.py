@@ -39,19 +39,23 @@ def _is_point(point: Any) -> bool:
     return isinstance(point, list) and len(point) == 2 and _is_count(point[0]) and type(point[1]) is float
 
 
-def parse_history(history: Any) -> Metrics:
+def parse_curve(curve: Any, source: str) -> dict[int, float]:
     """It may come from a peer. Losses that have overflowed are left out."""
+    if not (isinstance(curve, list) and all(map(_is_point, curve))):
+        raise InputError(f"the history in {source} is invalid; expected pairs of a step and a loss")
+    return {step: loss for step, loss in sorted(curve) if abs(loss) < _NUMBER_MAX}
+
+
+def parse_history(history: Any) -> Metrics:
     fields = history if isinstance(history, dict) else {}
-    curves: list[Any] = [fields.get(name) for name in ("training", "validation")]
     counts: list[Any] = [fields.get(name) for name in ("samples", "best_step", "last_step")]
-    are_curves = all(isinstance(curve, list) and all(map(_is_point, curve)) for curve in curves)
-    if not (are_curves and all(map(_is_count, counts))):
+    if not all(map(_is_count, counts)):
         raise InputError(f"the history in {REPORT} is invalid; expected {', '.join(Metrics._fields)}")
-    training, validation = ({step: loss for step, loss in sorted(curve) if abs(loss) < _NUMBER_MAX} for curve in curves)
+    training, validation = (parse_curve(fields.get(name), REPORT) for name in ("training", "validation"))
     return Metrics(training, validation, *counts)
 
 
-def _read(out: Path) -> Metrics | None:
+def read_metrics(out: Path) -> Metrics | None:
     """A run that release 0.3.0 has trained to its end has no history."""
     report = read_object(out / REPORT)
     return parse_history(report["history"]) if "history" in report else None
@@ -80,24 +84,45 @@ def _complete_best(out: Path, is_last: bool) -> None:
             shutil.copyfile(source, target)
 
 
-def write_metrics(out: Path, *, has_adapter: bool) -> None:
-    """Call it once adapter/ is complete. It can be repeated after an interruption."""
-    if not (metrics := _read(out)):
-        return
+def _update(path: Path, text: str) -> None:
+    """Appends if it can, for `tail -f`. Otherwise a reader sees either the old file or the new one."""
+    earlier = path.read_text(errors="replace") if path.exists() else ""
+    if earlier and text.startswith(earlier):
+        with path.open("a") as file:
+            file.write(text[len(earlier):])
+    else:
+        partial = path.with_name(f".{path.name}.partial")
+        partial.write_text(text)
+        partial.replace(path)
+
+
+def write_curves(out: Path, metrics: Metrics, *, is_growing: bool = False) -> None:
+    """While they grow, the line of the latest step waits for a validation that may follow."""
     rows: dict[int, dict[str, float]] = {step: {"loss": loss} for step, loss in metrics.training.items()}
     for step, loss in metrics.validation.items():
         rows.setdefault(step, {}).update(validation_loss=loss, validation_samples=metrics.samples)
-    (out / _METRICS).write_text("".join(json.dumps({"step": step, **rows[step]}) + "\n" for step in sorted(rows)))
-    (out / _PICTURE).write_text(loss_chart(metrics.training, metrics.validation, metrics.best_step))
+    if is_growing and metrics.last_step not in metrics.validation:
+        rows.pop(metrics.last_step, None)
+    _update(out / _METRICS, "".join(json.dumps({"step": step, **rows[step]}) + "\n" for step in sorted(rows)))
+    _update(out / _PICTURE, loss_chart(metrics.training, metrics.validation, metrics.best_step))
+
+
+def write_metrics(out: Path, *, has_adapter: bool) -> None:
+    """Call it once adapter/ is complete. It can be repeated after an interruption."""
+    if not (metrics := read_metrics(out)):
+        return
+    write_curves(out, metrics)
     if has_adapter:
         _complete_best(out, metrics.best_step == metrics.last_step)
 
 
 def closing_notes(out: Path, *, has_adapter: bool) -> list[str]:
     """Call it after `summary_lines`, which checks the rest of the report."""
-    if not (metrics := _read(out)):
+    if not (metrics := read_metrics(out)):
         return []
     notes = [f"the losses of the run are in {out / _METRICS} and {out / _PICTURE}"]
+    if not metrics.samples:
+        return notes
     best, last = (metrics.validation.get(step, math.inf) for step in (metrics.best_step, metrics.last_step))
     kept = f"; the adapter of step {metrics.best_step} is in {out / BEST}" if has_adapter else ""
     if has_risen(last, best):

@@ -22,7 +22,7 @@ class Prepared(NamedTuple):
     data_files: dict[str, Path]
     tokenizer: Path  # a directory with the files that the result gets
     origin: Origin
-    held_out: HeldOut
+    held_out: HeldOut | None
     reminders: list[str]  # warnings about the data that are repeated at the end
 
 

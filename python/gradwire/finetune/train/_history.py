@@ -80,6 +80,10 @@ class History(Uncompared):
     def curves(self) -> list[Any]:
         return [sorted(self._training.items()), sorted(self._validation.items())]
 
+    def losses(self) -> tuple[dict[int, float], dict[int, float]]:
+        """Returns those of training and of validation. Any thread may call it."""
+        return self._training.copy(), self._validation.copy()
+
     def add_curves(self, curves: list[Any]) -> None:
         self._training.update(curves[0])
         self._validation.update(curves[1])
@@ -95,10 +99,13 @@ class History(Uncompared):
         self.best_step, self.best_loss, self.best = state["best"]
         self._elapsed_s, self._validating_s, self._longest_s = state["seconds"]
 
-    def report(self, before: float | None, after: float, samples: int, *, is_subset: bool = False) -> dict[str, Any]:
+    def report(self, before: float | None, after: float | None, samples: int, *,
+               is_subset: bool = False) -> dict[str, Any]:
         """Both losses are of the same `samples` as the recorded ones. On a subset, a small lead may be chance."""
-        is_earlier_better = has_risen(after, self.best_loss) if is_subset else self.best_loss < after
-        validation = ({} if before is None else {0: before}) | self._validation | {self.step: after}
+        last = -math.inf if after is None else after
+        is_earlier_better = has_risen(last, self.best_loss) if is_subset else self.best_loss < last
+        measured = {0: before, **self._validation, self.step: after}
+        validation = {step: loss for step, loss in measured.items() if loss is not None}
         return {"training": sorted(self._training.items()), "validation": sorted(validation.items()),
                 "samples": samples, "best_step": self.best_step if is_earlier_better else self.step,
                 "last_step": self.step, "seconds": self._elapsed_s, "validation_seconds": self._validating_s}

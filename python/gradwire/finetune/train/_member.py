@@ -3,12 +3,14 @@
 
 Everything in that directory may come from a different machine.
 """
+import contextlib
 import functools
 import importlib
 import json
 import math
 import os
 import shutil
+import socket
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -27,7 +29,7 @@ from ...torch._lm._opening import open_model
 from ...torch._lm._speed import measure_flops, seconds_per_token
 from ...torch._lm._whole import WholeModel
 from ...torch.elastic._interface import reopen_finished
-from .._pieces import Share, compute_alone
+from .._pieces import Figures, Share, Watch, compute_alone
 from .._settings import Settings, checked
 from ..data._ending import end_tokens
 from ..data._tokens import TRAINING, VALIDATION, TokenSamples
@@ -57,6 +59,7 @@ class _Member:
                                             for part in (TRAINING, VALIDATION))
         self._device = _devices.current()
         _devices.limit_memory(self._device)
+        self._at_start = _devices.describe(self._device)
         register_attention()
         if self.settings.precision == "nf4":  # now, so that the plan counts its memory
             importlib.import_module("bitsandbytes")
@@ -65,6 +68,15 @@ class _Member:
         self._earlier_adapter = directory / "files" / ADAPTER_WEIGHTS if self.settings.continues_adapter else None
         self._tracking = plan_tracking(self.settings, self._training, self._validation)
         self._history = History(self.settings.steps, self._tracking.steps, self._is_first_here)
+
+    def live_figures(self) -> Figures:
+        """Any thread may call it."""
+        number = int(os.environ.get("GRADWIRE_LOCAL_MEMBER", "0"))
+        name = f"{socket.gethostname()}: {self._at_start.name}" + (f" ({number + 1})" if number else "")
+        peak_bytes = _devices.peak_bytes(self._device) or _devices.used_bytes(self._device)
+        training, validation = self._history.losses()
+        samples = sum(map(len, self._tracking.parts))
+        return Figures(training, validation, samples, name, peak_bytes, self._at_start.memory)
 
     def _closing_steps(self) -> float:
         """Returns about how many steps take as long as the measurements after the last one."""
@@ -106,7 +118,8 @@ class _Member:
         if not self.settings.rank and GENERATION in self._files:
             shutil.copyfile(self._files[GENERATION], out / GENERATION)
 
-    def _close_history(self, before: float | None, after: float, save_best: Callable[[Path], None]) -> dict[str, Any]:
+    def _close_history(self, before: float | None, after: float | None,
+                       save_best: Callable[[Path], None]) -> dict[str, Any]:
         """Takes the losses of the tracked samples, and returns the history for the report."""
         samples = sum(map(len, self._tracking.parts))
         report = self._history.report(before, after, samples, is_subset=samples < len(self._validation))
@@ -124,7 +137,7 @@ class _Member:
 
         @functools.cache
         def measure_result(step: int) -> dict[str, Measured]:
-            if self._is_first_here:
+            if self._is_first_here and len(self._validation):
                 log("evaluating")
             return at_start | validation.measure(step, [AFTER] if at_start else [BEFORE, AFTER])
 
@@ -136,9 +149,9 @@ class _Member:
             measured = measure_result(outcome.steps)
             if outcome.steps > history.step:  # no step follows the last round of mode local
                 history.record_step(outcome.steps, outcome.loss)
-            losses = self._close_history(validation.tracked_losses[BEFORE], validation.tracked_losses[AFTER],
+            losses = self._close_history(validation.tracked_losses.get(BEFORE), validation.tracked_losses.get(AFTER),
                                          functools.partial(save_adapter, whole.model.module, history.best))
-            write_report(self._result, measured[BEFORE], measured[AFTER], history=losses,
+            write_report(self._result, measured.get(BEFORE), measured.get(AFTER), history=losses,
                          member=self._figures(whole, outcome.tokens_per_second))
 
     def train_split(self) -> None:
@@ -151,12 +164,13 @@ class _Member:
                 run.start_from(self._earlier_adapter)
 
             def report() -> None:
-                losses = self._close_history(earlier["loss"] if earlier else None, after["loss"], run.save_best)
+                losses = self._close_history(earlier["loss"] if earlier else None, after["loss"] if after else None,
+                                             run.save_best)
                 write_report(self._result, earlier, after, history=losses)
 
             def measure_before() -> None:
                 measured = run.measure(self._config, self._ends)
-                if math.isfinite(measured["loss"]) and self._is_first_here:  # a rank that joins later gets NaN
+                if measured and math.isfinite(measured["loss"]) and self._is_first_here:  # a late rank gets NaN
                     before.parent.mkdir(exist_ok=True)
                     before.write_text(json.dumps(measured))
 
@@ -172,11 +186,12 @@ class _Member:
             report()
 
 
-def main(directory: Path, share: Share = compute_alone) -> int:
+def main(directory: Path, share: Share = compute_alone, watch: Watch = contextlib.nullcontext) -> int:
     logging.disable_progress_bar()
     try:
         member = _Member(directory.absolute(), share)
-        (member.train_split if member.settings.split else member.train_whole)()
+        with watch(member.live_figures):
+            (member.train_split if member.settings.split else member.train_whole)()
     except (Error, OSError) as error:
         log(f"error: {error}")
         return 2 if isinstance(error, InputError) else 1

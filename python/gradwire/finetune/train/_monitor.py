@@ -106,8 +106,9 @@ class MonitoredSplit(MemberSplit):
             loss = self.evaluate(self._held_out)
         return {"loss": loss, "matches": matches, "samples": len(samples)}
 
-    def measure(self, config: Any, ends: Collection[int]) -> Measured:
-        samples = self._held_out
+    def measure(self, config: Any, ends: Collection[int]) -> Measured | None:
+        if not len(samples := self._held_out):
+            return None
         figures = self._loss_and_matches(ends) if has_short_answers(samples) else {"loss": self.evaluate(samples)}
         return {**figures, "answer": self.generate(*question_for(config, samples), ends)}
 

@@ -43,6 +43,7 @@ class Bar(Progress):
         self._announced: _Estimate | None = None
         self._shown_step: int | None = None
         self._drawn_at = 0.0
+        self._has_had_others = False
 
     @contextlib.contextmanager
     def open(self) -> Iterator[None]:
@@ -85,9 +86,17 @@ class Bar(Progress):
             self._bar.refresh()
             self._drawn_at, self._shown_step = time.monotonic(), status.steps
 
+    def _plain_note(self, status: Position) -> str:
+        """Leaves out the usual mode, and says nothing of a group until there has been one."""
+        self._has_had_others |= status.members > 1
+        if self._has_had_others:
+            return status.note.removesuffix(", mode sync")
+        return "" if status.members else status.note.partition(" for the coordinator")[0]
+
     def show(self, status: Position) -> None:
         if not self.is_shown:
             return
+        status = status._replace(note=self._plain_note(status))
         self._observe(status)
         self._announce(status)
         is_last = status.is_known and status.steps == status.steps_total > 0

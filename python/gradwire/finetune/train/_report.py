@@ -31,7 +31,7 @@ def question_for(config: Any, validation: TokenSamples) -> tuple[list[int], int]
     return question, min(ANSWER_MAX, limit + 1 - len(question)) if limit else ANSWER_MAX
 
 
-def write_report(directory: Path, before: Measured | None, after: Measured, **further: Any) -> None:
+def write_report(directory: Path, before: Measured | None, after: Measured | None, **further: Any) -> None:
     (directory / REPORT).write_text(json.dumps({"before": before, "after": after, **further}) + "\n")
 
 

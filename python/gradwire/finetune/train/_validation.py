@@ -33,6 +33,8 @@ _VALIDATIONS_MAX = 19  # which is one after every 5% of the steps
 
 def measuring_tokens(samples: TokenSamples, device_kind: str) -> float:
     """Returns about how many tokens a device trains on in the time that measuring one moment takes it."""
+    if not len(samples):
+        return 0.0
     generated_cost = _GENERATED_COST_ON_CPU if device_kind == "cpu" else _GENERATED_COST_ON_GPU
     answer_len = min(ANSWER_MAX, _targets(samples, [0]))
     evaluated = float(samples.costs().sum()) + samples.mean_len  # the question is evaluated too
@@ -45,7 +47,7 @@ def _targets(samples: TokenSamples, indices: Sequence[int]) -> int:
 
 def _parts(samples: TokenSamples) -> list[list[int]]:
     least_cost = max(_PIECE_TOKENS, _PIECE_SAMPLES * samples.mean_len)
-    count = min(max(1, int(samples.costs().sum() / least_cost)), _PARTS_MAX)
+    count = max(1, min(int(samples.costs().sum() / least_cost), len(samples), _PARTS_MAX))
     return [part.tolist() for part in np.array_split(np.arange(len(samples)), count)]
 
 
@@ -61,6 +63,8 @@ def plan_tracking(settings: Settings, training: TokenSamples, held_out: TokenSam
 
     Split always takes all, because its losses before and after training do not come in parts.
     """
+    if not len(held_out):
+        return Tracking([], [])
     run_cost = settings.samples * float(training.costs().mean())
     has_repeats = settings.samples > len(training)
     budget = run_cost * (_SHARE_WITH_REPEATS if has_repeats else _SHARE_OF_ONE_EPOCH)
@@ -137,6 +141,8 @@ class Validation:
 
         The moment BEFORE is the model as it is at step 0, and at a later step the model without its adapter.
         """
+        if not len(self._samples):
+            return {}
         # The answers cannot be divided, so they are started first.
         pieces = [(moment if step else AFTER, part) for part in (None, *self._parts) for moment in moments]
         figures = self._figures(f"{step} {' '.join(moments)}", pieces)
