@@ -51,6 +51,15 @@ class HeldOut(common.Case):
             self.assertEqual("at most half" in report, wanted == 9)
         self.assertIn("warning: what is held out is also trained on", self.split(CHATS[:1] * 3, None)[0])
 
+    def test_the_turns_of_a_conversation_stay_on_one_side(self):
+        whole = [chat(f"q{n}", "a") + chat("r", "b") + chat("s", "c") for n in range(8)]
+        records = [{"messages": messages[:count]} for messages in whole for count in (2, 4, 6)]
+        _, training, held = self.split(records, 4)
+        self.assertEqual((len(training), len(held)), (12, 4))
+        for number in range(8):
+            self.assertNotEqual(f"q{number}" in "".join(training), f"q{number}" in "".join(held))
+        self.assertIn("2 of its 2 different records begin a longer", self.split(records[2:], None, records[:2])[0])
+
     def test_an_overlap_with_the_validation_data_is_reported_and_not_trained_on(self):
         report, training, held = self.split(CHATS[:8], 7, CHATS[6:])
         self.assertRegex(report, "2 of its 6 different records occur also in DATA\n.*--validation is 7")
