@@ -17,6 +17,8 @@ import standin
 import test_finetune_result as results
 import torch
 from gradwire import _devices
+from gradwire.finetune.data import _prepare
+from gradwire.finetune.data._tokens import VALIDATION, TokenSamples
 from gradwire.finetune.evaluation._measures import Answer, Loss, Outcome, Share, answer_shares, mean_loss
 from gradwire.finetune.evaluation._selection import HELD_OUT
 from gradwire.finetune.result._origin import ORIGIN, read_origin
@@ -157,6 +159,17 @@ class Results(EvalCase):
             self.eval("out/model data.jsonl --no-base")
         self.assertIn("running on card in float", self.log.getvalue())
         self.assert_like("out/model", pretrained("out/model"), delta=3e-3)
+
+    def test_text_is_measured_on_the_tokens_that_training_has_held_out(self):
+        self.train(context=3)  # as if the run had chosen it for its conversations
+        Path("book.txt").write_text(" ".join(f"w{number}" for number in range(90)))
+        _prepare.prepare(Path("book.txt"), results.make_tokenizer(), _prepare.Reading(8, None, 2), Path("out"))
+        self.eval("out --no-base")
+        held, model = TokenSamples(Path("out"), VALIDATION, len(results.WORDS)), plain_peft("base")
+        for entry, (inputs, targets) in zip(entries("out/adapter"), (held[0], held[1]), strict=True):
+            loss = torch.nn.functional.cross_entropy(model(input_ids=inputs[None]).logits[0], targets)
+            self.assertEqual(entry["tokens"], 8)
+            self.assertAlmostEqual(entry["loss"], loss.item(), delta=1e-3)
 
     def test_a_hybrid_of_an_earlier_release(self):
         self.train("lfm2")

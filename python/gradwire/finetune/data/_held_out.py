@@ -10,9 +10,18 @@ from typing import Any
 from ._values import Conversation
 
 HELD_OUT = "held-out.jsonl"
+IS_WINDOW = "is_window"
+
+
+class Window(str):
+    """A part of a longer text. It spells out the start and end tokens that it has, and gets no further ones."""
+
+    __slots__ = ()
 
 
 def _record_of(sample: Conversation | str) -> dict[str, Any]:
+    if isinstance(sample, Window):
+        return {"text": sample, IS_WINDOW: True}
     if isinstance(sample, str):
         return {"text": sample}
     messages = [

@@ -19,7 +19,7 @@ from ..._terminal import log
 from ...errors import InputError
 from ._chat import Chat, Encoded
 from ._formats import DataFile, open_files
-from ._held_out import write_held_out
+from ._held_out import Window, write_held_out
 from ._partition import Partition, Units
 from ._preview import preview
 from ._records import Layouts, MarkedBad
@@ -62,6 +62,10 @@ class Report(NamedTuple):
     needs: list[str]  # what the prompts have that a request to the result must bring
 
 
+def text_pieces(text: str) -> Iterator[str]:
+    return (text[start:start + _PIECE_LEN] for start in range(0, len(text), _PIECE_LEN))
+
+
 def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
     """The tokens of the whole text. A token belongs to the piece in which it starts, and each piece is tokenized with
     a margin of its neighbours, so that no word is cut."""
@@ -78,7 +82,7 @@ def text_tokens(tokenizer: Any, pieces: Iterable[str]) -> Iterator[list[int]]:
         before = piece[-_MARGIN:]
 
 
-def _added_tokens(tokenizer: Any) -> tuple[list[int], list[int]]:
+def added_tokens(tokenizer: Any) -> tuple[list[int], list[int]]:
     """What the tokenizer puts before and after a text."""
     plain, whole = (tokenizer("a", add_special_tokens=adds)["input_ids"] for adds in (False, True))
     start = whole.index(plain[0]) if plain else len(whole)
@@ -114,7 +118,7 @@ class _Writer:
         self._spooled = array.array("q")  # for each record: its first sample, the one after its last, and its offset
         self._further_windows = array.array("q")  # as `further`, for documents
         self._file, self._tokenizer, self.context, self.window = file, tokenizer, context, window
-        self._before, self._after = _added_tokens(tokenizer)
+        self._before, self._after = added_tokens(tokenizer)
         self._is_literal = is_literal
         self.chat: Chat | None = None
         self._literal_chat: Chat | None = None
@@ -172,8 +176,7 @@ class _Writer:
 
     def _add_sample(self, sample: Conversation | str, layouts: Layouts) -> None:
         if isinstance(sample, str):
-            pieces = (sample[start:start + _PIECE_LEN] for start in range(0, len(sample), _PIECE_LEN))
-            self.add_text(pieces, is_record=True)
+            self.add_text(text_pieces(sample), is_record=True)
             return
         chat = self.chat = self.chat or Chat(self._tokenizer, is_literal=self._is_literal, caches=self._caches)
         if layouts.is_literal and not self._is_literal:
@@ -221,7 +224,8 @@ class _Writer:
             index = firsts.searchsorted(first)
             if index == len(firsts) or (firsts[index], ends[index]) != (first, end):
                 tokens = words[units.starts[unit]:units.ends[unit]].tolist()
-                yield self._tokenizer.decode(tokens, skip_special_tokens=False, clean_up_tokenization_spaces=False)
+                text = self._tokenizer.decode(tokens, skip_special_tokens=False, clean_up_tokenization_spaces=False)
+                yield Window(text)
                 continue
             self._spool.seek(offsets[index])
             if isinstance(sample := pickle.load(self._spool), str):

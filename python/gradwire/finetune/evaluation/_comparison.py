@@ -42,7 +42,9 @@ def _candidates(results: Sequence[SavedResult], records: list[Record], system: s
     """A record that one model cannot take is left out for all, so that their figures can be compared."""
     if not results:
         return []
-    candidates = [_Candidate(result, Encoder(result, results[0].origin.context), [], []) for result in results]
+    origin = results[0].origin
+    window = origin.context if origin.settings.get("context") else 0  # One that the run chose is for conversations.
+    candidates = [_Candidate(result, Encoder(result, window), [], []) for result in results]
     skipped = Skipped()
     for versions in zip(*(instructed(records, result, system) for result in results), strict=True):
         try:

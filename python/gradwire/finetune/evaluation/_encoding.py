@@ -14,7 +14,8 @@ from ...torch._lm._loss import IGNORED
 from ...torch._lm._scoring import last_answer
 from ..data._chat import Chat
 from ..data._ending import end_tokens, stop_tokens
-from ..data._prepare import RECORD_CONTEXT, TEXT_CONTEXT
+from ..data._held_out import Window
+from ..data._prepare import RECORD_CONTEXT, TEXT_CONTEXT, added_tokens, text_pieces, text_tokens
 from ..data._tokens import Pair
 from ..data._values import BadRecord, Conversation
 from ..inference._saved import SavedResult
@@ -66,9 +67,11 @@ class Encoder:
         if re.search("[\ud800-\udfff]", text):
             raise BadRecord("it has bytes that are not valid in the file's encoding")
         tokenizer = self._tokenizer
-        has_start = bool(tokenizer.bos_token) and text.startswith(tokenizer.bos_token)
-        tokens = tokenizer(text, add_special_tokens=not has_start, verbose=False)["input_ids"]
-        if tokenizer.eos_token and not is_plain:
+        tokens = [token for piece in text_tokens(tokenizer, text_pieces(text)) for token in piece]
+        start, is_window = added_tokens(tokenizer)[0], isinstance(text, Window)
+        if not is_window and tokens[: len(start)] != start:
+            tokens = start + tokens
+        if tokenizer.eos_token and not (is_plain or is_window):
             has_end = tokens[-1:] == [tokenizer.eos_token_id] or text.rstrip().endswith(tokenizer.eos_token)
             tokens += [] if has_end else [tokenizer.eos_token_id]
         length = min(self._window or (TEXT_CONTEXT if is_plain else RECORD_CONTEXT), self.context)

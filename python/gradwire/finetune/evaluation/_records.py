@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 from ..._terminal import counted, log
 from ...errors import InputError
 from ..data._formats import DataFile, open_files
+from ..data._held_out import IS_WINDOW, Window
 from ..data._records import Layouts, MarkedBad
 from ..data._values import BadRecord, Conversation
 
@@ -64,6 +65,8 @@ def _sample_of(value: object, layouts: Layouts) -> Conversation | str:
     """As in training, a record that cannot be corrected is taken literally."""
     if isinstance(value, BadRecord):
         raise value
+    if isinstance(value, dict) and value.get(IS_WINDOW) is True and isinstance(value.get("text"), str):
+        return Window(value["text"])
     try:
         return layouts.read(value)
     except MarkedBad as mark:
