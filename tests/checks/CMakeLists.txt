@@ -18,6 +18,8 @@ gradwire_script_test(NAME check_bench_setup LABELS checks
 gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/planted_faults.py ${PROJECT_BINARY_DIR}
     ${CMAKE_C_COMPILER})
+gradwire_script_test(NAME check_uv_settings LABELS checks
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/uv_settings.py)
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
 gradwire_script_test(NAME check_usage LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
 gradwire_script_test(NAME check_cycles_tool LABELS checks

@@ -21,8 +21,7 @@ CHECKOUT, PREFIX = "/home/user/a checkout", "/home/user/.local"
 NETWORK_FILES = ("/etc/hosts", "/etc/pip.conf", "/usr/local/share/ca-certificates")
 ENVIRONMENT = {name: value for name, value in os.environ.items()
                if name.startswith("PIP_") or name.lower().endswith("_proxy")}
-ENVIRONMENT |= {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8",
-                "PIP_COMPILE": "false", "PIP_NO_CACHE_DIR": "1"}  # saves minutes and gigabytes
+ENVIRONMENT |= {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 # No mount or process outlives a command.
 CONTAINED = ["unshare", "--mount", "--pid", "--kill-child"]
 MAKE_MODEL = """
