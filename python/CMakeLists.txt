@@ -8,3 +8,9 @@ add_dependencies(wheel_contents coordinator node gradwire rdt_shared)
 install(TARGETS coordinator node RUNTIME DESTINATION gradwire/bin COMPONENT python)
 install(FILES $<TARGET_FILE:gradwire> DESTINATION gradwire/lib RENAME libgradwire.so COMPONENT python)
 install(FILES $<TARGET_FILE:rdt_shared> DESTINATION gradwire/lib RENAME librdt.so COMPONENT python)
+
+# These go to the environment's share/.
+set(share ${SKBUILD_DATA_DIR}/share)
+install(FILES ../packaging/gradwire.1 DESTINATION ${share}/man/man1 COMPONENT python)
+install(FILES ../packaging/gradwire.bash DESTINATION ${share}/bash-completion/completions
+  RENAME gradwire COMPONENT python)

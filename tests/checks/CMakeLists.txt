@@ -12,6 +12,8 @@ gradwire_script_test(NAME check_configuration LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/configuration.py)
 gradwire_script_test(NAME check_readme LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/readme.py ${PROJECT_BINARY_DIR})
+gradwire_script_test(NAME check_cli_reference LABELS checks COMMAND ${tools}/cli_reference.py --check)
+gradwire_script_test(NAME check_chart LABELS checks COMMAND ${tools}/bench/chart --check)
 gradwire_script_test(NAME check_links LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)

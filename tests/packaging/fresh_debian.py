@@ -66,6 +66,10 @@ def copy_working_tree(checkout):
 
 def check_first_use(root, checkout):
     run(root, "user", *manual.command("README", "tools/install"))
+    for name in ("man/man1/gradwire.1", "bash-completion/completions/gradwire"):
+        run(root, "user", "test", "-s", f"{PREFIX}/share/{name}")
+    (library,) = Path(f"{root}{PREFIX}").rglob("libtorch_cpu.so")
+    assert library.stat().st_nlink == 2, "PyTorch is not a link into uv's cache"
     run(root, "user", *manual.command("README", "cp "))
     run(root, "user", f"{PREFIX}/lib/gradwire-env/bin/python", "-c", f"import bitsandbytes{MAKE_MODEL}")
     run(root, "user", "env", f"PATH={PREFIX}/bin:/usr/bin", "HF_HUB_OFFLINE=1", "GRADWIRE_BIND=127.0.0.1:0",

@@ -27,15 +27,22 @@ _LASTING = ("finetune", "run", "join")  # these outlive their terminal
 _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
 
 
-def _parse(words: Sequence[str]) -> argparse.Namespace:
+def make_parser(chosen: Sequence[str] = tuple(_COMMANDS)) -> argparse.ArgumentParser:
+    """Only the `chosen` subcommands are imported and get their arguments."""
     parser = argparse.ArgumentParser(prog="gradwire", allow_abbrev=False,
                                      description="Train a model on several machines, with one command on each.")
     parser.add_argument("--version", action="store_true", help="print the version")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
     for name, (module, summary) in _COMMANDS.items():
-        command = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.", allow_abbrev=False)
-        if words and words[0] == name:
+        command = commands.add_parser(name, help=summary, description=f"{summary[0].upper()}{summary[1:]}.",
+                                      allow_abbrev=False)
+        if name in chosen:
             importlib.import_module(module).add_arguments(command)
+    return parser
+
+
+def _parse(words: Sequence[str]) -> argparse.Namespace:
+    parser = make_parser(words[:1])
     args = parser.parse_args(words)
     if not (args.command or args.version):
         parser.print_help(sys.stderr)

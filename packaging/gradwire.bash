@@ -1,0 +1,35 @@
+# shellcheck shell=bash
+# SPDX-License-Identifier: MIT
+# Written by tools/cli_reference.py from the parser. Do not edit.
+
+_gradwire_command() {
+    local current=${COMP_WORDS[COMP_CWORD]} previous=${COMP_WORDS[COMP_CWORD - 1]} offers=
+    if [ "$COMP_CWORD" -eq 1 ]; then
+        offers='finetune chat eval merge run join status top stop drain clean check --help --version'
+    elif [[ $current = -* ]]; then
+        case ${COMP_WORDS[1]} in
+        finetune) offers='--help --revision --plan --memory --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --ignore-launcher --steps --epochs --merge --full --context --validation --validation-data --fields --system --template --encoding --batch --lr --rank --alpha --targets --seed --mode --micro-batch --frozen-f32 --frozen-bf16 --frozen-nf4 --split' ;;
+        chat) offers='--help --base --system --max-tokens --memory' ;;
+        eval) offers='--help --answers --limit --max-tokens --no-base --system --fields --encoding --memory --url --model --server-only' ;;
+        merge) offers='--help --out --dtype --like-base --gguf --llama-cpp' ;;
+        run) offers='--help -m --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --project --include --exclude --env --max-size' ;;
+        join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --memory' ;;
+        status) offers='--help --json' ;;
+        top) offers=--help ;;
+        stop) offers=--help ;;
+        drain) offers=--help ;;
+        clean) offers='--help -n --dry-run --results' ;;
+        check) offers='--help --device' ;;
+        esac
+    else
+        case "${COMP_WORDS[1]} $previous" in
+        'finetune --mode') offers='auto sync local' ;;
+        'merge --dtype') offers='float16 bfloat16 float32' ;;
+        'merge --gguf') offers='f16 f32 bf16 q8_0 q6_k q5_k_m q5_k_s q5_0 q4_k_m q4_k_s q4_0 q3_k_m q2_k' ;;
+        esac
+    fi
+    mapfile -t COMPREPLY < <(compgen -W "$offers" -- "$current")
+}
+
+# Where nothing is offered, bash completes file names.
+complete -o default -F _gradwire_command gradwire

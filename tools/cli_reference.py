@@ -1,0 +1,162 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: MIT
+"""Writes the reference page, the man page and the bash completion of `gradwire` from its parser.
+
+The files are committed, because the parser needs NumPy, which a build of the package does not have.
+"""
+
+import argparse
+import re
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+ROOT = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(ROOT / "python"))
+from gradwire.cli import make_parser  # noqa: E402
+
+Parser = argparse.ArgumentParser
+NOTICE = "Written by tools/cli_reference.py from the parser. Do not edit."
+COMMON = "Every command takes `-h` or `--help`, and `gradwire --version` prints the version."
+COMPLETION = """\
+# shellcheck shell=bash
+# SPDX-License-Identifier: MIT
+# {notice}
+
+_gradwire_command() {{
+    local current=${{COMP_WORDS[COMP_CWORD]}} previous=${{COMP_WORDS[COMP_CWORD - 1]}} offers=
+    if [ "$COMP_CWORD" -eq 1 ]; then
+        offers={commands}
+    elif [[ $current = -* ]]; then
+        case ${{COMP_WORDS[1]}} in
+{options}
+        esac
+    else
+        case "${{COMP_WORDS[1]}} $previous" in
+{choices}
+        esac
+    fi
+    mapfile -t COMPREPLY < <(compgen -W "$offers" -- "$current")
+}}
+
+# Where nothing is offered, bash completes file names.
+complete -o default -F _gradwire_command gradwire
+"""
+
+
+def commands(parser: Parser) -> dict[str, Parser]:
+    """argparse has no public way to list a parser's contents."""
+    return next(action.choices for action in parser._actions if isinstance(action, argparse._SubParsersAction))
+
+
+def is_listed(action: argparse.Action) -> bool:
+    return action.help != argparse.SUPPRESS and action.dest != "help"
+
+
+def spelling(action: argparse.Action) -> str:
+    """Returns, for example, `--gguf [TYPE]`. argparse's own text differs between versions of Python."""
+    value = str(action.metavar or "|".join(action.choices or ()) or action.dest.upper())
+    forms = {0: "", "?": f"[{value}]", "*": f"[{value}...]", "+": f"{value}...", argparse.REMAINDER: f"[{value}...]"}
+    return f"{', '.join(action.option_strings)} {forms.get(action.nargs, value)}".strip()
+
+
+def synopsis(command: Parser) -> str:
+    if command.usage:
+        return command.usage % {"prog": command.prog}
+    actions = list(filter(is_listed, command._actions))
+    options = ["[options]"] if any(action.option_strings for action in actions) else []
+    return " ".join([command.prog, *options, *(spelling(action) for action in actions if not action.option_strings)])
+
+
+def sections(command: Parser) -> Iterator[tuple[str, list[tuple[str, str]]]]:
+    """Yields each group's title, and the spelling and meaning of its arguments."""
+    for group in command._action_groups:
+        actions = filter(is_listed, group._group_actions)
+        if rows := [(spelling(action), (action.help or "") % vars(action)) for action in actions]:
+            yield str(group.title).capitalize(), rows
+
+
+def remarks(command: Parser) -> Iterator[str]:
+    for group in command._mutually_exclusive_groups:
+        names = ", ".join(f"`{action.option_strings[-1]}`" for action in group._group_actions)
+        yield f"Give at most one of {names}."
+    if command.epilog:
+        yield command.epilog
+
+
+def table_row(name: str, meaning: str) -> str:
+    cells = (f"`{name}`", re.sub(r"[*<]", r"\\\g<0>", meaning))
+    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
+
+
+def markdown(parser: Parser) -> str:
+    parts = ["# Options of gradwire", f"<!-- {NOTICE} -->"]
+    parts.append(f"{COMMON} [Command line](cli.md#gradwire) has the exit codes, and links to each command's guide.")
+    for name, command in commands(parser).items():
+        parts += [f"## {name}", str(command.description), f"```text\n{synopsis(command)}\n```"]
+        for title, rows in sections(command):
+            parts.append("\n".join([f"| {title} | Meaning |", "|---|---|", *(table_row(*row) for row in rows)]))
+        parts += remarks(command)
+    return "\n\n".join(parts) + "\n"
+
+
+def roff(text: str) -> str:
+    """The leading zero-width character keeps a line that starts with a dot from being a request."""
+    escaped = text.replace("\\", r"\e").replace("-", r"\-").replace("'", r"\(aq")
+    return r"\&" + re.sub(r"`(.*?)`", r"\\fB\1\\fR", escaped)
+
+
+def man_page(parser: Parser) -> str:
+    lines = [rf".\" {NOTICE}", '.TH GRADWIRE 1 "" Gradwire', ".nh", ".ad l"]
+    lines += [".SH NAME", r"gradwire \- train a model on several machines"]
+    lines += [".SH SYNOPSIS", roff("`gradwire` COMMAND [ARGUMENT...]")]
+    lines += [".SH DESCRIPTION", roff(f"{parser.description} {COMMON}")]
+    for command in commands(parser).values():
+        lines += [f".SH {command.prog.upper()}", roff(f"`{synopsis(command)}`"), ".PP", roff(str(command.description))]
+        for title, rows in sections(command):
+            lines.append(f".SS {title}")
+            for name, meaning in rows:
+                lines += [".TP", roff(f"`{name}`"), roff(meaning)]
+        for remark in remarks(command):
+            lines += [".PP", roff(remark)]
+    lines += [".SH SEE ALSO", roff("`gradwire-coordinator`(1), `gradwire-node`(1)")]
+    return "\n".join(lines) + "\n"
+
+
+def branch(pattern: str, words: list[str]) -> str:
+    return f"        {shlex.quote(pattern)}) offers={shlex.quote(' '.join(words))} ;;"
+
+
+def completion(parser: Parser) -> str:
+    options, choices = [], []
+    for name, command in commands(parser).items():
+        flags = {flag: action for action in filter(is_listed, command._actions) for flag in action.option_strings}
+        options.append(branch(name, ["--help", *flags]))
+        choices += [branch(f"{name} {flag}", list(action.choices)) for flag, action in flags.items() if action.choices]
+    first_words = shlex.quote(" ".join([*commands(parser), "--help", "--version"]))
+    return COMPLETION.format(
+        notice=NOTICE, commands=first_words, options="\n".join(options), choices="\n".join(choices)
+    )
+
+
+def main() -> None:
+    own = Parser(description=__doc__)
+    own.add_argument("--check", action="store_true", help="write nothing, and fail if a file is out of date")
+    only_checks = own.parse_args().check
+    parser = make_parser()
+    files = {
+        "docs/reference/gradwire.md": markdown(parser),
+        "packaging/gradwire.1": man_page(parser),
+        "packaging/gradwire.bash": completion(parser),
+    }
+    for name, text in files.items():
+        if not only_checks:
+            (ROOT / name).write_text(text)
+        elif (ROOT / name).read_text() != text:
+            sys.exit(f"{name} differs from the parser; run tools/cli_reference.py")
+
+
+if __name__ == "__main__":
+    main()
