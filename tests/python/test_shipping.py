@@ -234,6 +234,8 @@ class Unfinished(ResultCase):
     def test_a_killed_run_is_used_and_resumes(self):
         self.interrupt("", signal.SIGKILL)
         self.check_adapters("/state/history/best/2/")
+        with mock.patch("gradwire.cli._eval.usable_gpus"):
+            self.assertIn("2 held-out records", self.command("eval out/model --no-base --max-tokens 1")[0])
         origin = read_origin(Path("out/model"))
         self.assertEqual([origin.settings[name] for name in ("steps", "lr", "rank")], [600, 0.01, 8])
         self.assertEqual(origin.data["identity"], hashlib.sha256(Path("data.jsonl").read_bytes()).hexdigest())

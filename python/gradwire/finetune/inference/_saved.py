@@ -68,6 +68,8 @@ class SavedResult:
             return None
         if not run:
             return None
+        if finished and run.has_given(read_origin(finished)):
+            self.unfinished_data = run.data
         names = (run.settings.result, BEST) if run.settings.rank else (run.settings.result,)
         place = given / run.settings.result if given == self.run else given
         if place.name not in names:

@@ -58,6 +58,10 @@ class UnfinishedRun:
             history.load_state_dict(saved)
         return Snapshot(history.best_step, history.best) if history.best else self.last()
 
+    def has_given(self, origin: Origin) -> bool:
+        """Returns whether a model with this record was made from one of the run's checkpoints."""
+        return bool(origin.step) and origin._replace(step=0) == read_origin(self._stored.scratch)
+
     def _origin(self) -> Origin:
         if (self._stored.scratch / ORIGIN).exists():
             return read_origin(self._stored.scratch)
