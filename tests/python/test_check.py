@@ -39,7 +39,7 @@ from gradwire.torch._lm import _row_blocks, _whole
 from gradwire.torch._lm._arithmetic import Arithmetic, scale_gradient
 from standin_cards import Card, environment
 
-WITH_4_BITS = {"4 bits", "4-bit streaming"}
+WITH_4_BITS = {"4 bits", "4-bit streaming", "4-bit generation", "4-bit experts"}
 UNAVAILABLE = set() if importlib.util.find_spec("bitsandbytes") else WITH_4_BITS
 WITHOUT_TRANSFORMERS = "import sys; sys.modules['transformers'] = None\n"
 NOTHING_IS_EXCHANGED = """

@@ -129,7 +129,7 @@ class Families(Case):
     def test_what_cannot_work_is_refused_by_name(self):
         for message, fields in (("type is t5", {"model_type": "t5"}),
                                 ("with gptq", {"quantization_config": {"quant_method": "gptq"}}),
-                                ("with fp8", {"quantization_config": {"quant_method": "fp8"}}),
+                                ("with awq", {"quantization_config": {"quant_method": "awq"}}),
                                 ("in 8 bits", {"quantization_config": {"load_in_8bit": True, "load_in_4bit": False}})):
             self.assertRaisesRegex(InputError, message, check_config, {"model_type": "llama", **fields})
 

@@ -28,14 +28,15 @@ from ..torch._lm._whole import WholeModel
 from ._families import write_family_job
 from ._job import BATCH, MODEL, OUT, RANK
 from ._reference import Reference, Tensors, relative_difference
-from ._results import FAILED, FAMILY_CHECKS, GRADIENT_CHECKS, PASSED, SKIPPED, Results, Verdict, compared
+from ._results import EXPERT_CHECKS, FAILED, FAMILY_CHECKS, GRADIENT_CHECKS, PASSED, SKIPPED, Results, Verdict, compared
 
 # The limit of float32 allows for TF32, which some containers turn on.
 _GRADIENT_LIMITS = {torch.float32: 3e-3, torch.float16: 1e-2, torch.bfloat16: 5e-2}
 # These are wider, because AdamW takes a full step even where a gradient is no more than rounding.
 _ADAPTER_LIMITS = {torch.float32: 1e-2, torch.float16: 0.1, torch.bfloat16: 0.2}
 _PREFIX_TOKENS = 40
-_WITH_4_BITS = ("4 bits", "4-bit streaming")
+_WITH_4_BITS = ("4 bits", "4-bit streaming", "4-bit generation", "4-bit experts")
+_GENERATION_TOKENS = 8  # so few that products do not restore their matrix
 
 
 def _vary_adapter(model: nn.Module) -> None:
@@ -90,7 +91,9 @@ class LanguageChecks:
                 "recomputation": recomputing,
                 "offloading": offloading,
                 "streaming": streaming,
-                "4-bit streaming": streaming}[name]
+                "4-bit streaming": streaming,
+                "4-bit generation": usual,
+                **dict.fromkeys(("joint passes", *EXPERT_CHECKS), streaming._replace(joint_passes=BATCH))}[name]
 
     def _plain_gradient(self, batch: Tensors, has_4_bits: bool) -> Tensors:
         model = self._reference.model(has_4_bits)
@@ -104,10 +107,17 @@ class LanguageChecks:
         if name in FAMILY_CHECKS:
             directory = Path(tempfile.mkdtemp(dir=self._directory))
             write_family_job(directory, name)
-            return LanguageChecks(directory, self._device).gradient("shared prefix")
+            checks = LanguageChecks(directory, self._device)
+            return checks._compare(name if name in EXPERT_CHECKS else "shared prefix")
+        return self._compare(name)
+
+    def _compare(self, name: str) -> Verdict:
         batch = _with_prefix(self._batch) if name == "shared prefix" else self._batch
+        if name == "4-bit generation":
+            batch = dict.fromkeys(batch, batch["input_ids"][:1, :_GENERATION_TOKENS])
         has_4_bits = name in _WITH_4_BITS
-        planner = Planner(self._footprint, "nf4" if has_4_bits else "auto", BATCH, self._described)
+        planner = Planner(self._footprint, "nf4" if has_4_bits else "auto", BATCH, self._described,
+                          quantizes_experts=True)
         method = self._method(name, planner)
         model = open_model(self._config, self._files, default_lora(RANK), self._device)
         model.scratch = self._directory

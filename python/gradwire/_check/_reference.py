@@ -28,10 +28,11 @@ def relative_difference(found: Tensors, expected: Tensors) -> float:
 def _round_to_4_bits(layers: nn.Module) -> None:
     from bitsandbytes.functional import dequantize_4bit, quantize_4bit
 
-    for layer in layers.modules():
-        if isinstance(layer, nn.Linear):
-            weight = layer.weight.detach()
-            weight.copy_(dequantize_4bit(*quantize_4bit(weight, blocksize=64, quant_type="nf4")))
+    linear = [layer.weight for layer in layers.modules() if isinstance(layer, nn.Linear)]
+    experts = [weight for name, weight in layers.named_parameters() if ".experts." in name]
+    for weight in (*linear, *experts):
+        matrix = weight.detach().flatten(0, -2)
+        matrix.copy_(dequantize_4bit(*quantize_4bit(matrix, blocksize=64, quant_type="nf4")))
 
 
 def _adapter_of(model: Any) -> Tensors:
@@ -66,7 +67,7 @@ class Reference:
             _round_to_4_bits(base.model.layers)
         lora = peft.LoraConfig(task_type="CAUSAL_LM", r=RANK, lora_alpha=2 * RANK, target_modules="all-linear")
         torch.manual_seed(0)
-        return peft.get_peft_model(base, lora).train()
+        return peft.get_peft_model(base, lora).float().train()
 
     def _train(self, model: nn.Module) -> None:
         """So short a run has no warm-up."""

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 
 RANKS = 2
 GROUP_CHECKS = ("collectives", "DDP", "Split", "Elastic sync", "Elastic bfloat16", "Elastic local")
-FAMILY_CHECKS = ("hybrid", "eager attention")
+EXPERT_CHECKS = ("4-bit experts", "MXFP4 experts")
+FAMILY_CHECKS = ("hybrid", "eager attention", *EXPERT_CHECKS)
 GRADIENT_CHECKS = ("float32", "bfloat16", "float16", "4 bits", "recomputation", "offloading", "streaming",
-                   "4-bit streaming", "shared prefix", *FAMILY_CHECKS)
+                   "4-bit streaming", "4-bit generation", "joint passes", "shared prefix", *FAMILY_CHECKS)
 LANGUAGE_CHECKS = (*GRADIENT_CHECKS, "finetune", "peak memory")
 PASSED, FAILED, SKIPPED = "ok", "FAILED", "skipped"
 

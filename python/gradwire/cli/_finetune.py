@@ -48,11 +48,9 @@ def _seed(text: str) -> int:
     return int(text)
 
 
-def _targets(text: str) -> list[str] | None:
-    if text == "all-linear":
-        return None
+def _targets(text: str) -> list[str]:
     names = sorted({name.strip() for name in text.split(",")})
-    if not all(re.fullmatch(r"[\w.]+", name) for name in names):
+    if not all(re.fullmatch(r"[\w.]+|all-linear", name) for name in names):
         raise argparse.ArgumentTypeError(f"expected names such as q_proj,v_proj, or all-linear, not {text!r}")
     return names
 
@@ -167,7 +165,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--targets",
         type=_targets,
         metavar="NAMES",
-        help="the linear layers to adapt, such as q_proj,v_proj (default all-linear)",
+        help="what to adapt, such as q_proj,v_proj or all-linear,experts (default: linear layers, no routed experts)",
     )
     training.add_argument(
         "--seed",

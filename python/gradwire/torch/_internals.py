@@ -258,6 +258,35 @@ def gemma3_needs_token_types() -> bool:
     return _find("transformers.models.gemma3.modeling_gemma3:create_causal_mask_mapping") is not None
 
 
+def _conversion(name: str) -> Any:
+    if (found := _find(f"transformers.integrations.{name}")) is None:
+        raise InputError(f"this model needs {name}, which transformers {_installed('transformers')} lacks; use the "
+                         "16-bit model")
+    return found
+
+
+def dequantize_fp8(values: Tensor, scales: Tensor) -> Tensor:
+    """Older versions take the block's size from the quantizer, and have a different key for the values."""
+    block = [values.shape[axis] // scales.shape[axis] for axis in (-2, -1)]
+    quantizer = types.SimpleNamespace(quantization_config=types.SimpleNamespace(weight_block_size=block))
+    tensors = {"weight": [values], "weight$": [values], "weight_scale_inv": [scales]}
+    return _conversion("finegrained_fp8:Fp8Dequantize")(quantizer).convert(tensors, full_layer_name="weight")["weight"]
+
+
+def dequantize_mxfp4(codes: Tensor, scales: Tensor) -> Tensor:
+    """Returns one expert's matrix of (inputs, outputs)."""
+    return _conversion("mxfp4:convert_moe_packed_tensors")(codes[None], scales[None])[0]
+
+
+def mxfp4_values() -> list[float]:
+    return list(_conversion("mxfp4:FP4_VALUES"))
+
+
+def takes_chosen_experts(module: nn.Module) -> bool:
+    """Recognizes transformers' common interface, whose second argument lists the only experts that it reads."""
+    return hasattr(module, "_apply_gate") and hasattr(module, "is_transposed")
+
+
 # The backend
 
 def never_compiled(cls: _Class) -> _Class:

@@ -10,13 +10,16 @@ from shapes import SHAPES, config_of
 
 CARDS_GB = (4, 8, 12, 16, 24)
 _TAKEN_GIB = 1  # by the driver and a desktop
+FREE_RAM = 20 << 30  # of a machine with 24 GiB
 
 
 def _cell(settings: Settings, task: Task) -> str:
-    planner = planner_of(choose_anew(settings, task).settings, task.devices[0])
+    planner = planner_of(choose_anew(settings, task).settings, task.devices[0])._replace(host_memory=FREE_RAM)
     if not (method := planner.choose()):
         return "no"
     bits = "4 bits" if planner.precision == "nf4" else "16 bits"
+    if planner.footprint.mxfp4 and planner.precision != "nf4":
+        bits = "as published"
     if method.streamed_bytes:
         return f"{bits}, streams {method.streamed_bytes / 2**30:.1f} GiB"
     return f"{bits}, recomputes" if method.recomputed_blocks else bits

@@ -12,6 +12,7 @@ from typing import Any
 from unittest import mock
 
 import torch
+from cards import FREE_RAM
 from gradwire._devices import Device
 from gradwire.finetune.plan._choice import Task, choose
 from gradwire.finetune._settings import Settings
@@ -20,6 +21,7 @@ from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
 from gradwire.torch._lm import _row_check, _whole
 from gradwire.torch._lm._architecture import build
+from gradwire.torch._lm._footprint import _GroupedProduct
 from gradwire.torch._lm._language import Checkpoint, LanguageModel
 from gradwire.torch._lm._rows import Pass
 from shapes import SHAPES, config_of
@@ -40,7 +42,7 @@ class _WithoutFiles(LanguageModel):
 def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tables.Row:
     config, card = config_of(name), Device(device.type, "the card", int(free_gib * 2**30), True)
     choice = choose(Settings(samples=8, batch=8, micro_batch=1, lr=5e-4, rank=8), Task(config, tokens, tokens, [card]))
-    planner = planner_of(choice.settings, card)
+    planner = planner_of(choice.settings, card)._replace(host_memory=FREE_RAM)
     if not (method := planner.choose()):
         return {"Method": choice.reason}
     model = _WithoutFiles(build(config), Checkpoint(config), lora_of(choice.settings, config), device, seed=None)
@@ -52,15 +54,16 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tabl
     # A fake tensor has no values to select the targets by.
     all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
     unchecked = mock.patch.object(_row_check, "why_no_rows", return_value="")
-    with fake_tensors(), observe_operations(observe), all_targets, unchecked:
+    with fake_tensors(), observe_operations(observe), all_targets, unchecked, _GroupedProduct():
         whole = _whole.WholeModel(model, method, planner)
         held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
         for tensor in whole.parameters:  # as after an earlier pass
             tensor.grad = torch.empty_like(tensor)
         sample = torch.zeros(1, tokens, dtype=torch.long)
-        whole.loss_of_pass(Pass(sample, sample), 1).backward()
+        whole.run_passes([Pass(sample, sample)] * max(1, method.joint_passes), 1, lambda _: None)
         held.clear()
     return {"Counted": f"{allocations.peak / 2**30:.2f}", "Estimated": f"{planner.tensor_bytes(method) / 2**30:.2f}",
+            "RAM": f"{planner.ram_bytes(method) / 2**30:.1f}",
             "Method": f"{planner.precision}, {method.text()}"}
 
 

@@ -56,7 +56,7 @@ def _stored_head(config: Any, files: Mapping[str, Path]) -> Stored | None:
     for name, parts in model.stored_names.items():
         if model.tensor(name) is getattr(model.head, "weight", None) and len(parts) == 1:
             stored = checkpoint.catalog.local[parts[0]]
-            return stored if isinstance(stored, Stored) else None
+            return stored if type(stored) is Stored else None  # The rows of one in FP8 cannot be read singly.
     return None
 
 

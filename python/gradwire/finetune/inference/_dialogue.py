@@ -37,7 +37,7 @@ class Dialogue:
         warn_of_needs(result.origin)
         self._context = context_max(config) or sys.maxsize
         self._turns: list[str] = []  # questions and answers alternate
-        self._whole = load_for_generation(files, None if uses_base else result.adapter,
+        self._whole = load_for_generation(files, None if uses_base else result.adapter, origin=result.origin,
                                           prefers_4_bits=bool(result.adapter) and result.origin.has_4_bits)
 
     def clear(self) -> None:

@@ -18,11 +18,12 @@ from ...torch._lm._files import ModelFiles, context_max
 from ...torch._lm._footprint import Footprint, measure_footprint
 from ...torch._lm._methods import Planner
 from ...torch._lm._opening import open_model
+from ...torch._lm._targets import target_options
 from ...torch._lm._whole import WholeModel
 from .._settings import Settings
 from ..plan._choice import Task, choose_anew
 from ..plan._earlier_adapter import EarlierAdapter
-from ..result._origin import read_origin
+from ..result._origin import Origin, read_origin
 from ..train._training import planner_of
 
 _PLANNED_TOKENS = 1024  # of a conversation. If a longer one does not fit, the model takes a cheaper method
@@ -39,20 +40,23 @@ _CHAT = Workload(longest=0, pass_samples=1)
 def _footprint(config: Any, lora: Any, longest: int) -> Footprint:
     """Generation keeps keys and values, but no gradients or activations, so it has no blocks to recompute."""
     tokens = max(longest, min(_PLANNED_TOKENS, context_max(config) or _PLANNED_TOKENS))
-    # Without an adapter, the weights would be counted as trainable.
-    sizes = measure_footprint(config, lora or default_lora(1, build(config)), tokens)
+    if lora is None:  # The weights would be counted as trainable.
+        base = build(config)
+        lora = default_lora(1, base, **target_options(base))
+    sizes = measure_footprint(config, lora, tokens)
     cached_values = tokens * sizes.width * sizes.blocks  # keys and values, with two heads in a group
     return sizes._replace(fixed=sizes.fixed + sizes.trainable + cached_values, trainable=0, blocks=0, kept_16=0,
                           kept_32=0, restored_whole_sum=0)
 
 
 def plan_generation(config: Any, lora: Any, device: _devices.Device, *, prefers_4_bits: bool,
-                    workload: Workload = _CHAT) -> Planner:
+                    workload: Workload = _CHAT, quantizes_experts: bool = True) -> Planner:
     """Otherwise the model gets 4 bits by the same rule as in training."""
     has_4_bits = is_quantized(config) or (prefers_4_bits and importlib.util.find_spec("bitsandbytes"))
     sizes = _footprint(config, lora, workload.longest)
     settings = Settings(samples=1, batch=1, micro_batch=1, lr=0.0, rank=1, precision="nf4" if has_4_bits else "auto",
-                        footprint=sizes._asdict(), process_bytes=_devices.used_bytes(torch.device("cpu")))
+                        footprint=sizes._asdict(), process_bytes=_devices.used_bytes(torch.device("cpu")),
+                        quantizes_experts=quantizes_experts)
     choice = choose_anew(settings, Task(config, sizes.tokens, sizes.tokens, [device]))
     return planner_of(choice.settings, device)._replace(micro_batch=workload.pass_samples)
 
@@ -68,7 +72,8 @@ def _without_rounding(planner: Planner, dtype: torch.dtype | None) -> Planner:
 
 
 def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, prefers_4_bits: bool,
-                        workload: Workload = _CHAT) -> WholeModel:
+                        workload: Workload = _CHAT, origin: Origin | None = None) -> WholeModel:
+    """`origin` is the record of the result, by default the one beside the adapter."""
     config, device = files.read_config(), _devices.current()
     _devices.limit_memory(device)
     register_attention()
@@ -79,7 +84,10 @@ def load_for_generation(files: ModelFiles, adapter: EarlierAdapter | None, *, pr
     model.scratch = cache_directory()  # the directory of temporary files may be in memory
     model.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
 
-    planner = plan_generation(config, lora, _devices.describe(device), prefers_4_bits=prefers_4_bits, workload=workload)
+    origin = origin or (read_origin(adapter.weights().parent) if adapter else Origin())
+    had_16_bit_experts = prefers_4_bits and origin.has_4_bits and not origin.has_4_bit_experts
+    planner = plan_generation(config, lora, _devices.describe(device), prefers_4_bits=prefers_4_bits, workload=workload,
+                              quantizes_experts=not had_16_bit_experts)
     if not adapter and read_origin(files.find_config().parent).base:
         planner = _without_rounding(planner, files_dtype(config))
     method = planner.choose() or planner.smallest()

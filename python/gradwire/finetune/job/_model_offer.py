@@ -43,14 +43,14 @@ _SIZE_SHARE_MAX = 0.9  # of the original; a shard that holds mostly embeddings i
 class _Converter:
     """Lives in the child process, which can be killed during a long call."""
 
-    def __init__(self, files: Path) -> None:
+    def __init__(self, files: Path, with_experts: bool) -> None:
         with lasting_objects():
             import torch
 
             from ...torch._lm._packing import Packing
 
         torch.set_num_threads(min(torch.get_num_threads(), _THREADS_MAX))
-        self._files, self._packing = files, Packing(files / MODEL_FOLDER)
+        self._files, self._packing = files, Packing(files / MODEL_FOLDER, with_experts=with_experts)
 
     def size(self, name: str) -> int:
         return self._packing.size(name.removeprefix(MODEL_FOLDER))
@@ -65,8 +65,9 @@ class _Converter:
 class _Conversions:
     """The shards of one job that are ready in 4 bits, and a thread that adds those that have been asked for."""
 
-    def __init__(self, manifest: Manifest, files: Path, offered: Path) -> None:
+    def __init__(self, manifest: Manifest, files: Path, offered: Path, *, with_experts: bool) -> None:
         self._manifest, self._files, self._offered = manifest, files, offered
+        self._with_experts = with_experts
         self._lease = Lease()
         self._lock = threading.Lock()  # for all that follows
         self._ready: Manifest = {}
@@ -78,7 +79,7 @@ class _Conversions:
     def _record(self, name: str) -> Path:
         """Returns the file that names the result of a conversion. The versions decide which weights get 4 bits."""
         versions = [own_version(), installed_version("transformers"), installed_version("bitsandbytes")]
-        inputs = json.dumps([name, self._manifest[name], self._manifest[_CONFIG], versions])
+        inputs = json.dumps([name, self._manifest[name], self._manifest[_CONFIG], versions, self._with_experts])
         return cache_directory() / "packed" / f"{hashlib.sha256(inputs.encode()).hexdigest()}.json"
 
     def _publish(self, name: str, entry: Entry) -> None:
@@ -121,7 +122,7 @@ class _Conversions:
         return entry
 
     def _work_through_queue(self, worker: Worker) -> None:
-        converter = worker.create(_Converter, self._files)
+        converter = worker.create(_Converter, self._files, self._with_experts)
         while True:
             name = self._queue[0]
             entry, record = self._convert(converter, name), self._record(name)
@@ -191,7 +192,8 @@ class ModelOffer:
             return None
         with self._lock, contextlib.suppress(OSError):  # the files go when the run has finished
             if not self._conversions and not read_object(self._files / _CONFIG).get("quantization_config"):
-                self._conversions = _Conversions(manifest, self._files, self._offered)
+                with_experts = bool(settings.get("quantizes_experts"))
+                self._conversions = _Conversions(manifest, self._files, self._offered, with_experts=with_experts)
                 self._conversions.find_earlier()
         return self._conversions
 

@@ -4,9 +4,9 @@
 The strongest device decides. Each device then chooses its own method from the footprint in the settings.
 """
 import functools
-import importlib.util
 import math
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import torch
@@ -16,14 +16,17 @@ from ..._devices import Device
 from ..._host_memory import free_host_bytes
 from ..._terminal import counted, size_text
 from ...errors import InputError
-from ...torch._lm._architecture import is_quantized
+from ...torch._lm._architecture import build, is_quantized
 from ...torch._lm._footprint import Footprint, measure_footprint
-from ...torch._lm._methods import Method
+from ...torch._lm._methods import Method, Planner
+from ...torch._lm._quantized import require_4_bits, why_no_4_bits
 from ...torch._lm._speed import TYPICAL_GPU_FLOPS, measure_flops, seconds_per_token
+from ...torch._lm._targets import target_options
 from ...torch.split import estimate
 from .._settings import Settings, device_class, why_unusable
 from ..train._progress import duration_text
 from ..train._training import lora_of, planner_of, split_dtype, split_options
+from ._streaming import disk_shortage, ram_line
 
 _LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
 _LOADED_VALUES_PER_S = 2.5e8  # which is 500 MB/s for files in 16 bits
@@ -45,6 +48,7 @@ class Choice(NamedTuple):
     step_s: float = math.nan  # for Split, with samples of the mean length
     fits: bool = True
     why_4_bits: str = ""  # unless the user has asked for them
+    why_no_4_bits: str = ""  # what is wrong with bitsandbytes, if they would have been chosen
 
 
 def _strongest(settings: Settings, devices: Sequence[Device]) -> Device:
@@ -54,6 +58,15 @@ def _strongest(settings: Settings, devices: Sequence[Device]) -> Device:
 
 def _method(settings: Settings, device: Device) -> Method | None:
     return planner_of(settings, device).choose()
+
+
+def _local_planner(settings: Settings, task: Task) -> Planner:
+    """Only this machine's RAM is known."""
+    return planner_of(settings, task.devices[0])._replace(host_memory=free_host_bytes())
+
+
+def _planners(settings: Settings, task: Task) -> list[Planner]:
+    return [_local_planner(settings, task), *(planner_of(settings, device) for device in task.devices[1:])]
 
 
 def _with_least_memory(settings: Settings) -> Settings:
@@ -72,11 +85,15 @@ def _usable(settings: Settings, task: Task) -> list[Device]:
     return [device for device in task.devices if not why_unusable(settings, device)]
 
 
+def _trial_device(task: Task) -> torch.device:
+    """Returns the device on which bitsandbytes must run. For a plan about other cards, that is the CPU."""
+    current = _devices.current()
+    return current if task.devices and task.devices[0].kind == current.type else torch.device("cpu")
+
+
 def _may_take_4_bits(settings: Settings) -> bool:
-    """Experts stay in 16 bits, so their models would lose precision and save little."""
     sizes = Footprint(**settings.footprint)
-    return (settings.precision == "auto" and sizes.quantizable > sizes.unquantizable
-            and importlib.util.find_spec("bitsandbytes") is not None)
+    return settings.precision == "auto" and sizes.quantizable + sizes.experts > sizes.unquantizable
 
 
 def _elastic_choice(settings: Settings, task: Task) -> Choice:
@@ -105,11 +122,13 @@ def _needs_4_bits(settings: Settings, device: Device) -> bool:
 
 def _as_elastic(settings: Settings, task: Task) -> Choice:
     device, why_4_bits = _strongest(settings, task.devices), ""
-    if _may_take_4_bits(settings) and _needs_4_bits(settings, device):
+    wants_4_bits = _may_take_4_bits(settings) and _needs_4_bits(settings, device)
+    obstacle = why_no_4_bits(_trial_device(task)) if wants_4_bits else ""
+    if wants_4_bits and not obstacle:
         settings = settings._replace(precision="nf4")
         why_4_bits = f"{device.name} would otherwise have to stream it; --frozen-bf16 keeps 16 bits"
     settings = _with_least_memory(settings)
-    return _elastic_choice(settings, task)._replace(why_4_bits=why_4_bits)
+    return _elastic_choice(settings, task)._replace(why_4_bits=why_4_bits, why_no_4_bits=obstacle)
 
 
 def _split_in(precision: str, settings: Settings, task: Task) -> Choice:
@@ -139,16 +158,19 @@ def _as_split(settings: Settings, task: Task) -> Choice:
     choice = _split_in(precision, settings, task)
     if choice.fits or not _may_take_4_bits(settings):
         return choice
+    if obstacle := why_no_4_bits(_trial_device(task)):
+        return choice._replace(why_no_4_bits=obstacle)
     return _split_in("nf4", settings, task)._replace(why_4_bits="the devices cannot hold it in 16")
 
 
-def _step_seconds(settings: Settings, task: Task, method: Method, flops: float) -> float:
+def _step_seconds(settings: Settings, task: Task, planner: Planner, method: Method, flops: float) -> float:
     """Returns the time that one device needs for a whole step."""
     sizes = Footprint(**settings.footprint)
     own_len = max(1, task.mean_len - sizes.opening)
     pass_samples = max(1, min(settings.samples_max, (method.tokens - sizes.opening) / own_len))
     pass_tokens = sizes.opening + pass_samples * own_len
-    return settings.batch / pass_samples * pass_tokens * seconds_per_token(sizes, method, flops, pass_tokens)
+    passes = settings.batch / pass_samples
+    return passes * pass_tokens * seconds_per_token(planner, method, flops, pass_tokens, passes)
 
 
 def _is_pipeline_faster(settings: Settings, task: Task) -> bool:
@@ -157,9 +179,11 @@ def _is_pipeline_faster(settings: Settings, task: Task) -> bool:
     if len(methods) < 2 or not all(method.streamed_bytes for method in methods):
         return False
     share = settings._replace(batch=math.ceil(settings.batch / len(methods)))  # each copies its weights for so few
-    streaming_rate = sum(share.batch / settings.batch / _step_seconds(share, task, method, TYPICAL_GPU_FLOPS)
+    planner = planner_of(settings, task.devices[0])
+    streaming_rate = sum(share.batch / settings.batch / _step_seconds(share, task, planner, method, TYPICAL_GPU_FLOPS)
                          for method in methods)
-    resident_s = _step_seconds(settings, task, methods[0]._replace(streamed_bytes=0), TYPICAL_GPU_FLOPS)
+    resident = methods[0]._replace(streamed_bytes=0, offloads_activations=False)
+    resident_s = _step_seconds(settings, task, planner, resident, TYPICAL_GPU_FLOPS)
     tokens = settings.batch * (task.mean_len - settings.footprint["opening"])
     link_s = tokens * 2 * 4 * settings.footprint["width"] / _LINK_BYTES_PER_S  # a hidden state, and its gradient
     busy_share = settings.batch / (settings.batch + len(methods) - 1)
@@ -210,6 +234,13 @@ def _resume(wanted: Settings, task: Task, earlier: Settings) -> Choice:
     return choice._replace(reason=f"{choice.reason}; {kept}") if wanted.split else choice
 
 
+def _with_targets(wanted: Settings, config: Any) -> Settings:
+    """Replaces the names of --targets by PEFT's options. A run stores those, so a new default cannot change it."""
+    options = dict(wanted.lora_options)
+    targets = options.pop("target_modules", ())
+    return wanted._replace(lora_options=options | target_options(build(config), targets))
+
+
 def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> Settings:
     """Checks the user's settings against the model, and adds its footprint."""
     if is_quantized(task.config):
@@ -217,13 +248,16 @@ def measured(wanted: Settings, task: Task, earlier: Settings | None = None) -> S
             raise InputError("the model's files are in 4 bits; leave out --full and the --frozen option, or use the "
                              "16-bit model that it was made from")
         wanted = wanted._replace(precision="nf4")
-    elif wanted.precision == "nf4" and not importlib.util.find_spec("bitsandbytes"):
-        raise InputError("--frozen-nf4 needs bitsandbytes; run: pip install bitsandbytes")
+    if (earlier or wanted).precision == "nf4":
+        require_4_bits(_trial_device(task))
+    if wanted.rank and not wanted.continues_adapter and not earlier:
+        wanted = _with_targets(wanted, task.config)
     footprint = measure_footprint(task.config, lora_of(earlier or wanted, task.config), task.longest, task.opening)
     # This process has imported what a member will. A resumed run keeps the figure, so that its job stays the same.
     process_bytes = (earlier and earlier.process_bytes) or _devices.used_bytes(torch.device("cpu"))
     return wanted._replace(micro_batch=1, micro_batch_max=min(wanted.micro_batch, wanted.batch),
                            footprint=footprint._asdict(), process_bytes=process_bytes,
+                           quantizes_experts=footprint.experts > 0,
                            shares_openings=footprint.opening > 0 and wanted.micro_batch != 1)
 
 
@@ -233,36 +267,47 @@ def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Cho
     return _resume(settings, task, earlier) if earlier else choose_anew(settings, task)
 
 
+def with_disk_checked(choice: Choice, task: Task, out: Path) -> Choice:
+    planner = _local_planner(choice.settings, task)
+    method = None if choice.settings.split else planner.choose()
+    shortage = disk_shortage(planner, method, out) if method else ""
+    return choice._replace(reason=shortage, fits=False) if shortage else choice
+
+
 def _elastic_step_s(settings: Settings, task: Task) -> float:
     """Takes devices of this machine's kind to be as fast as its first. Others count for nothing."""
     local = task.devices[0]
     if not (local_method := _method(settings, local)):
         return math.nan
     flops = measure_flops(torch.device(local.kind), local_method.dtype)
-    methods = [method for device in task.devices if device.kind == local.kind and (method := _method(settings, device))]
-    return 1 / sum(1 / _step_seconds(settings, task, method, flops) for method in methods)
+    times = [_step_seconds(settings, task, planner, method, flops) for planner in _planners(settings, task)
+             if planner.device.kind == local.kind and (method := planner.choose())]
+    return 1 / sum(1 / seconds for seconds in times) if times else math.nan
 
 
 def _run_seconds(settings: Settings, task: Task, step_s: float) -> float:
     """Returns the time for loading the model, all steps, and the validations of the base and of the result."""
     sizes = Footprint(**settings.footprint)
-    values = sizes.trainable + sizes.quantizable + sizes.unquantizable + sizes.tables + sizes.head
+    values = sizes.trainable + sizes.layers + sizes.tables + sizes.head
     validation_steps = 2 * task.measuring_samples / settings.batch
     return values / _LOADED_VALUES_PER_S + (settings.steps + validation_steps) * step_s
 
 
-def _device_line(settings: Settings, device: Device) -> str:
+def _device_line(settings: Settings, planner: Planner) -> str:
+    device = planner.device
     if reason := why_unusable(settings, device):
         return f"{device.name} cannot help: {reason}"
-    method = None if settings.split else _method(settings, device)
+    method = None if settings.split else planner.choose()
     how = method.text() if method else str(split_dtype(settings, device)).removeprefix("torch.")
     return f"{device.name}, {size_text(device.memory)} free: {how}"
 
 
 def explain(choice: Choice, task: Task) -> str:
     settings = choice.settings
+    obstacle = choice.why_no_4_bits
+    obstacles = [f"4 bits would save memory and need bitsandbytes, but {obstacle}"] if obstacle else []
     if not choice.fits:
-        return choice.reason
+        return ". ".join([choice.reason, *obstacles])
     usable = _usable(settings, task)
     trained = f"LoRA of rank {settings.rank}" if settings.rank else "all weights"
     short_step = f" (the last has {rest})" if (rest := settings.samples % settings.batch) else ""
@@ -286,4 +331,11 @@ def explain(choice: Choice, task: Task) -> str:
         name = "as in its files" if is_quantized(task.config) else "nf4"
         because = f", because {choice.why_4_bits}" if choice.why_4_bits else ""
         lines.append(f"the base model has 4 bits ({name}){because}")
-    return "\n  ".join([*lines, *(_device_line(settings, device) for device in task.devices)])
+    if settings.footprint["mxfp4"]:
+        lines.append("the experts keep the 4 bits of their files (MXFP4)")
+    if settings.footprint["unadapted_experts"]:
+        lines.append("the adapter leaves out the routed experts; for a new one, --targets all-linear,experts adds them")
+    planners = _planners(settings, task)
+    if not settings.split and (method := planners[0].choose()) and method.streamed_bytes:
+        lines.append(ram_line(planners[0], method))
+    return "\n  ".join([*lines, *obstacles, *(_device_line(settings, planner) for planner in planners)])

@@ -34,6 +34,8 @@ def identity_of(options: FinetuneOptions, model: Any) -> list[Any]:
     values = {name: getattr(options, name) for name in _OPTIONS + _ADDED_OPTIONS}
     if options.template and os.path.isfile(options.template):
         values["template"] = file_hash(Path(options.template))
+    if options.targets == ["all-linear"]:  # Release 0.4.0 stored that as its default.
+        values["targets"] = None
     values["batch"] = options.batch or SMALLEST_BATCH  # the default of release 0.3.0. The settings have the true one
     values["validation"] = DEFAULT_VALIDATION if options.validation is None else options.validation
     values.update(rank=options.rank or DEFAULT_RANK, seed=options.seed or None)

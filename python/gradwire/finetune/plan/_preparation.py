@@ -10,7 +10,7 @@ from typing import Any
 from ..._json_files import read_object
 from ..._terminal import log
 from ...errors import InputError
-from ...torch._lm._adapter import add_adapter, check_targets, match_adapter
+from ...torch._lm._adapter import add_adapter, match_adapter
 from ...torch._lm._architecture import build
 from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
 from .._options import FinetuneOptions
@@ -27,7 +27,7 @@ from ..result._result import Prepared
 from ..train._report import held_out
 from ..train._training import lora_of
 from ..train._validation import measuring_tokens
-from ._choice import Task, choose, explain
+from ._choice import Task, choose, explain, with_disk_checked
 from ._context import fitting_context
 from ._earlier_adapter import find_adapter
 from ._identity import base_commit_in, hub_model, identity_of, local_model
@@ -130,8 +130,6 @@ class Preparation:
         if self._adapter:
             adapted = add_adapter(build(self._config), lora_of(settings, self._config), None)
             match_adapter(adapted, self._adapter.weights())
-        elif self._options.targets:
-            check_targets(build(self._config), self._options.targets)
 
     def _wanted(self, earlier: Settings | None) -> Settings:
         options = self._options
@@ -192,6 +190,7 @@ class Preparation:
         measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
         self._planned = choice.settings
+        choice = with_disk_checked(choice, task, self._options.out or Path("runs"))
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def epoch_samples(self) -> int:
@@ -222,6 +221,7 @@ class Preparation:
             revision=self._model.commit or "",
             system=self._report.system,
             has_4_bits=settings.precision == "nf4",
+            has_4_bit_experts=settings.precision == "nf4" and settings.quantizes_experts,
             is_full=options.full,
             base_hash=fingerprint(self._model.find_all()),
             settings=recorded_settings(options, settings, len(self._training)),

@@ -21,6 +21,7 @@ def recorded_settings(options: FinetuneOptions, settings: Settings, sample_count
         "rank": settings.rank,
         "alpha": settings.lora_options.get("lora_alpha", 2 * settings.rank),
         "targets": settings.lora_options.get("target_modules", "all-linear"),
+        **({"experts": experts} if (experts := settings.lora_options.get("target_parameters")) else {}),
         "continues": lasting_name(options.model) if settings.continues_adapter else None,
     }
     return {

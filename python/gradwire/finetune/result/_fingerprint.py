@@ -7,8 +7,9 @@ from pathlib import Path
 
 from ..._json_files import read_object
 from ..._terminal import log
-from ...torch._common._safetensors import OpenFile, read_header
+from ...torch._common._safetensors import OpenFile
 from ...torch._lm._files import CONFIG
+from ...torch._lm._scaled import read_model_header
 from ._origin import Origin
 
 # Results store the hash, so none of these may change.
@@ -22,7 +23,7 @@ def fingerprint(files: dict[str, Path]) -> str:
     config = {key: value for key, value in read_object(files[CONFIG]).items() if key not in _IGNORED_KEYS}
     digest = hashlib.sha256(json.dumps(config, sort_keys=True).encode())
     shards = {path: OpenFile.at(path) for name, path in files.items() if name.endswith(".safetensors")}
-    tensors = {name: stored for path in shards for name, stored in read_header(path).items()}
+    tensors = {name: stored for path in shards for name, stored in read_model_header(path).items()}
     for name, (spec, path, offset) in sorted(tensors.items()):
         digest.update(json.dumps([name, spec.dtype, spec.shape]).encode())
         sample_len = min(spec.nbytes, _SAMPLED_BYTES // (_SAMPLES * len(tensors)))

@@ -65,7 +65,8 @@ def _choose_dtype(trained: Trained, scratch: Path) -> torch.dtype:
 def _write_weights(trained: Trained, options: MergeOptions, out: Path) -> None:
     def write(dtype: torch.dtype | None) -> None:
         has_4_bits = trained.origin.has_4_bits and not options.like_base
-        merge(trained.base.find_all(), trained.adapter, out, dtype, has_4_bits=has_4_bits)
+        with_experts = trained.origin.has_4_bit_experts
+        merge(trained.base.find_all(), trained.adapter, out, dtype, has_4_bits=has_4_bits, with_experts=with_experts)
 
     if options.like_base or options.dtype:
         write(getattr(torch, options.dtype) if options.dtype else None)

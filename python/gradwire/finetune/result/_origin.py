@@ -29,6 +29,7 @@ class Origin(NamedTuple):
     longest: int = 0  # the tokens of the longest sample
     needs: list[str] = []  # what the prompts had that each request must bring, such as tools
     step: int = 0  # of the weights if their run was unfinished, and otherwise 0
+    has_4_bit_experts: bool = False  # whether `has_4_bits` included routed experts
 
     def write(self, directory: Path) -> None:
         write_object(directory / ORIGIN, self._asdict())

@@ -5,7 +5,6 @@ Everything in that directory may come from a different machine.
 """
 import contextlib
 import functools
-import importlib
 import json
 import math
 import os
@@ -26,6 +25,7 @@ from ...torch._lm._adapter import load_adapter, save_adapter
 from ...torch._lm._attention import register_attention
 from ...torch._lm._files import GENERATION, find_files, read_config, read_object, vocabulary
 from ...torch._lm._opening import open_model
+from ...torch._lm._quantized import require_4_bits
 from ...torch._lm._speed import measure_flops, seconds_per_token
 from ...torch._lm._whole import WholeModel
 from ...torch.elastic._interface import reopen_finished
@@ -62,7 +62,7 @@ class _Member:
         self._at_start = _devices.describe(self._device)
         register_attention()
         if self.settings.precision == "nf4":  # now, so that the plan counts its memory
-            importlib.import_module("bitsandbytes")
+            require_4_bits(self._device)
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
         self._progress = Bar(self._is_first_here, self._closing_steps())
         self._earlier_adapter = directory / "files" / ADAPTER_WEIGHTS if self.settings.continues_adapter else None
@@ -97,6 +97,9 @@ class _Member:
         method = planner.choose() or planner.smallest()
         log(f"training on {device.name} in {method.text()}; that needs about "
             f"{size_text(planner.needed_bytes(method))} of the {size_text(device.memory)} that is free")
+        if planner.reads_disk(method):
+            log(f"warning: streaming needs {size_text(planner.ram_bytes(method))} of RAM, but "
+                f"{size_text(int(planner.host_memory))} is free, so every step reads the layers from the disk")
         return WholeModel(model, method, planner)
 
     def _figures(self, whole: WholeModel, tokens_per_second: float) -> dict[str, Any]:
@@ -106,7 +109,8 @@ class _Member:
         peak_bytes = _devices.peak_bytes(self._device)
         flops = measure_flops(self._device, whole.arithmetic.dtype)
         pass_tokens = min(method.tokens, planner.micro_batch * self._training.mean_len)
-        estimated_rate = 1 / seconds_per_token(planner.footprint, method, flops, pass_tokens)
+        passes = self.settings.batch * self._training.mean_len / pass_tokens
+        estimated_rate = 1 / seconds_per_token(planner, method, flops, pass_tokens, passes)
         return {"device": planner.device.name, "method": whole.method_text(),
                 "estimated_bytes": planner.tensor_bytes(method), "peak_bytes": peak_bytes,
                 "estimated_tokens_per_second": estimated_rate if math.isfinite(estimated_rate) else 0.0,

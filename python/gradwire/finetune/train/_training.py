@@ -64,7 +64,8 @@ def planner_of(settings: Settings, device: Device) -> Planner:
     sizes = settings.footprint
     if set(sizes) != set(Footprint._fields) or not (sizes["tokens"] and sizes["vocabulary"] and sizes["active"]):
         raise InputError("the run's footprint is incomplete; install the same version of Gradwire on all machines")
-    return Planner(Footprint(**sizes), settings.precision, settings.samples_max, device, settings.process_bytes)
+    return Planner(Footprint(**sizes), settings.precision, settings.samples_max, device, settings.process_bytes,
+                   quantizes_experts=settings.quantizes_experts, batch=settings.batch)
 
 
 @torch.no_grad()
@@ -171,8 +172,9 @@ def train_whole(whole: WholeModel, samples: TokenSamples, settings: Settings, ch
 
 def split_options(settings: Settings, config: Any) -> dict[str, Any]:
     """Returns the arguments that both `Split` and `estimate` take."""
+    has_4_bit_experts = settings.precision == "nf4" and settings.quantizes_experts
     return {"lora": lora_of(settings, config), "codec": settings.codec,
-            "frozen_dtype": _FROZEN_DTYPES.get(settings.precision)}
+            "frozen_dtype": "nf4-all" if has_4_bit_experts else _FROZEN_DTYPES.get(settings.precision)}
 
 
 def split_dtype(settings: Settings, device: Device) -> torch.dtype:

@@ -20,7 +20,7 @@ from ...errors import Error, InputError
 from ._checkpointing import replacing
 from ._pieces import Deferred, fill, memory_of, piece_sizes
 
-# Split takes only these. A model in float8 also has scales, which it would not apply.
+# Split takes only these. A language model in float8 is converted first, since it also has scales.
 COMMON_DTYPES = {"F64": torch.float64, "F32": torch.float32, "F16": torch.float16, "BF16": torch.bfloat16,
                  "I64": torch.int64, "I32": torch.int32, "I16": torch.int16, "I8": torch.int8, "U8": torch.uint8,
                  "BOOL": torch.bool, "C64": torch.complex64}
@@ -143,8 +143,8 @@ def parse_header(file: OpenFile, dtypes: Mapping[str, torch.dtype]) -> Header:
     return Header(tensors, fields.get(METADATA))
 
 
-def read_header(path: Path) -> dict[str, Stored]:
-    tensors = parse_header(OpenFile.at(path), COMMON_DTYPES).tensors
+def read_header(path: Path, dtypes: Mapping[str, torch.dtype] = COMMON_DTYPES) -> dict[str, Stored]:
+    tensors = parse_header(OpenFile.at(path), dtypes).tensors
     return {name: Stored(spec, path, offset) for name, (spec, offset) in tensors.items()}
 
 

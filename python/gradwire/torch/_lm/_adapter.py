@@ -37,17 +37,6 @@ def default_lora(rank: int, base: Any = None, **options: Any) -> Any:
         raise InputError(f"PEFT refuses the adapter's options: {error}") from None
 
 
-def check_targets(base: Any, targets: list[str]) -> None:
-    """PEFT ignores a misspelled name as long as a different one matches."""
-    left_out = tuple(f"{name}." for name in (*non_text_parts(base), *uncalled_layers(base)))
-    layers = [name for name, part in base.named_modules() if (isinstance(part, nn.Linear) or is_transposed(part))
-              and part is not base.get_output_embeddings() and not f"{name}.".startswith(left_out)]
-    for target in targets:
-        if not any(f".{name}".endswith(f".{target}") for name in layers):
-            known = dict.fromkeys(name.rpartition(".")[2] for name in layers)
-            raise InputError(f"--targets names {target}; expected inner linear layers of the model: {', '.join(known)}")
-
-
 @contextlib.contextmanager
 def as_if_loaded(base: nn.Module) -> Iterator[None]:
     """PEFT would move an adapter to the meta device, so meanwhile the weights are views of a single zero."""

@@ -14,6 +14,7 @@ from torch import Tensor, nn
 from ...errors import InputError
 from .._internals import gemma3_needs_token_types
 from ._row_blocks import prepare_for_rows
+from ._scaled import FP8, MXFP4
 from ._weights import replace_tensors
 
 _WEIGHT_FILES = ("model.safetensors", "model.safetensors.index.json")
@@ -38,10 +39,12 @@ def _auto_class(model_type: str, has_4_bits: bool = False) -> Any:
 def _check_quantization(quantization: Any) -> None:
     fields = quantization if isinstance(quantization, dict) else {}
     method = fields.get("quant_method", "bitsandbytes" if "load_in_4bit" in fields else "an unknown method")
+    if method in (FP8, MXFP4):
+        return
     if method != "bitsandbytes" or not fields.get("load_in_4bit"):
         name = "bitsandbytes in 8 bits" if method == "bitsandbytes" else f"{method!s:.40}"
-        raise InputError(f"the model is quantized with {name}; expected weights in float32, float16, bfloat16 or the "
-                         "4 bits of bitsandbytes. Use the 16-bit model that it was made from")
+        raise InputError(f"the model is quantized with {name}; expected weights in float32, float16, bfloat16, FP8, "
+                         "MXFP4 or the 4 bits of bitsandbytes. Use the 16-bit model that it was made from")
     if not importlib.util.find_spec("bitsandbytes"):
         raise InputError("the model is quantized with bitsandbytes; run: pip install bitsandbytes")
 
@@ -60,8 +63,15 @@ def check_config(config: dict[str, Any]) -> None:
                          f"{' or '.join(_WEIGHT_FILES)}")
 
 
+def quantization_of(config: Any) -> str:
+    """Returns "bitsandbytes", FP8, MXFP4 or "", for a config that `check_config` accepts."""
+    fields = getattr(config, "quantization_config", None)
+    return fields.get("quant_method", "bitsandbytes") if fields else ""
+
+
 def is_quantized(config: Any) -> bool:
-    return bool(getattr(config, "quantization_config", None))
+    """Returns whether the linear layers have 4 bits in the files."""
+    return quantization_of(config) == "bitsandbytes"
 
 
 def files_dtype(config: Any) -> torch.dtype:

@@ -17,16 +17,17 @@ from torch import Tensor
 from ...errors import InputError
 from .._common._console import log
 from .._common._pieces import Deferred, tensor_pieces
-from .._common._safetensors import DTYPE_NAMES, DTYPES, Spec, Stored, contents, read_header, write_from_start
+from .._common._safetensors import DTYPE_NAMES, DTYPES, Spec, Stored, contents, write_from_start
 from ._adapter import add_adapter, as_if_loaded, load_adapter, published_name, short_name
-from ._architecture import build, files_dtype, is_quantized, load_with_transformers
+from ._architecture import build, files_dtype, load_with_transformers, quantization_of
 from ._files import ADAPTER_WEIGHTS, CONFIG, INDEX, WEIGHTS, ModelFiles, read_config, read_object
 from ._frozen import CPU_PIECE_VALUES, is_transposed
 from ._language import Checkpoint, LanguageModel
 from ._opening import open_checkpoint, read_checkpoint
 from ._quantized import NF4, dequantized_rows, quantize, repack, state_names
+from ._scaled import mxfp4_names, read_model_header, with_scales_applied
 
-_TensorsOf = Callable[[Path], dict[str, Deferred]]  # returns what the result has in place of a file of the base
+_TensorsOf = Callable[[dict[str, Stored]], dict[str, Deferred]]  # returns what replaces a shard of the base
 _Sources = dict[str, tuple[list[Stored], int]]  # for a tensor of the base: trained ones, and its first value in them
 _CPU = torch.device("cpu")
 
@@ -40,8 +41,11 @@ def _open(config: Any, files: dict[str, Path]) -> LanguageModel:
 
 
 def _stored_in(files: dict[str, Path]) -> dict[str, Stored]:
-    return {name: stored for file, path in files.items() if file.endswith(".safetensors")
-            for name, stored in read_header(path).items()}
+    """Weights in FP8 and MXFP4 appear only in their converted form."""
+    tensors = with_scales_applied({name: stored for file, path in files.items() if file.endswith(".safetensors")
+                                   for name, stored in read_model_header(path).items()})
+    encoded = {part for name in tensors for part in mxfp4_names(name, tensors)}
+    return {name: stored for name, stored in tensors.items() if name not in encoded}
 
 
 def _places(model: LanguageModel, name: str) -> dict[str, int]:
@@ -54,11 +58,11 @@ def _places(model: LanguageModel, name: str) -> dict[str, int]:
     return places
 
 
-def _quantized_in_training(model: LanguageModel) -> dict[str, bool]:
+def _quantized_in_training(model: LanguageModel, with_experts: bool) -> dict[str, bool]:
     """Returns the weights that a run in 4 bits has quantized itself, and whether each is transposed."""
     transposed = {f"{name}.weight" for name, part in model.base.named_modules() if is_transposed(part)}
-    return {name: name in transposed for name in model.frozen
-            if model.gets_4_bits(name) and model.is_for_text(name) and not model.stored_code(name)}
+    return {name: name in transposed for name in model.frozen if model.gets_4_bits(name, with_experts=with_experts)
+            and model.is_for_text(name) and not model.stored_code(name)}
 
 
 def _rounded_to_4_bits(weight: Tensor, transposes: bool) -> Tensor:
@@ -86,7 +90,8 @@ def _converted_pieces(name: str, parts: Iterable[Tensor], dtype: torch.dtype) ->
 class _Merger:
     """Knows the tensors by their names in the files."""
 
-    def __init__(self, model: LanguageModel, dtype: torch.dtype | None, *, has_4_bits: bool) -> None:
+    def __init__(self, model: LanguageModel, dtype: torch.dtype | None, *, has_4_bits: bool,
+                 with_experts: bool) -> None:
         assert model.catalog
         self._wanted_dtype = dtype
         self._catalog, self._dtype = model.catalog, files_dtype(model.config)
@@ -98,7 +103,7 @@ class _Merger:
         # The experts of a block share one delta.
         self._delta_of: Callable[[Any], Tensor] = functools.lru_cache(2)(
             lambda layer: layer.get_delta_weight("default").flatten())
-        self._rounded = _quantized_in_training(model) if has_4_bits else {}
+        self._rounded = _quantized_in_training(model, with_experts) if has_4_bits else {}
         self._rounded_places = {part: (name, first) for name in self._rounded
                                 for part, first in _places(model, name).items()}
         self._rounded_values = functools.lru_cache(2)(self._read_rounded)
@@ -140,9 +145,9 @@ class _Merger:
             values += self._delta_of(layer)[first:first + len(values)]
         return _converted_pieces(name, values.split(CPU_PIECE_VALUES), dtype)
 
-    def tensors_of(self, path: Path) -> dict[str, Deferred]:
+    def tensors_of(self, shard: dict[str, Stored]) -> dict[str, Deferred]:
         tensors = {}
-        for name, stored in read_header(path).items():
+        for name, stored in shard.items():
             dtype, shape = DTYPES[stored.spec.dtype], torch.Size(stored.spec.shape)
             if name in self._quantized:
                 dtype, shape = self._dtype, self.model.tensor(self._quantized[name]).shape
@@ -187,15 +192,15 @@ def _trained_pieces(name: str, parts: list[Stored], first: int, like: Spec) -> I
         first, end = first - count, end - count
 
 
-def _replaced_tensors(sources: _Sources, wanted: torch.dtype | None, path: Path) -> dict[str, Deferred]:
+def _replaced_tensors(sources: _Sources, wanted: torch.dtype | None, shard: dict[str, Stored]) -> dict[str, Deferred]:
     tensors = {}
-    for name, stored in read_header(path).items():
-        parts, first = sources.get(name, ([stored], 0))
+    for name, stored in shard.items():
         dtype = DTYPES[stored.spec.dtype]
         if wanted and name in sources and dtype.is_floating_point:
             dtype = wanted
         like = stored.spec._replace(dtype=DTYPE_NAMES[dtype])
-        pieces, shape = functools.partial(_trained_pieces, name, parts, first, like), torch.Size(stored.spec.shape)
+        pieces = functools.partial(_trained_pieces, name, *sources[name], like) if name in sources else stored.pieces
+        shape = torch.Size(stored.spec.shape)
         tensors[name] = Deferred(dtype, shape, tuple(range(len(shape))), pieces)
     return tensors
 
@@ -226,11 +231,12 @@ def _result_config(base: dict[str, Any], dtype: torch.dtype | None) -> dict[str,
 def _write_partials(tensors_of: _TensorsOf, files: dict[str, Path], out: Path, dtype: torch.dtype | None) -> None:
     partials = {name: out / f"{name}.partial" for name in files}
     weight_map, total_size = {}, 0
+    base = _stored_in(files)
     for name, path in files.items():
         if not name.endswith(".safetensors"):
             shutil.copyfile(path, partials[name])
             continue
-        tensors = tensors_of(path)
+        tensors = tensors_of({key: stored for key, stored in base.items() if stored.path == path})
         with partials[name].open("wb") as file:
             write_from_start(file.fileno(), contents(tensors)[1])
         weight_map.update(dict.fromkeys(tensors, name))
@@ -296,11 +302,11 @@ def _with_adapter(base: Any, adapter: Path) -> Any:
 
 
 def _merge_in_memory(config: Any, files: dict[str, Path], adapter: Path, out: Path, dtype: torch.dtype | None, *,
-                     has_4_bits: bool) -> None:
+                     has_4_bits: bool, with_experts: bool) -> None:
     base = load_with_transformers(files[CONFIG].parent, config, dtype=dtype or "auto", use_safetensors=True)
     if has_4_bits:
         unloaded = LanguageModel(build(config).requires_grad_(False), Checkpoint(config), None, _CPU)
-        for name, transposes in _quantized_in_training(unloaded).items():
+        for name, transposes in _quantized_in_training(unloaded, with_experts).items():
             weight = base.get_parameter(name)
             weight.copy_(_rounded_to_4_bits(weight.to(files_dtype(config)), transposes))
     merged = _with_adapter(base, adapter).merge_and_unload()
@@ -312,20 +318,20 @@ def _merge_in_memory(config: Any, files: dict[str, Path], adapter: Path, out: Pa
 
 @torch.no_grad()
 def merge(files: dict[str, Path], adapter: Path, out: Path, dtype: torch.dtype | None = None, *,
-          has_4_bits: bool = False) -> None:
+          has_4_bits: bool = False, with_experts: bool = False) -> None:
     """The result has the base model's names and files, and without `dtype` also its types.
 
     Weights that the files hold in 4 bits are restored. With `has_4_bits`, the adapter is added to the values that a run
-    in 4 bits has trained it on.
+    in 4 bits has trained it on. `with_experts` says that those included the routed experts.
     """
     config = read_config(str(files[CONFIG].parent))
     out.mkdir(parents=True, exist_ok=True)
     try:
-        merger = _Merger(_open(config, files), dtype, has_4_bits=has_4_bits)
+        merger = _Merger(_open(config, files), dtype, has_4_bits=has_4_bits, with_experts=with_experts)
     except InputError:  # for a few families, transformers transposes or cuts the stored tensors
-        if is_quantized(config):
+        if quantization_of(config):
             raise
-        _merge_in_memory(config, files, adapter, out, dtype, has_4_bits=has_4_bits)
+        _merge_in_memory(config, files, adapter, out, dtype, has_4_bits=has_4_bits, with_experts=with_experts)
         return
     with as_if_loaded(merger.model.base):
         merger.add(_with_adapter(merger.model.base, adapter))

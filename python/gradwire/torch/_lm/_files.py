@@ -8,9 +8,9 @@ from typing import Any
 
 from ..._json_files import read_object as read_object
 from ...errors import InputError
-from .._common._safetensors import read_header
 from ._architecture import check_config
 from ._hub import Repository
+from ._scaled import read_model_header
 
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
 GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"
@@ -99,7 +99,7 @@ class ModelFiles:
         files = {CONFIG: self.find_config(), **self.find_weights()}
         for path in files.values():
             if path.suffix == ".safetensors":
-                read_header(path)  # refuses an incomplete file
+                read_model_header(path)  # refuses an incomplete file
         if generation := self.find(GENERATION, is_optional=True):
             files[GENERATION] = generation
         return {name: path.absolute() for name, path in files.items()}

@@ -36,7 +36,7 @@ class Footprint(NamedTuple):
     # Numbers of values:
     trainable: int
     quantizable: int  # frozen weights of layers that can have 4 bits
-    unquantizable: int  # those of the other layers, such as experts
+    unquantizable: int  # those of the other layers, apart from `experts` and `mxfp4`
     tables: int
     head: int
     fixed: int  # frozen tensors that are always float32, such as norms
@@ -58,6 +58,16 @@ class Footprint(NamedTuple):
     # How samples go through the model:
     has_rows: int  # 1 if rows are exact for it, and otherwise 0
     opening: int  # the tokens that an average sample can share with others
+    # Further numbers of values:
+    experts: int = 0  # of routed experts that can have NF4
+    mxfp4: int = 0  # of those that stay in the MXFP4 of their files
+    unadapted_experts: int = 0  # of those that the adapter leaves out
+    largest_block: int = 0  # of its frozen layers
+
+    @property
+    def layers(self) -> int:
+        """The values of all frozen layers."""
+        return self.quantizable + self.unquantizable + self.experts + self.mxfp4
 
 
 class _GroupedProduct(TorchFunctionMode):
@@ -150,8 +160,19 @@ def _activations(model: LanguageModel, tokens: int, dtype: torch.dtype, passes: 
     return bytes_per_width * sum(widths), 2 * bytes_per_width * max(widths)
 
 
+def _layer_kind(model: LanguageModel, name: str) -> str:
+    """Returns the field of a footprint that counts this weight."""
+    if model.is_mxfp4(name):
+        return "mxfp4"
+    if not model.gets_4_bits(name, with_experts=True):
+        return "unquantizable"
+    return "experts" if model.frozen[name].is_routed else "quantizable"
+
+
 def _count_weights(model: LanguageModel) -> dict[str, int]:
-    counts = dict.fromkeys(("trainable", "quantizable", "unquantizable", "tables", "head", "fixed", "largest"), 0)
+    counts = dict.fromkeys(("trainable", "quantizable", "unquantizable", "tables", "head", "fixed", "largest",
+                            "experts", "mxfp4", "unadapted_experts"), 0)
+    block_sizes: Counter[nn.Module | None] = Counter()
     by_block: Counter[nn.Module] = Counter()
     for name, tensor in model.tensors().items():
         frozen, values = model.frozen.get(name), tensor.numel()
@@ -164,16 +185,20 @@ def _count_weights(model: LanguageModel) -> dict[str, int]:
         elif frozen.role != Role.LAYER:
             counts["tables" if frozen.role == Role.TABLE else "head"] += values
         else:
-            counts["quantizable" if model.gets_4_bits(name) else "unquantizable"] += values
+            counts[_layer_kind(model, name)] += values
+            block_sizes[model.block_of(name)] += values
+            if frozen.is_routed and ".base_layer." not in name:
+                counts["unadapted_experts"] += values
             if frozen.within:
                 by_block[frozen.within[0]] += values
             else:
                 counts["largest"] = max(counts["largest"], values)
+    counts["largest_block"] = max(block_sizes.values(), default=0)
     return {**counts, "restored_whole": max(by_block.values(), default=0), "restored_whole_sum": by_block.total()}
 
 
 def _active_weights(model: LanguageModel, text_config: Any) -> int:
-    chosen_experts = getattr(text_config, "num_experts_per_tok", None)
+    chosen_experts = getattr(text_config, "num_experts_per_tok", None) or getattr(text_config, "top_k_experts", None)
     total = 0
     for tensor in nn.ModuleList([*model.blocks, model.head]).parameters():
         if tensor.dim() == 3 and isinstance(chosen_experts, int):
@@ -197,7 +222,7 @@ def measure_footprint(config: Any, lora: Any, tokens: int, opening: int = 0) -> 
     passes = _costly_passes(model, tokens, width, has_rows=has_rows)
     kept_32, peak_32 = kept_16, peak_16 = _activations(model, tokens, torch.float32, passes)
     if model.frozen:
-        model.narrow(Storage(torch.bfloat16))
+        model.narrow(Storage(torch.bfloat16, keeps_mxfp4=False))  # The planner adds what restoring takes.
         kept_16, peak_16 = _activations(model, tokens, torch.bfloat16, passes)
     return Footprint(**counts, active=_active_weights(model, text_config), file_itemsize=files_dtype(config).itemsize,
                      vocabulary=vocabulary, width=width, blocks=len(model.blocks), tokens=tokens,

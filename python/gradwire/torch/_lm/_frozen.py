@@ -7,29 +7,64 @@ streamed if it lies on the host. Each copy to a device is a plain one into new m
 A module gets its new `forward` through a subclass. A bound method would make a reference cycle, which keeps the weights
 of a copy in memory.
 """
+import contextlib
 import functools
+import math
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 import torch
 from torch import Tensor, nn
 
+from .._internals import takes_chosen_experts
 from ._mapped import is_mapped, release_pages
-from ._quantized import dequantized_rows
+from ._quantized import dequantized_rows, fused_product, restore_nf4, suits_fused_product
+from ._scaled import MXFP4, restore_mxfp4
 
 # The values of a matrix that are restored at a time. A CPU is fastest if they stay in its cache. A GPU takes every
 # matrix of a 70B model whole. Only an output layer that must change its type goes in parts.
 CPU_PIECE_VALUES = 1 << 20
 GPU_PIECE_VALUES = 1 << 28
 HEAD_PIECE_VALUES = 1 << 25
+EXPERT_PIECE_VALUES = 1 << 25
+_FEW_TOKENS = 16  # leave most experts unused, as in generation
+
+
+class BlockCopies:
+    """Keeps the device's copies of one block's streamed weights, until a different block needs its own."""
+
+    def __init__(self) -> None:
+        self._is_on = False
+        self._block = 0
+        self._copies: dict[int, Tensor] = {}  # by the stored weight's memory, which its views share
+
+    @contextlib.contextmanager
+    def kept(self) -> Iterator[None]:
+        """Outside this context, each use makes its own copy."""
+        self._is_on = True
+        try:
+            yield
+        finally:
+            self._is_on, self._copies = False, {}
+
+    def fetch(self, block: int, stored: Tensor, device: torch.device) -> Tensor:
+        if not self._is_on or stored.device == device:
+            return stored.to(device)
+        if block != self._block:
+            self._block, self._copies = block, {}
+        key = id(stored.untyped_storage())
+        if key not in self._copies:
+            self._copies[key] = stored.to(device)
+        return self._copies[key]
 
 
 class Form(NamedTuple):
     """How to restore a stored weight."""
 
     shape: tuple[int, ...]  # for a matrix, (outputs, inputs)
-    code: str  # "nf4" or "fp4" if it has 4 bits, and otherwise ""
+    code: str  # "nf4", "fp4" or "mxfp4" if it has 4 bits, and otherwise ""
     piece_values: int
+    fetch: Callable[[Tensor, torch.device], Tensor] = Tensor.to  # brings it to the device as it is
 
 
 def piece_values_on(device: torch.device) -> int:
@@ -44,6 +79,12 @@ def is_transposed(module: nn.Module) -> bool:
 def is_linear(module: nn.Module) -> bool:
     """Subclasses do not count, because they may compute something else."""
     return type(module) is nn.Linear or is_transposed(module)
+
+
+def is_routed(owner: nn.Module, shape: tuple[int, ...]) -> bool:
+    """Recognizes a weight that stacks the matrices of a mixture's routed experts."""
+    kind = type(owner).__name__.lower()
+    return len(shape) == 3 and min(shape) > 1 and ("expert" in kind or "moe" in kind)
 
 
 def is_scaled_table(module: nn.Module) -> bool:
@@ -66,7 +107,7 @@ def _converted_rows(weight: Tensor, dtype: torch.dtype, piece_values: int) -> It
 
 def _restored_rows(stored: Tensor, form: Form, like: Tensor) -> Iterator[Tensor]:
     """Yields the matrix in pieces of rows, with the type and device of `like`. Each is valid until the next."""
-    weight = stored.to(like.device)
+    weight = form.fetch(stored, like.device)
     if form.code:
         pieces = dequantized_rows(weight, form.shape, form.code, like.dtype, form.piece_values)
     else:
@@ -96,13 +137,24 @@ class Matrix(NamedTuple):
             return [self.stored.to(like.dtype)]
         return _restored_rows(self.stored, self.form, like)
 
+    def _fused(self, x: Tensor) -> Tensor | None:
+        form = self.form
+        if form is None or not form.code or not suits_fused_product(x, form.shape):
+            return None
+        return fused_product(x, form.fetch(self.stored, x.device), form.shape, form.code)
+
     def forward(self, x: Tensor) -> Tensor:
         """Takes (tokens, inputs), and returns (tokens, outputs)."""
+        if (product := self._fused(x)) is not None:
+            return product
         parts = [x @ rows.T for rows in self._pieces(x)]
         return parts[0] if len(parts) == 1 else torch.cat(parts, -1)
 
     def add_forward(self, x: Tensor, outputs: Tensor) -> None:
         """Adds the result of `forward` to `outputs`."""
+        if (product := self._fused(x)) is not None:
+            outputs += product
+            return
         first = 0
         for rows in self._pieces(x):
             outputs[:, first:first + len(rows)].addmm_(x, rows.T)
@@ -152,9 +204,41 @@ def _lookup(module: Any, indices: Tensor) -> Tensor:
     return rows * module.embed_scale if is_scaled_table(module) else rows
 
 
+def _empty_stack(form: Form, hidden: Tensor) -> Tensor:
+    """Has its values in the order of the stored ones."""
+    experts, rows, columns = form.shape
+    flat = hidden.new_empty(experts * rows * columns, dtype=compute_dtype(hidden))
+    return flat.view(experts, columns, rows).mT if form.code == MXFP4 else flat.view(form.shape)
+
+
+def _restore_experts(stored: Tensor, form: Form, stack: Tensor, experts: slice) -> None:
+    first = experts.start * math.prod(form.shape[1:])
+    if form.code == MXFP4:
+        restore_mxfp4(stored, first, stack[experts].mT)
+    elif form.code:
+        restore_nf4(stored, first, stack[experts])
+    else:
+        stack[experts].copy_(stored[experts])
+
+
+def _restore_chosen(stored: Tensor, form: Form, stack: Tensor, _module: nn.Module, arguments: tuple[Any, ...]) -> None:
+    """Runs before the experts' module. The matrices that it will not read stay unset."""
+    chosen = set(range(len(stack)))
+    if len(arguments) > 1:
+        chosen &= set(arguments[1].flatten().tolist())
+    for expert in chosen:
+        _restore_experts(stored, form, stack, slice(expert, expert + 1))
+    release_pages(stored)
+
+
 def _restored(stored: Tensor, form: Form, hidden: Tensor) -> Tensor:
-    weight, dtype = stored.to(hidden.device), compute_dtype(hidden)
-    if form.code:
+    weight, dtype = form.fetch(stored, hidden.device), compute_dtype(hidden)
+    if form.code and len(form.shape) == 3:
+        restored = _empty_stack(form, hidden)
+        step = max(1, min(form.piece_values, EXPERT_PIECE_VALUES) // math.prod(form.shape[1:]))
+        for first in range(0, len(restored), step):
+            _restore_experts(weight, form, restored, slice(first, first + step))
+    elif form.code:
         restored = torch.cat(list(dequantized_rows(weight, form.shape, form.code, dtype, form.piece_values)))
     else:
         restored = weight.to(dtype, copy=is_mapped(weight))
@@ -164,18 +248,23 @@ def _restored(stored: Tensor, form: Form, hidden: Tensor) -> Tensor:
 
 def _block(module: Any, *arguments: Any, **options: Any) -> Any:
     hidden = arguments[0] if arguments else options["hidden_states"]
-    replaced = []
-    try:
+    is_generating = not torch.is_grad_enabled() and math.prod(hidden.shape[:-1]) <= _FEW_TOKENS
+    with contextlib.ExitStack() as undo:
         for name, form in module.weight_forms.items():
             path, _, attribute = name.rpartition(".")
             owner = module.get_submodule(path)
             stored = getattr(owner, attribute)
-            replaced.append((owner, attribute, stored))
-            setattr(owner, attribute, nn.Parameter(_restored(stored, form, hidden), requires_grad=False))
+            is_ready = stored.dtype == compute_dtype(hidden) and stored.device == hidden.device
+            if is_generating and takes_chosen_experts(owner) and not is_ready:
+                restored = _empty_stack(form, hidden)
+                with_adapter = module.get_submodule(path.replace(".base_layer", ""))
+                restore = functools.partial(_restore_chosen, stored, form, restored)
+                undo.enter_context(with_adapter.register_forward_pre_hook(restore))
+            else:
+                restored = _restored(stored, form, hidden)
+            undo.callback(setattr, owner, attribute, stored)
+            setattr(owner, attribute, nn.Parameter(restored, requires_grad=False))
         return module.__class__.__base__.forward(module, *arguments, **options)
-    finally:
-        for owner, attribute, stored in replaced:
-            setattr(owner, attribute, stored)
 
 
 @functools.cache

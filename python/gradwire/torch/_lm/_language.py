@@ -8,11 +8,20 @@ import torch
 from torch import Tensor, nn
 
 from ...errors import InputError
-from ._adapter import add_adapter, published_name
-from ._architecture import build, files_dtype, find_blocks, is_quantized, non_text_parts, uncalled_layers
+from ._adapter import add_adapter, published_name, short_name
+from ._architecture import (
+    build,
+    files_dtype,
+    find_blocks,
+    is_quantized,
+    non_text_parts,
+    quantization_of,
+    uncalled_layers,
+)
 from ._catalog import Catalog
-from ._frozen import is_linear, is_scaled_table
+from ._frozen import is_linear, is_routed, is_scaled_table
 from ._renaming import stored_parts
+from ._scaled import MXFP4
 from ._weights import Frozen, Role, Weights
 
 _OLD_BUFFERS = (".attn.bias", ".attn.masked_bias", ".rotary_emb.inv_freq")  # which transformers once saved
@@ -75,12 +84,21 @@ class LanguageModel(Weights):
     def stored_dtype(self, name: str) -> torch.dtype | None:
         return super().stored_dtype(name) if self.catalog else files_dtype(self.config)
 
+    def is_mxfp4(self, name: str) -> bool:
+        if self.catalog:
+            return super().is_mxfp4(name)
+        return self.frozen[name].is_routed and quantization_of(self.config) == MXFP4
+
     def unused(self) -> list[str]:
         return [name for name in super().unused() if not name.endswith(_OLD_BUFFERS)]
 
     @functools.cached_property
     def _places_in_blocks(self) -> dict[nn.Module, tuple[nn.Module, str]]:
         return {part: (block, path) for block in self.blocks for path, part in block.named_modules()}
+
+    def block_of(self, name: str) -> nn.Module | None:
+        place = self._places_in_blocks.get(self._owners(name)[0])
+        return place[0] if place else None
 
     def _classify(self, name: str) -> Frozen | None:
         owners, shape = self._owners(name), self._matrix_shape(name)
@@ -101,14 +119,16 @@ class LanguageModel(Weights):
         if len(owners) == 1 and first in self._places_in_blocks and (holds_experts or isinstance(first, nn.Linear)):
             block, path = self._places_in_blocks[first]
             within = block, f"{path}.{name.rpartition('.')[2]}".lstrip(".")
-            return Frozen(Role.LAYER, shape, is_plain, can_quantize=is_plain, within=within)
+            return Frozen(Role.LAYER, shape, is_plain, can_quantize=is_plain, within=within,
+                          is_routed=is_routed(first, shape))
         return None
 
-    def gets_4_bits(self, name: str) -> bool:
+    def gets_4_bits(self, name: str, *, with_experts: bool = False) -> bool:
         """A checkpoint in 4 bits may have kept some layers in 16 on purpose."""
         if not self.frozen[name].can_quantize or not is_quantized(self.config):
-            return self.frozen[name].can_quantize
+            return super().gets_4_bits(name, with_experts=with_experts)
         if self.catalog:
             return bool(self.stored_code(name))
         skipped = self.config.quantization_config.get("llm_int8_skip_modules") or ()
-        return not any(f".{part}." in f".{published_name(name)}" for part in skipped)
+        # Older checkpoints have "model" and "language_model" in the opposite order.
+        return not any(f".{short_name(part)}." in f".{short_name(published_name(name))}" for part in skipped)

@@ -4,6 +4,7 @@
 All give the same gradient, to the rounding of their type. So each device of a run chooses its own, at any time.
 """
 import math
+from collections.abc import Callable
 from typing import NamedTuple
 
 import torch
@@ -12,15 +13,18 @@ from ..._devices import Device
 from ..._terminal import counted, size_text
 from ._arithmetic import fastest_dtype
 from ._footprint import Footprint
-from ._frozen import CPU_PIECE_VALUES, GPU_PIECE_VALUES, HEAD_PIECE_VALUES
+from ._frozen import CPU_PIECE_VALUES, EXPERT_PIECE_VALUES, GPU_PIECE_VALUES, HEAD_PIECE_VALUES
 from ._loss import piece_len
 from ._quantized import quantized_bytes
+from ._scaled import mxfp4_bytes
 
 GPU_RESERVE_BYTES = 256 << 20  # for kernels that are loaded later, workspaces and partly used segments
 _CPU_RESERVE_BYTES = 128 << 20  # for code that is loaded later, the transport and the matrix library's buffers
 GPU_OVERHEAD, CPU_OVERHEAD = 1.25, 1.1  # on what is allocated and freed in every pass
 _TRAINABLE_COPIES = 7  # the weights, their gradient, AdamW's two moments, and Elastic's partial sums
 _LOGIT_COPIES = 4  # the logits and their gradient, and both again in a model that caps them
+_WAITING_COPIES = 3  # of a joint pass's hidden state: the last block's, its gradient, and the current block's gradient
+_JOINT_PASSES_MAX = 64
 _RECOMPUTING_STEPS, _STREAMING_STEPS = 8, 16
 _CPU_TOKENS, _GPU_TOKENS = 384, 4096  # of a pass after its opening, beyond which a longer one is hardly faster
 _BUSY_TOKENS = 1024  # of a pass; with fewer, a GPU mostly waits for weights to be restored or copied
@@ -34,6 +38,13 @@ class Method(NamedTuple):
     recomputed_blocks: int = 0  # the first so many keep only their input for the backward pass
     offloads_activations: bool = False
     streamed_bytes: int = 0
+    joint_passes: int = 0  # that share one copy of a block's streamed weights. With 0, each use makes its own
+
+    def copied_bytes(self, passes: float) -> float:
+        """Returns the bytes of weights that so many passes copy: forward, backward, and perhaps to recompute."""
+        if self.joint_passes:
+            return 2 * math.ceil(passes / self.joint_passes) * self.streamed_bytes
+        return (3 if self.recomputed_blocks else 2) * passes * self.streamed_bytes
 
     def text(self) -> str:
         parts = [str(self.dtype).removeprefix("torch."), f"up to {self.tokens:,} tokens a pass"]
@@ -47,6 +58,8 @@ class Method(NamedTuple):
             parts.append("offloading activations")
         if self.streamed_bytes:
             parts.append(f"streaming {size_text(self.streamed_bytes)} of frozen layers")
+        if self.joint_passes > 1:
+            parts[-1] += f" for up to {self.joint_passes} passes at once"
         return ", ".join(parts)
 
 
@@ -58,20 +71,51 @@ class Planner(NamedTuple):
     micro_batch: int  # the most samples in a forward pass
     device: Device
     process_bytes: int = 0  # that Python and the libraries take of a CPU's memory
-    host_memory: float = math.inf  # that is free for a GPU's offloaded activations
+    host_memory: float = math.inf  # that is free for a GPU's offloaded activations, and to cache streamed weights
+    quantizes_experts: bool = False  # whether "nf4" includes routed experts
+    batch: int = 1  # the most samples of a step
 
     @property
     def is_cpu(self) -> bool:
         return self.device.kind == "cpu"
 
+    @property
+    def quantizable(self) -> int:
+        """The values that have 4 bits under the precision "nf4"."""
+        return self.footprint.quantizable + (self.footprint.experts if self.quantizes_experts else 0)
+
     def streamable_bytes(self, method: Method) -> int:
         """A GPU keeps the output layer, which it would otherwise copy for each piece of the logits."""
         sizes, itemsize = self.footprint, 2 if method.stores_16_bits else 4
-        linear = quantized_bytes(sizes.quantizable) if self.precision == "nf4" else itemsize * sizes.quantizable
-        return linear + itemsize * (sizes.unquantizable + (sizes.head if self.is_cpu else 0))
+        in_nf4 = self.quantizable if self.precision == "nf4" else 0
+        plain = sizes.layers - in_nf4 - sizes.mxfp4 + (sizes.head if self.is_cpu else 0)
+        return quantized_bytes(in_nf4) + mxfp4_bytes(sizes.mxfp4) + itemsize * plain
+
+    def mapped_bytes(self, method: Method) -> int:
+        """Returns the size of the method's temporary files."""
+        itemsize = 2 if method.stores_16_bits else 4
+        return method.streamed_bytes + (itemsize * self.footprint.tables if method.offloads_tables else 0)
+
+    def ram_bytes(self, method: Method) -> int:
+        """Returns the free RAM with which the streamed weights stay cached."""
+        if self.is_cpu:
+            return method.streamed_bytes + self.needed_bytes(method)
+        return method.streamed_bytes + (self._block_inputs_bytes(method) if method.offloads_activations else 0)
+
+    def reads_disk(self, method: Method) -> bool:
+        return method.streamed_bytes > 0 and self.ram_bytes(method) > self.host_memory
 
     def _block_inputs_bytes(self, method: Method) -> int:
-        return 4 * method.tokens * self.footprint.width * method.recomputed_blocks
+        return 4 * max(1, method.joint_passes) * method.tokens * self.footprint.width * method.recomputed_blocks
+
+    def _joint_bytes(self, method: Method) -> float:
+        """Returns the size of one block's copy, and of the hidden states and masks of the passes that wait."""
+        if not method.joint_passes:
+            return 0
+        sizes = self.footprint
+        block = min(method.streamed_bytes, self.streamable_bytes(method) * sizes.largest_block / max(1, sizes.layers))
+        waiting = 4 * method.tokens * (_WAITING_COPIES * sizes.width + method.tokens)
+        return block + (method.joint_passes * waiting if method.joint_passes > 1 else 0)
 
     def _lasting_bytes(self, method: Method) -> int:
         sizes, itemsize = self.footprint, 2 if method.stores_16_bits else 4
@@ -94,7 +138,10 @@ class Planner(NamedTuple):
         is_widened = method.stores_16_bits and itemsize == 4
         if is_widened:
             in_head += 2 * itemsize * min(sizes.head, piece_values, HEAD_PIECE_VALUES)
-        if is_widened or method.streamed_bytes or self.precision == "nf4":
+        if is_widened or method.streamed_bytes or self.precision == "nf4" or sizes.mxfp4:
+            # Restoring ends before the block's activations arise. It holds the copy in 4 bits, and two pieces.
+            restoring = 2 * itemsize * min(sizes.restored_whole, piece_values, EXPERT_PIECE_VALUES)
+            in_block = max(in_block, restoring + quantized_bytes(sizes.restored_whole))
             in_block += itemsize * (min(sizes.largest, piece_values) + sizes.restored_whole)
             all_kept += itemsize * sizes.restored_whole_sum
         if self.is_cpu and self.precision == "nf4":  # while a matrix is quantized
@@ -102,7 +149,7 @@ class Planner(NamedTuple):
         if method.recomputed_blocks:
             all_kept *= 1 - method.recomputed_blocks / sizes.blocks
             all_kept += 0 if method.offloads_activations else self._block_inputs_bytes(method)
-        return all_kept + max(in_block, in_head)
+        return all_kept + max(in_block, in_head) + self._joint_bytes(method)
 
     def tensor_bytes(self, method: Method) -> int:
         """Returns the estimated peak of what `_devices.peak_bytes` measures."""
@@ -170,17 +217,37 @@ class Planner(NamedTuple):
     def smallest(self) -> Method:
         return min(self.methods(), key=self.needed_bytes)
 
+    def _has_ram_for(self, method: Method) -> bool:
+        """Activations must not displace cached weights. If those do not fit anyway, activations get half of the RAM."""
+        if method.joint_passes == 1 or not method.offloads_activations or not self.reads_disk(method):
+            return True
+        return method.streamed_bytes > self.host_memory >= 2 * self._block_inputs_bytes(method)
+
+    def _fastest(self, methods: list[Method], fits: Callable[[Method], bool]) -> Method | None:
+        """Returns the first that fits, unless a GPU would stream. Streaming more may then make room to copy less."""
+        first = next(filter(fits, methods), None)
+        if first is None or self.is_cpu or not (first.streamed_bytes and first.recomputed_blocks):
+            return first
+        passes = math.ceil(self.batch / max(1, first.tokens // self.footprint.tokens))
+        joint = [method._replace(joint_passes=count) for method in methods[methods.index(first):]
+                 for count in range(1, min(passes, _JOINT_PASSES_MAX) + 1) if method.tokens == first.tokens]
+        possible = [first, *(method for method in joint if fits(method) and self._has_ram_for(method))]
+        return min(possible, key=lambda method: (self.reads_disk(method), method.copied_bytes(passes)))
+
     def choose(self) -> Method | None:
         """Returns the fastest method that fits."""
-        return next((method for method in self.methods() if self.needed_bytes(method) <= self.device.memory), None)
+        return self._fastest(self.methods(), lambda method: self.needed_bytes(method) <= self.device.memory)
 
     def cheaper(self, failed: Method, dtype: torch.dtype, capacity: int) -> Method | None:
         """Returns what to try after running out of memory. `capacity` is what `tensor_bytes` may be now.
 
         `dtype` is the type in use, which is no longer the method's after float16 has overflowed.
         """
+        def fits(method: Method) -> bool:
+            is_smaller = self.tensor_bytes(method) < self.tensor_bytes(failed)
+            is_simpler = not failed.streamed_bytes or method.joint_passes <= failed.joint_passes // 2
+            return is_smaller and is_simpler and self.tensor_bytes(method._replace(dtype=dtype)) <= capacity
+
         methods = self.methods()
-        later = methods[methods.index(failed) + 1:]
-        smaller = [method for method in later if self.tensor_bytes(method) < self.tensor_bytes(failed)]
-        fitting = [method for method in smaller if self.tensor_bytes(method._replace(dtype=dtype)) <= capacity]
-        return next(iter(fitting or later[-1:]), None)
+        later = [method for method in methods[methods.index(failed._replace(joint_passes=0)):] if method != failed]
+        return self._fastest(later, fits) or next(reversed(later), None)

@@ -10,16 +10,18 @@ import torch
 from ...errors import InputError
 from .._common._console import log
 from .._common._pieces import Deferred
-from ._architecture import build, is_quantized, load_with_transformers
+from ._architecture import build, load_with_transformers, quantization_of
 from ._catalog import Catalog
 from ._files import CONFIG
 from ._language import Checkpoint, LanguageModel, find_renamed
 from ._packed import read_shard
+from ._scaled import with_scales_applied
 
 
 def read_checkpoint(config: Any, files: Mapping[str, Path]) -> Checkpoint:
     tensors = {name: stored for file, path in files.items() if file.endswith(".safetensors")
                for name, stored in read_shard(path).items()}
+    tensors = with_scales_applied(tensors)
     return Checkpoint(config, Catalog(tensors), find_renamed(config, tensors))
 
 
@@ -41,7 +43,7 @@ def open_model(config: Any, files: Mapping[str, Path], lora: Any, device: torch.
     try:
         return opened(read_checkpoint(config, files))
     except InputError as error:
-        if is_quantized(config):
+        if quantization_of(config):
             raise
         # For a few families, transformers transposes or cuts the stored tensors.
         try:

@@ -14,8 +14,9 @@ from torch import Tensor
 
 from ...errors import InputError
 from .._common._pieces import Deferred, tensor_pieces
-from .._common._safetensors import DTYPES, Spec, Stored, assemble, file_pieces, read_header
+from .._common._safetensors import DTYPES, Spec, Stored, assemble, file_pieces
 from ._quantized import quantize, quantized_bytes
+from ._scaled import read_model_header
 
 SAMPLED_BYTES = 4096  # of each tensor, to tell models apart without reading them
 _VALUES, _ORIGINAL = ":nf4", ":original"  # after the name of a packed matrix
@@ -43,11 +44,11 @@ class Packed(Stored):
 
 def read_shard(path: Path) -> dict[str, Stored]:
     """Returns the tensors of a shard in either form, under their original names."""
-    tensors = read_header(path)
+    tensors = read_model_header(path)
     for name in [key.removesuffix(_VALUES) for key in tensors if key.endswith(_VALUES)]:
         values, marker = tensors.pop(name + _VALUES), tensors.pop(name + _ORIGINAL, None)
         original = Spec(marker.spec.dtype, marker.spec.shape[1:]) if marker else None
-        if not original or len(original.shape) != 2 or values.spec != _packed_spec(original):
+        if not original or len(original.shape) not in (2, 3) or values.spec != _packed_spec(original):
             raise InputError(f"{path} is damaged: the 4-bit form of {name} does not match its shape")
         tensors[name] = Packed(original, path, values.offset)
     return tensors

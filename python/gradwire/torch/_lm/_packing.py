@@ -14,10 +14,11 @@ from ._packed import packed_tensors
 
 
 class Packing:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, with_experts: bool = False) -> None:
         self._files = find_files(str(directory))
         checkpoint = read_checkpoint(read_config(str(directory)), self._files)
-        self._packable = open_checkpoint(checkpoint, None, torch.device("cpu"), is_frozen=True).packable()
+        model = open_checkpoint(checkpoint, None, torch.device("cpu"), is_frozen=True)
+        self._packable = model.packable(with_experts=with_experts)
 
     def _contents(self, shard: str) -> tuple[int, Iterator[Tensor]]:
         tensors: dict[str, Tensor | Deferred] = {}

@@ -4,18 +4,24 @@
 DESIGN: a matrix is one flat tensor of bytes: a float32 scale for each block of values, then their codes. It can
 therefore be on the meta device, be measured, mapped and copied like any other, which bitsandbytes' own modules cannot.
 """
+import importlib.util
 import math
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 import torch
 from torch import Tensor, nn
 
+from ... import _devices
 from ...errors import InputError
 
 NF4 = "nf4"
+NF4_ALL = "nf4-all"  # Split's name for NF4 that includes routed experts
 _BLOCK = 64  # values that share a scale
 _SCALE_BYTES = 4
 _QUANTIZED_AT_ONCE = 1 << 20  # values
+_FUSED_TOKENS_MAX = 32  # With more, restoring the matrix costs little beside the product.
+_FUSED_ALIGNMENT = 16  # bytes, which the kernel loads at once
+_TRIAL_ERROR_MAX = 0.2  # NF4 is off by up to 0.15 of a block's largest value.
 _STATE = ".quant_state.bitsandbytes__"  # between a weight's name and its code, in a checkpoint of bitsandbytes
 _SCALES = (".absmax", ".quant_map", ".nested_absmax", ".nested_quant_map")
 
@@ -24,12 +30,20 @@ def quantized_bytes(values: int) -> int:
     return math.ceil(values / _BLOCK) * (_SCALE_BYTES + _BLOCK // 2)
 
 
+def fills_blocks(values: int) -> bool:
+    return values % _BLOCK == 0
+
+
+def _scales_and_codes(packed: Tensor) -> tuple[Tensor, Tensor]:
+    """Returns views with one row for each block."""
+    codes_start = _SCALE_BYTES * (len(packed) // quantized_bytes(_BLOCK))
+    return packed[:codes_start].view(torch.float32), packed[codes_start:].view(-1, _BLOCK // 2)
+
+
 def _pieces(packed: Tensor, shape: tuple[int, ...], piece_values: int) -> Iterator[tuple[slice, Tensor, Tensor]]:
     """Yields ranges of rows that begin with a block, and views of their scales and codes."""
     rows, columns = shape
-    codes_start = _SCALE_BYTES * math.ceil(rows * columns / _BLOCK)
-    scales = packed[:codes_start].view(torch.float32)
-    codes = packed[codes_start:].view(-1, _BLOCK // 2)
+    scales, codes = _scales_and_codes(packed)
     step = _BLOCK * max(1, piece_values // columns // _BLOCK)
     for first in range(0, rows, step):
         end = min(first + step, rows)
@@ -38,9 +52,10 @@ def _pieces(packed: Tensor, shape: tuple[int, ...], piece_values: int) -> Iterat
 
 
 def quantize(weight: Tensor, device: torch.device) -> Tensor:
-    """Converts a matrix of (outputs, inputs) to NF4 on that device."""
+    """Converts a matrix of (outputs, inputs), or a stack of matrices, to NF4 on that device."""
     from bitsandbytes.functional import quantize_4bit
 
+    weight = weight.flatten(0, -2)
     packed = torch.empty(quantized_bytes(weight.numel()), dtype=torch.uint8, device=device)
     for rows, scales, codes in _pieces(packed, weight.shape, _QUANTIZED_AT_ONCE):
         values = weight[rows].to(device).flatten()
@@ -61,6 +76,69 @@ def dequantized_rows(packed: Tensor, shape: tuple[int, ...], code: str, dtype: t
         state = QuantState(scales, torch.Size([len(scales), _BLOCK]), blocksize=_BLOCK, quant_type=code, dtype=dtype)
         count = (rows.stop - rows.start) * columns  # without the padding of the last block
         yield dequantize_4bit(codes, state).view(-1)[:count].view(-1, columns)
+
+
+def join_quantized(parts: Iterable[Tensor], values: int) -> Tensor:
+    """Joins matrices that each fill their blocks, in RAM."""
+    packed = torch.empty(quantized_bytes(values), dtype=torch.uint8)
+    scales, codes = _scales_and_codes(packed)
+    first = 0
+    for part_scales, part_codes in map(_scales_and_codes, parts):
+        end = first + len(part_scales)
+        scales[first:end].copy_(part_scales)
+        codes[first:end].copy_(part_codes)
+        first = end
+    return packed
+
+
+def restore_nf4(packed: Tensor, first: int, out: Tensor) -> None:
+    """Fills `out` with whole blocks, from the value at position `first`. Only those travel to its device."""
+    from bitsandbytes.functional import QuantState, dequantize_4bit
+
+    blocks = slice(first // _BLOCK, (first + out.numel()) // _BLOCK)
+    scales, codes = (part[blocks].to(out.device) for part in _scales_and_codes(packed))
+    state = QuantState(scales, torch.Size([len(scales), _BLOCK]), blocksize=_BLOCK, quant_type=NF4, dtype=out.dtype)
+    out.copy_(dequantize_4bit(codes.view(-1, 1), state).view(out.shape))
+
+
+def suits_fused_product(x: Tensor, shape: tuple[int, ...]) -> bool:
+    """bitsandbytes has that kernel only for GPUs, and not in its older versions."""
+    codes_start = _SCALE_BYTES * math.prod(shape) // _BLOCK
+    is_aligned = fills_blocks(shape[1]) and codes_start % _FUSED_ALIGNMENT == 0
+    is_short = math.prod(x.shape[:-1]) <= _FUSED_TOKENS_MAX
+    return is_short and is_aligned and not x.is_cpu and hasattr(torch.ops.bitsandbytes, "gemm_4bit")
+
+
+def fused_product(x: Tensor, packed: Tensor, shape: tuple[int, ...], code: str) -> Tensor:
+    """Multiplies (tokens, inputs) by the matrix without restoring it, which moves an eighth of the bytes."""
+    from bitsandbytes import matmul_4bit
+    from bitsandbytes.functional import QuantState
+
+    scales, codes = _scales_and_codes(packed)
+    state = QuantState(scales, torch.Size(shape), blocksize=_BLOCK, quant_type=code, dtype=x.dtype)
+    return matmul_4bit(x.contiguous(), codes.view(-1, 1), state)
+
+
+def why_no_4_bits(device: torch.device) -> str:
+    """Tries bitsandbytes, which imports even if it has no library for the device. Returns "" if it works."""
+    if not importlib.util.find_spec("bitsandbytes"):
+        return "it is not installed; run: pip install bitsandbytes"
+    matrix = torch.linspace(-1, 1, _BLOCK * _BLOCK).view(_BLOCK, _BLOCK)
+    try:
+        restored, = dequantized_rows(quantize(matrix, device), matrix.shape, NF4, torch.float32, matrix.numel())
+        if (restored.cpu() - matrix).abs().max() <= _TRIAL_ERROR_MAX:
+            return ""
+        reason = "its results are wrong"
+    except Exception as error:
+        if _devices.is_out_of_memory(error):  # That is for the plan to report.
+            return ""
+        reason = " ".join(str(error).split())
+    return f"it cannot run on the device {device.type} ({reason:.200}); `python -m bitsandbytes` shows what it lacks"
+
+
+def require_4_bits(device: torch.device) -> None:
+    if reason := why_no_4_bits(device):
+        raise InputError(f"a base model in 4 bits needs bitsandbytes, but {reason}")
 
 
 # ---------- checkpoints that are in 4 bits already ----------

@@ -6,11 +6,11 @@ import time
 import torch
 
 from ... import _devices
-from ._footprint import Footprint
-from ._methods import Method
+from ._methods import Method, Planner
 
 TYPICAL_GPU_FLOPS = 2e13  # that a consumer card reaches in training, for plans about devices that are not here
 _COPY_BYTES_PER_S = 6e9  # from pageable memory to a GPU
+_DISK_BYTES_PER_S = 5e8
 _PRODUCT_SHARE = 0.65  # of a step's time that goes to matrix products
 _SIDES = (256, 512, 1024, 2048)
 _LONG_ENOUGH_S = 0.003
@@ -33,10 +33,14 @@ def measure_flops(device: torch.device, dtype: torch.dtype) -> float:
     return best
 
 
-def seconds_per_token(footprint: Footprint, method: Method, flops: float, pass_tokens: float) -> float:
-    """`pass_tokens` are those of an average forward pass, which share the cost of streaming."""
+def seconds_per_token(planner: Planner, method: Method, flops: float, pass_tokens: float, passes: float) -> float:
+    """A step has `passes` forward passes, of `pass_tokens` on average, which share the cost of streaming."""
+    footprint = planner.footprint
     trains_all = footprint.trainable >= footprint.active
     recomputed = method.recomputed_blocks / max(1, footprint.blocks)
     products = 2 + recomputed + trains_all  # forward, backward, again forward, and the weights' gradient
-    copied = products * method.streamed_bytes / pass_tokens
-    return 2 * products * footprint.active / flops + copied / _COPY_BYTES_PER_S
+    streamed = method.copied_bytes(passes) / (passes * pass_tokens)
+    offloaded = 2 * 4 * footprint.width * method.recomputed_blocks if method.offloads_activations else 0  # and back
+    # Weights are read in a cycle, so a cache that is too small keeps hardly any until their next use.
+    disk_s = streamed / _DISK_BYTES_PER_S if planner.reads_disk(method) else 0
+    return 2 * products * footprint.active / flops + (streamed + offloaded) / _COPY_BYTES_PER_S + disk_s

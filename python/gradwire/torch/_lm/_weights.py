@@ -16,12 +16,22 @@ from torch import Tensor, nn
 
 from ...errors import InputError
 from .._common._pieces import tensor_pieces
-from .._common._safetensors import DTYPES, Spec
+from .._common._safetensors import DTYPES, Spec, assemble
 from ._catalog import Catalog, Wanted
-from ._frozen import HEAD_PIECE_VALUES, Form, is_linear, is_transposed, piece_values_on, restore_on_use, restore_within
+from ._frozen import (
+    HEAD_PIECE_VALUES,
+    BlockCopies,
+    Form,
+    is_linear,
+    is_transposed,
+    piece_values_on,
+    restore_on_use,
+    restore_within,
+)
 from ._mapped import is_mapped, mapped_tensor
 from ._packed import Packed
-from ._quantized import NF4, quantize, quantized_bytes, repack, state_names, stored_code
+from ._quantized import NF4, fills_blocks, join_quantized, quantize, quantized_bytes, repack, state_names, stored_code
+from ._scaled import MXFP4, mxfp4_bytes, mxfp4_names, pack_mxfp4
 
 _CPU = torch.device("cpu")
 
@@ -32,6 +42,8 @@ class Storage(NamedTuple):
     dtype: torch.dtype  # of those that do not have 4 bits
     has_4_bits: bool = False  # for the linear layers, except the output layer
     is_exact: bool = False  # whether `dtype` is only for the weights that the files hold in it
+    with_experts: bool = False  # whether `has_4_bits` includes routed experts
+    keeps_mxfp4: bool = True  # for the experts that the files hold so
 
 
 class Role(enum.Enum):
@@ -48,6 +60,7 @@ class Frozen(NamedTuple):
     is_plain: bool  # whether only PyTorch's own linear layers and embeddings have it
     can_quantize: bool = False
     within: tuple[nn.Module, str] | None = None  # its block and its name there, if the model's own code reads it
+    is_routed: bool = False  # whether it stacks the matrices of routed experts
 
 
 def own_tensors(module: nn.Module) -> list[tuple[str, Tensor]]:
@@ -74,6 +87,7 @@ class Weights:
         self.module, self.catalog, self.device = module, catalog, device
         self.scratch: Path | None = None  # the directory of streamed weights
         self.streamed: set[str] = set()
+        self.copies = BlockCopies()
         self._codes: dict[str, str] = {}  # of the weights in 4 bits
         first_names: dict[int, str] = {}
         state = {name: value for name, value in module.state_dict(keep_vars=True).items() if isinstance(value, Tensor)}
@@ -154,6 +168,11 @@ class Weights:
         parts = self.stored_names.get(name)
         return stored_code(parts[0], self._specs()) if parts else ""
 
+    def is_mxfp4(self, name: str) -> bool:
+        """Takes the name of a frozen weight."""
+        parts = self.stored_names.get(name, [])
+        return self.frozen[name].is_routed and len(parts) == 1 and bool(mxfp4_names(parts[0], self._specs()))
+
     def conflict(self) -> list[str]:
         """Returns the names of a tensor that the model shares, but the files hold with different values."""
         for names in map(self.stored_as, self.stored_names):
@@ -165,6 +184,7 @@ class Weights:
         """Returns the files' tensors that the model has no place for."""
         used = {stored for name, parts in self.stored_names.items() for stored in parts + self.stored_as(name)}
         used |= {state for stored in used for state in state_names(stored, self._specs())}
+        used |= {part for stored in used for part in mxfp4_names(stored, self._specs())}
         return sorted(set(self._specs()) - used)
 
     # ---------- storage ----------
@@ -186,19 +206,31 @@ class Weights:
                       and not tensor.requires_grad and tensor.dtype == torch.float32 and tensor.dim() >= 2]
         return {name: frozen for name in candidates if (frozen := self._classify(name))}
 
-    def gets_4_bits(self, name: str) -> bool:
-        """Returns whether it has 4 bits in a storage with `has_4_bits`."""
-        return self.frozen[name].can_quantize
+    def gets_4_bits(self, name: str, *, with_experts: bool = False) -> bool:
+        """Returns whether it has the 4 bits of bitsandbytes in a storage with `has_4_bits`."""
+        frozen = self.frozen[name]
+        if frozen.is_routed:
+            return with_experts and fills_blocks(math.prod(frozen.shape[1:])) and not self.is_mxfp4(name)
+        return frozen.can_quantize
 
-    def packable(self) -> dict[str, bool]:
+    def _has_separable_parts(self, name: str) -> bool:
+        """Returns whether the files' parts of a weight can be quantized one by one."""
+        sizes = [math.prod(self._specs()[part].shape) for part in self.stored_names[name]]
+        return len(sizes) == 1 or (self.frozen[name].is_routed and all(map(fills_blocks, sizes)))
+
+    def packable(self, *, with_experts: bool) -> dict[str, bool]:
         """Returns the files' matrices that a run in 4 bits reads only to quantize, and whether each is transposed."""
         uses = Counter(part for parts in self.stored_names.values() for part in parts)
-        found = {}
+        found: dict[str, bool] = {}
         for name, parts in self.stored_names.items():
-            stands_alone = len(parts) == 1 and uses[parts[0]] == 1 and len(self.stored_as(name)) <= 1
-            if stands_alone and name in self.frozen and self.gets_4_bits(name) and not self.stored_code(name):
-                found[parts[0]] = is_transposed(self._owners(name)[0])
+            stands_alone = all(uses[part] == 1 for part in parts) and len(self.stored_as(name)) <= 1
+            gets_4_bits = name in self.frozen and self.gets_4_bits(name, with_experts=with_experts)
+            if stands_alone and gets_4_bits and self._has_separable_parts(name) and not self.stored_code(name):
+                found |= dict.fromkeys(parts, is_transposed(self._owners(name)[0]))
         return found
+
+    def block_of(self, _name: str) -> nn.Module | None:
+        return None
 
     def _may_round(self, _name: str) -> bool:
         return True
@@ -211,7 +243,9 @@ class Weights:
             may_round = self._may_round(name) and not storage.is_exact
             if name in self._codes:
                 continue
-            if storage.has_4_bits and self.gets_4_bits(name):
+            if storage.keeps_mxfp4 and self.is_mxfp4(name):
+                smaller[name] = torch.empty(mxfp4_bytes(math.prod(frozen.shape)), dtype=torch.uint8, device="meta")
+            elif storage.has_4_bits and self.gets_4_bits(name, with_experts=storage.with_experts):
                 smaller[name] = torch.empty(quantized_bytes(math.prod(frozen.shape)), dtype=torch.uint8, device="meta")
             elif storage.dtype.itemsize < now.itemsize and (may_round or self.stored_dtype(name) == storage.dtype):
                 smaller[name] = torch.empty(now.shape, dtype=storage.dtype, device="meta")
@@ -223,6 +257,8 @@ class Weights:
         if frozen.role == Role.HEAD:
             piece_values = min(piece_values, HEAD_PIECE_VALUES)
         form = Form(frozen.shape, self._codes.get(name, ""), piece_values)
+        if (block := self.block_of(name)) is not None:
+            form = form._replace(fetch=functools.partial(self.copies.fetch, id(block)))
         if frozen.within:
             restore_within(*frozen.within, form)
             return
@@ -233,7 +269,7 @@ class Weights:
         """A weight that is loaded already, and is in the files, must be read again afterwards."""
         for name, like in self.narrowed(storage).items():
             if like.dtype == torch.uint8:
-                self._codes[name] = self.stored_code(name) or NF4
+                self._codes[name] = MXFP4 if self.is_mxfp4(name) else self.stored_code(name) or NF4
             self._restore_on_use(name)
             self.put({name: like if name in self.stored_names else self.tensor(name).to(like.dtype)})
 
@@ -282,12 +318,22 @@ class Weights:
                   for part in parts for piece in local[part].pieces())
         return mapped_tensor(pieces, like, self.scratch)
 
-    def _packed(self, name: str) -> Packed | None:
-        """Returns the weight if this machine has received it in the 4 bits that it is to have."""
+    def _quantized_part(self, part: str) -> Tensor:
         assert self.catalog
-        first_part, *other_parts = self.stored_names[name]
-        stored = self.catalog.local.get(first_part)
-        return stored if isinstance(stored, Packed) and name in self._codes and not other_parts else None
+        stored = self.catalog.local[part]
+        if isinstance(stored, Packed):
+            return stored.quantized()
+        return quantize(assemble(stored.pieces(), self._specs()[part]), self.device)
+
+    def _from_local_parts(self, name: str) -> Tensor | None:
+        """Returns a weight that this machine has received in 4 bits, or whose experts it can quantize one by one."""
+        assert self.catalog
+        parts, local = self.stored_names[name], self.catalog.local
+        if self._codes.get(name) != NF4 or not all(part in local for part in parts):
+            return None
+        if len(parts) > 1 and self._has_separable_parts(name):
+            return join_quantized(map(self._quantized_part, parts), math.prod(self.frozen[name].shape))
+        return self._quantized_part(parts[0]) if len(parts) == 1 and isinstance(local[parts[0]], Packed) else None
 
     def _read_stored(self, names: list[str]) -> dict[str, Tensor]:
         """Returns the tensors by their names in the files. One that is joined has the name of its first part."""
@@ -299,6 +345,9 @@ class Weights:
             like, parts = self.tensor(name), self.stored_names[name]
             device = _CPU if self.is_converted_on_host(name) else self.device
             dtype = None if name in self._codes else like.dtype
+            if self._codes.get(name) == MXFP4:
+                wanted.update(dict.fromkeys(mxfp4_names(parts[0], self._specs()), (dtype, device)))
+                continue
             wanted.update(dict.fromkeys(parts + state_names(parts[0], self._specs()), (dtype, device)))
             if len(parts) > 1:
                 shape = self.frozen[name].shape if name in self._codes else like.shape
@@ -309,6 +358,8 @@ class Weights:
 
     def _converted(self, name: str, stored: dict[str, Tensor]) -> Tensor:
         first_part = self.stored_names[name][0]
+        if self._codes.get(name) == MXFP4:
+            return self._placed(name, pack_mxfp4(*(stored[part] for part in mxfp4_names(first_part, stored))))
         value = stored[first_part]
         if self.stored_code(name):
             value = repack(first_part, stored, self.frozen[name].shape)
@@ -324,7 +375,8 @@ class Weights:
     def load(self, names: list[str]) -> None:
         """Reads these tensors into their form and place, with exactly one call of the catalog."""
         values = {name: value for name in names if (value := self._copy_to_mapping(name)) is not None}
-        values |= {name: self._placed(name, packed.quantized()) for name in names if (packed := self._packed(name))}
+        values |= {name: self._placed(name, packed) for name in names
+                   if (packed := self._from_local_parts(name)) is not None}
         rest = [name for name in names if name not in values]
         stored = self._read_stored(rest)
         self.put(values | {name: self._converted(name, stored) for name in rest})

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """A whole language model on one device. If that runs out of memory, it takes a cheaper method and repeats the work."""
+import contextlib
 import functools
 import gc
 import math
@@ -18,6 +19,7 @@ from ._arithmetic import Arithmetic
 from ._attention import Row
 from ._forward import Forward, recomputed, wrapped
 from ._fused import fuse
+from ._joint_passes import NotAChainError, SteppedPass
 from ._kernels import Kernels
 from ._language import LanguageModel
 from ._loss import IGNORED, loss_in_pieces, with_targets
@@ -41,6 +43,7 @@ class WholeModel:
         self._is_placed = self._has_moved = planner is None
         self._arrangement = Arrangement(0, 0, method.tokens)
         self._kernels: Kernels | None = None
+        self._is_chain = True  # until joint passes have shown otherwise
         if planner:
             fuse(model.base)
             # The footprint's answer is for the host's version of transformers.
@@ -67,7 +70,7 @@ class WholeModel:
         model, method, planner = self.model, self.method, self.planner
         assert planner
         tune_allocator(1, 0)  # weights that were on the heap would leave gaps there, and keep it from shrinking
-        model.narrow(self._storage(planner.precision))
+        model.narrow(self._storage(planner.precision)._replace(with_experts=planner.quantizes_experts))
         by_role = {role: [name for name, frozen in model.frozen.items() if frozen.role == role
                           and model.is_for_text(name)] for role in Role}
         streamable = by_role[Role.LAYER] + (by_role[Role.HEAD] if planner.is_cpu else [])
@@ -125,19 +128,72 @@ class WholeModel:
     def passes(self, batch: Pair) -> list[Pass]:
         return self._arrangement._replace(tokens_max=self.method.tokens).passes(batch)
 
-    def hidden_at_targets(self, part: Pass) -> tuple[Tensor, Tensor]:
-        """Returns the body's result for the tokens that have a target, (tokens, width), and those targets."""
-        inputs, targets, positions, _ = part
-        row = None if positions is None else Row(positions, self.model.device, self.arithmetic.dtype)
+    def _body(self, part: Pass) -> Tensor:
+        row = None if part.positions is None else Row(part.positions, self.model.device, self.arithmetic.dtype)
+        return self.forward.body(part.inputs.to(self.model.device), row=row)
+
+    def _recomputing(self) -> contextlib.AbstractContextManager[None]:
         recomputing = functools.partial(recomputed, offloads=self.method.offloads_activations)
         count = self.method.recomputed_blocks if torch.is_grad_enabled() else 0
-        with wrapped(self.model.blocks[:count], recomputing):
-            hidden = self.forward.body(inputs.to(self.model.device), row=row)
-        return with_targets(hidden.flatten(0, 1), targets.flatten())
+        return wrapped(self.model.blocks[:count], recomputing)
+
+    def hidden_at_targets(self, part: Pass) -> tuple[Tensor, Tensor]:
+        """Returns the body's result for the tokens that have a target, (tokens, width), and those targets."""
+        with self._recomputing():
+            hidden = self._body(part)
+        return with_targets(hidden.flatten(0, 1), part.targets.flatten())
+
+    def _head_loss(self, hidden: Tensor, targets: Tensor, weight: float) -> Tensor:
+        return loss_in_pieces(self.forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
 
     def loss_of_pass(self, part: Pass, weight: float) -> Tensor:
-        hidden, targets = self.hidden_at_targets(part)
-        return loss_in_pieces(self.forward.head, hidden, targets, self._vocabulary, weight, self.arithmetic.scale)
+        return self._head_loss(*self.hidden_at_targets(part), weight)
+
+    def _run_alone(self, part: Pass, weight: float, before_backward: Callable[[Pass], None]) -> Tensor:
+        loss = self.loss_of_pass(part, weight)
+        if loss.requires_grad:
+            before_backward(part)
+            loss.backward()
+        return loss.detach()
+
+    def _run_jointly(self, group: list[Pass], weight: float, before_backward: Callable[[Pass], None]) -> list[Tensor]:
+        blocks = self.model.blocks
+        with self._recomputing():
+            stepped = [SteppedPass(blocks, functools.partial(self._body, part)) for part in group]
+            with self.arithmetic.autocast(self.model.device):
+                for index in range(1, len(blocks)):
+                    for each in stepped:
+                        each.run_block(index)
+        losses, gradients = [], []
+        for part, each in zip(group, stepped, strict=True):
+            leaf = each.hidden.detach().requires_grad_(each.hidden.requires_grad)
+            loss = self._head_loss(*with_targets(each.finish(leaf).flatten(0, 1), part.targets.flatten()), weight)
+            if loss.requires_grad:
+                loss.backward()
+            losses.append(loss.detach())
+            if leaf.grad is not None:
+                gradients.append(leaf.grad)
+        if gradients:
+            before_backward(group[-1])
+            torch.autograd.backward([each.hidden for each in stepped], gradients)
+        return losses
+
+    def _run_group(self, group: list[Pass], weight: float, before_backward: Callable[[Pass], None]) -> list[Tensor]:
+        if len(group) > 1 and self._is_chain:
+            with contextlib.suppress(NotAChainError):
+                return self._run_jointly(group, weight, before_backward)
+            self._is_chain = False
+            log("this model computes between its blocks, so each pass copies the streamed layers for itself")
+        return [self._run_alone(part, weight, before_backward) for part in group]
+
+    def run_passes(self, passes: list[Pass], weight: float, before_backward: Callable[[Pass], None]) -> Tensor:
+        """Adds to the gradients, and returns the sum of the losses. `before_backward` gets the last of joint passes."""
+        size = max(1, self.method.joint_passes)
+        losses = []
+        with self.model.copies.kept() if self.method.joint_passes else contextlib.nullcontext():
+            for first in range(0, len(passes), size):
+                losses += self._run_group(passes[first:first + size], weight, before_backward)
+        return torch.stack(losses).sum()
 
     def _mean_loss(self, batch: Pair, count: int, spare_copies: int, announce: Announce | None) -> float:
         passes = self.passes(batch)
@@ -145,18 +201,15 @@ class WholeModel:
         if announce and self.planner:
             passes.sort(key=lambda part: part.inputs.numel())
         self.computed_tokens = sum(part.inputs.numel() for part in passes)
+
+        def before_backward(part: Pass) -> None:
+            if announce and part is passes[-1]:
+                announce(count, 1 / self.arithmetic.scale)
+
         while True:
             for parameter in self.parameters:
                 parameter.grad = None
-            losses = []
-            for part in passes:
-                loss = self.loss_of_pass(part, 1 / max(count, 1))
-                if loss.requires_grad:
-                    if announce and part is passes[-1]:
-                        announce(count, 1 / self.arithmetic.scale)
-                    loss.backward()
-                losses.append(loss.detach())
-            mean = float(torch.stack(losses).sum())
+            mean = float(self.run_passes(passes, 1 / max(count, 1), before_backward))
             if not self._has_overflowed(mean):
                 claim_memory(spare_copies * sum(tensor.nbytes for tensor in self.parameters), self.model.device)
                 return mean

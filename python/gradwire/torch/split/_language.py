@@ -16,14 +16,15 @@ from ...errors import InputError
 from .._common._hashing import checksum
 from .._common._safetensors import Spec
 from .._lm._adapter import save_adapter
-from .._lm._architecture import build, is_quantized
+from .._lm._architecture import build, is_quantized, quantization_of
 from .._lm._arithmetic import Arithmetic
 from .._lm._attention import Row
 from .._lm._fused import fuse
 from .._lm._kernels import Kernels
 from .._lm._language import Checkpoint, LanguageModel
-from .._lm._quantized import NF4, quantized_bytes
+from .._lm._quantized import NF4, NF4_ALL, quantized_bytes
 from .._lm._row_check import checked_arrangement
+from .._lm._scaled import MXFP4, mxfp4_bytes
 from .._lm._weights import Storage
 from ._model import Batch, Model, moved
 from ._saving import Saver
@@ -59,6 +60,9 @@ def least_bytes(config: dict[str, Any], dtypes: Iterable[torch.dtype | str | Non
                                                            base.get_output_embeddings()]).parameters())
     frozen = {None: total * (2 if given.dtype in (None, torch.bfloat16) else 4), torch.bfloat16: 2 * total,
               NF4: 2 * outer + quantized_bytes(total - outer)}
+    frozen[NF4_ALL] = frozen[NF4]
+    if quantization_of(given) == MXFP4:
+        frozen = dict.fromkeys(frozen, 2 * outer + mxfp4_bytes(total - outer))
     return [frozen[NF4 if is_quantized(given) else dtype] if has_lora else 8 * total for dtype in dtypes]
 
 
@@ -105,6 +109,8 @@ class LanguageChain(Model):
         weights = _Weights(self._base, checkpoint, lora, device, seed)
         if is_quantized(checkpoint.config):
             weights.narrow(Storage(torch.bfloat16, has_4_bits=True, is_exact=True))
+        elif quantization_of(checkpoint.config) == MXFP4:
+            weights.narrow(Storage(torch.float32))
         super().__init__(weights, layers_of(self._base, self._skeleton, arithmetic), source, arithmetic)
 
     def speed_up(self, samples_max: int) -> None:

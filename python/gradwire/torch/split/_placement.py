@@ -18,7 +18,7 @@ from .._common._randomness import Generators
 from .._common._safetensors import DTYPES, OpenFile, assemble, contents, parse_header, write_from_start
 from .._lm._catalog import Catalog
 from .._lm._mapped import is_mapped
-from .._lm._quantized import NF4
+from .._lm._quantized import NF4, NF4_ALL
 from ._group import Group
 from ._links import Link
 from ._memory import Limit, capacity, free_memory
@@ -45,12 +45,12 @@ class Options(NamedTuple):
 
 
 def check_frozen_dtype(dtype: object, *, has_lora: bool) -> None:
-    if dtype not in (None, torch.bfloat16, NF4):
-        raise InputError(f"frozen_dtype is {dtype!r}; expected torch.bfloat16, 'nf4' or None")
-    if dtype == NF4 and not has_lora:
-        raise InputError("frozen_dtype 'nf4' is for a Hugging Face model with `lora`")
-    if dtype == NF4 and not importlib.util.find_spec("bitsandbytes"):
-        raise InputError("frozen_dtype 'nf4' needs bitsandbytes; run: pip install bitsandbytes")
+    if dtype not in (None, torch.bfloat16, NF4, NF4_ALL):
+        raise InputError(f"frozen_dtype is {dtype!r}; expected torch.bfloat16, 'nf4', 'nf4-all' or None")
+    if dtype in (NF4, NF4_ALL) and not has_lora:
+        raise InputError(f"frozen_dtype {dtype!r} is for a Hugging Face model with `lora`")
+    if dtype in (NF4, NF4_ALL) and not importlib.util.find_spec("bitsandbytes"):
+        raise InputError(f"frozen_dtype {dtype!r} needs bitsandbytes; run: pip install bitsandbytes")
 
 
 def store_frozen(model: Model, frozen_dtype: torch.dtype | str) -> None:

@@ -13,6 +13,7 @@ from .._common._hashing import checksum
 from .._common._safetensors import Spec, Stored, file_pieces, read_header, write
 from .._lm._files import COMPANIONS, CONFIG, INDEX, VOCABULARIES, WEIGHTS, Check, ModelFiles, read_object
 from .._lm._packed import SAMPLED_BYTES, read_shard
+from .._lm._scaled import with_scales_applied
 from ._catalog import Catalog, digest_of, is_cached
 from ._group import Group
 
@@ -149,5 +150,6 @@ def find_source(group: Group, name: str, check: Check | None) -> Source:
     with group.together():
         if check:  # the config may have come from a peer
             check(read_object(directory / CONFIG))
-    return Source(directory, Catalog(group, copy.tensors if copy else {}, caches=True),
+        tensors = with_scales_applied(copy.tensors) if copy else {}
+    return Source(directory, Catalog(group, tensors, caches=True),
                   next(filter(None, group.gather(fingerprint))), file_ids)

@@ -8,7 +8,7 @@ import torch
 from ...errors import InputError
 from .._common._console import log, size_text
 from .._internals import tensors_in
-from .._lm._quantized import NF4
+from .._lm._quantized import NF4, NF4_ALL
 from .._lm._weights import Role, Storage
 from ._links import Link
 from ._memory import Limit
@@ -43,7 +43,7 @@ EXACT = Storage(torch.bfloat16, is_exact=True)
 
 
 def storage_of(frozen_dtype: torch.dtype | str) -> Storage:
-    return Storage(torch.bfloat16, has_4_bits=frozen_dtype == NF4)
+    return Storage(torch.bfloat16, has_4_bits=frozen_dtype in (NF4, NF4_ALL), with_experts=frozen_dtype == NF4_ALL)
 
 
 def streamable(model: Model, layers: list[int]) -> list[str]:
