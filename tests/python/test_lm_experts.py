@@ -24,7 +24,7 @@ from gradwire._devices import Device
 from gradwire.finetune._settings import Settings, from_record
 from gradwire.finetune.plan import _choice
 from gradwire.finetune.train._training import lora_of, planner_of, save
-from gradwire.torch._lm import _frozen, _opening, _scaled
+from gradwire.torch._lm import _frozen, _opening, _scaled, _unfused_attention
 from gradwire.torch._lm._export import merge
 from gradwire.torch._lm._files import find_files, read_config
 from gradwire.torch._lm._generation import generate
@@ -164,6 +164,7 @@ class Quick(Compared):
     def test_qwen_3(self):
         self.check_family("qwen3_moe")
 
+    @mock.patch.object(_unfused_attention, "_EAGER_SCORES", 150)
     def test_mxfp4_keeps_its_values_and_its_size(self):
         give_mxfp4_experts(path := mixture("gpt_oss"))
         whole = self.check(path, settings_of(path), pretrained(path), GPU)

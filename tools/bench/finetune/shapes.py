@@ -36,4 +36,4 @@ SHAPES: dict[str, tuple[str, tuple[int, ...], dict[str, Any]]] = {
 def config_of(name: str) -> Any:
     model_type, sizes, further = SHAPES[name]
     return AutoConfig.for_model(model_type, **dict(zip(_KEYS, sizes, strict=True)), **further,
-                                max_position_embeddings=32768, dtype="bfloat16")
+                                max_position_embeddings=131072, dtype="bfloat16")

@@ -2,7 +2,7 @@
 """Brings rows to the parts of a block that transformers' attention interface does not reach.
 
 Those are mixers (see _recurrence.py) and a family's own eager attention. The row's layout becomes an argument of the
-block, so it is there again when the block is recomputed, or runs in a pipeline. Outside rows, nothing changes.
+block, so it is there again when the block is recomputed, or runs in a pipeline. Long eager attention goes in pieces.
 """
 
 import contextlib
@@ -15,6 +15,7 @@ from torch import nn
 from .._internals import delta_rule_place, eager_attention_place
 from ._attention import attend_by_spans, current_row
 from ._recurrence import Layout, delta_rule_by_segments, mix_spaced
+from ._unfused_attention import eager_in_pieces
 
 _MIXERS = ("GatedDeltaNet", "ShortConv")  # the ends of their classes' names
 
@@ -53,15 +54,14 @@ def _intercepted(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator
 def _taking_layout(kind: Any) -> type:
     @functools.wraps(kind.forward)
     def forward(block: nn.Module, *arguments: Any, row_layout: Layout | None = None, **options: Any) -> Any:
-        if row_layout is None:
-            return kind.forward(block, *arguments, **options)
         with contextlib.ExitStack() as stack:
             for part in block.children():
-                if is_mixer(part):
+                if is_mixer(part) and row_layout is not None:
                     stack.enter_context(_intercepted(part, "forward", functools.partial(mix_spaced, row_layout)))
                     if place := delta_rule_place(part):
                         stack.enter_context(_intercepted(*place, functools.partial(delta_rule_by_segments, row_layout)))
                 elif place := eager_attention_place(part):
+                    stack.enter_context(_intercepted(*place, eager_in_pieces))
                     stack.enter_context(_intercepted(*place, attend_by_spans))
             return kind.forward(block, *arguments, **options)
 

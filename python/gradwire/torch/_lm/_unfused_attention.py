@@ -2,10 +2,12 @@
 """Attention in linear memory on a GPU that has no fused kernel for it, as is the case for some cards under ROCm.
 
 PyTorch's math backend keeps all scores for the backward pass. Here they exist for a few queries at a time, and are
-recomputed. So the plan's estimate holds for such a card too.
+recomputed. So the plan's estimate holds for such a card too. The eager attention of a family such as gpt-oss
+is cut likewise, on any device.
 """
 
 import functools
+import math
 import warnings
 from collections.abc import Callable
 from typing import Any
@@ -19,6 +21,8 @@ from torch.utils.checkpoint import checkpoint
 from ... import _devices
 
 _SCORES_MAX = 1 << 23  # of one piece; its few copies in float32 fit into the plan's reserve
+_EAGER_SCORES = 1 << 25  # of one piece, which the plan traces
+_EAGER_PIECES_MAX = 16  # Each takes time to trace.
 _TRIAL_TOKENS = 16
 _FUSED = [SDPBackend.FLASH_ATTENTION, SDPBackend.EFFICIENT_ATTENTION, SDPBackend.OVERRIDEABLE]
 
@@ -38,7 +42,12 @@ def has_fused_attention(device: torch.device, dtype: torch.dtype, head_width: in
 
 
 def attend_in_pieces(
-    attend: Callable[..., Any], query: Tensor, key: Tensor, value: Tensor, mask: Tensor | None
+    attend: Callable[..., Any],
+    query: Tensor,
+    key: Tensor,
+    value: Tensor,
+    mask: Tensor | None,
+    scores_max: int = _SCORES_MAX,
 ) -> Tensor:
     """Takes (samples, heads, tokens, width), and returns (samples, tokens, heads, width). No mask means causal."""
 
@@ -51,9 +60,32 @@ def attend_in_pieces(
         return attend(queries, keys[:, :, :stop], values[:, :, :stop], is_seen[None, None])[0]
 
     samples, heads = query.shape[:2]
-    piece_len = max(1, _SCORES_MAX // (samples * heads * key.shape[2]))
+    piece_len = max(1, scores_max // (samples * heads * key.shape[2]))
     outputs = [
         checkpoint(piece, number * piece_len, queries, key, value, use_reentrant=False)
         for number, queries in enumerate(query.split(piece_len, 2))
     ]
     return torch.cat(outputs, 1)
+
+
+def eager_in_pieces(
+    plain: Callable[..., Any],
+    module: Any,
+    query: Tensor,
+    key: Tensor,
+    value: Tensor,
+    mask: Any,
+    *arguments: Any,
+    **options: Any,
+) -> Any:
+    """`plain` is a family's own attention function."""
+
+    def attend(*tensors: Tensor | None) -> Any:
+        return plain(module, *tensors, *arguments, **options)
+
+    scores = math.prod(query.shape[:3]) * key.shape[2]
+    has_line_per_query = isinstance(mask, Tensor) and mask.dim() == 4 and mask.shape[2] == query.shape[2]
+    has_bias = any(isinstance(option, Tensor) and option.dim() > 2 for option in (*arguments, *options.values()))
+    if scores <= _EAGER_SCORES or has_bias or not has_line_per_query:
+        return attend(query, key, value, mask)
+    return attend_in_pieces(attend, query, key, value, mask, max(_EAGER_SCORES, scores // _EAGER_PIECES_MAX)), None
