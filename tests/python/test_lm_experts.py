@@ -2,6 +2,7 @@
 """Mixtures of experts, checkpoints in MXFP4 and FP8, and streaming, against plain PEFT on the same restored weights."""
 
 import contextlib
+import gc
 import json
 import random
 import shutil
@@ -199,6 +200,18 @@ class Quick(Compared):
 
 
 class Families(Compared):
+    def test_the_estimate_covers_the_peak_of_a_real_step(self):
+        path = saved("qwen3_moe", hidden_size=128, moe_intermediate_size=128, num_experts=32, num_hidden_layers=3)
+        task, tokens = task_of(path)._replace(longest=128), torch.randint(2, 96, (3, 128))
+        settings = _choice.measured(WANTED._replace(precision="nf4"), task)
+        gc.collect()
+        before, whole = standin.used(), streaming(path, settings, GPU)
+        standin.reset_peak()
+        whole.loss((tokens, tokens))
+        peak, estimate = standin.peak() - before, whole.planner.tensor_bytes(whole.method)
+        print(f"the peak is {peak:,} bytes, and the estimate {estimate:,}")
+        self.assertTrue(peak <= estimate <= 2 * peak)
+
     def test_fp8(self):
         base = to_fp8(path := mixture("qwen3_5_moe"))
         self.check(path, settings_of(path), base)

@@ -139,9 +139,11 @@ class Planner(NamedTuple):
         if is_widened:
             in_head += 2 * itemsize * min(sizes.head, piece_values, HEAD_PIECE_VALUES)
         if is_widened or method.streamed_bytes or self.precision == "nf4" or sizes.mxfp4:
-            # Restoring ends before the block's activations arise. It holds the copy in 4 bits, and two pieces.
-            restoring = 2 * itemsize * min(sizes.restored_whole, piece_values, EXPERT_PIECE_VALUES)
-            in_block = max(in_block, restoring + quantized_bytes(sizes.restored_whole))
+            if sizes.mxfp4 or self.precision == "nf4":
+                # Restoring ends before the block's activations arise. It holds the copy in 4 bits, and a piece.
+                piece = min(sizes.restored_whole, piece_values, EXPERT_PIECE_VALUES)
+                indices = 2 * piece if sizes.mxfp4 else 0
+                in_block = max(in_block, quantized_bytes(sizes.restored_whole) + itemsize * piece + indices)
             in_block += itemsize * (min(sizes.largest, piece_values) + sizes.restored_whole)
             all_kept += itemsize * sizes.restored_whole_sum
         if self.is_cpu and self.precision == "nf4":  # while a matrix is quantized
