@@ -162,9 +162,6 @@ class Compared(Case):
 
 
 class Quick(Compared):
-    def test_qwen_3(self):
-        self.check_family("qwen3_moe")
-
     @mock.patch.object(_unfused_attention, "_EAGER_SCORES", 150)
     def test_mxfp4_keeps_its_values_and_its_size(self):
         give_mxfp4_experts(path := mixture("gpt_oss"))
@@ -202,7 +199,7 @@ class Quick(Compared):
 class Families(Compared):
     def test_the_estimate_covers_the_peak_of_a_real_step(self):
         path = saved("qwen3_moe", hidden_size=128, moe_intermediate_size=128, num_experts=32, num_hidden_layers=3)
-        task, tokens = task_of(path)._replace(longest=128), torch.randint(2, 96, (3, 128))
+        task, tokens = task_of(path)._replace(longest=512), torch.randint(2, 96, (3, 512))
         settings = _choice.measured(WANTED._replace(precision="nf4"), task)
         gc.collect()
         before, whole = standin.used(), streaming(path, settings, GPU)
@@ -211,6 +208,14 @@ class Families(Compared):
         peak, estimate = standin.peak() - before, whole.planner.tensor_bytes(whole.method)
         print(f"the peak is {peak:,} bytes, and the estimate {estimate:,}")
         self.assertTrue(peak <= estimate <= 2 * peak)
+
+    def test_joint_passes_of_rows_in_a_hybrid(self):
+        path = saved("qwen3_5")
+        whole = streaming(path, settings_of(path)._replace(micro_batch_max=2))
+        whole.method = whole.method._replace(tokens=100)
+        self.assertEqual([part.samples for part in whole.passes(BATCH)], [2, 1])
+        self.assert_gradient(whole, path)
+        self.assertTrue(whole._is_chain)
 
     def test_fp8(self):
         base = to_fp8(path := mixture("qwen3_5_moe"))

@@ -85,6 +85,7 @@ class Row:
         """Yields the arguments of the forward pass. The mask keeps transformers from separating the samples itself."""
         register_attention()
         positions = torch.tensor([self._positions]).to(device)
+        self.pass_device = device
         token = _current_row.set(self)
         try:
             yield {"position_ids": positions, "attention_mask": torch.ones_like(positions)}

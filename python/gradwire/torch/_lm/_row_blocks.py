@@ -72,7 +72,8 @@ def _add_layout(reach: int, _block: nn.Module, arguments: Any, options: dict[str
     row = current_row()
     if row and row.has_several_samples:
         hidden = arguments[0] if arguments else options["hidden_states"]
-        options = {**options, "row_layout": row.layout(reach, hidden.device)}
+        device = row.pass_device if hidden.is_meta else hidden.device  # Joint passes skip blocks that way.
+        options = {**options, "row_layout": row.layout(reach, device)}
     return arguments, options
 
 
