@@ -42,6 +42,22 @@ def _alpha(text: str) -> float:
     return int(alpha) if alpha.is_integer() else alpha
 
 
+def _epochs(text: str) -> float:
+    try:
+        epochs = float(text)
+    except ValueError:
+        epochs = math.nan
+    if not 0 < epochs < math.inf:
+        raise argparse.ArgumentTypeError(f"expected a positive number, such as 3 or 0.5, not {text!r}")
+    return int(epochs) if epochs.is_integer() else epochs
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"expected 0 or a positive integer, not {text!r}")
+    return int(text)
+
+
 def _seed(text: str) -> int:
     if not text.isdecimal() or int(text) > SEED_MAX:
         raise argparse.ArgumentTypeError(f"expected an integer from 0 to {SEED_MAX}, not {text!r}")
@@ -101,7 +117,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--steps", type=positive, metavar="N", help="optimizer steps (default: those of --epochs)")
-    length.add_argument("--epochs", type=positive, metavar="N", default=1, help="passes over the data (default 1)")
+    length.add_argument(
+        "--epochs", type=_epochs, metavar="X", default=1, help="passes over the data, such as 3 or 0.5 (default 1)"
+    )
     result = parser.add_mutually_exclusive_group()
     result.add_argument("--merge", action="store_true", help="also save the whole model, with the adapter merged")
     result.add_argument("--full", action="store_true", help="train all weights instead of a LoRA adapter")
@@ -115,7 +133,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "for documents, and 256 for plain text)",
     )
     data.add_argument(
-        "--validation", type=positive, metavar="N", default=32, help="the most samples to validate with (default 32)"
+        "--validation",
+        type=_count,
+        metavar="N",
+        help="the records to validate with, or 0 for none (default: 5%%, up to 32)",
     )
     data.add_argument(
         "--validation-data",
