@@ -20,6 +20,7 @@ from gradwire._coordinator_process import CoordinatorDirectory
 from gradwire._hosting.net._messages import Disconnected
 from gradwire.finetune._settings import Settings
 from gradwire.finetune.data import _prepare, _render_cache, _word_cache
+from gradwire.finetune.data._sources import Source
 from gradwire.finetune.data._tokens import TOKENS, TRAINING, VALIDATION
 from gradwire.finetune.job._live_figures import LiveFigures, WatchedRun
 from test_finetune import CHATS, chat, lines, table
@@ -59,6 +60,17 @@ class HeldOut(common.Case):
         for number in range(8):
             self.assertNotEqual(f"q{number}" in "".join(training), f"q{number}" in "".join(held))
         self.assertIn("2 of its 2 different records begin a longer", self.split(records[2:], None, records[:2])[0])
+
+    def test_the_folder_of_the_data_may_be_the_out(self):
+        (folder := Path("own")).mkdir()
+        (folder / "a.jsonl").write_text(lines(CHATS))
+        identity = Source(folder).identity()
+        for name in ("held-out.jsonl", "metrics.jsonl"):
+            (folder / name).write_text(lines(CHATS))
+        self.assertEqual(common.command("finetune", "base", "own", "--out", "own"), 2)
+        self.assertIn("would replace own/held-out.jsonl", common.sys.stderr.getvalue())
+        (folder / ".gradwire").mkdir()
+        self.assertEqual(Source(folder).identity(), identity)
 
     def test_an_overlap_with_the_validation_data_is_reported_and_not_trained_on(self):
         report, training, held = self.split(CHATS[:8], 7, CHATS[6:])

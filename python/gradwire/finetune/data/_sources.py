@@ -13,10 +13,12 @@ from ..._terminal import log
 from ...errors import InputError
 from .._options import FinetuneOptions
 from ._formats import check_is_file
+from ._held_out import HELD_OUT
 from ._splits import CARD, divide, is_data_name, listed
 
 _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*", re.ASCII)
 _LISTING_TIMEOUT_S = 30
+_RUN_FILES = (HELD_OUT, "metrics.jsonl", "eval-answers.jsonl")  # These appear in --out while a run is unfinished.
 
 
 class Files(NamedTuple):
@@ -31,10 +33,10 @@ class _Folder:
         self.names = sorted(file.relative_to(path).as_posix() for file in self._walk(path, set()))
 
     def _walk(self, folder: Path, visited: set[Path]) -> Iterator[Path]:
-        """Leaves out what is hidden or empty, and the directories of runs."""
+        """Leaves out what is hidden or empty, and the files and directories of runs."""
         visited.add(folder.resolve())
         for path in sorted(folder.iterdir()):
-            if path.name.startswith("."):
+            if path.name.startswith(".") or (path.name in _RUN_FILES and (folder / ".gradwire").exists()):
                 continue
             if path.is_file() and path.stat().st_size:
                 yield path

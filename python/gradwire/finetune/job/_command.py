@@ -132,11 +132,13 @@ def _warn_of_earlier_result(out: Path) -> None:
 
 
 def _check_held_out_is_free(options: FinetuneOptions, out: Path) -> None:
-    for path in (options.data, *options.more_data, *options.validation_data):
-        if path.resolve() == out.resolve() / HELD_OUT:
-            raise InputError(
-                f"the run would replace {path} with the records that it holds out; rename that file, or change --out"
-            )
+    path, given = out / HELD_OUT, (options.data, *options.more_data, *options.validation_data)
+    is_data = any(each.resolve() == out.resolve() / HELD_OUT for each in given)
+    is_of_a_run = any((out / name).exists() for name in (".gradwire", "loss.svg", REPORT))
+    if is_data or (path.exists() and not is_of_a_run):
+        raise InputError(
+            f"the run would replace {path} with the records that it holds out; rename that file, or change --out"
+        )
 
 
 def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
