@@ -27,8 +27,9 @@ import torch
 import transformers
 from gradwire._hosting.host._stored_run import StoredRun
 from gradwire.errors import Error
+from gradwire.finetune.plan._record import warn_of_changes
 from gradwire.finetune.result import _gguf, _llama_cpp
-from gradwire.finetune.result._origin import read_origin
+from gradwire.finetune.result._origin import Origin, read_origin
 from gradwire.torch._lm import _opening
 from gradwire.torch._lm._files import ModelFiles
 from safetensors.torch import load_file, save_file
@@ -123,6 +124,17 @@ class Quick(MergeCase):
         self.chat("out --system w8", "w1")
         self.assertIn("differ from those of the base model", self.log.getvalue())
         self.assertIn('trained with the instruction "w7"', self.log.getvalue())
+
+    def test_continuing_with_a_different_split_of_the_same_data_is_noticed(self):
+        def run(name, digest, count=None, validation=()):
+            data = {"training": [name], "validation": list(validation), "identity": digest}
+            return Origin(settings={"validation": count}, data=data)
+
+        leaking = [run("a", "2"), run("b", "1", 100), run("b", "2", None, ["a"])]
+        for now in (*leaking, run("a", "1"), run("b", "2"), run("a", "2", 0), run("a", "2", None, ["v"])):
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                warn_of_changes("tuned", run("a", "1"), now, is_adapter=True)
+            self.assertEqual("this run holds out" in log.getvalue(), now in leaking, now)
 
     def test_ollama_gets_the_instruction_the_context_and_the_rotary_base(self):
         train("qwen3", system='w7\n"w8"', longest=4400, needs=["tools"], merge=True)

@@ -47,7 +47,22 @@ def recorded_data(options: FinetuneOptions, identity: Any) -> dict[str, Any]:
     }
 
 
+def _may_know_held_out(earlier: Origin, now: Origin) -> bool:
+    """The same data gives the same split, but data that has grown under its name gives a different one."""
+    trained, count = earlier.data.get("training"), now.settings["validation"]
+    if not isinstance(trained, list) or count == 0:
+        return False
+    if earlier.data.get("identity") == now.data["identity"]:
+        return not now.data["validation"] and earlier.settings.get("validation") != count
+    return any(name in trained for name in now.data["validation"] or now.data["training"])
+
+
 def warn_of_changes(name: str, earlier: Origin, now: Origin, *, is_adapter: bool) -> None:
+    if _may_know_held_out(earlier, now):
+        log(
+            f"warning: {name} may have been trained on records that this run holds out, which makes the validation "
+            "look too good; give records that it has not seen with --validation-data"
+        )
     if earlier.system and earlier.system != now.system:
         log(
             f'warning: {name} was trained with the instruction "{printable(earlier.system)}", which this run and its '
