@@ -183,6 +183,11 @@ class Quick(MergeCase):
 
 
 class Families(MergeCase):
+    def test_chat_refuses_a_huge_question_before_it_is_tokenized(self):
+        train()
+        self.command("chat out", "w1 " * 700_000, code=2)
+        self.assertIn("limit for a conversation is 2,000,000", self.log.getvalue())
+
     def test_a_run_in_4_bits_is_merged_onto_those(self):
         for family in ("gpt2", "qwen3", "qwen3_5", "gemma3"):
             with self.subTest(family):

@@ -9,7 +9,7 @@ from ...torch._lm._files import context_max
 from ...torch._lm._generation import Generation, Request
 from ..data._chat import Chat
 from ..data._ending import end_tokens, is_for_chat, stop_tokens
-from ..data._values import BadRecord
+from ..data._values import BadRecord, check_length
 from ..result._origin import warn_of_needs
 from ._inference import load_for_generation
 from ._saved import SavedResult
@@ -45,6 +45,7 @@ class Dialogue:
 
     def _encode(self, turns: list[str]) -> list[int]:
         try:
+            check_length(len(turns[-1]))
             text = self._chat.prompt(self._system, turns) if self._chat else turns[-1]
         except BadRecord as error:
             raise InputError(f"cannot ask the question, because {error}") from None
