@@ -176,6 +176,12 @@ class Quick(Compared):
         self.assert_gradient(whole, path)
         self.assertLess(standin.uploaded_len() - before, 2 * whole.method.streamed_bytes)
 
+    def test_a_shorter_last_block_in_fp8_is_not_taken_for_smaller_blocks(self):
+        for shape, grid in (((960, 128), (8, 1)), ((128, 192), (1, 2))):
+            save_file({"w": torch.ones(shape).to(torch.float8_e4m3fn), "w_scale_inv": torch.ones(grid)}, "ragged")
+            tensors = _scaled.read_model_header(Path("ragged"))
+            self.assertRaisesRegex(InputError, "equal blocks", _scaled.with_scales_applied, tensors)
+
     def test_fuzzed_scales_are_applied_or_refused(self):
         draw, accepted = random.Random(0), 0
         seeds = [

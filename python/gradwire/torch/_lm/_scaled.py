@@ -42,16 +42,21 @@ def _read(stored: Stored) -> Tensor:
     return assemble(stored.pieces(), stored.spec)
 
 
+def _has_equal_blocks(size: int, count: int) -> bool:
+    """Blocks are powers of two. Eight scales for 960 rows stand for blocks of 128 and a shorter one, not of 120."""
+    return count == 1 or (size % count == 0 and (size // count).bit_count() == 1)
+
+
 def _fp8_weight(name: str, values: Stored, scales: Stored | None, dtype: str) -> Stored:
     if scales is None:
         raise InputError(f"{values.path} holds {name} in float8, but the model lacks its scales, {name}{_FP8_SCALES}")
     shape = values.spec.shape
     grid = scales.spec.shape + [1] * (len(shape) - len(scales.spec.shape))
     is_matrix = len(shape) == len(grid) >= 2 and shape[:-2] == grid[:-2] and 0 not in shape + grid
-    if not is_matrix or shape[-2] % grid[-2] or shape[-1] % grid[-1] or scales.spec.dtype not in _FLOATS:
+    if not (is_matrix and all(map(_has_equal_blocks, shape, grid))) or scales.spec.dtype not in _FLOATS:
         raise InputError(
             f"{scales.path}: the scales of {name} are {scales.spec.dtype} of the shape {scales.spec.shape}; expected "
-            f"floats that divide {shape} into equal blocks. Use the 16-bit model"
+            f"floats that divide {shape} into equal blocks, whose sides are powers of two. Use the 16-bit model"
         )
     weight = _Converted(Spec(dtype, shape), values.path)
     weight.convert = lambda: dequantize_fp8(_read(values), _read(scales).float().view(grid))
