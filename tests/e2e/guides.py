@@ -31,9 +31,10 @@ def checkout(epochs=1):
         bands = bytes(255 * (pixel // 78 == i % 10) for i in range(count) for pixel in range(784))  # one per class
         write_idx(place.path / f"{name}-images-idx3-ubyte.gz", (count, 28, 28), bands)
         write_idx(place.path / f"{name}-labels-idx1-ubyte.gz", (count,), bytes(i % 10 for i in range(count)))
-    example = (ROOT / "examples/fashion-mlp.json").read_text().replace("/usr/share/datasets/fashion-mnist", "..")
     (place.path / "examples").mkdir()
-    (place.path / "examples/fashion-mlp.json").write_text(re.sub(r'"epochs": \d+', f'"epochs": {epochs}', example))
+    for name in ("examples/fashion-mlp.json", "examples/cluster.json"):
+        example = (ROOT / name).read_text().replace("/usr/share/datasets/fashion-mnist", "..")
+        (place.path / name).write_text(re.sub(r'"epochs": \d+', f'"epochs": {epochs}', example))
     return place
 
 

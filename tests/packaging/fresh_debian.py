@@ -27,7 +27,7 @@ CONTAINED = ["unshare", "--mount", "--pid", "--kill-child"]
 MAKE_MODEL = """
 import tokenizers, transformers
 core = tokenizers.ByteLevelBPETokenizer()
-core.train("chats.jsonl", vocab_size=400, special_tokens=["<s>", "</s>"], show_progress=False)
+core.train("examples/orders.jsonl", vocab_size=400, special_tokens=["<s>", "</s>"], show_progress=False)
 core.save("tokenizer.json")
 template = ("{% for m in messages %}<s>{{ m.role }}:{{ m.content }}</s>{% endfor %}"
             "{% if add_generation_prompt %}<s>assistant:{% endif %}")
@@ -70,11 +70,10 @@ def check_first_use(root, checkout):
         run(root, "user", "test", "-s", f"{PREFIX}/share/{name}")
     (library,) = Path(f"{root}{PREFIX}").rglob("libtorch_cpu.so")
     assert library.stat().st_nlink == 2, "PyTorch is not a link into uv's cache"
-    run(root, "user", *manual.command("README", "cp "))
     run(root, "user", f"{PREFIX}/lib/gradwire-env/bin/python", "-c", f"import bitsandbytes{MAKE_MODEL}")
     run(root, "user", "env", f"PATH={PREFIX}/bin:/usr/bin", "HF_HUB_OFFLINE=1", "GRADWIRE_BIND=127.0.0.1:0",
         *manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base"}), "--listen", "127.0.0.1")
-    report = json.loads((checkout / "pirate/report.json").read_text())
+    report = json.loads((checkout / "orders/report.json").read_text())
     assert report["after"]["loss"] < report["before"]["loss"], report
 
 

@@ -609,7 +609,8 @@ class Command(Case):
 
         transformers.GenerationConfig(eos_token_id=0).save_pretrained("base")  # not that of the template
         Path("base/processor_config.json").write_text("{}")
-        words = [*manual.command("README", "gradwire finetune", {r"HuggingFaceTB/\S+": "base", "pirate": "out"})[1:],
+        changes = {r"HuggingFaceTB/\S+": "base", r"examples/\S+": "chats.jsonl", "orders": "out --epochs 2"}
+        words = [*manual.command("README", "gradwire finetune", changes)[1:],
                  *"--batch 2 --lr 0.02 --merge".split(), *LOOPBACK]
         with mock.patch.object(_command.Host, "_train", autospec=True, side_effect=train_here) as train:
             with mock.patch.object(_export, "tensor_pieces", side_effect=KeyboardInterrupt):
