@@ -5,6 +5,7 @@ import ctypes
 import logging
 import os
 import threading
+import time
 import weakref
 from collections.abc import Callable, Iterator
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
@@ -41,6 +42,7 @@ _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: Inp
                                    -16: Interrupted}
 _TEXT_MAX = 256
 _LINGER_S = 5
+_REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
 _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
 
@@ -62,11 +64,15 @@ class _Path(ctypes.Structure):
 class _Rejection(ctypes.Structure):
     _fields_ = [("peer", ctypes.c_uint32 * 6), ("reason", ctypes.c_int)]
 
-    def __str__(self) -> str:
-        text, describe = ctypes.create_string_buffer(_TEXT_MAX), _function("key_problem")
+    def address(self) -> str:
+        text = ctypes.create_string_buffer(_TEXT_MAX)
         _function("addr_format")(self.peer, text)
+        return text.value.decode()
+
+    def __str__(self) -> str:
+        describe = _function("key_problem")
         describe.restype = c_char_p
-        return f"refused {text.value.decode()}: {describe(self.reason).decode()}"
+        return f"refused {self.address()}: {describe(self.reason).decode()}"
 
 
 def _function(name: str) -> Any:
@@ -325,9 +331,18 @@ class Listener:
         self.address = _address("listener_address", pointer)
         self._handle = _Handle(pointer, lambda: _function("listener_close")(pointer))
         self._close = self._handle.closer(self)
+        self._refusal_times: dict[tuple[str, int], float] = {}
+
+    def _log_refusal(self, rejection: _Rejection) -> None:
+        """Each attempt comes from a new port, so only the machine and the reason are compared."""
+        now, cause = time.monotonic(), (rejection.address().rpartition(":")[0], rejection.reason)
+        recent = {key: logged for key, logged in self._refusal_times.items() if now - logged < _REFUSAL_LOG_S}
+        self._refusal_times = {cause: now, **recent}
+        if cause not in recent:
+            logging.getLogger(__name__).warning(str(rejection))
 
     def accept(self, timeout: float | None = None) -> Endpoint:
-        """Logs a warning for each peer whose key does not match, and keeps waiting."""
+        """Logs a warning for each machine whose key does not match, at most every 10 minutes, and keeps waiting."""
         pointer, rejection = c_void_p(), _Rejection()
         _function("listener_next_rejection").restype = ctypes.c_bool
         for wait_s in slices(timeout):
@@ -335,7 +350,7 @@ class Listener:
             if status != _ETIMEDOUT:
                 break
             if self._handle.call_once("listener_next_rejection", byref(rejection)):
-                logging.getLogger(__name__).warning(str(rejection))
+                self._log_refusal(rejection)
         _check(status, f"accept at {self.address}")
         return Endpoint(pointer)
 

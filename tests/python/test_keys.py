@@ -66,6 +66,10 @@ class KeyTest(unittest.TestCase):
         with self.assertLogs("gradwire.rdt") as logs:
             self.assertRaises(TimeoutError, listener.accept, 0)
         self.assertRegex(logs.output[0], r"refused 127\.0\.0\.1:\d+: .*different keys")
+        with self.assertRaisesRegex(gradwire.PeerError, "different keys"):
+            rdt.Endpoint.connect(listener.address, 60, key_file=self.key())
+        with self.assertNoLogs("gradwire.rdt"):
+            self.assertRaises(TimeoutError, listener.accept, 0)
         with rdt.Endpoint.connect(listener.address, 60, key_file=key) as client, listener.accept(60) as server:
             client.send(message := os.urandom(300_000))
             self.assertEqual(server.receive(60), message)

@@ -63,7 +63,8 @@ def _path_advice(address: Address, error: Error) -> list[str]:
 
 def _run_advice(ticket: Ticket, is_refused: bool) -> str:
     if ticket.run == ANY_RUN and is_refused:
-        return "On the host: the run there is not in this pool, or the pool was made anew. Check --pool and the ticket."
+        return ("On the host: the run there is not in this pool, or the pool has a new ticket, as after --new-ticket. "
+                "Check --pool, and join with the ticket that the host has printed.")
     if ticket.run == ANY_RUN:
         return "On the host: the pool may have no run now. Start one with --pool; `join --stay` waits for it."
     if is_refused:
