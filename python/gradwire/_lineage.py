@@ -80,3 +80,12 @@ def changed_directory(note: Path, lineage: str) -> Path | None:
     is_same = newest.step == noted.step and newest.lineage in (noted.lineage, None)
     is_continued = newest.step >= noted.step and newest.lineage == lineage
     return None if is_same or is_continued else directory
+
+
+def noted_files(note: Path) -> list[Path]:
+    """Returns the checkpoints of Elastic in the host's directory, with their copies."""
+    try:
+        directory = Path(read_object(note)["directory"])
+    except (OSError, InputError, KeyError, TypeError):
+        return []
+    return [path for path in directory.glob("step-*") if _CHECKPOINT.fullmatch(path.name) and path.is_file()]

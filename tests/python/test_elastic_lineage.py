@@ -2,10 +2,12 @@
 """The host's checkpoints decide whether a joiner's count. Each step adds `rate` to the weight."""
 
 import functools
+import os
 import random
 import shutil
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import torch
 
@@ -13,7 +15,9 @@ from children import Child
 from elastic_case import GroupCase
 from gradwire import _lineage
 from gradwire._hosting._kind import Job
+from gradwire._hosting._phase import HOST
 from gradwire._hosting.host._stored_run import StoredRun
+from gradwire._script_job._completion import complete_run
 from gradwire._script_job._launch import script_launch
 from gradwire._script_job._resuming import choose_lineage, with_lineage
 from gradwire.torch import Elastic, Split
@@ -53,7 +57,8 @@ class Lineage(GroupCase):
         """Starts members with the variables of `gradwire run`, and returns the final weight."""
         stored = StoredRun(Path("out").absolute())
         stored.private.mkdir(parents=True, exist_ok=True)
-        job = with_lineage(Job({"module": "x", "arguments": []}, {}), stored, choose_lineage(stored, has_steps=False))
+        lineage = choose_lineage(stored, has_steps=False)
+        job = with_lineage(Job({"module": "x", "arguments": []}, {}), stored, lineage, was_training=False)
         shared = script_launch(job.settings, {}, Path()).environment | {"GRADWIRE_FINISHED_FILE": "finished"}
         own = {"host": {**job.host_environment, "GRADWIRE_IS_HOST": "1"}, "joiner": {"GRADWIRE_IS_HOST": "0"}}
         address = self.coordinator(2) if len(machines) == 2 else None
@@ -91,6 +96,28 @@ class Lineage(GroupCase):
         self.command(elastic, ["joiner"], 10, stop_at=3)
         self.assertEqual(self.command(elastic, ["joiner"], 100), 730)
 
+    def test_a_run_that_finished_without_the_host_is_not_resumed(self):
+        self.command(elastic, ["host"], 1, stop_at=2)
+        stored = StoredRun(Path("out"))
+        complete_run(stored, Path(), HOST)  # Its script may have called keep_checkpoint.
+        self.assertTrue(Path("host/step-2.safetensors").exists())
+        complete_run(stored, Path(), "laptop")
+        stored.forget()
+        self.assertEqual(self.command(elastic, ["host"], 100), 100 * STEPS)
+
+    def test_weights_that_are_not_the_result_are_named(self):
+        stored = StoredRun(Path("out"))
+        stored.private.mkdir(parents=True)
+        choose_lineage(stored, has_steps=False)
+        Path("out/from-laptop").mkdir()
+        for name in ("best.pt", "model.pt", "out/from-laptop/best.pt", "out/from-laptop/model.pt"):
+            Path(name).touch()
+        os.utime("out/from-laptop/best.pt", (1, 1))
+        with mock.patch("gradwire._script_job._completion.log") as log:
+            complete_run(stored, Path(), "laptop")
+        named = [call.args[0].rpartition(": ")[2] for call in log.call_args_list]
+        self.assertEqual(named, ["out/from-laptop/best.pt", "model.pt"])
+
     def test_fuzzed_notes_and_checkpoints_are_judged(self):
         self.command(elastic, ["host"], 1, stop_at=2)
         generator, note = random.Random(0), Path("out/.gradwire/checkpoints.json")
@@ -101,6 +128,7 @@ class Lineage(GroupCase):
                 data[generator.randrange(min(len(data), 200))] = generator.randrange(256)
                 path.write_bytes(data)
                 _lineage.changed_directory(note, "")
+                _lineage.noted_files(note)
             path.write_bytes(original)
         self.assertIsNone(_lineage.changed_directory(note, ""))
 

@@ -15,6 +15,7 @@ from .._hosting.host._options import HostOptions
 from .._hosting.host._stored_run import StoredRun
 from .._terminal import log
 from ..errors import InputError
+from ._completion import complete_run
 from ._imports import find_import_roots
 from ._kind import SCRIPT
 from ._layout import Layout, modes_and_times
@@ -190,6 +191,7 @@ def run_script(options: ScriptOptions) -> int:
         job = with_lineage(
             _job(run.project, shipment, snapshot, passed), stored, lineage, was_training=host.phase is Phase.TRAINING
         )
+        job = dataclasses.replace(job, complete=lambda: complete_run(stored, run.project.folder, host.saver))
         with snapshot.stopping_on_request():
             code = _run_job(host, job, shipment)
         return 1 if snapshot.stop_request.exists() else code

@@ -37,3 +37,18 @@ def with_lineage(job: Job, stored: StoredRun, lineage: str, *, was_training: boo
     is_renewed = was_training and not (stored.private / _NOTE).exists() and not stored.has_open_group()
     settings = {**job.settings, "lineage": lineage}
     return dataclasses.replace(job, settings=settings, host_environment=variables, host_goes_first=is_renewed)
+
+
+def start_time_ns(stored: StoredRun) -> int:
+    """Returns when the lineage began, by the clock of the file system. It is 0 for a run without one."""
+    path = stored.private / _LINEAGE
+    return path.stat().st_mtime_ns if path.exists() else 0
+
+
+def retire_checkpoints(stored: StoredRun) -> None:
+    """Renames them as the host's members do if they see the run finish, so that the next run starts anew."""
+    for path in _lineage.noted_files(stored.private / _NOTE):
+        try:
+            path.rename(path.with_name(f"finished-{path.name}"))
+        except OSError as error:
+            log(f"warning: cannot rename {path}: {error.strerror}. Delete it, or the next run resumes from it")

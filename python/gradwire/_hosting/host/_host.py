@@ -125,6 +125,11 @@ class Host:
     def service(self) -> Service:
         return self._roster.service
 
+    @property
+    def saver(self) -> str:
+        """The machine whose main member has saved the result, or "" if none is known."""
+        return self._stored.progress.saver
+
     def _read_record(self) -> Record:
         record = self._stored.read(self._kind.name, self._upgrade)
         command = shlex.join(sys.argv[1:])

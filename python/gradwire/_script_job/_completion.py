@@ -1,0 +1,34 @@
+# SPDX-License-Identifier: MIT
+"""Deals with the files on the host that a finished run has outdated, which could be taken for its result."""
+
+from pathlib import Path
+
+from .._hosting._phase import HOST
+from .._hosting.host._stored_run import StoredRun
+from .._terminal import log
+from ._kind import SCRIPT
+from ._outputs import WEIGHT_SUFFIXES
+from ._resuming import retire_checkpoints, start_time_ns
+
+_NAMED_MAX = 10
+
+
+def _warn(text: str, paths: list[Path]) -> None:
+    if paths:
+        rest = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
+        log(f"warning: {text}: {', '.join(map(str, sorted(paths)[:_NAMED_MAX]))}{rest}")
+
+
+def complete_run(stored: StoredRun, folder: Path, saver: str) -> None:
+    """Nothing is deleted, since an earlier model may have no other copy. `saver` is the main member's machine."""
+    weights = {path for path in stored.out.glob("from-*/**/*") if path.suffix in WEIGHT_SUFFIXES and path.is_file()}
+    start_ns = start_time_ns(stored)
+    earlier = [path for path in weights if path.stat().st_mtime_ns < start_ns]
+    _warn("these files are from an earlier run with the same --out", earlier)
+    if saver in ("", HOST):
+        return
+    retire_checkpoints(stored)
+    result = SCRIPT.result_directory(stored.out, saver)
+    names = [path.relative_to(result) for path in weights.difference(earlier) if path.is_relative_to(result)]
+    outdated = [folder / name for name in names if (folder / name).is_file()]
+    _warn(f"the main member's versions of these files are in {result}, and have not replaced them", outdated)
