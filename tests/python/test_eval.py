@@ -5,6 +5,7 @@ import http.server
 import json
 import os
 import shutil
+import sys
 import threading
 import unittest
 from pathlib import Path
@@ -22,6 +23,9 @@ from gradwire.finetune.data._tokens import VALIDATION, TokenSamples
 from gradwire.finetune.evaluation._measures import Answer, Loss, Outcome, Share, answer_shares, mean_loss
 from gradwire.finetune.evaluation._selection import HELD_OUT
 from gradwire.finetune.result._origin import ORIGIN, read_origin
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
 
 QUESTIONS = ("w1 w2", "w30", "w4 w50 w6", "w9")
 
@@ -145,6 +149,15 @@ class Quick(EvalCase):
 
 
 class Results(EvalCase):
+    def test_the_commands_of_the_guide(self):
+        self.train(merge=True)
+        shutil.copy("data.jsonl", Path("out", HELD_OUT))
+        shutil.copytree("out/adapter", "out/best", dirs_exist_ok=True)
+        shutil.copytree("out", "rank16")
+        changes = {"tuned": "out", "test.jsonl": "data.jsonl", "localhost:11434": self.serve("out")[1]}
+        for words in manual.commands("finetune-eval", changes=changes):
+            self.assertIn("exact match", self.eval(" ".join(words[2:])))
+
     def test_an_adapter_keeps_its_4_bits_and_its_merged_model_shares_the_base(self):
         self.train(merge=True, has_4_bits=True)
         self.eval("out/model out data.jsonl")
