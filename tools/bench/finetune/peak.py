@@ -21,7 +21,6 @@ from gradwire.torch._common._allocations import Allocations
 from gradwire.torch._internals import fake_tensors, observe_operations, tensors_in
 from gradwire.torch._lm import _row_check, _whole
 from gradwire.torch._lm._architecture import build
-from gradwire.torch._lm._footprint import _GroupedProduct
 from gradwire.torch._lm._language import Checkpoint, LanguageModel
 from gradwire.torch._lm._rows import Pass
 from shapes import SHAPES, config_of
@@ -54,7 +53,9 @@ def count(name: str, free_gib: float, tokens: int, device: torch.device) -> tabl
     # A fake tensor has no values to select the targets by.
     all_targets = mock.patch.object(_whole, "with_targets", lambda hidden, labels: (hidden.clone(), labels.to(device)))
     unchecked = mock.patch.object(_row_check, "why_no_rows", return_value="")
-    with fake_tensors(), observe_operations(observe), all_targets, unchecked, _GroupedProduct():
+    # The fake kernel for experts takes only some strides. This product has the same tensors.
+    grouped = mock.patch("torch.nn.functional.grouped_mm", lambda tokens, stack, **_: tokens @ stack[0])
+    with fake_tensors(), observe_operations(observe), all_targets, unchecked, grouped:
         whole = _whole.WholeModel(model, method, planner)
         held = [torch.empty_like(tensor) for tensor in _HELD_COPIES * whole.parameters]
         for tensor in whole.parameters:  # as after an earlier pass
