@@ -2,7 +2,6 @@
 """The arguments of `gradwire finetune`. See docs/guide/finetune.md."""
 
 import argparse
-import codecs
 import dataclasses
 import math
 import re
@@ -18,6 +17,7 @@ from ..finetune._settings import DEFAULT_RANK, MODES, SEED_MAX
 from ..finetune.job._command import fine_tune
 from ..finetune.job._kind import FINETUNE
 from . import _exit_code
+from ._data_options import encoding_name, field_names
 from ._memory import add_memory_argument, apply_memory_limit
 from .host import add_host_arguments, host_options
 
@@ -69,21 +69,6 @@ def _targets(text: str) -> list[str]:
     if not all(re.fullmatch(r"[\w.]+|all-linear", name) for name in names):
         raise argparse.ArgumentTypeError(f"expected names such as q_proj,v_proj, or all-linear, not {text!r}")
     return names
-
-
-def _fields(text: str) -> tuple[str, ...]:
-    names = tuple(name.strip() for name in text.split(","))
-    if len(names) > 2 or not all(names):
-        raise argparse.ArgumentTypeError(f"expected PROMPT,ANSWER or one field of text, not {text!r}")
-    return names
-
-
-def _encoding(text: str) -> str:
-    try:
-        "".encode(text)
-    except LookupError:
-        raise argparse.ArgumentTypeError(f"expected an encoding such as cp1251 or gbk, not {text!r}") from None
-    return codecs.lookup(text).name
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -148,7 +133,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     data.add_argument(
         "--fields",
-        type=_fields,
+        type=field_names,
         default=(),
         metavar="PROMPT,ANSWER",
         help="your own names of these fields or columns, or of one with text; + joins several, as in "
@@ -160,7 +145,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="SOURCE",
         help="the chat template: a Jinja file, a different model, or `plain` (default: that of MODEL)",
     )
-    data.add_argument("--encoding", type=_encoding, metavar="NAME", help="of DATA (default: detected)")
+    data.add_argument("--encoding", type=encoding_name, metavar="NAME", help="of DATA (default: detected)")
 
     training = parser.add_argument_group("training")
     training.add_argument(

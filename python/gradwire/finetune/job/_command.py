@@ -5,7 +5,6 @@ This process lasts as long as the run, so nothing that it imports before the end
 """
 
 import contextlib
-import dataclasses
 import functools
 import hashlib
 import importlib.util
@@ -283,9 +282,8 @@ class _Command:
             advice = _advice_on_length(options, settings)
             for line in advice:
                 log(line)
-            prepared = self._preparation.gather_files(host.scratch)
-            base_name, adapter_files = self._preparation.starting_point()
-            options = dataclasses.replace(options, model=base_name)
+            prepared = self._preparation.gather_files(host.scratch, settings)
+            adapter_files = self._preparation.adapter_files()
             advice_options = _coordinator_options(options, settings, self._preparation.mean_sample_len())
             self._begin_watching(host, settings)
             self._head_start.adopt(self._worker)

@@ -7,14 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from ..._json_files import read_object
 from ..._terminal import log
 from ...errors import InputError
 from ...torch._lm._adapter import add_adapter, match_adapter
 from ...torch._lm._architecture import build
 from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
 from .._options import FinetuneOptions
-from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate, from_record
+from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ..data._ending import adopt_end_token, end_tokens
 from ..data._job_data import discard_other_split, open_data, rewrite_data
 from ..data._own_end import OwnEnd
@@ -45,7 +44,6 @@ class Preparation:
         """`begun` is the identity of an unfinished run in --out."""
         self._options, self._is_resumed = options, begun is not None
         self._base_name, self._model = options.model, ModelFiles(options.model, revision)
-        self._planned: Settings | None = None
         self._adapter = find_adapter(options.model, self._model)
         if self._adapter:
             self._adapter.check_arguments(options)
@@ -189,7 +187,6 @@ class Preparation:
         validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
         measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
-        self._planned = choice.settings
         choice = with_disk_checked(choice, task, self._options.out or Path("runs"))
         return choice.settings, bool(choice.fits), explain(choice, task)
 
@@ -202,9 +199,9 @@ class Preparation:
     def export_outlook(self) -> str:
         return export_outlook(self._model)
 
-    def starting_point(self) -> tuple[str, dict[str, Path]]:
-        """Returns the name of the base model, and the job's files of an earlier adapter."""
-        return self._base_name, {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}
+    def adapter_files(self) -> dict[str, Path]:
+        """Returns the job's files of an earlier adapter."""
+        return {ADAPTER_WEIGHTS: self._adapter.weights()} if self._adapter else {}
 
     def _settle_end_tokens(self) -> None:
         if not self._training.has_conversations():
@@ -240,10 +237,10 @@ class Preparation:
         if self._adapter:
             warn_of_changed_base(earlier, self._base_name, self._model.find_all())
 
-    def gather_files(self, scratch: Path) -> Prepared:
+    def gather_files(self, scratch: Path, settings: Settings) -> Prepared:
         """Downloads the weights. It saves the tokenizer and the record, which make a result of any checkpoint."""
         self._settle_end_tokens()
-        origin = self._describe(self._planned or from_record(read_object(scratch.parent / "run.json")["settings"]))
+        origin = self._describe(settings)
         self._compare_with_start(origin)
         origin.write(scratch)
         tokenizer = scratch / "tokenizer"

@@ -91,10 +91,9 @@ def _write_model(out: Path, tokenizer: Path, origin: Origin) -> None:
     warn_of_needs(origin)
 
 
-def complete(options: FinetuneOptions, out: Path, prepared: Prepared, *, has_4_bits: bool = False) -> None:
+def complete(options: FinetuneOptions, out: Path, prepared: Prepared) -> None:
     """It can be repeated after an interruption."""
     adapter, model, origin = out / "adapter", out / "model", prepared.origin
-    assert origin.has_4_bits or not has_4_bits
     origin.write(out)
     if not options.full:
         describe_adapter(adapter, prepared.tokenizer, origin)
