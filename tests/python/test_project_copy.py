@@ -179,6 +179,14 @@ class VersionTest(CopyCase):
         self.assertEqual((done.returncode, done.stdout), (1, ""))
         self.assertIn("c.json, which has changed", done.stderr)
 
+    def test_a_control_file_that_the_script_polls_may_be_edited(self):
+        edit = "ctypes.CDLL(None).system(b'printf stop >control')"  # Like an editor, it causes no audit event.
+        self.write({"t.py": f"import ctypes; open('control'); {edit}; print(open('control').read())", "control": "go"})
+        self.ship()
+        done = self.on_host()
+        self.assertEqual((done.returncode, done.stdout), (0, "stop\n"))
+        self.assertIn("warning: the script reads control", done.stderr)
+
     def test_logs_native_output_and_quoted_source_only_get_a_warning(self):
         script = "import linecache, tokenizers; open('train.log'); open('o/tokenizer.json'); linecache.getline('m', 1)"
         names = ["train.log", "o/tokenizer.json", "m"]

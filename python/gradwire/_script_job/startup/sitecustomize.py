@@ -88,6 +88,7 @@ class _Guard:
         self._stop_request, self._command_pid = description["stop_request"], description["command_pid"]
         self._written: set[str] = set()
         self._settled: set[str] = set()  # These are loaded already, or the user has been warned of them.
+        self._read: set[str] = set()
         self._thread = threading.local()
 
     def _record(self, name: str | None) -> None:
@@ -137,6 +138,8 @@ class _Guard:
         reader = str(caller.f_globals.get("__name__")).partition(".")[0] if caller else None
         if reader == "zipimport":  # It only tests whether a script is an archive.
             return
+        is_polled = name in self._read  # A script that reads a file again may be waiting for the user to edit it.
+        self._read.add(name)
         if name in self._settled or not self._differs(name) or self._is_written_by_script(name):
             return
         if os.path.exists(os.environ.get("GRADWIRE_FINISHED_FILE", "")):  # The training is over.
@@ -145,7 +148,7 @@ class _Guard:
             is_text = b"\0" not in file.read(_TEXT_PROBE_BYTES)
         finding = f"the script reads {name}, which has changed on the host since the run began"
         may_be_own = not is_text or _CHILD_STARTED in self._written or _may_be_written_natively(name)
-        if not may_be_own and reader not in _COPYING_PACKAGES:
+        if not (may_be_own or is_polled) and reader not in _COPYING_PACKAGES:
             advice = (
                 "The same command gives the present version to all. If the script writes it, or they need not agree, "
                 "add --exclude for it"
