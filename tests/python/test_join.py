@@ -327,6 +327,11 @@ class CommandTest(JoinCase):
                                 environment={"CUDA_VISIBLE_DEVICES": ""})
             joiner.expect(2, "receiving 1000 B", "cannot help")
 
+    def test_shipped_weights_that_the_script_replaces_are_named(self):
+        self.write({"t.py": "open('best.pt', 'w')", "best.pt": "old", "base.pt": "same"})
+        host = self.start("host", "run", *LOOPBACK, "--include", "*.pt", "t.py")
+        host.expect(0, f"only on the main member: {self.root}/host/best.pt\n")
+
     def test_a_folder_over_the_limit_is_refused(self):
         self.write({"t.py": "", "data/x": bytes(3000)})
         self.start("host", "run", *LOOPBACK, "--max-size", "2K", "t.py").expect(2, "limit is 2.0 KiB", "data (2.9 KiB)")

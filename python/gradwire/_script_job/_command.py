@@ -15,7 +15,7 @@ from .._hosting.host._options import HostOptions
 from .._hosting.host._stored_run import StoredRun
 from .._terminal import log
 from ..errors import InputError
-from ._completion import complete_run
+from ._completion import complete_run, warn_of_replaced_weights
 from ._imports import find_import_roots
 from ._kind import SCRIPT
 from ._layout import Layout, modes_and_times
@@ -146,6 +146,7 @@ def _run_job(host: Host, job: Job, shipment: Shipment) -> int:
     finally:
         for path, _ in sorted(_notes(host.out) - earlier_notes):
             _show_note(path)
+    warn_of_replaced_weights(shipment.files.values(), stamps)
     try:
         record_outputs(host.out, stamps, shipment.stamps())
     except OSError as error:

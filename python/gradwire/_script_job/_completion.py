@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: MIT
 """Deals with the files on the host that a finished run has outdated, which could be taken for its result."""
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from .._hosting._phase import HOST
 from .._hosting.host._stored_run import StoredRun
 from .._terminal import log
 from ._kind import SCRIPT
-from ._outputs import WEIGHT_SUFFIXES
+from ._outputs import WEIGHT_SUFFIXES, Stamps, stamps_of
 from ._resuming import retire_checkpoints, start_time_ns
 
 _NAMED_MAX = 10
@@ -17,6 +18,16 @@ def _warn(text: str, paths: list[Path]) -> None:
     if paths:
         rest = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
         log(f"warning: {text}: {', '.join(map(str, sorted(paths)[:_NAMED_MAX]))}{rest}")
+
+
+def warn_of_replaced_weights(shipped: Iterable[Path], before: Stamps) -> None:
+    """A script that loads the main member's file on every machine gets an earlier run's version on the joiners."""
+    after = stamps_of(path for path in shipped if path.suffix in WEIGHT_SUFFIXES)
+    _warn(
+        "the script has replaced these shipped files on the host, so a member on a different machine that loads one "
+        "gets the earlier weights. Load them only on the main member",
+        [Path(path) for path, stamp in after.items() if before.get(path) != stamp],
+    )
 
 
 def complete_run(stored: StoredRun, folder: Path, saver: str) -> None:
