@@ -11,6 +11,7 @@ import torch
 from children import Child, free_port
 from elastic_case import wait_for
 from gradwire.torch import Elastic
+from gradwire.torch.elastic._missed import Missed
 from test_elastic import DATA, Case, setup, signal_at, train
 from torch.testing import assert_close
 
@@ -124,6 +125,13 @@ class Home(Case):
         self.assertGreaterEqual(home["saved"][-1][0], STEPS - 1)
         self.assertEqual(home["multiples"], STEPS // PERIOD)
         self.assertEqual(os.listdir("home"), ["final.pt"])
+
+    def test_a_multiple_that_the_loaded_state_has_just_counted_is_made_up_for(self):
+        for counted, expected in ((29, set()), (30, {10})):
+            missed = Missed()
+            missed.note_call(10, 293, is_after_step=False)
+            missed.adopt({10: counted}, 300)
+            self.assertEqual(missed.find(300), expected)
 
     def test_a_new_run_begins_with_its_weights_against_a_majority(self):
         def member(first_weight, address):
