@@ -126,11 +126,34 @@ static void store_work(struct group_run *run)
     log_event(run, &event);
 }
 
+/* The program that has started this coordinator follows the group by these events. */
+static void announce_group(struct group_run *run)
+{
+    const struct members *members = &run->job.life.members;
+    const bool has_steps = run->job.life.step > 0 || run->job.furthest.history.samples > 0;
+    uint32_t present = 0;
+    struct json_writer json;
+
+    for (uint32_t i = 0; i < members->end; i++)
+        present += monitor_lists(&members->all[i]);
+    if (present == run->announced_members && has_steps == run->has_announced_steps)
+        return;
+    run->announced_members = present;
+    run->has_announced_steps = has_steps;
+    json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+    json_write_text(&json, "event", "group");
+    json_write_uint(&json, "members", present);
+    json_write_bool(&json, "has_steps", has_steps);
+    json_write_end(&json);
+}
+
 static void on_event(void *context, const struct event *event)
 {
     struct group_run *run = context;
 
     store_identity(run);
+    if (run->progress.json) /* on_turn may come only after a short run's first steps */
+        announce_group(run);
     log_event(run, event);
 }
 
@@ -168,27 +191,6 @@ static void update_status(struct group_run *run)
     model->steps = totals->steps_total > 0 ? (double)totals->steps_total : (double)NAN;
     model->epochs = totals->epochs > 0 ? totals->epochs : (double)NAN;
     status_board_unlock(monitor_board(run->monitor));
-}
-
-/* The program that has started this coordinator follows the group by these events. */
-static void announce_group(struct group_run *run)
-{
-    const struct members *members = &run->job.life.members;
-    const bool has_steps = run->job.life.step > 0 || run->job.furthest.history.samples > 0;
-    uint32_t present = 0;
-    struct json_writer json;
-
-    for (uint32_t i = 0; i < members->end; i++)
-        present += monitor_lists(&members->all[i]);
-    if (present == run->announced_members && has_steps == run->has_announced_steps)
-        return;
-    run->announced_members = present;
-    run->has_announced_steps = has_steps;
-    json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
-    json_write_text(&json, "event", "group");
-    json_write_uint(&json, "members", present);
-    json_write_bool(&json, "has_steps", has_steps);
-    json_write_end(&json);
 }
 
 static void on_turn(void *context, uint64_t now_ns)

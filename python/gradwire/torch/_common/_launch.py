@@ -147,9 +147,9 @@ class Placement:
         if not coordinator:
             return
         for pause in slices(_LEAVE_S, _POLL_S):
+            time.sleep(pause)  # This comes first, so that the latest events have been read.
             if coordinator.exit_code() is not None or coordinator.member_count == 0:
                 coordinator.stop()
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     coordinator.process.wait(_LEAVE_S)
                 break
-            time.sleep(pause)
