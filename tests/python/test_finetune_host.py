@@ -90,6 +90,7 @@ class Preparing(Case):
                         mock.patch("huggingface_hub.constants.HF_HUB_CACHE", str(self.root / "hub")),
                         mock.patch.object(_command, "Worker", InThisProcess),
                         mock.patch.object(_preparation, "choose", self.choose),
+                        mock.patch.object(_preparation, "with_disk_checked", lambda choice, *_: choice),
                         mock.patch.object(_preparation, "explain", return_value="the plan")):
             self.enterContext(context)
 
