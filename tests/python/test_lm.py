@@ -93,7 +93,9 @@ class Methods(LoggedCase):
         counts = []
         for path in (saved("llama"), saved("llama", intermediate_size=1 << 16)):
             planner = planner_for(path, GPU, "nf4")
-            whole, before = loaded(path, planner, planner.choose()), standin.kernels()
+            whole = loaded(path, planner, planner.choose())
+            whole.loss((INPUTS[:1, :4], INPUTS[:1, :4]))  # The first pass of a process takes further kernels.
+            before = standin.kernels()
             whole.loss((INPUTS[:1, :4], INPUTS[:1, :4]))
             counts.append(standin.kernels() - before)
         self.assertEqual(counts[0], counts[1])
@@ -107,6 +109,8 @@ class Methods(LoggedCase):
 
     def test_loading_holds_one_tensor_at_a_time_on_the_host(self):
         path = saved("llama", **{**WIDE, "num_hidden_layers": 12})
+        # The check of rows reads no weights, but in so small a model its activations are as large as one.
+        self.enterContext(mock.patch("gradwire.torch._lm._row_check.why_no_rows", return_value=""))
         for precision in ("float32", "nf4"):
             planner, allocations = planner_for(path, GPU, precision), Allocations()
 
