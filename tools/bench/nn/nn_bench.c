@@ -382,7 +382,7 @@ static int run_gemm(const struct options *options)
     double wall = read_clock(CLOCK_MONOTONIC);
     double cpu = read_clock(CLOCK_PROCESS_CPUTIME_ID);
     double products = 0.0;
-    while (read_clock(CLOCK_MONOTONIC) - wall < options->secs) {
+    while (read_clock(CLOCK_MONOTONIC) - wall < options->secs || products < 1.0) {
         for (int i = 0; i < 8; i++)
             nn_matmul(m, n, k, a, b, c);
         products += 8.0;
@@ -390,7 +390,7 @@ static int run_gemm(const struct options *options)
     wall = read_clock(CLOCK_MONOTONIC) - wall;
     cpu = read_clock(CLOCK_PROCESS_CPUTIME_ID) - cpu;
     double flops = 2e-9 * products * (double)m * (double)n * (double)k;
-    printf("{\"kind\": \"gemm\", \"shape\": \"%s\", \"gflops\": %.2f, \"cpu_gflops\": %.2f, "
+    printf("{\"kind\": \"gemm\", \"shape\": \"%s\", \"gflops\": %.4g, \"cpu_gflops\": %.4g, "
            "\"kernel\": \"%s\"}\n",
            options->shape, flops / wall, flops / cpu, nn_blas_kernel());
     nn_floats_free(a);
