@@ -19,7 +19,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if "/tree/" in self.path:
             return [{"type": "file", "path": name, "size": len(body), "oid": hashlib.sha1(body).hexdigest()}
                     for name, body in files.items()]
-        return {"id": "some/model", "sha": commit, "siblings": [{"rfilename": name} for name in files]}
+        siblings = [{"rfilename": name, "size": len(body) if "blobs=" in self.path else None}
+                    for name, body in files.items()]
+        return {"id": "some/model", "sha": commit, "siblings": siblings}
 
     def do_GET(self):
         hub = self.server

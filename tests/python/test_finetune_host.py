@@ -50,8 +50,8 @@ import sys
 if "gradwire._hosting.local._worker" in " ".join(sys.orig_argv):
     from gradwire.finetune.plan._preparation import Preparation
 
-    def plan(self, devices, earlier, plan=Preparation.plan):
-        usable = [device for device in devices if device.memory >= 200 << 20]
+    def plan(self, machines, earlier, plan=Preparation.plan):
+        usable = [devices for devices in machines if devices[0].memory >= 200 << 20]
         if not usable:
             return None, False, "too little memory"
         settings, fits, text = plan(self, usable, earlier)
@@ -90,7 +90,7 @@ class Preparing(Case):
                         mock.patch("huggingface_hub.constants.HF_HUB_CACHE", str(self.root / "hub")),
                         mock.patch.object(_command, "Worker", InThisProcess),
                         mock.patch.object(_preparation, "choose", self.choose),
-                        mock.patch.object(_preparation, "with_disk_checked", lambda choice, *_: choice),
+                        mock.patch.object(_preparation, "check_disk"),
                         mock.patch.object(_preparation, "explain", return_value="the plan")):
             self.enterContext(context)
 
@@ -131,6 +131,15 @@ class Preparing(Case):
         with mock.patch.object(Host, "wait_for_further_machine", side_effect=KeyboardInterrupt):
             self.assertIn("waiting for a further machine", self.command("some/model chats.jsonl", 4))
         self.assertNotIn(WEIGHTS, HUB.requested)
+
+    def test_the_download_counts_only_the_weights_that_are_needed_and_not_cached(self):
+        index = json.dumps({"weight_map": {"a": "1.safetensors", "b": "2.safetensors", "c": "2.safetensors"}})
+        HUB.push(FIRST, {"config.json": "{}", "model.safetensors.index.json": index, "1.safetensors": bytes(100),
+                         "2.safetensors": bytes(20), "consolidated.safetensors": bytes(3)})
+        model = ModelFiles("some/model")
+        self.assertEqual(model.bytes_to_download(), 120)
+        model.find("1.safetensors")
+        self.assertEqual(model.bytes_to_download(), 20)
 
     def test_a_run_warns_before_it_replaces_a_result(self):
         self.assertNotIn("earlier run", self.command("base chats.jsonl", 0))

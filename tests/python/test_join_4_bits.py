@@ -30,6 +30,16 @@ class FourBits(JoinCase):
         self.assertLess(received, 0.65 * (home / MODEL / "model.safetensors").stat().st_size)
         self.assertLess(Reference(home).adapter_difference(home / OUT / "adapter", has_4_bits=True), 1e-3)
 
+    def test_a_joiner_tries_bitsandbytes_before_it_receives_the_model(self):
+        write_job(self.root / "host")
+        self.write({"bitsandbytes/__init__.py": "", "bitsandbytes/functional.py": "raise OSError('no library')"}, "bad")
+        path = os.pathsep.join(filter(None, [str(self.root / "bad"), os.environ.get("PYTHONPATH")]))
+        host = self.start("host", *ARGUMENTS, *LOOPBACK, "--nodes", 2, "--frozen-nf4")
+        joiner = self.start("joiner", "join", host.ticket(), environment={"PYTHONPATH": path})
+        joiner.expect(2, "needs bitsandbytes, but it cannot run")
+        self.assertNotIn("the job has", joiner.log())
+        host.expect(0)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -286,8 +286,24 @@ class Plans(Case):
                 seconds.append(_choice._elastic_step_s(choice.settings, task))
             self.assertEqual("reads the layers from the disk" in text, free_gib == 4)
         self.assertGreater(seconds[1], 2 * seconds[0])
-        with mock.patch.object(shutil, "disk_usage", return_value=mock.Mock(free=1 << 30)):
-            self.assertFalse(_choice.with_disk_checked(choice, task, Path("new/out")).fits)
+
+    def test_the_devices_of_one_machine_and_the_download_share_its_ram_and_disk(self):
+        choice, method, _ = plan(LARGE, gpu(7), precision="bfloat16")
+        free = int(1.6 * method.streamed_bytes)
+        self.enterContext(mock.patch.object(_choice, "measure_flops", return_value=1e13))
+        self.enterContext(mock.patch.object(_choice, "free_host_bytes", return_value=free))
+        self.enterContext(mock.patch.object(shutil, "disk_usage", return_value=mock.Mock(free=free)))
+        apart, together = (_choice.Task(None, 400, 2048, [gpu(7)] * 2, local_devices=count) for count in (1, 2))
+        self.assertNotIn("reads the layers from the disk", _choice.explain(choice, apart))
+        self.assertIn("reads the layers from the disk", _choice.explain(choice, together))
+
+        def check(task, download_bytes):
+            model = mock.Mock(find_config=Path, bytes_to_download=lambda: download_bytes)
+            _choice.check_disk(choice, task, model, Path("new/out"))
+
+        check(apart, 0)
+        self.assertRaisesRegex(InputError, "disk space is missing", check, together, 0)
+        self.assertRaisesRegex(InputError, "before the model's download", check, apart, method.streamed_bytes)
 
     def test_running_out_of_memory_leads_from_joint_passes_to_the_smallest_method(self):
         choice, method, _ = plan(LARGE, gpu(7), precision="bfloat16")

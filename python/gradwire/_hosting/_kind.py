@@ -91,7 +91,7 @@ class Workspace(abc.ABC):
         return None
 
     def bytes_to_copy(self, manifest: Manifest) -> int:
-        """Returns the disk space that `install` will take."""
+        """Returns the disk space that the job needs for copies of its files. It is called after `check`."""
         return 0
 
     def take_over(self, device: int, folder: Path, environment: Mapping[str, str]) -> Process | None:

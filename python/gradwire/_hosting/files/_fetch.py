@@ -66,7 +66,7 @@ class Fetch:
 
     def __init__(self, manifest: Manifest, directory: Path, on_progress: Callable[[], None] = lambda: None,
                  copy_bytes: int = 0, space_remedy: str = _SPACE_REMEDY) -> None:
-        """`on_progress` may raise to end the transfer. `copy_bytes` must stay free for a script's copy of the files."""
+        """`on_progress` may raise to end the transfer. `copy_bytes` must stay free for the job's copy of the files."""
         self._copy_bytes, self._space_remedy = copy_bytes, space_remedy
         self._manifest, self._directory, self._on_progress = manifest, directory, on_progress
         self._lacking: dict[str, int] = {}  # sizes by hash
@@ -84,7 +84,7 @@ class Fetch:
                              if digest in self._lacking}
             needed = self.left() + self._copy_bytes
             if needed > (free := shutil.disk_usage(self._directory).free):
-                copy = " with the script's own copy" if self._copy_bytes else ""
+                copy = " with the job's working copy" if self._copy_bytes else ""
                 raise NoSpace(f"the files need {size_text(needed)}{copy}, and {self._directory} has {size_text(free)} "
                               f"free; {self._space_remedy}")
         except BaseException:

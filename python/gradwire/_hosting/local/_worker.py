@@ -21,6 +21,7 @@ from ._processes import Process, ending_text
 _CHILD = f"import sys, {__name__} as worker; worker.serve(*map(int, sys.argv[1:]))"
 _Arguments = TypeVarTuple("_Arguments")
 _Held = TypeVar("_Held")
+_Result = TypeVar("_Result")
 
 
 class _Proxy:
@@ -65,6 +66,10 @@ class Worker:
         self._request("create", factory, *arguments)
         return cast(_Held, _Proxy(self._request))
 
+    def run(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+        """Calls the function in the child, and raises as `create` does."""
+        return cast(_Result, self._request("run", function, *arguments))
+
     def preload(self, load: Callable[[], None]) -> None:
         """Has the child call `load`, and does not wait for that."""
         with contextlib.suppress(ConnectionError):  # the next request reports it
@@ -106,6 +111,9 @@ class _Child:
 
     def create(self, factory: Callable[..., object], *arguments: object) -> None:
         self._held = factory(*arguments)
+
+    def run(self, function: Callable[..., object], *arguments: object) -> object:
+        return function(*arguments)
 
     def call(self, method: str, arguments: tuple[object, ...], keywords: dict[str, object]) -> object:
         return getattr(self._held, method)(*arguments, **keywords)

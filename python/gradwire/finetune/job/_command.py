@@ -38,7 +38,7 @@ from ..result._result import Prepared, complete
 from ..result._summary import REPORT, summary_lines
 from ..result._usage import unfinished_usage_text, usage_text
 from ._head_start import HeadStart
-from ._kind import FINETUNE, require_quantizer, service_of
+from ._kind import FINETUNE, service_of
 from ._live_figures import WatchedRun
 from ._member_program import import_libraries, lasting_objects
 
@@ -179,7 +179,7 @@ class _Command:
         self._preparation.tokenize(scratch)
 
     def _plan(self, machines: list[Machine], stored: dict[str, Any] | None) -> tuple[Settings, bool, str]:
-        devices = [device for machine in machines for device in machine.devices]
+        devices = [machine.devices for machine in machines]
         return self._preparation.plan(devices, from_record(stored) if stored else None)
 
     def _machines_for_plan(self, scratch: Path) -> list[Machine]:
@@ -241,8 +241,8 @@ class _Command:
         usable = Usable(self._machine, FINETUNE, settings._asdict())
         for refusal in usable.refusals:
             log(refusal)
-        if usable.indices and settings.precision == "nf4":
-            require_quantizer()
+        if settings.precision == "nf4":  # Planning has tried the first device.
+            self._head_start.try_4_bits([index for index in usable.indices if index > 0], settings)
         return settings
 
     def _offer_model(self, host: Host) -> None:

@@ -3,14 +3,15 @@
 
 Nothing is forked, and each process sees only its own GPU from its start, since importing may initialize the driver.
 """
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from ..._hosting.local._machine import Machine, device_environments
 from ..._hosting.local._processes import Process, inherited_environment
 from ..._hosting.local._worker import Worker
+from .._settings import Settings
 from ._directory import OFFLINE
-from ._member_program import continue_as_member, import_libraries
+from ._member_program import continue_as_member, import_libraries, try_4_bits
 
 _LIBRARY_BYTES = 1 << 30  # about the memory that the imports take
 # The host memory that preparing a job may leave in a member. For a GPU, that includes its driver and libraries.
@@ -32,6 +33,15 @@ class HeadStart:
             if has_memory and device not in self._workers:
                 self._workers[device] = Worker("imports the libraries", {**self._environment(device), **OFFLINE})
                 self._workers[device].preload(import_libraries)
+
+    def try_4_bits(self, devices: Sequence[int], settings: Settings) -> int:
+        """Raises unless these devices can use a base in 4 bits. Returns the disk space that their methods need.
+
+        A device for whose process the memory is too small now is tried when its member starts.
+        """
+        self.begin(devices)
+        started = [device for device in devices if device in self._workers]
+        return sum(self._workers[device].run(try_4_bits, settings, self._machine.devices[device]) for device in started)
 
     def first_environment(self) -> dict[str, str]:
         """Returns the variables with which a process must start if `adopt` is to take it."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from ..._devices import Device
 from ..._hosting._kind import Files, Job, JobKind, Offer, Service, Settings, Workspace
 from ..._hosting.files._manifest import Manifest, regular_files, remove_empty_directories, total_size
-from ..._hosting.local._machine import Machine, installed_version
+from ..._hosting.local._machine import Machine
 from ..._hosting.local._processes import Launch, Process
 from ..._hosting.net._link import Link
 from ..._hosting.net._messages import Message
@@ -28,11 +28,6 @@ _MODEL_RESULT = (
     r"report\.json|model/((generation_)?config\.json|model\.safetensors(\.index\.json)?"
     r"|model-[0-9]+-of-[0-9]+\.safetensors)"
 )
-
-
-def require_quantizer() -> None:
-    if not installed_version(QUANTIZER):
-        raise InputError(f"the run stores the model in 4 bits, which needs {QUANTIZER}. Run: pip install {QUANTIZER}")
 
 
 class FinetuneService(Service):
@@ -69,6 +64,7 @@ class _Workspace(Workspace):
         super().__init__(path)
         self._device_count = len(machine.devices)
         self._head_start = HeadStart(machine)
+        self._mapped_bytes = 0
 
     def expect_job(self) -> None:
         self._head_start.begin(range(self._device_count))
@@ -77,6 +73,11 @@ class _Workspace(Workspace):
         self._head_start.keep_only(devices)
         if total_size(offer.manifest) >= _HEAD_START_MIN:
             self._head_start.begin(devices)
+        settings = checked(offer.settings)
+        self._mapped_bytes = self._head_start.try_4_bits(devices, settings) if settings.precision == "nf4" else 0
+
+    def bytes_to_copy(self, manifest: Manifest) -> int:
+        return self._mapped_bytes
 
     def install(self, offer: Offer, files: Files) -> Launch:
         return fill_directory(self.path, offer.settings, files)

@@ -13,6 +13,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NoReturn
 
+from ..._devices import Device, current
+from ...errors import InputError
+from .._settings import Settings
 from ._directory import QUANTIZER
 from ._live_figures import sending_to_host
 from ._shared_validation import share_through_host
@@ -46,6 +49,17 @@ def import_libraries() -> None:
     with lasting_objects():
         importlib.import_module("gradwire.finetune.train._member")
         _hide_quantizer_from_peft()
+
+
+def try_4_bits(settings: Settings, device: Device) -> int:
+    """Raises unless this process's device can use a base in 4 bits. Returns the disk space that its method needs."""
+    from ...torch._lm._quantized import why_no_4_bits
+    from ..plan._streaming import disk_bytes
+    from ..train._training import planner_of
+
+    if reason := why_no_4_bits(current()):
+        raise InputError(f"the run's base model has 4 bits, so {device.name} needs {QUANTIZER}, but {reason}")
+    return 0 if settings.split else disk_bytes([planner_of(settings, device)])
 
 
 def main(directory: Path) -> NoReturn:

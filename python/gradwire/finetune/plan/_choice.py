@@ -17,6 +17,7 @@ from ..._host_memory import free_host_bytes
 from ..._terminal import counted, size_text
 from ...errors import InputError
 from ...torch._lm._architecture import build, is_quantized
+from ...torch._lm._files import ModelFiles
 from ...torch._lm._footprint import Footprint, measure_footprint
 from ...torch._lm._methods import Method, Planner
 from ...torch._lm._quantized import require_4_bits, why_no_4_bits
@@ -26,7 +27,7 @@ from ...torch.split import estimate
 from .._settings import Settings, device_class, why_unusable
 from ..train._progress import duration_text
 from ..train._training import lora_of, planner_of, split_dtype, split_options
-from ._streaming import disk_shortage, ram_line
+from ._streaming import ram_lines, require_disk_space, sharing_ram
 
 _LINK_BYTES_PER_S = 1e8  # that a pipeline is assumed to have
 _LOADED_VALUES_PER_S = 2.5e8  # which is 500 MB/s for files in 16 bits
@@ -37,9 +38,10 @@ class Task(NamedTuple):
     config: Any  # of the model
     mean_len: float  # of the samples, in tokens
     longest: int
-    devices: Sequence[Device]  # the first is on this machine
+    devices: Sequence[Device]
     opening: int = 0  # the tokens that an average sample has in common with many others
     measuring_samples: float = 0  # training on so many takes as long as one validation
+    local_devices: int = 1  # so many of the first are on this machine
 
 
 class Choice(NamedTuple):
@@ -60,13 +62,15 @@ def _method(settings: Settings, device: Device) -> Method | None:
     return planner_of(settings, device).choose()
 
 
-def _local_planner(settings: Settings, task: Task) -> Planner:
+def _local_planners(settings: Settings, task: Task) -> list[Planner]:
     """Only this machine's RAM is known."""
-    return planner_of(settings, task.devices[0])._replace(host_memory=free_host_bytes())
+    planners = [planner_of(settings, device) for device in task.devices[:task.local_devices]]
+    return sharing_ram(planners, free_host_bytes())
 
 
 def _planners(settings: Settings, task: Task) -> list[Planner]:
-    return [_local_planner(settings, task), *(planner_of(settings, device) for device in task.devices[1:])]
+    remote = [planner_of(settings, device) for device in task.devices[task.local_devices:]]
+    return [*_local_planners(settings, task), *remote]
 
 
 def _with_least_memory(settings: Settings) -> Settings:
@@ -267,11 +271,9 @@ def choose(wanted: Settings, task: Task, earlier: Settings | None = None) -> Cho
     return _resume(settings, task, earlier) if earlier else choose_anew(settings, task)
 
 
-def with_disk_checked(choice: Choice, task: Task, out: Path) -> Choice:
-    planner = _local_planner(choice.settings, task)
-    method = None if choice.settings.split else planner.choose()
-    shortage = disk_shortage(planner, method, out) if method else ""
-    return choice._replace(reason=shortage, fits=False) if shortage else choice
+def check_disk(choice: Choice, task: Task, model: ModelFiles, out: Path) -> None:
+    if choice.fits and not choice.settings.split:
+        require_disk_space(_local_planners(choice.settings, task), model, out)
 
 
 def _elastic_step_s(settings: Settings, task: Task) -> float:
@@ -336,6 +338,6 @@ def explain(choice: Choice, task: Task) -> str:
     if settings.footprint["unadapted_experts"]:
         lines.append("the adapter leaves out the routed experts; for a new one, --targets all-linear,experts adds them")
     planners = _planners(settings, task)
-    if not settings.split and (method := planners[0].choose()) and method.streamed_bytes:
-        lines.append(ram_line(planners[0], method))
+    if not settings.split:
+        lines += ram_lines(planners[:task.local_devices])
     return "\n  ".join([*lines, *obstacles, *(_device_line(settings, planner) for planner in planners)])

@@ -26,7 +26,7 @@ from ..result._result import Prepared
 from ..train._report import held_out
 from ..train._training import lora_of
 from ..train._validation import measuring_tokens
-from ._choice import Task, choose, explain, with_disk_checked
+from ._choice import Task, check_disk, choose, explain
 from ._context import fitting_context
 from ._earlier_adapter import find_adapter
 from ._identity import base_commit_in, hub_model, identity_of, local_model
@@ -169,12 +169,17 @@ class Preparation:
                 log(line)
         self._training = TokenSamples(self._data, TRAINING, vocabulary(self._config))
 
-    def plan(self, devices: Sequence[Any], earlier: Settings | None) -> tuple[Settings, bool, str]:
-        """Returns the settings, whether the run fits on the devices, and an explanation."""
+    def plan(self, machines: Sequence[Sequence[Any]], earlier: Settings | None) -> tuple[Settings, bool, str]:
+        """Returns the settings, whether the run fits, and an explanation.
+
+        `machines` has the devices of each machine, beginning with this one.
+        """
+        devices = [device for machine in machines for device in machine]
 
         def task_for(longest: int) -> Task:
             opening = min(int(self._training.opening_lengths().mean()), longest - 1)
-            return Task(self._config, min(self._training.mean_len, longest), longest, devices, opening)
+            mean_len = min(self._training.mean_len, longest)
+            return Task(self._config, mean_len, longest, devices, opening, local_devices=len(machines[0]))
 
         self._check_adapter(self._wanted(earlier))
         choice_for = functools.cache(lambda longest: choose(self._wanted(earlier), task_for(longest), earlier))
@@ -187,7 +192,7 @@ class Preparation:
         validation = TokenSamples(self._data, VALIDATION, vocabulary(self._config))
         measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
-        choice = with_disk_checked(choice, task, self._options.out or Path("runs"))
+        check_disk(choice, task, self._model, self._options.out or Path("runs"))
         return choice.settings, bool(choice.fits), explain(choice, task)
 
     def epoch_samples(self) -> int:

@@ -27,6 +27,13 @@ _SIDE_FILE = re.compile(r"(tokenizer|vocab|chat_template|licen[cs]e|notice|use_p
 Check = Callable[[dict[str, Any]], None]  # raises if a config is not acceptable
 
 
+def _shard_names(index: Path) -> list[str]:
+    shards = read_object(index).get("weight_map")
+    if not isinstance(shards, dict) or not shards:
+        raise InputError(f"{index} has no weight_map")
+    return sorted(set(map(str, shards.values())))
+
+
 class ModelFiles:
     """A model in a directory, or one commit of a model on the hub, whose files are downloaded as they are asked for.
 
@@ -69,7 +76,7 @@ class ModelFiles:
 
     def find_side_files(self) -> dict[str, Path]:
         """Returns the files of the tokenizer, the processors, generation, the model's own code and its licence."""
-        listed = os.listdir(self.find_config().parent) + (self._hub.names() if self._hub else [])
+        listed = os.listdir(self.find_config().parent) + (list(self._hub.sizes()) if self._hub else [])
         names = {*COMPANIONS, *PROCESSORS, *filter(_SIDE_FILE.fullmatch, listed)} - {ADAPTER_CONFIG}
         return {name: path for name in sorted(names) if (path := self.find(name, is_optional=True))}
 
@@ -82,17 +89,23 @@ class ModelFiles:
         if not index:
             raise InputError(f"{self._name} has no {WEIGHTS} or {INDEX}; .bin files can hold code and cannot be read "
                              "in parts, so convert them with save_pretrained")
-        shards = read_object(index).get("weight_map")
-        if not isinstance(shards, dict) or not shards:
-            raise InputError(f"{index} has no weight_map")
         files = {INDEX: index}
-        for shard in sorted(set(map(str, shards.values()))):
+        for shard in _shard_names(index):
             is_allowed = Path(shard).name == shard and shard.endswith(".safetensors")
             path = self.find(shard) if is_allowed else None
             if not path:
                 raise InputError(f"{self._name} lacks the shard {shard}; expected a safetensors file beside the index")
             files[shard] = path
         return files
+
+    def bytes_to_download(self) -> int:
+        """Returns the size of the weights that are not cached, as far as the hub lists them."""
+        if not self._hub:
+            return 0
+        sizes = self._hub.sizes()
+        index = None if WEIGHTS in sizes or INDEX not in sizes else self.find(INDEX)
+        names = _shard_names(index) if index else [WEIGHTS]
+        return sum(sizes.get(name, 0) for name in names if not self._hub.is_cached(name))
 
     def find_all(self) -> dict[str, Path]:
         """Returns the files that training needs, by name. The tokenizer and its chat template stay on the host."""

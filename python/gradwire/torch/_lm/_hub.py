@@ -69,15 +69,15 @@ class Repository:
     def is_cached(self, file: str) -> bool:
         return isinstance(self._cache_entry(file), str)
 
-    def names(self) -> list[str]:
-        """Returns those of the commit's files. Offline, or at a mirror that lists none, it returns nothing."""
+    def sizes(self) -> dict[str, int]:
+        """Returns those of the commit's files, by name. Offline, or at a mirror that lists none, it returns nothing."""
         from huggingface_hub import model_info
 
         try:
-            files = model_info(self._name, revision=self._revision, timeout=_LISTING_TIMEOUT_S).siblings
+            info = model_info(self._name, revision=self._revision, timeout=_LISTING_TIMEOUT_S, files_metadata=True)
         except Exception:  # as in `find`
-            return []
-        return [file.rfilename for file in files or ()]
+            return {}
+        return {file.rfilename: file.size or 0 for file in info.siblings or ()}
 
     def _fetch(self, file: str, *, is_optional: bool) -> Path | None:
         from huggingface_hub import hf_hub_download
