@@ -14,7 +14,11 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  gate:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, tools/test asan-unit]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -26,13 +30,13 @@ jobs:
         run: |
           sudo rm -rf /usr/local/lib/android /usr/share/dotnet
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Run .ci/run on Debian 12
+      - name: Run the tests on Debian 12
         # Network namespaces, /dev/net/tun and io_uring need --privileged. The copy belongs to root,
         # and is on one file system with uv's cache.
         run: >
           docker run --rm --init --privileged --shm-size 2g --env LANG=C.UTF-8
           --volume "$PWD:/checkout:ro" debian:12
-          sh -c 'cp -r /checkout /gradwire && /gradwire/.ci/run'
+          sh -c 'cp -r /checkout /gradwire && /gradwire/${{ matrix.command }}'
 
   wheel:
     runs-on: ubuntu-24.04
