@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """A real run in 4 bits, whose joiner gets only that form. The oracle is a plain PEFT loop."""
 import os
+import signal
 import sys
 import unittest
 
@@ -38,7 +39,9 @@ class FourBits(JoinCase):
         joiner = self.start("joiner", "join", host.ticket(), environment={"PYTHONPATH": path})
         joiner.expect(2, "needs bitsandbytes, but it cannot run")
         self.assertNotIn("the job has", joiner.log())
-        host.expect(0)
+        host.wait_for("cannot take part")
+        host.process.send_signal(signal.SIGINT)
+        host.expect(4)
 
 
 if __name__ == "__main__":

@@ -136,7 +136,7 @@ class FullDiskTest(JoinCase):
         self.write({"files/old": "x" * 80}, "job")
         copy_bytes = ProjectCopy(self.root / "job").bytes_to_copy(manifest)
         with (mock.patch("shutil.disk_usage", return_value=mock.Mock(free=100)),
-              contextlib.closing(JobFiles()) as files, self.assertRaisesRegex(NoSpace, "160 B with the script's")):
+              contextlib.closing(JobFiles()) as files, self.assertRaisesRegex(NoSpace, "160 B with the job's")):
             files.obtain(manifest, mock.Mock(spec=["check"]), "the job", has_model=False, copy_bytes=copy_bytes)
 
 
