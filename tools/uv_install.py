@@ -9,16 +9,20 @@ because a URL may hold a password, and other users can read a command line.
 import ast
 import math
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
-from urllib.parse import unquote
+from urllib.parse import unquote, urlsplit
+from urllib.request import getproxies
 
 LOCK = Path(__file__).with_name("python.lock")
 PIP = (sys.executable, "-m", "pip")
 SECTIONS = ("global", "install", ":env:")  # a later one overrides an earlier one
 ALIASES = {"default-timeout": "timeout", "pypi-url": "index-url"}
 TRUE_WORDS = ("1", "true", "t", "yes", "y", "on")
+PORTS = {"http": 80, "https": 443}
+CONNECT_TIMEOUT_S = 15  # as in pip
 
 
 def pip_settings() -> dict[str, str]:
@@ -39,6 +43,24 @@ def is_missing_path(location: str) -> bool:
     if location.startswith("file://"):
         location = unquote(location.removeprefix("file://"))
     return "://" not in location and not os.path.exists(location)
+
+
+def reachable_extra_indexes(settings: dict[str, str]) -> list[str]:
+    """pip warns about an extra index that it cannot reach and uses the others, but uv would fail."""
+    indexes = settings.get("extra-index-url", "").split()
+    if "proxy" in settings or getproxies().keys() & {"all", *PORTS}:
+        return indexes  # Only the proxy may be able to reach them.
+    reachable = []
+    for index in indexes:
+        url = urlsplit(index)
+        try:
+            if url.scheme in PORTS:
+                socket.create_connection((url.hostname, url.port or PORTS[url.scheme]), CONNECT_TIMEOUT_S).close()
+        except (OSError, ValueError) as error:
+            print(f"warning: skipping pip's extra index at {url.hostname}: {error}", file=sys.stderr)
+        else:
+            reachable.append(index)
+    return reachable
 
 
 def uv_environment(settings: dict[str, str]) -> dict[str, str]:
@@ -69,12 +91,14 @@ def uv_environment(settings: dict[str, str]) -> dict[str, str]:
 
 
 def main() -> int:
-    if status := subprocess.call([*PIP, "install", "--quiet", "--constraint", LOCK, "uv"]):
+    if status := subprocess.call([*PIP, "install", "--quiet", "--no-user", "--constraint", LOCK, "uv"]):
         return status
     settings = pip_settings()
     command = [sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable, *sys.argv[1:]]
     if settings.get("no-index", "").lower() in TRUE_WORDS:
         command.append("--no-index")
+    else:
+        settings["extra-index-url"] = " ".join(reachable_extra_indexes(settings))
     os.execve(sys.executable, command, uv_environment(settings))
 
 
