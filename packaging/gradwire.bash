@@ -4,6 +4,12 @@
 
 _gradwire_command() {
     local current=${COMP_WORDS[COMP_CWORD]} previous=${COMP_WORDS[COMP_CWORD - 1]} offers=
+    # Bash splits --option=value into three words.
+    if [ "$current" = = ]; then
+        current=
+    elif [ "$previous" = = ]; then
+        previous=${COMP_WORDS[COMP_CWORD - 2]}
+    fi
     if [ "$COMP_CWORD" -eq 1 ]; then
         offers='finetune chat eval merge run join status top stop drain clean check --help --version'
     elif [[ $current = -* ]]; then

@@ -14,3 +14,6 @@ set(share ${SKBUILD_DATA_DIR}/share)
 install(FILES ../packaging/gradwire.1 DESTINATION ${share}/man/man1 COMPONENT python)
 install(FILES ../packaging/gradwire.bash DESTINATION ${share}/bash-completion/completions
   RENAME gradwire COMPONENT python)
+install(FILES ../packaging/gradwire.zsh DESTINATION ${share}/zsh/site-functions
+  RENAME _gradwire COMPONENT python)
+install(FILES ../packaging/gradwire.fish DESTINATION ${share}/fish/vendor_completions.d COMPONENT python)

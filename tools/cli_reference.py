@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: MIT
-"""Writes the reference page, the man page and the bash completion of `gradwire` from its parser.
+"""Writes the reference page, the man page and the shell completions of `gradwire` from its parser.
 
 The files are committed, because the parser needs NumPy, which a build of the package does not have.
 """
@@ -20,13 +20,19 @@ from gradwire.cli import make_parser  # noqa: E402
 Parser = argparse.ArgumentParser
 NOTICE = "Written by tools/cli_reference.py from the parser. Do not edit."
 COMMON = "Every command takes `-h` or `--help`, and `gradwire --version` prints the version."
-COMPLETION = """\
+BASH = """\
 # shellcheck shell=bash
 # SPDX-License-Identifier: MIT
 # {notice}
 
 _gradwire_command() {{
     local current=${{COMP_WORDS[COMP_CWORD]}} previous=${{COMP_WORDS[COMP_CWORD - 1]}} offers=
+    # Bash splits --option=value into three words.
+    if [ "$current" = = ]; then
+        current=
+    elif [ "$previous" = = ]; then
+        previous=${{COMP_WORDS[COMP_CWORD - 2]}}
+    fi
     if [ "$COMP_CWORD" -eq 1 ]; then
         offers={commands}
     elif [[ $current = -* ]]; then
@@ -43,6 +49,21 @@ _gradwire_command() {{
 
 # Where nothing is offered, bash completes file names.
 complete -o default -F _gradwire_command gradwire
+"""
+ZSH = """\
+#compdef gradwire
+# SPDX-License-Identifier: MIT
+# {notice}
+
+if ((CURRENT == 2)); then
+    compadd -- {commands}
+    return
+fi
+shift words
+((CURRENT--))
+case $words[1] in
+{branches}
+esac
 """
 
 
@@ -121,24 +142,62 @@ def man_page(parser: Parser) -> str:
                 lines += [".TP", roff(f"`{name}`"), roff(meaning)]
         for remark in remarks(command):
             lines += [".PP", roff(remark)]
-    lines += [".SH SEE ALSO", roff("`gradwire-coordinator`(1), `gradwire-node`(1)")]
+    lines += [".SH SEE ALSO", roff("`gradwire-coordinator --help`, `gradwire-node --help`")]
     return "\n".join(lines) + "\n"
+
+
+def flags_of(command: Parser) -> dict[str, argparse.Action]:
+    return {flag: action for action in filter(is_listed, command._actions) for flag in action.option_strings}
+
+
+def first_words(parser: Parser) -> str:
+    return " ".join([*commands(parser), "--help", "--version"])
 
 
 def branch(pattern: str, words: list[str]) -> str:
     return f"        {shlex.quote(pattern)}) offers={shlex.quote(' '.join(words))} ;;"
 
 
-def completion(parser: Parser) -> str:
+def bash_completion(parser: Parser) -> str:
     options, choices = [], []
     for name, command in commands(parser).items():
-        flags = {flag: action for action in filter(is_listed, command._actions) for flag in action.option_strings}
+        flags = flags_of(command)
         options.append(branch(name, ["--help", *flags]))
         choices += [branch(f"{name} {flag}", list(action.choices)) for flag, action in flags.items() if action.choices]
-    first_words = shlex.quote(" ".join([*commands(parser), "--help", "--version"]))
-    return COMPLETION.format(
-        notice=NOTICE, commands=first_words, options="\n".join(options), choices="\n".join(choices)
-    )
+    words = shlex.quote(first_words(parser))
+    return BASH.format(notice=NOTICE, commands=words, options="\n".join(options), choices="\n".join(choices))
+
+
+def zsh_option(flag: str, action: argparse.Action) -> str:
+    """Returns a specification for _arguments, in which a star lets the option repeat."""
+    if action.nargs == 0:
+        return flag
+    values = f"({' '.join(action.choices)})" if action.choices else "_files"
+    separator = "::" if action.nargs == "?" else ":"
+    return f"*{flag}={separator}value:{values}"
+
+
+def zsh_completion(parser: Parser) -> str:
+    branches = []
+    for name, command in commands(parser).items():
+        options = [zsh_option(flag, action) for flag, action in flags_of(command).items()]
+        branches.append(f"{name}) _arguments : {shlex.join(['--help', *options, '*:file:_files'])} ;;")
+    return ZSH.format(notice=NOTICE, commands=first_words(parser), branches="\n".join(branches))
+
+
+def fish_completion(parser: Parser) -> str:
+    rules = [["-l", "help"], ["-n", "__fish_use_subcommand", "-f", "-a", first_words(parser)]]
+    for name, command in commands(parser).items():
+        for flag, action in flags_of(command).items():
+            kind = "-l" if flag.startswith("--") else "-s"
+            rule = ["-n", f"contains -- {name} (commandline -opc)[2]", kind, flag.lstrip("-")]
+            if action.choices:
+                rule += ["-x", "-a", " ".join(action.choices)]
+            elif action.nargs != 0:
+                rule.append("-r")
+            rules.append(rule)
+    lines = [f"complete -c gradwire {shlex.join(rule)}" for rule in rules]
+    return "\n".join(["# SPDX-License-Identifier: MIT", f"# {NOTICE}", "", *lines]) + "\n"
 
 
 def main() -> None:
@@ -149,7 +208,9 @@ def main() -> None:
     files = {
         "docs/reference/gradwire.md": markdown(parser),
         "packaging/gradwire.1": man_page(parser),
-        "packaging/gradwire.bash": completion(parser),
+        "packaging/gradwire.bash": bash_completion(parser),
+        "packaging/gradwire.zsh": zsh_completion(parser),
+        "packaging/gradwire.fish": fish_completion(parser),
     }
     for name, text in files.items():
         if not only_checks:

@@ -66,7 +66,8 @@ def copy_working_tree(checkout):
 
 def check_first_use(root, checkout):
     run(root, "user", *manual.command("README", "tools/install"))
-    for name in ("man/man1/gradwire.1", "bash-completion/completions/gradwire"):
+    for name in ("man/man1/gradwire.1", "bash-completion/completions/gradwire", "zsh/site-functions/_gradwire",
+                 "fish/vendor_completions.d/gradwire.fish"):
         run(root, "user", "test", "-s", f"{PREFIX}/share/{name}")
     (library,) = Path(f"{root}{PREFIX}").rglob("libtorch_cpu.so")
     assert library.stat().st_nlink == 2, "PyTorch is not a link into uv's cache"
