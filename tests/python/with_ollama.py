@@ -28,6 +28,7 @@ from gradwire.finetune.result._gguf import export_outlook
 from gradwire.finetune.result._origin import Origin
 from gradwire.finetune.result._side_files import write_side_files
 from gradwire.torch._lm._files import ModelFiles
+from safetensors.torch import load_file, save_file
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
 import manual
@@ -256,6 +257,21 @@ class Ollama(unittest.TestCase):
             query_pre_attn_scalar=64,
             eos_token_id=[1, 5],
         )
+
+    def test_gpt_2_with_its_published_masks(self):
+        tokenizer = transformers.AutoTokenizer.from_pretrained("distilbert/distilgpt2")
+        torch.manual_seed(0)
+        config = transformers.GPT2Config(n_embd=64, n_layer=1, n_head=2, initializer_range=0.3)
+        model = transformers.GPT2LMHeadModel(config).eval()
+        model.save_pretrained("base")
+        tokenizer.save_pretrained("base")
+        masks = {f"transformer.h.0.attn.{name}": torch.ones(1, 1, 8, 8) for name in ("bias", "masked_bias")}
+        save_file(load_file("base/model.safetensors") | masks, "base/model.safetensors", {"format": "pt"})
+        gradwire("merge base --gguf f32 --out out")
+        shell("ollama create tiny -f out/Modelfile")
+        tokens = model.generate(**tokenizer("Once upon", return_tensors="pt"), max_new_tokens=3)[0, -3:]
+        reply = self.ask("tiny", conversation("", "Once upon"), 3)
+        self.assertEqual(reply["message"]["content"], tokenizer.decode(tokens))
 
     def test_the_plan_agrees_with_the_converter(self):
         converter = _llama_cpp.find_tree(None) / _llama_cpp.CONVERTER

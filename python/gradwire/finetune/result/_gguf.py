@@ -14,6 +14,7 @@ from typing import Any
 from ..._json_files import read_object, write_object
 from ..._terminal import log, printable
 from ...errors import Error, InputError
+from ...torch._lm._export import drop_tensors
 from ...torch._lm._files import CONFIG, ModelFiles
 from ..data._chat import Chat
 from ..data._ending import end_tokens
@@ -31,6 +32,8 @@ _FULL_DISK_BYTES = 1 << 20  # free, below which a program's failure is taken for
 _JINJA_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r"})
 # Their layers for predicting several tokens are not trained, and older programs refuse a file that has them.
 _HAVE_DRAFT_LAYERS = ("qwen3_5", "qwen3_next")
+# Files of the GPT-2 family hold their constant attention masks, which transformers ignores and the converter refuses.
+_MASKS = (".attn.bias", ".attn.masked_bias")
 
 
 def _run(command: list[str | Path]) -> str:
@@ -64,10 +67,14 @@ def _link_without_code(files: dict[str, Path], view: Path) -> None:
 
 
 def _convert(tree: Path, view: Path, out: Path, *options: str) -> str:
-    has_draft_layers = str(read_object(view / CONFIG).get("model_type")).startswith(_HAVE_DRAFT_LAYERS)
+    config = read_object(view / CONFIG)
+    if config.get("model_type") == "gpt2" and "n_positions" in config:  # transformers no longer writes the older key.
+        write_object(view / CONFIG, config | {"n_ctx": config["n_positions"]})
+    has_draft_layers = str(config.get("model_type")).startswith(_HAVE_DRAFT_LAYERS)
     if has_draft_layers and b"--no-mtp" in (tree / CONVERTER).read_bytes():
         options += ("--no-mtp",)
-    return _run([sys.executable, tree / CONVERTER, view.absolute(), "--outfile", out.absolute(), *options])
+    failure = _run([sys.executable, tree / CONVERTER, view.absolute(), "--outfile", out.absolute(), *options])
+    return failure.replace(f"{view.absolute()}/", "")  # The user never sees that directory.
 
 
 def _first_prompt(tokenizer: Any, template: str, system: str = "") -> str | None:
@@ -143,6 +150,7 @@ class GgufWriter:
         with staged(out) as stage:
             view = stage / "model"
             _link_without_code(files.find_side_files() | files.find_all(), view)
+            drop_tensors(view, _MASKS)
             _prepare_tokenizer(tokenizer, origin.system, view, adds_start=adds_start)
             if failure := self._write_file(view, stage / GGUF):
                 if shutil.disk_usage(stage).free < _FULL_DISK_BYTES:

@@ -264,6 +264,23 @@ def _rename_partials(files: dict[str, Path], out: Path) -> None:
             partial.replace(out / name)
 
 
+def drop_tensors(directory: Path, endings: tuple[str, ...]) -> None:
+    """Rewrites the files that have tensors with such names. A link is replaced, so its target stays as it is."""
+    for name, path in ModelFiles(str(directory)).find_weights().items():
+        index = read_object(path) if name == INDEX else None
+        entries = index["weight_map"] if index else read_model_header(path)
+        kept = {key: entry for key, entry in entries.items() if not key.endswith(endings)}
+        if len(kept) == len(entries):
+            continue
+        partial = directory / f"{name}.partial"
+        if index:
+            partial.write_text(json.dumps(index | {"weight_map": kept}))
+        else:
+            with partial.open("wb") as file:
+                write_from_start(file.fileno(), contents(_replaced_tensors({}, None, kept))[1])
+        partial.replace(directory / name)
+
+
 def restore_layout(files: dict[str, Path], out: Path, marker: Path, dtype: torch.dtype | None) -> None:
     """Gives the model in `out` the config, names, types and shards of its base, and the tensors that it lacks.
 
