@@ -30,7 +30,7 @@ from gradwire.errors import Error
 from gradwire.finetune.plan._record import warn_of_changes
 from gradwire.finetune.result import _gguf, _llama_cpp
 from gradwire.finetune.result._origin import Origin, read_origin
-from gradwire.torch._lm import _opening
+from gradwire.torch._lm import _export, _opening
 from gradwire.torch._lm._files import ModelFiles
 from safetensors.torch import load_file, save_file
 from test_finetune_result import QUESTIONS, ResultCase, answers, finish, make_tokenizer, publish, save_varied_adapter
@@ -135,6 +135,28 @@ class Quick(MergeCase):
             with contextlib.redirect_stderr(io.StringIO()) as log:
                 warn_of_changes("tuned", run("a", "1"), now, is_adapter=True)
             self.assertEqual("this run holds out" in log.getvalue(), now in leaking, now)
+
+    def test_continuing_a_result_that_does_not_record_its_data_is_noticed(self):
+        for earlier, is_adapter, validation, warns in (
+            (Origin("base"), True, [], True),
+            (Origin("base"), False, [], True),
+            (Origin(), True, [], True),
+            (Origin(), False, [], False),
+            (Origin("base"), True, ["v"], False),
+        ):
+            now = Origin(settings={"validation": None}, data={"training": ["a"], "validation": validation})
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                warn_of_changes("tuned", earlier, now, is_adapter=is_adapter)
+            self.assertEqual("this run holds out" in log.getvalue(), warns, earlier)
+
+    def test_dropping_tensors_for_the_converter_leaves_the_model_alone(self):
+        publish("llama")
+        before = files_in("base")
+        _gguf._link_without_code(ModelFiles("base").find_all(), Path("view"))
+        _export.drop_tensors(Path("view"), (".extra",))
+        self.assertEqual(files_in("base"), before)
+        self.assertFalse(any(b"mtp.extra" in content for content in files_in("view").values()))
+        assert_close(pretrained("view").state_dict(), pretrained("base").state_dict())
 
     def test_ollama_gets_the_instruction_the_context_and_the_rotary_base(self):
         train("qwen3", system='w7\n"w8"', longest=4400, needs=["tools"], merge=True)

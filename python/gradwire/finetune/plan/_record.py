@@ -47,18 +47,20 @@ def recorded_data(options: FinetuneOptions, identity: Any) -> dict[str, Any]:
     }
 
 
-def _may_know_held_out(earlier: Origin, now: Origin) -> bool:
+def _may_know_held_out(earlier: Origin, now: Origin, *, is_adapter: bool) -> bool:
     """The same data gives the same split, but data that has grown under its name gives a different one."""
     trained, count = earlier.data.get("training"), now.settings["validation"]
-    if not isinstance(trained, list) or count == 0:
+    if count == 0:
         return False
+    if not isinstance(trained, list):  # Releases up to 0.4.0 have not recorded the data, and have split it differently.
+        return (is_adapter or bool(earlier.base)) and not now.data["validation"]
     if earlier.data.get("identity") == now.data["identity"]:
         return not now.data["validation"] and earlier.settings.get("validation") != count
     return any(name in trained for name in now.data["validation"] or now.data["training"])
 
 
 def warn_of_changes(name: str, earlier: Origin, now: Origin, *, is_adapter: bool) -> None:
-    if _may_know_held_out(earlier, now):
+    if _may_know_held_out(earlier, now, is_adapter=is_adapter):
         log(
             f"warning: {name} may have been trained on records that this run holds out, which makes the validation "
             "look too good; give records that it has not seen with --validation-data"
