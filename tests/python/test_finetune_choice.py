@@ -57,7 +57,7 @@ class Plans(Case):
         for card, dtype in ((gpu(7), "bfloat16"), (gpu(7, has_bfloat16=False), "float16")):
             _, method, text = plan(LARGE, card)
             self.assertEqual(method.streamed_bytes, 0)
-            self.assertRegex(text, f"(?s)^Elastic on 1 .*has 4 bits .*because GPU 7 would .*free: {dtype},")
+            self.assertRegex(text, f"(?s)^training on 1 .*has 4 bits .*because GPU 7 would .*free: {dtype},")
         self.assertTrue(plan(LARGE, gpu(3.5))[1].streamed_bytes)
         self.assertTrue(plan(LARGE, gpu(7), precision="bfloat16")[1].streamed_bytes)
         self.assertEqual(plan(LARGE, gpu(23))[0].settings.precision, "auto")

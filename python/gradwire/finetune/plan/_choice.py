@@ -325,10 +325,11 @@ def explain(choice: Choice, task: Task) -> str:
         is_bound = not settings.split and len({device.kind for device in usable}) > 1
         duration = f"{'at most' if is_bound else 'about'} {duration_text(_run_seconds(settings, task, step_s))}"
         parts.append(f"{duration} at this machine's speed" if len(usable) > 1 else duration)
-    lines = [f"{'Split' if settings.split else 'Elastic'} on {counted(len(usable), 'device')}: {choice.reason}",
+    engine = "Split" if settings.split else "Elastic" if len(usable) > 1 else "training"
+    lines = [f"{engine} on {counted(len(usable), 'device')}: {choice.reason}",
              ", ".join(parts)]
     if (opening := settings.footprint["opening"]) >= task.mean_len / 10:
-        lines.append(f"about {opening:,} of a sample's {task.mean_len:,.0f} tokens are a common opening")
+        lines.append(f"about {opening:,} of a sample's {task.mean_len:,.0f} tokens are a shared prefix")
     if settings.precision == "nf4":
         name = "as in its files" if is_quantized(task.config) else "nf4"
         because = f", because {choice.why_4_bits}" if choice.why_4_bits else ""

@@ -49,7 +49,7 @@ class Signals:
 
     def _on_signal(self, number: int, _: Any) -> None:
         is_repeated = self._pending is not None
-        reason = "this member is leaving" if is_supervised() else "stopped by SIGTERM"
+        reason = "training stops on this device" if is_supervised() else "stopped by SIGTERM"
         self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped(reason)
         self._number = number
         if is_repeated:
