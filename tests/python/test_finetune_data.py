@@ -23,6 +23,7 @@ from gradwire.finetune.data import _prepare, _render_cache, _word_cache
 from gradwire.finetune.data._sources import Source
 from gradwire.finetune.data._tokens import TOKENS, TRAINING, VALIDATION
 from gradwire.finetune.job._live_figures import LiveFigures, WatchedRun
+from gradwire.finetune.result._metrics import Metrics, write_curves, write_metrics
 from test_finetune import CHATS, chat, lines, table
 from tokenizers import normalizers, pre_tokenizers
 
@@ -61,11 +62,16 @@ class HeldOut(common.Case):
             self.assertNotEqual(f"q{number}" in "".join(training), f"q{number}" in "".join(held))
         self.assertIn("2 of its 2 different records begin a longer", self.split(records[2:], None, records[:2])[0])
 
+    def test_a_held_out_answer_that_is_cut_off_is_reported(self):
+        short, long = ([{"messages": chat("q", answer)}] for answer in ("a", "a" * 200))
+        self.assertIn("cuts off 1 held-out sample,", self.split(short, None, long, 64)[0])
+        self.assertNotIn("cuts off", self.split(long, None, short, 64)[0])
+
     def test_the_folder_of_the_data_may_be_the_out(self):
         (folder := Path("own")).mkdir()
         (folder / "a.jsonl").write_text(lines(CHATS))
         identity = Source(folder).identity()
-        for name in ("held-out.jsonl", "metrics.jsonl"):
+        for name in ("held-out.jsonl", "metrics.jsonl", "metrics-new.jsonl"):
             (folder / name).write_text(lines(CHATS))
         self.assertEqual(common.command("finetune", "base", "own", "--out", "own"), 2)
         self.assertIn("would replace own/held-out.jsonl", common.sys.stderr.getvalue())
@@ -76,6 +82,7 @@ class HeldOut(common.Case):
         report, training, held = self.split(CHATS[:8], 7, CHATS[6:])
         self.assertRegex(report, "2 of its 6 different records occur also in DATA\n.*--validation is 7")
         self.assertEqual((len(training), len(held), set(held) & set(training)), (6, 6, set()))
+        self.assertIn("1 different record occurs", self.split(CHATS, None, CHATS[:1])[0])
 
     def test_the_saved_records_give_the_held_out_tokens_without_options(self):
         own = [{"q": f"q{n}", "cot": "why", "a": "a", "history": [["b", "c"]]} for n in range(6)]
@@ -174,6 +181,23 @@ class Caches(common.Case):
 
 
 class Watching(common.Case):
+    def test_an_earlier_result_keeps_its_losses_until_it_is_replaced(self):
+        def finish(loss):
+            history = {"training": [[1, loss]], "validation": [], "samples": 0, "best_step": 1, "last_step": 1}
+            Path("report.json").write_text(json.dumps({"history": history}))
+            write_metrics(Path(), has_adapter=False)
+
+        def losses():
+            return {path.name: rows_of(path.name)[0]["loss"] for path in Path().glob("metrics*")}
+
+        finish(1.0)
+        picture = Path("loss.svg").read_text()
+        write_curves(Path(), Metrics({1: 2.0}, {}, 0, 0, 1))
+        self.assertEqual(losses(), {"metrics.jsonl": 1.0, "metrics-new.jsonl": 2.0})
+        self.assertEqual(Path("loss.svg").read_text(), picture)
+        finish(2.0)
+        self.assertEqual(losses(), {"metrics.jsonl": 2.0})
+
     def test_the_files_and_the_status_follow_any_member(self):
         live, out = LiveFigures(), Path.cwd()
         live.begin(WatchedRun(out, out / "coordinator", "a/b", Settings(40, 4, 1, 0.1, 8), 16, 50.0))

@@ -125,11 +125,13 @@ class Units:
         candidates, notes = self._distinct(first), []
         available = counted(len(candidates), f"different {self._noun}")
         if overlap := int(np.isin(self._keys[candidates], self._keys[:first]).sum()):
-            notes.append(f"warning: the validation data overlaps: {overlap} of its {available} occur also in DATA")
+            occur = "occurs" if overlap == 1 else "occur"
+            notes.append(f"warning: the validation data overlaps: {overlap} of its {available} {occur} also in DATA")
         if continued := int(self._are_beginnings(candidates, first).sum()):
+            begin, they_are = ("begins", "it is") if continued == 1 else ("begin", "they are")
             notes.append(
-                f"warning: the validation data overlaps: {continued} of its {available} begin a longer conversation "
-                "in DATA, through which they are trained on"
+                f"warning: the validation data overlaps: {continued} of its {available} {begin} a longer conversation "
+                f"in DATA, through which {they_are} trained on"
             )
         if wanted and wanted > len(candidates):
             notes.append(f"warning: --validation is {wanted}, but the validation data has only {available}")

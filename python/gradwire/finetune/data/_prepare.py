@@ -126,6 +126,7 @@ class _Writer:
         self.has_tools = False
         self.spans = array.array("q")
         self.further = array.array("q")  # the numbers of the samples that share a conversation with the one before
+        self.cut_off = array.array("q")  # the numbers of the samples that are truncated
         self.tokens = self.targets = self.records = self.truncated = self.emptied = self.longest = 0
         self.write_header()
 
@@ -207,6 +208,7 @@ class _Writer:
             if not len(targets):
                 return
             tokens, is_target = tokens[:targets[-1] + 1], is_target[:targets[-1] + 1]
+            self.cut_off.append(len(self.spans) // 2)
         self.spans.extend((self.tokens, self.tokens + len(tokens)))
         self._append(np.where(is_target, tokens, tokens | _NO_TARGET))
         self.targets += int(np.count_nonzero(is_target))
@@ -295,6 +297,13 @@ def _truncation(writer: _Writer) -> list[str]:
     return [f"warning: {_counted(writer.truncated + writer.emptied, 'record')} had over {writer.context} tokens "
             f"(--context), the longest {writer.longest:,}: {writer.truncated:,} truncated, and {writer.emptied:,} "
             "skipped because no answer was left"]
+
+
+def _held_out_truncation(writer: _Writer, partition: Partition) -> list[str]:
+    if not (count := int(np.isin(partition.validation, writer.cut_off).sum())):
+        return []
+    return [f"warning: --context cuts off {_counted(count, 'held-out sample')}, and validation covers only what is "
+            "left; `gradwire eval` measures whole answers"]
 
 
 def _partition(units: Units, reading: Reading, files: list[DataFile], training_count: int) -> Partition:
@@ -391,6 +400,8 @@ def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], toke
 
     notes, reminders = layouts.unused.report(is_chosen=bool(reading.fields))
     notes, reminders = partition.notes + notes, partition.warnings + reminders
+    if not reading.is_literal:
+        reminders += _held_out_truncation(writer, partition)
     if writer.has_tools and not reading.is_literal:
         reminders.append("the data has tools, which `gradwire chat` and the Modelfile do not pass to the model; use "
                          "the result with a program that reads its chat template, such as transformers")

@@ -18,7 +18,8 @@ from ._splits import CARD, divide, is_data_name, listed
 
 _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*", re.ASCII)
 _LISTING_TIMEOUT_S = 30
-_RUN_FILES = (HELD_OUT, "metrics.jsonl", "eval-answers.jsonl")  # These appear in --out while a run is unfinished.
+# These appear in --out while a run is unfinished.
+_RUN_FILES = (HELD_OUT, "metrics.jsonl", "metrics-new.jsonl", "eval-answers.jsonl")
 
 
 class Files(NamedTuple):

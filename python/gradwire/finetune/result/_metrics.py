@@ -15,6 +15,7 @@ from ._summary import REPORT
 
 BEST, ADAPTER_WEIGHTS = "best", "adapter_model.safetensors"
 _METRICS, _PICTURE = "metrics.jsonl", "loss.svg"
+NEW_CURVES = "metrics-new.jsonl", "loss-new.svg"  # Their names while an earlier result has the usual ones.
 _RISE_FACTOR, _RISE_MIN = 1.03, 0.01  # a loss has risen if it exceeds an earlier one by both
 _NUMBER_MAX = 1 << 60
 
@@ -96,22 +97,30 @@ def _update(path: Path, text: str) -> None:
         partial.replace(path)
 
 
-def write_curves(out: Path, metrics: Metrics, *, is_growing: bool = False) -> None:
+def _write_curves(table: Path, picture: Path, metrics: Metrics, *, is_growing: bool) -> None:
     """While they grow, the line of the latest step waits for a validation that may follow."""
     rows: dict[int, dict[str, float]] = {step: {"loss": loss} for step, loss in metrics.training.items()}
     for step, loss in metrics.validation.items():
         rows.setdefault(step, {}).update(validation_loss=loss, validation_samples=metrics.samples)
     if is_growing and metrics.last_step not in metrics.validation:
         rows.pop(metrics.last_step, None)
-    _update(out / _METRICS, "".join(json.dumps({"step": step, **rows[step]}) + "\n" for step in sorted(rows)))
-    _update(out / _PICTURE, loss_chart(metrics.training, metrics.validation, metrics.best_step))
+    _update(table, "".join(json.dumps({"step": step, **rows[step]}) + "\n" for step in sorted(rows)))
+    _update(picture, loss_chart(metrics.training, metrics.validation, metrics.best_step))
+
+
+def write_curves(out: Path, metrics: Metrics, *, is_growing: bool = False) -> None:
+    """Writes those of an unfinished run. An earlier result keeps its files until it is replaced."""
+    table, picture = NEW_CURVES if (out / REPORT).exists() else (_METRICS, _PICTURE)
+    _write_curves(out / table, out / picture, metrics, is_growing=is_growing)
 
 
 def write_metrics(out: Path, *, has_adapter: bool) -> None:
     """Call it once adapter/ is complete. It can be repeated after an interruption."""
     if not (metrics := read_metrics(out)):
         return
-    write_curves(out, metrics)
+    _write_curves(out / _METRICS, out / _PICTURE, metrics, is_growing=False)
+    for name in NEW_CURVES:
+        (out / name).unlink(missing_ok=True)
     if has_adapter:
         _complete_best(out, metrics.best_step == metrics.last_step)
 
