@@ -19,9 +19,10 @@ import test_finetune_result as results
 import torch
 from gradwire import _devices
 from gradwire.finetune.data import _prepare
+from gradwire.finetune.data._held_out import HELD_OUT
 from gradwire.finetune.data._tokens import VALIDATION, TokenSamples
-from gradwire.finetune.evaluation._measures import Answer, Loss, Outcome, Share, answer_shares, mean_loss
-from gradwire.finetune.evaluation._selection import HELD_OUT
+from gradwire.finetune.evaluation._comparison import _agreement
+from gradwire.finetune.evaluation._measures import Answer, Loss, Measured, Outcome, Share, answer_shares, mean_loss
 from gradwire.finetune.result._origin import ORIGIN, read_origin
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -125,6 +126,25 @@ class Quick(EvalCase):
         sent = [(each["path"], each["temperature"], each["messages"]) for each in server.requests]
         self.assertCountEqual(sent, [("/v1/chat/completions", 0, chat(text, "", "w7")) for text in QUESTIONS])
 
+    def test_a_served_model_is_found_under_the_name_that_merge_has_printed(self):
+        self.train()
+        shutil.copytree("out/adapter", "out/best")
+        os.rename("out", "My_Run")
+        server, address = self.serve("my-run:latest", "my-run-best:latest")
+        for given, name in zip(("My_Run", "My_Run/best"), server.models, strict=True):
+            self.assertIn(name, self.eval(f"{given} data.jsonl --url {address} --server-only"))
+
+    def test_a_right_tool_call_agrees_in_either_spelling(self):
+        served, local = (
+            Measured("", [Outcome(Answer(form % "a", form % name)) for name in names])
+            for form, names in (('{"name": "%s"}', "aab"), ("<call>%s</call>", "abc"))
+        )
+        self.assertIn("for 1 of 3", _agreement(served, local))
+
+    def test_answers_that_are_cut_off_after_different_reasoning_do_not_agree(self):
+        served, local = (Measured("", [Outcome(Answer("a", f"{text}</think>", True))]) for text in "xy")
+        self.assertIn("for 0 of 1", _agreement(served, local))
+
     def test_a_failing_server_gets_one_error_and_keeps_the_earlier_answers(self):
         server, address = self.serve("a", "b")
         words = f"data.jsonl --url http://{address}/v1/"
@@ -164,6 +184,25 @@ class Results(EvalCase):
         self.assert_like("base (4 bits)", pretrained("base", bnb_4bit_quant_type="nf4"), delta=0.02)
         self.assert_like("out/adapter (4 bits)", plain_peft("base", True), delta=0.02)
         self.assert_like("out/model", pretrained("out/model"))
+
+    def test_the_base_of_a_merged_mixture_keeps_the_16_bit_experts_that_it_was_trained_with(self):
+        self.train("qwen3_moe", merge=True, has_4_bits=True)
+        losses = []
+        for given in ("out/adapter", "out/model"):
+            self.eval(f"{given} data.jsonl")
+            losses.append([entry["loss"] for entry in entries("base (4 bits)")])
+        torch.testing.assert_close(*losses, rtol=0, atol=1e-5)
+
+    def test_merge_prints_an_eval_command_that_works(self):
+        def printed(options):
+            self.command(f"merge out {options}")
+            return self.log.getvalue().rpartition("  gradwire eval ")[2].splitlines()[0]
+
+        self.train(fields=["question", "label"])
+        self.assertEqual(printed(""), "out/model DATA")
+        shutil.copy("data.jsonl", Path("out", HELD_OUT))
+        self.assertIn("4 held-out records", self.eval(printed("")))
+        self.assertIn("4 records", self.eval(printed("--out 'far away'")))
 
     def test_a_gpu_does_not_round_a_merged_model_to_bfloat16(self):
         self.train(merge=True)

@@ -167,7 +167,7 @@ class Quick(ResultCase):
 
     def test_the_commands_are_quoted(self):
         out = Path("-Bob's $run")
-        text = usage_text(out, out / "model", is_merged=False, best=out / "best")
+        text = usage_text(out, out / "model", is_merged=False, held_out=out, best=out / "best")
         self.assertEqual([shlex.split(line)[1:5] for line in text.splitlines() if line.startswith(" ")], [
             ["chat", f"./{out}"], ["eval", f"./{out}"], ["merge", f"./{out}/best"], ["merge", f"./{out}", "--gguf"],
             ["create", "bob-s-run", "-f", f"./{out}/model/Modelfile"]])

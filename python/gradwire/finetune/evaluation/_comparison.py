@@ -15,10 +15,11 @@ from ..data._values import BadRecord
 from ..inference._inference import Workload, explaining_memory, load_for_generation
 from ..inference._saved import SavedResult
 from ..plan._earlier_adapter import EarlierAdapter
+from ..result._usage import merged_directory, ollama_name
 from ._answers_file import ANSWERS, AnswersFile
 from ._encoding import Encoder, Example
 from ._local import PASS_SAMPLES, measure
-from ._measures import Measured, Outcome, final_answer
+from ._measures import Answer, Measured, Outcome, final_answer
 from ._options import EvalOptions
 from ._progress import with_progress
 from ._records import Record, Skipped
@@ -85,7 +86,8 @@ def _settings(result: SavedResult) -> dict[str, Any]:
 def _load(files: ModelFiles, adapter: EarlierAdapter | None, candidate: _Candidate, *, in_4_bits: bool) -> WholeModel:
     gc.collect()  # the previous model has cycles of references
     longest = max(len(inputs) for example in candidate.examples for inputs, _ in example.samples)
-    return load_for_generation(files, adapter, prefers_4_bits=in_4_bits, workload=Workload(longest, PASS_SAMPLES))
+    workload, origin = Workload(longest, PASS_SAMPLES), candidate.result.origin
+    return load_for_generation(files, adapter, prefers_4_bits=in_4_bits, workload=workload, origin=origin)
 
 
 class _Comparison:
@@ -152,9 +154,24 @@ class _Comparison:
         return [*models, measured._replace(settings=_settings(result))]
 
 
+def _served_names(result: SavedResult | None, home: Path) -> list[str]:
+    """Returns the names that a server may have for the result, with that of the printed `ollama create` first."""
+    if not result:
+        return [home.resolve().name]
+    return [ollama_name(merged_directory(result.place) if result.adapter else result.place), home.resolve().name]
+
+
+def _are_alike(served: Answer, local: Answer) -> bool:
+    if served.is_match and local.is_match:  # A server spells the call of a tool differently than the model does.
+        return True
+    if local.is_cut_off and not final_answer(local.generated):  # There is only reasoning to compare.
+        return served.generated == local.generated
+    return final_answer(served.generated) == final_answer(local.generated)
+
+
 def _agreement(served: Measured, local: Measured) -> str:
     pairs = zip(served.answers, local.answers, strict=True)
-    same = sum(final_answer(first.generated) == final_answer(second.generated) for first, second in pairs)
+    same = sum(_are_alike(first, second) for first, second in pairs)
     return plain(f"{served.name} gives the same answer as {local.name} for {same} of {len(served.answers)} records")
 
 
@@ -164,7 +181,7 @@ def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
     home = (first.run or first.place) if first else Path()
     records = choose_records(results, options)
     answers = AnswersFile(options.answers or home / ANSWERS)
-    server = Server(options.url, options.served_model, home.resolve().name) if options.url is not None else None
+    server = Server(options.url, options.served_model, _served_names(first, home)) if options.url is not None else None
     candidates = _candidates(results if options.measures_results else [], records, options.system)
     records = candidates[0].records if candidates else instructed(records, first, options.system)
     max_tokens = options.max_tokens or _default_max_tokens(candidates, records)

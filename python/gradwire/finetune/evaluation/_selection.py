@@ -10,10 +10,8 @@ from pathlib import Path
 
 from ..._terminal import counted, log
 from ...errors import InputError
-from ..data._held_out import HELD_OUT
 from ..data._sources import Source, file_hash
 from ..inference._saved import SavedResult
-from ..result._origin import read_origin
 from ._options import EvalOptions
 from ._records import Record, at_most, read_records
 
@@ -60,19 +58,9 @@ def _warn_of_training_data(paths: list[Path], results: Sequence[SavedResult]) ->
                 log(f"warning: {result.place} was trained on {path}, so its figures say little about new records")
 
 
-def _own_run(result: SavedResult) -> Path | None:
-    """Returns the --out, unless a different run has written its held-out records."""
-    if not result.run:
-        return None
-    own, latest = result.origin, read_origin(result.run)
-    return result.run if (own.data, own.settings, own.fields) == (latest.data, latest.settings, latest.fields) else None
-
-
 def _held_out(result: SavedResult) -> list[Record]:
-    directory = result.unfinished_data or _own_run(result)
-    if directory and (path := directory / HELD_OUT).is_file() and path.stat().st_size:
-        return list(read_records([path], encoding="utf-8"))
-    return []
+    path = result.held_out_file()
+    return list(read_records([path], encoding="utf-8")) if path else []
 
 
 def _as_in_data(record: Record, result: SavedResult) -> Record:
@@ -88,7 +76,8 @@ def _common_held_out(results: Sequence[SavedResult]) -> list[Record]:
     if not saved:
         raise InputError(
             f"{results[0].place} has no held-out records: only the latest run in an --out keeps them, and not with "
-            "--validation 0 or up to release 0.4.0. Name records that it was not trained on: gradwire eval OUT DATA"
+            "--validation 0 or up to release 0.4.0. Name its run's held-out.jsonl, or other records that it was not "
+            "trained on: gradwire eval OUT DATA"
         )
     shared = set.intersection(*({repr(record.sample) for record in records} for records in saved))
     common = [record for record in saved[0] if repr(record.sample) in shared]

@@ -86,15 +86,15 @@ def _for_request(message: Message) -> Message:
 
 
 class Server:
-    def __init__(self, url: str, model: str | None, likely_model: str) -> None:
-        """Without `model`, it takes the server's only one, or else `likely_model`."""
+    def __init__(self, url: str, model: str | None, likely_models: Sequence[str]) -> None:
+        """Without `model`, it takes the server's only one, or else the first of `likely_models` that it has."""
         self._url = parse_url(url)
         self._headers = {"Content-Type": "application/json"}
         if key := os.environ.get(_KEY_VARIABLE):
             if not re.fullmatch(r"[!-~]+", key):
                 raise InputError(f"{_KEY_VARIABLE} is not valid; expected printable ASCII without spaces")
             self._headers["Authorization"] = f"Bearer {key}"
-        self._model = model or self._choose_model(likely_model)
+        self._model = model or self._choose_model(likely_models)
         self.name = f"{printable(self._model)} at {self._url.netloc}"
 
     def _request(self, path: str, body: bytes | None = None) -> tuple[int, bytes]:
@@ -114,9 +114,10 @@ class Server:
             raise PeerError(f"the reply of {url.geturl()}{path} exceeds the limit of {_REPLY_BYTES_MAX >> 20} MiB")
         return status, reply
 
-    def _choose_model(self, likely: str) -> str:
-        names = parse_models(self._request("/models")[1]) or [likely]
-        chosen = names if len(names) == 1 else [name for name in names if name.removesuffix(":latest") == likely]
+    def _choose_model(self, likely: Sequence[str]) -> str:
+        names = parse_models(self._request("/models")[1]) or [likely[0]]
+        matching = [name for wanted in likely for name in names if name.removesuffix(":latest") == wanted]
+        chosen = names if len(names) == 1 else matching
         if not chosen:
             raise InputError(f"the server has the models {printable(', '.join(names))}; choose one with --model")
         return chosen[0]

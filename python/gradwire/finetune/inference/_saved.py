@@ -12,6 +12,7 @@ from ..._cache import cache_directory
 from ..._terminal import log, printable
 from ...errors import InputError
 from ...torch._lm._files import ADAPTER_CONFIG, CONFIG, ModelFiles
+from ..data._held_out import HELD_OUT
 from ..plan._earlier_adapter import find_adapter
 from ..result._fingerprint import warn_of_changed_base
 from ..result._metrics import BEST
@@ -100,6 +101,21 @@ class SavedResult:
             latest = read_origin(self.run)._replace(base=self.origin.base, revision=self.origin.revision)
             if latest != self.origin:
                 log(f"warning: {self.place} is not from the latest run in {self.run}")
+
+    def _own_run(self) -> Path | None:
+        """Returns the --out, unless a different run has written its held-out records."""
+        if not self.run:
+            return None
+        own, latest = self.origin, read_origin(self.run)
+        is_latest = (own.data, own.settings, own.fields) == (latest.data, latest.settings, latest.fields)
+        return self.run if is_latest else None
+
+    def held_out_file(self) -> Path | None:
+        """Returns None if no held-out records of this result are saved."""
+        directory = self.unfinished_data or self._own_run()
+        if directory and (path := directory / HELD_OUT).is_file() and path.stat().st_size:
+            return path
+        return None
 
     def _find_base(self) -> tuple[str, ModelFiles]:
         if self.adapter:

@@ -76,4 +76,6 @@ def ship(result: SavedResult, options: MergeOptions) -> None:
     if options.gguf and options.gguf not in EXACT_GGUF_TYPES:
         log(f"warning: {options.gguf} rounds the weights, which may change answers; `gradwire eval --url` measures it")
     warn_of_needs(result.origin)
-    log(usage_text(model, out, is_merged=True))
+    held_out = result.held_out_file()
+    is_in_run = result.run and model.parent.resolve() == result.run.resolve()
+    log(usage_text(model, out, is_merged=True, held_out=model if held_out and is_in_run else held_out))

@@ -33,7 +33,7 @@ from ..data._held_out import HELD_OUT, copy_held_out
 from ..data._sources import sources_of
 from ..plan._identity import commit_in, upgraded
 from ..result._group_work import add_group_work, group_work_notes
-from ..result._metrics import BEST, closing_notes, keep_foreign_best, read_metrics, write_metrics
+from ..result._metrics import BEST, NEW_CURVES, closing_notes, keep_foreign_best, read_metrics, write_metrics
 from ..result._result import Prepared, complete
 from ..result._summary import REPORT, summary_lines
 from ..result._usage import unfinished_usage_text, usage_text
@@ -254,6 +254,8 @@ class _Command:
     def _begin_watching(self, host: Host, settings: Settings) -> None:
         if not (self._out / REPORT).exists():  # An earlier result keeps its records until it is replaced.
             copy_held_out(host.scratch / "data", self._out)
+        elif not host.has_trained():
+            log(f"until this run finishes, its losses are in {' and '.join(NEW_CURVES)} in {self._out}")
         sizes = self._preparation.epoch_samples(), self._preparation.mean_sample_len()
         run = WatchedRun(self._stored.out, self._stored.coordinator, self._options.model, settings, *sizes)
         service_of(host.service).live_figures.begin(run)
@@ -309,7 +311,8 @@ class _Command:
         for warning in (*closing_notes(out, has_adapter=not options.full), *advice, *prepared.reminders):
             log(warning)
         best = out / BEST if (out / BEST).exists() and prepared.held_out and not options.full else None
-        log(usage_text(out, out / "model", is_merged=options.merge or options.full, best=best))
+        held_out = out if prepared.held_out else None
+        log(usage_text(out, out / "model", is_merged=options.merge or options.full, held_out=held_out, best=best))
         return 0
 
 

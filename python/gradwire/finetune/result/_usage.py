@@ -21,11 +21,16 @@ def _word(path: Path) -> str:
     return shlex.quote(f"./{path}" if str(path).startswith("-") else str(path))
 
 
-def _ollama_command(model: Path) -> str:
+def ollama_name(model: Path) -> str:
+    """Returns the name that the printed commands give to the model in this directory."""
     place = model.resolve()
     is_in_run = place.name in ("model", f"{BEST}-model")
     title = f"{place.parent.name}-{place.name}".removesuffix("-model") if is_in_run else place.name
-    name = re.sub(r"[^a-z0-9]+", "-", title.lower())[-_NAME_MAX:].strip("-") or "tuned"
+    return re.sub(r"[^a-z0-9]+", "-", title.lower())[-_NAME_MAX:].strip("-") or "tuned"
+
+
+def _ollama_command(model: Path) -> str:
+    name = ollama_name(model)
     return f"ollama create {name} -f {_word(model / MODELFILE)} && ollama run {name}"
 
 
@@ -41,10 +46,20 @@ def _ollama_lines(model: Path) -> list[str]:
     return lines
 
 
-def usage_text(result: Path, model: Path, *, is_merged: bool, best: Path | None = None) -> str:
-    """`model` is the directory that has the whole model, or that will have it after a merge."""
+def _eval_lines(result: Path, held_out: Path | None) -> list[str]:
+    command = f"  gradwire eval {_word(result)}"
+    if not held_out:
+        return ["to compare their answers, where DATA has records that were not trained on:", f"{command} DATA"]
+    return ["to compare their answers:", command if held_out == result else f"{command} {_word(held_out)}"]
+
+
+def usage_text(result: Path, model: Path, *, is_merged: bool, held_out: Path | None, best: Path | None = None) -> str:
+    """`model` is the directory that has the whole model, or that will have it after a merge.
+
+    `held_out` is the file of the result's held-out records, or `result` itself if `gradwire eval` finds them from that.
+    """
     lines = ["to talk to the result, or with --base to the original:", f"  gradwire chat {_word(result)}",
-             "to compare their answers:", f"  gradwire eval {_word(result)}"]
+             *_eval_lines(result, held_out)]
     if best:
         lines += ["to make a whole model of the best adapter:", f"  gradwire merge {_word(best)}"]
     if is_merged:
