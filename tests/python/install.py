@@ -2,7 +2,8 @@
 """usage: PYTHON tests/python/install.py [--arch aarch64] WHEEL
 
 Installs and uses the wheel of tools/wheel as the user nobody, in a root that holds only glibc 2.28 and PYTHON, which
-must be a conda environment with pip and PyTorch. Needs root, and the ordinary build to compare weights with.
+must be a conda environment with pip, PyTorch, transformers and peft. Needs root, and the ordinary build to compare
+weights with.
 
 With --arch aarch64, the root holds Debian 12's arm64 glibc and Python instead, which run under qemu-user. That needs
 Linux 6.7, and downloads PyTorch with its CUDA libraries into build/aarch64.
@@ -26,9 +27,10 @@ SOURCE = Path(__file__).resolve().parents[2]
 ORDINARY = Path(os.environ.get("GRADWIRE_BIN", SOURCE / "build/bin"))
 AARCH64 = sys.argv[1:3] == ["--arch", "aarch64"]
 ARGUMENTS = sys.argv[3 if AARCH64 else 1:]
-TIMEOUT = 1800 if AARCH64 else 600
+TIMEOUT = 1800
 NOBODY = 65534
-ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "GRADWIRE_BIND": "127.0.0.1:0"}
+# PyTorch needs the user's name, and the root has no /etc/passwd.
+ENVIRONMENT = {"PATH": "/home/env/bin", "HOME": "/home", "USER": "nobody", "GRADWIRE_BIND": "127.0.0.1:0"}
 PIPED = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
 CONFIG = {
     "model": {"input": [8, 8], "loss": "cross_entropy", "layers": [
@@ -157,6 +159,15 @@ class Wheel(unittest.TestCase):
         np.save(self.home / "b.npy", b)
         self.call("gradwire-coordinator", "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2")
         np.testing.assert_array_equal(np.load(self.home / "c.npy"), a @ b)
+
+    @unittest.skipIf(AARCH64, "that root has no transformers")
+    def test_it_fine_tunes(self):
+        shutil.copy(SOURCE / "tests/python/installed_finetune.py", self.home)
+        self.call("python", "installed_finetune.py")
+
+    def test_the_manual_and_the_completion_are_installed(self):
+        for name in ("man/man1/gradwire.1", "bash-completion/completions/gradwire"):
+            self.assertIn("finetune", (self.home / "env/share" / name).read_text())
 
     def test_top_finds_the_terminal(self):
         self.call("gradwire-coordinator", "train", "run.json", "--standalone", "0", "--out", "shown")

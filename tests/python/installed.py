@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""examples/finetune.py under torchrun, with the package that pip installed from a git URL. Run by fresh-venv."""
+"""The commands and examples/finetune.py, with the package that pip installed from a git URL. Run by fresh-venv."""
 import importlib.metadata
 import json
 import os
@@ -16,6 +16,8 @@ from pathlib import Path
 os.environ.update(HF_HUB_OFFLINE="1", GRADWIRE_BIND="127.0.0.1:0", OMP_NUM_THREADS="1")
 
 import gradwire
+import installed_finetune
+import numpy as np
 import tokenizers
 import torch
 import transformers
@@ -78,6 +80,18 @@ class Installed(unittest.TestCase):
         self.assertTrue(Path(gradwire.__file__).is_relative_to(sys.prefix), gradwire.__file__)
         origin = json.loads(importlib.metadata.distribution("gradwire").read_text("direct_url.json"))
         self.assertEqual(origin["vcs_info"]["vcs"], "git")
+
+    def test_it_fine_tunes(self):
+        installed_finetune.main()
+
+    def test_it_multiplies(self):
+        a, b = np.random.default_rng(1).integers(-9, 9, (2, 300, 300)).astype("f4")
+        np.save(self.dir / "a.npy", a)
+        np.save(self.dir / "b.npy", b)
+        coordinator = Path(sys.executable).with_name("gradwire-coordinator")
+        subprocess.run([coordinator, "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2"], cwd=self.dir,
+                       timeout=LIMIT_S, check=True)
+        np.testing.assert_array_equal(np.load(self.dir / "c.npy"), a @ b)
 
     def test_pip_accepts_the_checkout(self):
         """A dry run, because each installation compiles for a minute. fresh-venv has downloaded the build tools."""
