@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Rows for hybrids and eager attention, the memory of attention, and the trial of kernels, against plain PEFT."""
 
+import operator
 import os
 import random
 import unittest
@@ -13,8 +14,8 @@ import torch
 import transformers
 from gradwire.finetune.data._tokens import collate
 from gradwire.torch._common._allocations import Allocations
-from gradwire.torch._internals import gemma3_needs_token_types, observe_operations
-from gradwire.torch._lm import _kernels, _row_check, _unfused_attention
+from gradwire.torch._internals import gemma3_needs_token_types, map_tensors, observe_operations
+from gradwire.torch._lm import _footprint, _kernels, _row_check, _unfused_attention
 from gradwire.torch._lm._files import read_config
 from gradwire.torch.split._memory import find_limits
 from test_lm_rows import GPU, ROW_TOKENS, Engines, sample
@@ -119,6 +120,30 @@ class Memory(Engines):
         chats = [sample([2] * 100 + [3 + number // 2] * 2 + [3 + number], [4] * (1 + number)) for number in range(32)]
         self.assertLess(peak_of(whole, chats), 1.1 * peak_of(whole, [sample([2] * 512, [3])]))
 
+    def test_a_long_sample_of_a_hybrid_is_traced_in_short_ones(self):
+        FAMILIES["qwen3_5_text"] = {**DELTA, "linear_key_head_dim": 128, "linear_value_head_dim": 128}
+        path, tokens = saved("qwen3_5_text"), 2560
+        lengths = []
+
+        def rule(query, *arguments, **options):
+            lengths.append(query.shape[1])
+            return DELTA_RULE(query, *arguments, **options)
+
+        with mock.patch.object(modeling_qwen3_5, "torch_chunk_gated_delta_rule", rule):
+            sizes = footprint_of(path, tokens)
+        self.assertEqual(max(lengths), _footprint._FOLDED_TOKENS)
+        peak = peak_of(whole_model(path), [sample([2] * tokens, [3])])
+        self.assertAlmostEqual(sizes.peak_32 / peak, 1.05, delta=0.15)
+
+    @mock.patch.multiple(_unfused_attention, _EAGER_SCORES=1, _EAGER_QUERIES_MIN=16)
+    def test_the_scores_of_eager_attention_take_linear_memory(self):
+        FAMILIES.update(MORE_FAMILIES)
+        path = saved("gpt_oss", num_attention_heads=64, head_dim=2)
+        short, long = (peak_of(whole_model(path), [sample([2] * tokens, [3])]) for tokens in (256, 512))
+        self.assertLess(long, 2.3 * short)
+        sizes = footprint_of(path, 512)
+        self.assertTrue(long <= sizes.kept_32 + sizes.peak_32 <= 1.5 * long)
+
     def test_a_card_with_only_the_math_backend(self):
         fused = functional.scaled_dot_product_attention
 
@@ -155,7 +180,7 @@ class Kernels(Engines):
         self.enterContext(mock.patch.dict(_kernels._PLATFORMS, {GPU.type: "mps"}))
         start = self.log.tell()
         self.check_whole(saved(family), GPU, dtype=dtype)
-        said = self.log.getvalue()[start:]
+        said = "".join(line for line in self.log.getvalue()[start:].splitlines() if "grouped by length" not in line)
         self.assertRegex(said, r"\A\Z|its results differ")
         repository.load.assert_called()
         return not said
@@ -195,6 +220,33 @@ class Kernels(Engines):
         for layer in (Right, Wrong):
             layer.forward.__signature__ = type(plain).forward.__signature__
             self.assertEqual(self.is_kept("qwen3_5", "chunk_gated_delta_rule", layer, torch.bfloat16), layer is Right)
+
+    def keeps_for_generation(self, family, function, change):
+        plain = type(function)()
+
+        class Kernel(torch.nn.Module):
+            def forward(self, *arguments, **options):
+                return change(plain, *arguments, **options)
+
+        Kernel.forward.__signature__ = type(plain).forward.__signature__
+        return self.is_kept(family, plain.kernel_layer_name, Kernel, torch.bfloat16)
+
+    def test_a_kernel_for_generation_must_keep_its_state(self):
+        from transformers.models.nemotron_h import modeling_nemotron_h
+
+        def forgetful(plain, *arguments, **options):
+            arguments, options = map_tensors(torch.clone, (arguments, options))
+            result = plain(*arguments, **options)
+            return (result[0], 0 * result[1]) if isinstance(result, tuple) else result
+
+        for family, function in (
+            ("qwen3_5", modeling_qwen3_5.torch_recurrent_gated_delta_rule),
+            ("qwen3_5", modeling_qwen3_5.causal_conv1d_update),
+            ("nemotron_h", modeling_nemotron_h.mamba2_selective_state_update),
+        ):
+            with self.subTest(function.kernel_layer_name):
+                self.assertTrue(self.keeps_for_generation(family, function, operator.call))
+                self.assertFalse(self.keeps_for_generation(family, function, forgetful))
 
 
 if __name__ == "__main__":

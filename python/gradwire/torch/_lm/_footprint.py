@@ -24,12 +24,13 @@ from ._attention import Row
 from ._forward import Forward, wrapped
 from ._fused import fuse
 from ._language import Checkpoint, LanguageModel
-from ._row_blocks import needs_layout
+from ._row_blocks import is_mixer, needs_layout
 from ._row_check import longest_row, why_no_rows
 from ._rows import costly_positions
 from ._weights import Role, Storage, own_tensors, replace_tensors
 
 _UNTRACED_COPIES = 3  # of the inputs and outputs of its matrices, which a block that cannot be traced is taken to keep
+_FOLDED_TOKENS, _FOLDS_MIN = 512, 4
 
 
 class Footprint(NamedTuple):
@@ -79,6 +80,20 @@ class _GroupedProduct(TorchFunctionMode):
         return func(*args, **kwargs or {})
 
 
+def _folded(forward: Callable[..., Tensor], *arguments: Any, **options: Any) -> Tensor:
+    """Gives a mixer a long sample as a batch of short ones, which needs about as much memory.
+
+    The delta rule loops over a sample's chunks, and tracing hundreds of them would take minutes.
+    """
+    hidden = arguments[0] if arguments else options.pop("hidden_states")
+    _, tokens, width = hidden.shape
+    if tokens <= _FOLDS_MIN * _FOLDED_TOKENS:
+        return forward(hidden, *arguments[1:], **options)
+    batch = nn.functional.pad(hidden, (0, 0, 0, -tokens % _FOLDED_TOKENS)).view(-1, _FOLDED_TOKENS, width)
+    options["attention_mask"] = None
+    return forward(batch, *arguments[1:], **options).reshape(1, -1, width)[:, :tokens]
+
+
 class _Tracer:
     def __init__(self, model: LanguageModel) -> None:
         self._kinds = {block: block_kind(block) for block in model.blocks}
@@ -116,7 +131,8 @@ class _Tracer:
             tensors = [tensor for part in model.module.modules() for _, tensor in own_tensors(part)]
             replace_tensors(model.module, {id(tensor): torch.empty(tensor.shape, dtype=tensor.dtype)
                                            for tensor in tensors})
-            with (wrapped(model.blocks, self._in_place_of_block), _GroupedProduct(),
+            mixers = list(filter(is_mixer, model.module.modules()))
+            with (wrapped(model.blocks, self._in_place_of_block), wrapped(mixers, _folded), _GroupedProduct(),
                   observe_operations(self._allocations.observe)):
                 Forward(model, Arithmetic(dtype)).body(torch.zeros(1, tokens, dtype=torch.long), row=row)
         return self._kept, max(self._peak, self._allocations.peak)

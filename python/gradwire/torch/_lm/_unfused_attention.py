@@ -22,7 +22,8 @@ from ... import _devices
 
 _SCORES_MAX = 1 << 23  # of one piece; its few copies in float32 fit into the plan's reserve
 _EAGER_SCORES = 1 << 25  # of one piece, which the plan traces
-_EAGER_PIECES_MAX = 16  # Each takes time to trace.
+_EAGER_QUERIES_MIN = 128  # of a piece, since each piece repeats all keys and values for their heads
+_TRACED_PIECES = 2  # The second adds to the first one's gradients, and further ones need no more memory.
 _TRIAL_TOKENS = 16
 _FUSED = [SDPBackend.FLASH_ATTENTION, SDPBackend.EFFICIENT_ATTENTION, SDPBackend.OVERRIDEABLE]
 
@@ -47,7 +48,7 @@ def attend_in_pieces(
     key: Tensor,
     value: Tensor,
     mask: Tensor | None,
-    scores_max: int = _SCORES_MAX,
+    scores_max: int | None = None,
 ) -> Tensor:
     """Takes (samples, heads, tokens, width), and returns (samples, tokens, heads, width). No mask means causal."""
 
@@ -60,11 +61,18 @@ def attend_in_pieces(
         return attend(queries, keys[:, :, :stop], values[:, :, :stop], is_seen[None, None])[0]
 
     samples, heads = query.shape[:2]
-    piece_len = max(1, scores_max // (samples * heads * key.shape[2]))
+    piece_len = max(1, (scores_max or _SCORES_MAX) // (samples * heads * key.shape[2]))
+    is_fake = query.untyped_storage().device.type == "meta"
+    traced_len = _TRACED_PIECES * piece_len
+    untraced = None
+    if is_fake and query.shape[2] > traced_len:
+        query, untraced = query.tensor_split([traced_len], 2)
     outputs = [
         checkpoint(piece, number * piece_len, queries, key, value, use_reentrant=False)
         for number, queries in enumerate(query.split(piece_len, 2))
     ]
+    if untraced is not None:  # Only the sizes of its output and its gradient matter.
+        outputs.append(untraced.transpose(1, 2)[..., :1].to(outputs[0].dtype).repeat(1, 1, 1, value.shape[3]))
     return torch.cat(outputs, 1)
 
 
@@ -88,4 +96,5 @@ def eager_in_pieces(
     has_bias = any(isinstance(option, Tensor) and option.dim() > 2 for option in (*arguments, *options.values()))
     if scores <= _EAGER_SCORES or has_bias or not has_line_per_query:
         return attend(query, key, value, mask)
-    return attend_in_pieces(attend, query, key, value, mask, max(_EAGER_SCORES, scores // _EAGER_PIECES_MAX)), None
+    piece_scores = max(_EAGER_SCORES, _EAGER_QUERIES_MIN * scores // query.shape[2])
+    return attend_in_pieces(attend, query, key, value, mask, piece_scores), None
