@@ -3,6 +3,7 @@
 import contextlib
 import copy
 import re
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -58,7 +59,9 @@ def add_adapter(base: Any, lora: Any, seed: int | None) -> Any:
     generators = Generators(())
     generators.seed(seed or 0)
     try:
-        with torch.device("meta") if seed is None else as_if_loaded(base):
+        with torch.device("meta") if seed is None else as_if_loaded(base), warnings.catch_warnings():
+            # A saved adapter may exclude parts for images that this model is built without.
+            warnings.filterwarnings("ignore", "You have passed exclude_modules")
             return get_peft_model(base, lora)
     except ValueError as error:
         raise InputError(f"PEFT cannot adapt the model of the type {base.config.model_type}: {error}") from None
