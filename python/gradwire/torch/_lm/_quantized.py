@@ -15,7 +15,7 @@ from ... import _devices
 from ...errors import InputError
 
 NF4 = "nf4"
-NF4_ALL = "nf4-all"  # Split's name for NF4 that includes routed experts
+NF4_ALL = "nf4-all"  # with routed experts too. Only `finetune` gives this to Split; it is not public.
 _BLOCK = 64  # values that share a scale
 _SCALE_BYTES = 4
 _QUANTIZED_AT_ONCE = 1 << 20  # values

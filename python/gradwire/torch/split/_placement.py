@@ -46,7 +46,7 @@ class Options(NamedTuple):
 
 def check_frozen_dtype(dtype: object, *, has_lora: bool) -> None:
     if dtype not in (None, torch.bfloat16, NF4, NF4_ALL):
-        raise InputError(f"frozen_dtype is {dtype!r}; expected torch.bfloat16, 'nf4', 'nf4-all' or None")
+        raise InputError(f"frozen_dtype is {dtype!r}; expected torch.bfloat16, 'nf4' or None")
     if dtype in (NF4, NF4_ALL) and not has_lora:
         raise InputError(f"frozen_dtype {dtype!r} is for a Hugging Face model with `lora`")
     if dtype in (NF4, NF4_ALL) and not importlib.util.find_spec("bitsandbytes"):
