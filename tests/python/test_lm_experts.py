@@ -26,9 +26,11 @@ from gradwire.finetune._settings import Settings, from_record
 from gradwire.finetune.plan import _choice
 from gradwire.finetune.train._training import lora_of, planner_of, save
 from gradwire.torch._lm import _frozen, _opening, _scaled, _unfused_attention
-from gradwire.torch._lm._export import merge
+from gradwire.torch._lm._architecture import check_config
+from gradwire.torch._lm._export import merge, restore_layout
 from gradwire.torch._lm._files import find_files, read_config
 from gradwire.torch._lm._generation import generate
+from gradwire.torch._lm._language import check_stored_names
 from gradwire.torch._lm._packing import Packing
 from gradwire.torch._lm._whole import WholeModel
 from safetensors.torch import load_file, save_file
@@ -63,10 +65,17 @@ MIXTURES = {
 }
 
 
+VISION_MIXTURE = FAMILIES["qwen3_vl"] | {
+    "text_config": {**FAMILIES["qwen3_vl"]["text_config"], **ROUTED, "num_experts": 4, "moe_intermediate_size": 24}
+}
+FP8_WEIGHTS = {"type": "float", "num_bits": 8, "strategy": "channel", "symmetric": True, "block_structure": None}
+COMPRESSED = {"quant_method": "compressed-tensors", "config_groups": {"group_0": {"weights": FP8_WEIGHTS}}}
+
+
 def mixture(family):
     if family not in transformers.CONFIG_MAPPING:
         raise unittest.SkipTest(f"transformers {transformers.__version__} lacks {family}")
-    with mock.patch.dict(FAMILIES, MIXTURES):
+    with mock.patch.dict(FAMILIES, MIXTURES, qwen3_vl_moe=VISION_MIXTURE):
         return saved.__wrapped__(family)
 
 
@@ -99,20 +108,56 @@ def in_4_bits(base):
     return base
 
 
-def to_fp8(path):
-    """Converts the files, and returns the model with the values that they then stand for."""
-    tensors = {name: tensor.clone() for name, tensor in load_file(path / "model.safetensors").items()}
-    restored = dict(tensors)
-    for name in [name for name in tensors if name.endswith("_proj.weight")]:
-        scales = 0.01 + 0.02 * torch.rand([size // 8 for size in tensors[name].shape])
-        spread = torch.kron(scales, torch.ones(8, 8))
-        tensors |= {name: (tensors[name] / spread).to(torch.float8_e4m3fn), f"{name}_scale_inv": scales}
-        restored[name] = (tensors[name].float() * spread).bfloat16()
+def tensors_in(path):
+    return {name: tensor.clone() for name, tensor in load_file(Path(path, "model.safetensors")).items()}
+
+
+def republish(path, tensors, restored, quantization):
+    """Replaces the files, and returns the model with the values that they then stand for."""
     save_file(restored, shutil.copytree(path, Path("restored")) / "model.safetensors")
     save_file(tensors, path / "model.safetensors")
-    quantization = {"quantization_config": {"quant_method": "fp8", "weight_block_size": [8, 8]}}
-    (path / "config.json").write_text(json.dumps(json.loads((path / "config.json").read_text()) | quantization))
+    config = json.loads((path / "config.json").read_text())
+    (path / "config.json").write_text(json.dumps(config | {"quantization_config": quantization}))
     return pretrained("restored")
+
+
+def to_fp8(path, by_channel=False):
+    tensors, restored = tensors_in(path), tensors_in(path)
+    for name in [name for name in tensors if name.endswith("_proj.weight")]:
+        rows, columns = tensors[name].shape
+        scales = 0.01 + 0.02 * torch.rand((rows, 1) if by_channel else (rows // 8, columns // 8))
+        spread = scales if by_channel else torch.kron(scales, torch.ones(8, 8))
+        tensors[name] = (tensors[name] / spread).to(torch.float8_e4m3fn)
+        tensors[name + ("_scale" if by_channel else "_scale_inv")] = scales
+        tensors[name.replace("weight", "input_scale" if by_channel else "activation_scale")] = torch.ones(1)
+        restored[name] = (tensors[name].float() * spread).bfloat16()
+    quantization = COMPRESSED if by_channel else {"quant_method": "fp8", "weight_block_size": [8, 8]}
+    return republish(path, tensors, restored, quantization)
+
+
+def to_bitsandbytes(path, code="nf4"):
+    """As in transformers 4, that includes the routers and each expert. One expert is left in 16 bits."""
+    tensors, restored = tensors_in(path), tensors_in(path)
+    for name in [name for name in tensors if name.endswith(("_proj.weight", ".gate.weight"))]:
+        is_skipped = "experts.0.down_proj" in name
+        codes, state = quantize_4bit(tensors[name].float(), quant_type=code, compress_statistics=not is_skipped)
+        restored[name] = dequantize_4bit(codes, state)
+        if not is_skipped:
+            tensors |= {name: codes} | {f"{name}.{key}": part.clone() for key, part in state.as_dict(True).items()}
+    return republish(path, tensors, restored, {"quant_method": "bitsandbytes", "load_in_4bit": True})
+
+
+def with_transposed_experts():
+    """Qwen3-VL is published so."""
+    path = mixture("qwen3_vl_moe")
+    stacks = {name: tensor for name, tensor in pretrained(path).state_dict().items() if ".experts." in name}
+    transposed = {name: stack.mT.contiguous().bfloat16() for name, stack in stacks.items()}
+    save_file(tensors_in(path) | transposed, path / "model.safetensors")
+    return path
+
+
+def shapes_in(path):
+    return {name: tensor.shape for name, tensor in tensors_in(path).items()}
 
 
 class Compared(Case):
@@ -147,7 +192,7 @@ class Compared(Case):
         return whole
 
     def check_family(self, family, targets=(), device=CPU):
-        path = mixture(family)
+        path = with_transposed_experts() if family == "qwen3_vl_moe" else mixture(family)
         settings = settings_of(path, "nf4", targets)
         whole = self.check(path, settings, in_4_bits(pretrained(path)), device)
         self.assertEqual(any(".experts." in name for name in whole.model.trainable()), bool(targets))
@@ -162,7 +207,7 @@ class Compared(Case):
 
 
 class Quick(Compared):
-    @mock.patch.object(_unfused_attention, "_EAGER_SCORES", 150)
+    @mock.patch.multiple(_unfused_attention, _EAGER_SCORES=150, _EAGER_QUERIES_MIN=1)
     def test_mxfp4_keeps_its_values_and_its_size(self):
         give_mxfp4_experts(path := mixture("gpt_oss"))
         whole = self.check(path, settings_of(path), pretrained(path), GPU)
@@ -178,9 +223,43 @@ class Quick(Compared):
 
     def test_a_shorter_last_block_in_fp8_is_not_taken_for_smaller_blocks(self):
         for shape, grid in (((960, 128), (8, 1)), ((128, 192), (1, 2))):
-            save_file({"w": torch.ones(shape).to(torch.float8_e4m3fn), "w_scale_inv": torch.ones(grid)}, "ragged")
-            tensors = _scaled.read_model_header(Path("ragged"))
-            self.assertRaisesRegex(InputError, "equal blocks", _scaled.with_scales_applied, tensors)
+            values, scales = torch.randn(shape).to(torch.float8_e4m3fn), torch.rand(grid)
+            save_file({"w": values, "w_scale_inv": scales}, "ragged")
+            weight = _scaled.with_scales_applied(_scaled.read_model_header(Path("ragged")))["w"]
+            spread = torch.kron(scales, torch.ones(128, 128))[: shape[0], : shape[1]]
+            torch.testing.assert_close(_scaled._read(weight), values.float() * spread)
+
+    def test_only_configs_of_plain_fp8_are_taken_for_it(self):
+        def check(quantization):
+            check_config({"model_type": "llama", "quantization_config": quantization})
+
+        def with_weights(**changes):
+            return COMPRESSED | {"config_groups": {"group_0": {"weights": FP8_WEIGHTS | changes}}}
+
+        check(with_weights(block_structure=[128, 128]))
+        check({"quant_method": "modelopt", "quant_algo": "FP8"})
+        for other in (
+            with_weights(num_bits=4),
+            with_weights(type="int"),
+            with_weights(symmetric=False),
+            COMPRESSED | {"transform_config": {"config_groups": {}}},
+            {"quant_method": "modelopt", "quant_algo": "NVFP4"},
+            {"quant_method": "fp8", "weight_block_size": [96, 96]},
+        ):
+            self.assertRaisesRegex(InputError, "16-bit model", check, other)
+        for junk in (None, 3, "x", [[]], {"x": 1}, {"x": {"weights": []}}):
+            fuzzed = [COMPRESSED | {key: junk} for key in COMPRESSED]
+            for quantization in fuzzed + [with_weights(**{key: junk}) for key in FP8_WEIGHTS]:
+                with contextlib.suppress(InputError):
+                    check(quantization)
+
+    def test_experts_and_routers_that_bitsandbytes_has_quantized(self):
+        base = to_bitsandbytes(path := mixture("qwen3_moe"))
+        check_stored_names(read_config(str(path)), tensors_in(path))
+        whole = self.check(path, settings_of(path, targets=["all-linear", "experts"]), base)
+        stacks = [name for name, frozen in whole.model.frozen.items() if frozen.is_routed]
+        self.assertEqual({whole.model.tensor(name).dtype for name in stacks}, {torch.uint8})
+        self.assertEqual(shapes_in("merged"), shapes_in("restored"))
 
     def test_fuzzed_scales_are_applied_or_refused(self):
         draw, accepted = random.Random(0), 0
@@ -228,6 +307,32 @@ class Families(Compared):
         self.check(path, settings_of(path), base)
         self.assertEqual(set(load_file("merged/model.safetensors")), set(load_file("restored/model.safetensors")))
 
+    def test_fp8_of_compressed_tensors(self):
+        base = to_fp8(path := mixture("nemotron_h"), by_channel=True)
+        self.check(path, settings_of(path), base)
+        self.assertEqual(shapes_in("merged"), shapes_in("restored"))
+
+    def test_transposed_experts_in_16_bits_are_merged_in_their_layout(self):
+        path = with_transposed_experts()
+        self.check(path, settings_of(path, targets=["all-linear", "experts"]), pretrained(path))
+        self.assertEqual(shapes_in("merged"), shapes_in(path))
+
+    def test_transposed_experts_keep_their_values_when_all_weights_are_saved(self):
+        path = with_transposed_experts()
+        pretrained(path).save_pretrained("full")
+        restore_layout(find_files(str(path)), Path("full"), Path("marker"), torch.float32)
+        torch.testing.assert_close(pretrained("full").state_dict(), pretrained(path).state_dict())
+
+    def test_experts_in_fp4_are_refused(self):
+        to_bitsandbytes(path := mixture("qwen3_moe"), "fp4")
+        with self.assertRaisesRegex(InputError, "in NF4 for experts"):
+            streaming(path, settings_of(path))
+
+    def test_rebuilt_blocks_are_refused_by_their_names(self):
+        path = mixture("gpt_oss")
+        names = {name.replace("router", "router.linear") for name in tensors_in(path)}
+        self.assertRaisesRegex(InputError, "router.weight", check_stored_names, read_config(str(path)), names)
+
     def test_fp8_in_4_bits(self):
         base = to_fp8(path := mixture("qwen3_moe"))
         self.check(path, settings_of(path, "nf4", ["down_proj", "gate_proj", "up_proj"]), in_4_bits(base))
@@ -252,7 +357,7 @@ class Families(Compared):
             generate(whole, [2, 3], 2, ())
 
 
-for _name in MIXTURES:
+for _name in (*MIXTURES, "qwen3_vl_moe"):
     setattr(Families, f"test_{_name}", lambda case, name=_name: case.check_family(name))
     setattr(
         Families,

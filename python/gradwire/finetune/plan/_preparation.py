@@ -10,8 +10,9 @@ from typing import Any
 from ..._terminal import log
 from ...errors import InputError
 from ...torch._lm._adapter import add_adapter, match_adapter
-from ...torch._lm._architecture import build
+from ...torch._lm._architecture import build, is_quantized
 from ...torch._lm._files import PROCESSORS, ModelFiles, check_save, context_max, vocabulary
+from ...torch._lm._language import check_stored_names
 from .._options import FinetuneOptions
 from .._settings import DEFAULT_RANK, SMALLEST_BATCH, Settings, checked, default_batch, default_rate
 from ..data._ending import adopt_end_token, end_tokens
@@ -98,6 +99,8 @@ class Preparation:
     def tokenize(self, scratch: Path) -> None:
         """A run that resumes keeps its tokens, since some chat templates write the date."""
         self._config = self._model.read_config()
+        if is_quantized(self._config) and (names := self._model.indexed_names()):
+            check_stored_names(self._config, names)
         self._tokenizer = self._load_tokenizer()
         self._model.find_companions()  # fetches the generation config, also if the tokenizer is an adapter's
         self._own_end = OwnEnd(self._config, end_tokens(self._directory, self._config))

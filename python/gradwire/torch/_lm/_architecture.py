@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from ...errors import InputError
 from .._internals import gemma3_needs_token_types
 from ._row_blocks import prepare_for_rows
-from ._scaled import FP8, MXFP4
+from ._scaled import FP8, MXFP4, is_fp8
 from ._weights import replace_tensors
 
 _WEIGHT_FILES = ("model.safetensors", "model.safetensors.index.json")
@@ -39,8 +39,11 @@ def _auto_class(model_type: str, has_4_bits: bool = False) -> Any:
 def _check_quantization(quantization: Any) -> None:
     fields = quantization if isinstance(quantization, dict) else {}
     method = fields.get("quant_method", "bitsandbytes" if "load_in_4bit" in fields else "an unknown method")
-    if method in (FP8, MXFP4):
+    if method == MXFP4 or is_fp8(fields):
         return
+    if method == FP8:
+        raise InputError(f"the model's weight_block_size is {fields['weight_block_size']!s:.40}; expected powers of "
+                         "two. Use the 16-bit model that it was made from")
     if method != "bitsandbytes" or not fields.get("load_in_4bit"):
         name = "bitsandbytes in 8 bits" if method == "bitsandbytes" else f"{method!s:.40}"
         raise InputError(f"the model is quantized with {name}; expected weights in float32, float16, bfloat16, FP8, "
@@ -66,7 +69,9 @@ def check_config(config: dict[str, Any]) -> None:
 def quantization_of(config: Any) -> str:
     """Returns "bitsandbytes", FP8, MXFP4 or "", for a config that `check_config` accepts."""
     fields = getattr(config, "quantization_config", None)
-    return fields.get("quant_method", "bitsandbytes") if fields else ""
+    if not fields:
+        return ""
+    return FP8 if is_fp8(fields) else fields.get("quant_method", "bitsandbytes")
 
 
 def is_quantized(config: Any) -> bool:

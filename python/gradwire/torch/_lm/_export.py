@@ -24,7 +24,7 @@ from ._files import ADAPTER_WEIGHTS, CONFIG, INDEX, WEIGHTS, ModelFiles, read_co
 from ._frozen import CPU_PIECE_VALUES, is_transposed
 from ._language import Checkpoint, LanguageModel
 from ._opening import open_checkpoint, read_checkpoint
-from ._quantized import NF4, dequantized_rows, quantize, repack, state_names
+from ._quantized import NF4, dequantized_rows, quantize, state_names
 from ._scaled import mxfp4_names, read_model_header, with_scales_applied
 
 _TensorsOf = Callable[[dict[str, Stored]], dict[str, Deferred]]  # returns what replaces a shard of the base
@@ -52,9 +52,11 @@ def _places(model: LanguageModel, name: str) -> dict[str, int]:
     """Returns the files' tensors that hold a tensor of the model, each with the position of its first value."""
     assert model.catalog
     places, first = dict.fromkeys(model.stored_as(name), 0), 0  # a file may repeat a tied tensor
-    for part in model.stored_names[name]:
+    parts = model.stored_names[name]
+    unpacked_shape = model.part_shape(name, len(parts)) if model.stored_code(name) else None
+    for part in parts:
         places[part] = first
-        first += math.prod(model.catalog.specs[part].shape)
+        first += math.prod(unpacked_shape or model.catalog.specs[part].shape)
     return places
 
 
@@ -96,7 +98,9 @@ class _Merger:
         self._wanted_dtype = dtype
         self._catalog, self._dtype = model.catalog, files_dtype(model.config)
         self.model, base = model, model.base
-        self._quantized = {parts[0]: name for name, parts in model.stored_names.items() if model.stored_code(name)}
+        self._quantized = {part: name for name in filter(model.stored_code, model.stored_names)
+                           for part in model.stored_names[name]}
+        self._transposed_stacks = {model.stored_names[name][0] for name in model.transposed_stacks}
         self._transposed = {f"{name}.weight" for name, part in base.named_modules() if is_transposed(part)}
         self._scales = {state for name in self._quantized for state in state_names(name, self._catalog.specs)}
         self._changes: dict[str, tuple[Any, int]] = {}  # the adapter's layer, and the tensor's first value in its delta
@@ -119,18 +123,19 @@ class _Merger:
         """Joins a weight's parts first, as training does, because a block of 4-bit values may span two of them."""
         parts = list(self._catalog.read(dict.fromkeys(self.model.stored_names[own_name], (None, None))).values())
         joined = parts[0] if len(parts) == 1 else torch.cat([part.flatten() for part in parts]).float()
+        if own_name in self.model.transposed_stacks:
+            joined = joined.mT
         return _rounded_to_4_bits(joined.view(self.model.tensor(own_name).shape), self._rounded[own_name]).flatten()
 
     def _base_values(self, name: str) -> Tensor:
+        """Returns them in the order of the model's tensor."""
         if name in self._rounded_places:
             whole, first = self._rounded_places[name]
             return self._rounded_values(whole)[first:first + math.prod(self._catalog.specs[name].shape)].clone()
         stored = self._catalog.read(dict.fromkeys([name, *state_names(name, self._catalog.specs)], (None, None)))
         if not (own_name := self._quantized.get(name)):
-            return stored[name].float()
-        shape, code = self.model.frozen[own_name].shape, self.model.stored_code(own_name)
-        rows = dequantized_rows(repack(name, stored, shape), shape, code, torch.float32, CPU_PIECE_VALUES)
-        matrix = torch.cat(list(rows))
+            return (stored[name].mT if name in self._transposed_stacks else stored[name]).float()
+        matrix = self.model.restored_part(own_name, name, stored)
         return matrix.T if own_name in self._transposed else matrix
 
     def _pieces(self, name: str, stored: Stored, dtype: torch.dtype) -> Iterator[Tensor]:
@@ -143,14 +148,19 @@ class _Merger:
         if name in self._changes:
             layer, first = self._changes[name]
             values += self._delta_of(layer)[first:first + len(values)]
+        if name in self._transposed_stacks:
+            experts, rows, columns = stored.spec.shape
+            values = values.view(experts, columns, rows).mT.flatten()
         return _converted_pieces(name, values.split(CPU_PIECE_VALUES), dtype)
 
     def tensors_of(self, shard: dict[str, Stored]) -> dict[str, Deferred]:
         tensors = {}
         for name, stored in shard.items():
             dtype, shape = DTYPES[stored.spec.dtype], torch.Size(stored.spec.shape)
-            if name in self._quantized:
-                dtype, shape = self._dtype, self.model.tensor(self._quantized[name]).shape
+            if own_name := self._quantized.get(name):
+                dtype, shape = self._dtype, self.model.tensor(own_name).shape
+                if (count := len(self.model.stored_names[own_name])) > 1:
+                    shape = torch.Size(self.model.part_shape(own_name, count))
             if name not in self._scales:
                 dtype = _result_dtype(dtype, self._wanted_dtype, self._dtype)
                 pieces = functools.partial(self._pieces, name, stored, dtype)
@@ -161,6 +171,8 @@ class _Merger:
 def _sources_by_model(config: Any, files: dict[str, Path], trained_files: dict[str, Path]) -> _Sources:
     base, stored = _open(config, files), _stored_in(trained_files)
     trained = _open(config, trained_files)
+    if base.transposed_stacks != trained.transposed_stacks:
+        return _sources_by_name(files, trained_files)
     sources = {}
     for name in base.stored_names:
         parts = [stored[part] for part in trained.stored_names[trained.aliases[name]]]

@@ -15,6 +15,7 @@ from ._scaled import read_model_header
 CONFIG, WEIGHTS, INDEX = "config.json", "model.safetensors", "model.safetensors.index.json"
 GENERATION, ADAPTER_CONFIG = "generation_config.json", "adapter_config.json"
 ADAPTER_WEIGHTS = "adapter_model.safetensors"
+_QUANTIZATION = "hf_quant_config.json"  # of ModelOpt; it would make a server take a merged model for FP8
 VOCABULARIES = ("tokenizer.json", "tokenizer.model", "vocab.json")
 COMPANIONS = (*VOCABULARIES, "merges.txt", "tokenizer_config.json", "special_tokens_map.json", "added_tokens.json",
               "chat_template.jinja", GENERATION)
@@ -77,8 +78,15 @@ class ModelFiles:
     def find_side_files(self) -> dict[str, Path]:
         """Returns the files of the tokenizer, the processors, generation, the model's own code and its licence."""
         listed = os.listdir(self.find_config().parent) + (list(self._hub.sizes()) if self._hub else [])
-        names = {*COMPANIONS, *PROCESSORS, *filter(_SIDE_FILE.fullmatch, listed)} - {ADAPTER_CONFIG}
+        names = {*COMPANIONS, *PROCESSORS, *filter(_SIDE_FILE.fullmatch, listed)} - {ADAPTER_CONFIG, _QUANTIZATION}
         return {name: path for name in sorted(names) if (path := self.find(name, is_optional=True))}
+
+    def indexed_names(self) -> set[str]:
+        """Returns the tensors' names without downloading weights. A model without an index has none."""
+        index = self.find(INDEX, is_optional=True)
+        is_in_use = index and not index.with_name(WEIGHTS).exists()
+        shards = read_object(index).get("weight_map") if index and is_in_use else None
+        return set(shards) if isinstance(shards, dict) else set()
 
     def find_weights(self) -> dict[str, Path]:
         """Returns the single safetensors file, or the index and its shards."""

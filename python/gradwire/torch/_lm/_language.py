@@ -50,6 +50,20 @@ def find_renamed(config: Any, stored_names: Container[str]) -> dict[str, list[st
     return {} if is_complete else stored_parts(base)
 
 
+def check_stored_names(config: Any, stored_names: Container[str]) -> None:
+    """Refuses a checkpoint in 4 bits whose makers have rebuilt its blocks. The index suffices for that."""
+    base, renamed = build(config), find_renamed(config, stored_names)
+    blocks = find_blocks(base)
+
+    def is_stored(name: str) -> bool:
+        return any(spelling in stored_names for spelling in _spellings(base, name))
+
+    for name, _ in base.get_submodule(blocks).named_parameters(blocks) if blocks else ():
+        if not is_stored(name) and not all(map(is_stored, renamed.get(name, [name]))):
+            raise InputError(f"the model's 4-bit files lack the tensor {name}; expected the layout of transformers. "
+                             "Use the model that it was made from, which gets 4 bits here if it needs them")
+
+
 class LanguageModel(Weights):
     def __init__(self, base: Any, checkpoint: Checkpoint, lora: Any, device: torch.device,
                  seed: int | None = 0) -> None:
@@ -77,6 +91,10 @@ class LanguageModel(Weights):
 
     def _stored_parts(self, name: str) -> list[str]:
         return [self._spelled(part) or part for part in self._renamed.get(published_name(name), [])]
+
+    def _may_be_transposed(self, name: str) -> bool:
+        """transformers also tells the two layouts of this family's experts apart by their shapes."""
+        return self.config.model_type == "qwen3_vl_moe" and self.tensor(name).dim() == 3
 
     def _find_stored(self, name: str, tensor: Tensor) -> list[str]:
         return super()._find_stored(name, tensor) if self.catalog else []

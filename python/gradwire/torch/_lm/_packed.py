@@ -58,7 +58,7 @@ def packed_tensors(name: str, stored: Stored, *, is_transposed: bool) -> dict[st
     """Returns what a file holds in place of this matrix. It is read and converted only while that is written."""
     def pieces() -> Iterator[Tensor]:
         matrix = assemble(stored.pieces(), stored.spec)
-        packed = quantize(matrix.T if is_transposed else matrix, matrix.device)
+        packed = quantize(matrix.mT if is_transposed else matrix, matrix.device)
         sample = file_pieces(stored.path, _sample_len(stored.spec), stored.offset)
         del matrix
         return tensor_pieces(torch.cat([*sample, packed]))

@@ -5,8 +5,10 @@ DESIGN: such a weight appears as an ordinary stored tensor, which transformers c
 experts stay in MXFP4 all the same, because 16 bits would not fit a card, and NF4 would round them a second time.
 """
 
+import math
 from collections.abc import Callable, Container, Iterator
 from pathlib import Path
+from typing import Any
 
 import torch
 from torch import Tensor, nn
@@ -18,7 +20,8 @@ from .._internals import dequantize_fp8, dequantize_mxfp4, mxfp4_values
 
 FP8, MXFP4 = "fp8", "mxfp4"
 _FLOAT8, _FLOATS = ("F8_E4M3", "F8_E5M2"), ("BF16", "F16", "F32")
-_FP8_SCALES, _FP8_INPUT_SCALE = "_scale_inv", "activation_scale"
+_FP8_SCALES = ("_scale_inv", "_scale")  # after a weight's name. Despite the first, both multiply its values.
+_FP8_ACTIVATION_SCALES = ("activation_scale", "input_scale", ".output_scale", ".k_scale", ".v_scale", ".kv_scale")
 _MX_CODES, _MX_SCALES = "_blocks", "_scales"
 _MX_BLOCK = 32  # values that share a scale
 _MX_UNIT_SCALE = 127  # A scale is a power of two, and this is the bias of its exponent.
@@ -33,6 +36,29 @@ class _Converted(Stored):
         yield from tensor_pieces(self.convert(), DTYPES[self.spec.dtype])
 
 
+def _are_powers_of_two(sides: Any) -> bool:
+    return isinstance(sides, list) and all(isinstance(side, int) and side.bit_count() == 1 for side in sides)
+
+
+def _is_fp8_group(group: Any) -> bool:
+    weights = group.get("weights") if isinstance(group, dict) else None
+    if not isinstance(weights, dict) or weights.get("group_size") or not weights.get("symmetric", True):
+        return False
+    is_float8 = weights.get("type") == "float" and weights.get("num_bits") == 8
+    return is_float8 and _are_powers_of_two(weights.get("block_structure") or [])
+
+
+def is_fp8(quantization: dict[str, Any]) -> bool:
+    """Returns whether a `quantization_config` describes weights that are simply float8 times their scales."""
+    method, groups = quantization.get("quant_method"), quantization.get("config_groups")
+    if method == "modelopt":
+        return quantization.get("quant_algo") == "FP8"
+    if method == "compressed-tensors" and groups and isinstance(groups, dict):
+        is_rearranged = quantization.get("transform_config") or quantization.get("sparsity_config")
+        return not is_rearranged and all(map(_is_fp8_group, groups.values()))
+    return method == FP8 and _are_powers_of_two(quantization.get("weight_block_size") or [])
+
+
 def read_model_header(path: Path) -> dict[str, Stored]:
     """Also accepts tensors in float8, which only `with_scales_applied` makes usable."""
     return read_header(path, COMMON_DTYPES | {name: DTYPES[name] for name in _FLOAT8})
@@ -42,24 +68,35 @@ def _read(stored: Stored) -> Tensor:
     return assemble(stored.pieces(), stored.spec)
 
 
-def _has_equal_blocks(size: int, count: int) -> bool:
-    """Blocks are powers of two. Eight scales for 960 rows stand for blocks of 128 and a shorter one, not of 120."""
-    return count == 1 or (size % count == 0 and (size // count).bit_count() == 1)
+def _block_side(size: int, count: int) -> int:
+    """Returns 0 if none fits. Sides are powers of two, so eight scales for 960 rows stand for 128, and not for 120."""
+    side = size if count == 1 else 1 << (math.ceil(size / count) - 1).bit_length()
+    return side if math.ceil(size / side) == count else 0
+
+
+def _restore_fp8(values: Tensor, scales: Tensor) -> Tensor:
+    """transformers takes only whole blocks, so shorter last ones are padded meanwhile."""
+    rows, columns = values.shape[-2:]
+    more_rows = -rows % _block_side(rows, scales.shape[-2])
+    more_columns = -columns % _block_side(columns, scales.shape[-1])
+    padded = nn.functional.pad(values.view(torch.uint8), (0, more_columns, 0, more_rows)).view(values.dtype)
+    return dequantize_fp8(padded, scales)[..., :rows, :columns]
 
 
 def _fp8_weight(name: str, values: Stored, scales: Stored | None, dtype: str) -> Stored:
     if scales is None:
-        raise InputError(f"{values.path} holds {name} in float8, but the model lacks its scales, {name}{_FP8_SCALES}")
+        expected = " or ".join(name + suffix for suffix in _FP8_SCALES)
+        raise InputError(f"{values.path} holds {name} in float8, but the model lacks its scales, {expected}")
     shape = values.spec.shape
     grid = scales.spec.shape + [1] * (len(shape) - len(scales.spec.shape))
     is_matrix = len(shape) == len(grid) >= 2 and shape[:-2] == grid[:-2] and 0 not in shape + grid
-    if not (is_matrix and all(map(_has_equal_blocks, shape, grid))) or scales.spec.dtype not in _FLOATS:
+    if not (is_matrix and all(map(_block_side, shape, grid))) or scales.spec.dtype not in _FLOATS:
         raise InputError(
             f"{scales.path}: the scales of {name} are {scales.spec.dtype} of the shape {scales.spec.shape}; expected "
-            f"floats that divide {shape} into equal blocks, whose sides are powers of two. Use the 16-bit model"
+            f"floats that divide {shape} into blocks whose sides are powers of two. Use the 16-bit model"
         )
     weight = _Converted(Spec(dtype, shape), values.path)
-    weight.convert = lambda: dequantize_fp8(_read(values), _read(scales).float().view(grid))
+    weight.convert = lambda: _restore_fp8(_read(values), _read(scales).float().view(grid))
     return weight
 
 
@@ -94,14 +131,14 @@ def with_scales_applied(tensors: dict[str, Stored]) -> dict[str, Stored]:
     """Takes the tensors of all shards. Those of `mxfp4_names` remain beside their weight."""
     plain = [stored.spec for stored in tensors.values() if stored.spec.dtype in _FLOATS]
     dtype = max(plain, key=lambda spec: spec.nbytes).dtype if plain else "BF16"  # that of the embedding
-    result = dict(tensors)
+    unneeded = _FP8_ACTIVATION_SCALES if any(stored.spec.dtype in _FLOAT8 for stored in tensors.values()) else ()
+    result = {name: stored for name, stored in tensors.items() if not name.endswith(unneeded)}
     for name, stored in tensors.items():
         stem = name.removesuffix(_MX_CODES)
         if stored.spec.dtype in _FLOAT8:
-            result[name] = _fp8_weight(name, stored, tensors.get(name + _FP8_SCALES), dtype)
-            result.pop(name + _FP8_SCALES, None)
-            result.pop(name.removesuffix("weight") + _FP8_INPUT_SCALE, None)
-            result.pop(f"{name}_{_FP8_INPUT_SCALE}", None)
+            scales = next((name + suffix for suffix in _FP8_SCALES if name + suffix in tensors), "")
+            result[name] = _fp8_weight(name, stored, tensors.get(scales), dtype)
+            result.pop(scales, None)
         elif stem != name and mxfp4_names(stem, tensors):
             result[stem] = _mxfp4_weight(stem, stored, tensors[stem + _MX_SCALES], dtype)
     return result

@@ -19,6 +19,7 @@ from .._common._pieces import tensor_pieces
 from .._common._safetensors import DTYPES, Spec, assemble
 from ._catalog import Catalog, Wanted
 from ._frozen import (
+    CPU_PIECE_VALUES,
     HEAD_PIECE_VALUES,
     BlockCopies,
     Form,
@@ -30,7 +31,17 @@ from ._frozen import (
 )
 from ._mapped import is_mapped, mapped_tensor
 from ._packed import Packed
-from ._quantized import NF4, fills_blocks, join_quantized, quantize, quantized_bytes, repack, state_names, stored_code
+from ._quantized import (
+    NF4,
+    dequantized_rows,
+    fills_blocks,
+    join_quantized,
+    quantize,
+    quantized_bytes,
+    repack,
+    state_names,
+    stored_code,
+)
 from ._scaled import MXFP4, mxfp4_bytes, mxfp4_names, pack_mxfp4
 
 _CPU = torch.device("cpu")
@@ -87,6 +98,7 @@ class Weights:
         self.module, self.catalog, self.device = module, catalog, device
         self.scratch: Path | None = None  # the directory of streamed weights
         self.streamed: set[str] = set()
+        self.transposed_stacks: set[str] = set()  # whose matrices the files hold transposed
         self.copies = BlockCopies()
         self._codes: dict[str, str] = {}  # of the weights in 4 bits
         first_names: dict[int, str] = {}
@@ -138,6 +150,29 @@ class Weights:
         """For a tensor that the files lack under its own name, returns those that make it up, one after the other."""
         return []
 
+    def _may_be_transposed(self, _name: str) -> bool:
+        return False
+
+    def _check_4_bits(self, name: str, parts: list[str]) -> None:
+        """transformers 4 had linear layers for each expert and for the router, so bitsandbytes quantized those too."""
+        if len(parts) == 1 and name in self.frozen and self.frozen[name].can_quantize:
+            return
+        tensor, specs = self.tensor(name), self._specs()
+        is_inner_matrix = self.block_of(name) is not None and tensor.dim() >= 2 and not tensor.requires_grad
+        if is_inner_matrix and tensor.numel() % (len(parts) * tensor.shape[-1]) == 0:
+            shape = list(self.part_shape(name, len(parts)))
+            plain = [part for part in parts if stored_code(part, specs) != NF4]
+            if fills_blocks(math.prod(shape)) and all(specs[part].shape == shape for part in plain):
+                return
+        raise InputError(f"the model's files hold {parts[0]} in 4 bits; that is supported only for frozen linear "
+                         "layers other than the output layer, and in NF4 for experts and routers whose matrices have "
+                         "a multiple of 64 values. Use the 16-bit model")
+
+    def part_shape(self, name: str, count: int) -> tuple[int, int]:
+        """Returns (outputs, inputs) for each of so many equal parts of a weight."""
+        *outputs, inputs = self.frozen[name].shape if name in self.frozen else self.tensor(name).shape
+        return math.prod(outputs) // count, inputs
+
     def _find_stored(self, name: str, tensor: Tensor) -> list[str]:
         if not self.catalog:
             raise InputError(f"{name} is on the meta device; pass a safetensors file as `weights`")
@@ -145,13 +180,14 @@ class Weights:
         parts = self.stored_as(name)[:1] or self._stored_parts(name) or self._spellings(name)[:1]
         if lacking := [part for part in parts if part not in specs]:
             raise InputError(f"the model's files lack the tensor {lacking[0]}")
-        if stored_code(parts[0], specs):
-            if len(parts) > 1 or name not in self.frozen or not self.frozen[name].can_quantize:
-                raise InputError(f"the model's files hold {parts[0]} in 4 bits; that is supported only for frozen "
-                                 "linear layers other than experts and the output layer. Use the 16-bit model")
+        if any(stored_code(part, specs) for part in parts):
+            self._check_4_bits(name, parts)
             return parts
         shapes = [specs[part].shape for part in parts]
         if len(parts) == 1 and shapes[0] != list(tensor.shape):
+            if self._may_be_transposed(name) and shapes[0] == list(tensor.mT.shape):
+                self.transposed_stacks.add(name)
+                return parts
             raise InputError(f"{parts[0]} has the shape {shapes[0]} in the model's files; "
                              f"expected {list(tensor.shape)}")
         if sum(map(math.prod, shapes)) != tensor.numel() or len({tuple(shape[1:]) for shape in shapes}) > 1:
@@ -165,8 +201,8 @@ class Weights:
         return dtypes.pop() if len(dtypes) == 1 else None
 
     def stored_code(self, name: str) -> str:
-        parts = self.stored_names.get(name)
-        return stored_code(parts[0], self._specs()) if parts else ""
+        codes = (stored_code(part, self._specs()) for part in self.stored_names.get(name, ()))
+        return next(filter(None, codes), "")
 
     def is_mxfp4(self, name: str) -> bool:
         """Takes the name of a frozen weight."""
@@ -210,7 +246,8 @@ class Weights:
         """Returns whether it has the 4 bits of bitsandbytes in a storage with `has_4_bits`."""
         frozen = self.frozen[name]
         if frozen.is_routed:
-            return with_experts and fills_blocks(math.prod(frozen.shape[1:])) and not self.is_mxfp4(name)
+            is_wanted = with_experts or bool(self.stored_code(name))
+            return is_wanted and fills_blocks(math.prod(frozen.shape[1:])) and not self.is_mxfp4(name)
         return frozen.can_quantize
 
     def _has_separable_parts(self, name: str) -> bool:
@@ -226,7 +263,7 @@ class Weights:
             stands_alone = all(uses[part] == 1 for part in parts) and len(self.stored_as(name)) <= 1
             gets_4_bits = name in self.frozen and self.gets_4_bits(name, with_experts=with_experts)
             if stands_alone and gets_4_bits and self._has_separable_parts(name) and not self.stored_code(name):
-                found |= dict.fromkeys(parts, is_transposed(self._owners(name)[0]))
+                found |= dict.fromkeys(parts, is_transposed(self._owners(name)[0]) or name in self.transposed_stacks)
         return found
 
     def block_of(self, _name: str) -> nn.Module | None:
@@ -298,9 +335,13 @@ class Weights:
 
     # ---------- loading ----------
 
+    def _is_rearranged(self, name: str) -> bool:
+        """Returns whether loading does more than copy its values in their order."""
+        return name in self._codes or name in self.transposed_stacks or bool(self.stored_code(name))
+
     def is_converted_on_host(self, name: str) -> bool:
         """Such a tensor may exist whole in the host's memory for a moment, so read only one at a time."""
-        return name in self._codes or name in self.streamed
+        return self._is_rearranged(name) or name in self.streamed
 
     def loading_bytes(self, name: str) -> int:
         """Returns the size of a weight before it is quantized, and 0 for other tensors."""
@@ -312,7 +353,7 @@ class Weights:
         """Goes from file to file if it can, because an embedding may have gigabytes."""
         assert self.catalog
         local, like, parts = self.catalog.local, self.tensor(name), self.stored_names[name]
-        if name not in self.streamed or name in self._codes or not all(part in local for part in parts):
+        if name not in self.streamed or self._is_rearranged(name) or not all(part in local for part in parts):
             return None
         pieces = (piece.view(DTYPES[self._specs()[part].dtype]).to(like.dtype).view(torch.uint8)
                   for part in parts for piece in local[part].pieces())
@@ -329,7 +370,7 @@ class Weights:
         """Returns a weight that this machine has received in 4 bits, or whose experts it can quantize one by one."""
         assert self.catalog
         parts, local = self.stored_names[name], self.catalog.local
-        if self._codes.get(name) != NF4 or not all(part in local for part in parts):
+        if self._codes.get(name) != NF4 or self.stored_code(name) or not all(part in local for part in parts):
             return None
         if len(parts) > 1 and self._has_separable_parts(name):
             return join_quantized(map(self._quantized_part, parts), math.prod(self.frozen[name].shape))
@@ -348,7 +389,11 @@ class Weights:
             if self._codes.get(name) == MXFP4:
                 wanted.update(dict.fromkeys(mxfp4_names(parts[0], self._specs()), (dtype, device)))
                 continue
-            wanted.update(dict.fromkeys(parts + state_names(parts[0], self._specs()), (dtype, device)))
+            if self.stored_code(name):
+                states = [state for part in parts for state in state_names(part, self._specs())]
+                wanted.update(dict.fromkeys(parts + states, (None, device)))
+                continue
+            wanted.update(dict.fromkeys(parts, (dtype, device)))
             if len(parts) > 1:
                 shape = self.frozen[name].shape if name in self._codes else like.shape
                 joined[parts[0]] = whole = torch.empty(shape, dtype=dtype or torch.float32, device=device)
@@ -356,13 +401,31 @@ class Weights:
                 places.update(zip(parts, whole.view(-1).split(sizes), strict=True))
         return self.catalog.read(wanted, places) | joined
 
+    def _repacked_part(self, name: str, part: str, stored: dict[str, Tensor]) -> Tensor:
+        """A stack has one form, so an expert that the files keep in 16 bits among others in 4 is rounded too."""
+        if not stored_code(part, stored):
+            return quantize(stored[part], _CPU)
+        return repack(part, stored, self.part_shape(name, len(self.stored_names[name])))
+
+    def restored_part(self, name: str, part: str, stored: dict[str, Tensor]) -> Tensor:
+        """Returns a part of a weight that the files hold in 4 bits, as (outputs, inputs) in float32."""
+        packed, shape = self._repacked_part(name, part, stored), self.part_shape(name, len(self.stored_names[name]))
+        return torch.cat(list(dequantized_rows(packed, shape, self.stored_code(name), torch.float32, CPU_PIECE_VALUES)))
+
+    def _from_4_bits(self, name: str, stored: dict[str, Tensor]) -> Tensor:
+        parts, like = self.stored_names[name], self.tensor(name)
+        if name not in self._codes:
+            return torch.cat([self.restored_part(name, part, stored) for part in parts]).view(like.shape).to(like.dtype)
+        packed = (self._repacked_part(name, part, stored) for part in parts)
+        return next(packed) if len(parts) == 1 else join_quantized(packed, math.prod(self.frozen[name].shape))
+
     def _converted(self, name: str, stored: dict[str, Tensor]) -> Tensor:
         first_part = self.stored_names[name][0]
         if self._codes.get(name) == MXFP4:
             return self._placed(name, pack_mxfp4(*(stored[part] for part in mxfp4_names(first_part, stored))))
-        value = stored[first_part]
+        value = stored[first_part].mT.contiguous() if name in self.transposed_stacks else stored[first_part]
         if self.stored_code(name):
-            value = repack(first_part, stored, self.frozen[name].shape)
+            value = self._from_4_bits(name, stored)
         elif name in self._codes:
             value = quantize(value.T if is_transposed(self._owners(name)[0]) else value, self.device)
         return self._placed(name, value)
