@@ -196,10 +196,13 @@ def linters(root):
     faulty = "#!/usr/bin/env python3\nimport os\ndef f(x):\n    return x\n"
     (root / "tools/released.py").write_text(faulty)
     (root / "tools/lint-exempt").write_text("tools/released.py\n")
+    (root / "tools/unformatted.py").write_text("x  =  1\n")
+    (root / "tools/format-exempt").write_text("tools/unformatted.py\n")
     python = os.environ.get("GRADWIRE_PYTHON") or "$GRADWIRE_PYTHON"
     for program, stage, file, text, message in (
             ("clang-format", "format", "cluster/planted.c", SPDX + "int  x ;\n", "clang-format-violations"),
             ("ruff", "ruff", "tests/planted.py", faulty, "imported but unused"),
+            ("ruff", "ruff", "tests/planted.py", "x  =  1\n", "would be reformatted"),
             (python, "mypy", "tools/planted", faulty, "missing a type annotation"),
             (python, "mypy", "tools/planted.py", "import numpy\nnumpy.zeros(1).planted\n", 'no attribute "planted"')):
         if shutil.which(program) is None:
