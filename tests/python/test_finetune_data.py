@@ -53,6 +53,11 @@ class HeldOut(common.Case):
             self.assertEqual("at most half" in report, wanted == 9)
         self.assertIn("warning: what is held out is also trained on", self.split(CHATS[:1] * 3, None)[0])
 
+    def test_records_that_are_repeated_for_emphasis_stay_in_training(self):
+        for records in (CHATS[:1] + CHATS[1:7] * 5, CHATS[1:7] * 5 + CHATS[:1]):
+            _, training, held = self.split(records, None)
+            self.assertEqual((len(training), len(held)), (30, 1))
+
     def test_the_turns_of_a_conversation_stay_on_one_side(self):
         whole = [chat(f"q{n}", "a") + chat("r", "b") + chat("s", "c") for n in range(8)]
         records = [{"messages": messages[:count]} for messages in whole for count in (2, 4, 6)]

@@ -72,6 +72,13 @@ class Units:
     def _distinct(self, first: int = 0) -> Indices:
         return first + np.sort(np.unique(self._keys[first:], return_index=True)[1])
 
+    def _without_frequent(self, units: Indices) -> Indices:
+        """Leaves out those whose copies alone would cost training more than the default share, unless all would."""
+        keys, counts = np.unique(self._keys, return_counts=True)
+        frequent = keys[counts > math.ceil(_DEFAULT_FRACTION * len(self._keys))]
+        rare = units[~np.isin(self._keys[units], frequent)]
+        return rare if len(rare) else units
+
     def _within_default(self, units: Indices) -> Indices:
         earlier_samples = np.cumsum(self._sizes[units]) - self._sizes[units]
         return units[earlier_samples < DEFAULT_VALIDATION]
@@ -99,6 +106,8 @@ class Units:
         """Takes the end of a text, whose neighbouring windows are alike, and records from all over their file."""
         candidates = self._distinct() if drops_copies else np.arange(len(self._keys))
         candidates = candidates[~self._are_beginnings(candidates, len(self._keys))]
+        if wanted is None and drops_copies:
+            candidates = self._without_frequent(candidates)
         total, notes = len(candidates), []
         if wanted is None:
             count = min(DEFAULT_VALIDATION, math.ceil(_DEFAULT_FRACTION * total))
