@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """The peak memory of a member of Elastic beyond that of a plain AdamW loop, in copies of the trainable weights."""
+import collections
 import ctypes
 import re
 import sys
@@ -20,6 +21,7 @@ DATA, BATCH, MICRO_BATCH = torch.randn(64, WIDTH), 16, 4
 JOINING, STEADY = 4, 6  # micro-batches of each member in either phase, once there are two
 COPIES_MAX = {"sync": 2, "local": 3.5}
 JOIN_COPIES_MAX = 1  # more, on either side
+UNEVEN_SHARE = 3  # of 4 micro-batches, as on a busy machine. The fixed order then needs a further sum.
 M_MMAP_THRESHOLD = -3
 
 
@@ -57,11 +59,13 @@ def plain():
 
 
 def member(mode, address, name):
-    """Returns its peaks until the second member has joined, and from then on."""
+    """Returns its peaks until the second member has joined and from then on, and whether it had an uneven share."""
     peaks, (model, optimizer), together = Peaks(), network(), 0
+    shares = collections.Counter()
     with Elastic(model, optimizer, mode=mode, join=address, name=name, checkpoint=False) as run:
         for inputs in run.batches(DATA, batch=BATCH, micro_batch=MICRO_BATCH, steps=10000):
             model(inputs).square().mean().backward()
+            shares[run.steps] += 1
             if run.step():  # so the optimizer has its state
                 Path("started").touch()
             together += run.members == 2
@@ -72,7 +76,7 @@ def member(mode, address, name):
             if Path("first").exists() and Path("second").exists():
                 run.stop()
     peaks.end_phase()
-    return peaks.copies
+    return peaks.copies, UNEVEN_SHARE in shares.values()
 
 
 @unittest.skipUnless(hasattr(ctypes.CDLL(None), "gnu_get_libc_version"), "needs glibc")
@@ -83,11 +87,13 @@ class Memory(GroupCase):
         wait_for("started")
         second = Child(self, member, mode, address, "second")
         self.assertAlmostEqual(baseline.result(), 4, delta=0.5)  # weights, gradients and two moments
+        is_uneven = mode == "sync" and any(child.result()[1] for child in (first, second))
+        steady_max = COPIES_MAX[mode] + is_uneven
         for name, child in (("serving", first), ("joining", second)):
-            at_join, steady = (peak - baseline.result() for peak in child.result())
+            at_join, steady = (peak - baseline.result() for peak in child.result()[0])
             print(f"{mode}: {at_join:.2f} copies while {name}, then {steady:.2f}", file=sys.stderr)
             with self.subTest(name):
-                self.assertLessEqual(steady, COPIES_MAX[mode])
+                self.assertLessEqual(steady, steady_max)
                 self.assertLess(at_join, COPIES_MAX[mode] + JOIN_COPIES_MAX)
         self.assertIn("took the group's state", second.log())
 
