@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: MIT
 """Tiny language models, and their gradients in plain transformers and PEFT."""
 import contextlib
+import copy
 import functools
+import importlib.metadata
 import importlib.util
 import os
 import sys
 import tempfile
+import types
 import unittest
 from pathlib import Path
 
@@ -90,6 +93,24 @@ def saved(family, dtype=torch.bfloat16, **changes):
     path = Path(tempfile.mkdtemp(dir=_MODELS.name))
     auto_class.from_config(config).to(dtype).save_pretrained(path)
     return path
+
+
+def dequantize_by_blocks(codes, state):
+    """With AVX-512, bitsandbytes 0.49 takes the wrong scales unless each row consists of whole blocks."""
+    from bitsandbytes.functional import dequantize_4bit
+
+    if state.shape.numel() % state.blocksize:
+        return dequantize_4bit(codes, state)
+    in_blocks = copy.copy(state)
+    in_blocks.shape = torch.Size([state.shape.numel() // state.blocksize, state.blocksize])
+    matrix = dequantize_4bit(codes.view(-1, 1), in_blocks).view(state.shape)
+    return matrix.T if len(codes) == 1 else matrix
+
+
+if importlib.metadata.version("bitsandbytes").startswith("0.49."):
+    # This corrects only that library's own layers, which are the oracle. Gradwire must be right without it.
+    _layers = importlib.import_module("bitsandbytes.autograd._functions")
+    _layers.F = types.SimpleNamespace(**vars(_layers.F) | {"dequantize_4bit": dequantize_by_blocks})
 
 
 def pretrained(path, **quantization):

@@ -18,7 +18,7 @@ import peft
 import standin
 import torch
 import transformers
-from bitsandbytes.functional import dequantize_4bit, quantize_4bit
+from bitsandbytes.functional import quantize_4bit
 from gradwire import InputError
 from gradwire._check._families import give_mxfp4_experts
 from gradwire._devices import Device
@@ -104,7 +104,7 @@ def in_4_bits(base):
     experts = [tensor for name, tensor in base.named_parameters() if ".experts." in name and tensor.dim() == 3]
     for weight in (*linear, *experts):
         codes = quantize_4bit(weight.detach().reshape(-1, 32), blocksize=64, quant_type="nf4")
-        weight.detach().copy_(dequantize_4bit(*codes).view(weight.shape))
+        weight.detach().copy_(lm_case.dequantize_by_blocks(*codes).view(weight.shape))
     return base
 
 
@@ -141,7 +141,7 @@ def to_bitsandbytes(path, code="nf4"):
     for name in [name for name in tensors if name.endswith(("_proj.weight", ".gate.weight"))]:
         is_skipped = "experts.0.down_proj" in name
         codes, state = quantize_4bit(tensors[name].float(), quant_type=code, compress_statistics=not is_skipped)
-        restored[name] = dequantize_4bit(codes, state)
+        restored[name] = lm_case.dequantize_by_blocks(codes, state)
         if not is_skipped:
             tensors |= {name: codes} | {f"{name}.{key}": part.clone() for key, part in state.as_dict(True).items()}
     return republish(path, tensors, restored, {"quant_method": "bitsandbytes", "load_in_4bit": True})

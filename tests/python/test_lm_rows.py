@@ -2,6 +2,7 @@
 """Rows, shared openings and optional kernels under both engines, against plain PEFT on one sample at a time."""
 import contextlib
 import functools
+import importlib.metadata
 import io
 import random
 import tempfile
@@ -168,6 +169,8 @@ class Rows(Engines):
         self.assertLess(self.check_whole(saved("llama4_text", floor_scale=18)), ALL_TOKENS)
 
     def test_a_mamba_hybrid_is_grouped_by_length(self):
+        if importlib.metadata.version("transformers").startswith("5.3."):
+            self.TOLERANCES = {torch.float32: 2e-4}  # Its own padded batch differs from single samples by 1.2e-4.
         self.assertGreater(self.check_whole(saved("nemotron_h")), ALL_TOKENS)
         self.assertGreater(self.check_split(saved("nemotron_h")), ALL_TOKENS)
         self.assertEqual(self.log.getvalue().count("grouped by length for this model, because it has recurrent"), 2)
