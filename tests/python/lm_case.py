@@ -1,14 +1,11 @@
 # SPDX-License-Identifier: MIT
 """Tiny language models, and their gradients in plain transformers and PEFT."""
 import contextlib
-import copy
 import functools
-import importlib.metadata
 import importlib.util
 import os
 import sys
 import tempfile
-import types
 import unittest
 from pathlib import Path
 
@@ -30,6 +27,7 @@ from gradwire.torch._lm._footprint import measure_footprint
 from gradwire.torch._lm._methods import Planner
 from gradwire.torch._lm._opening import open_model
 from gradwire.torch._lm._whole import WholeModel
+from quantized_oracle import correct_4_bit_layers
 
 transformers.logging.set_verbosity_error()
 register_attention()  # as in a member. The oracles run on the CPU, which it leaves alone
@@ -95,25 +93,8 @@ def saved(family, dtype=torch.bfloat16, **changes):
     return path
 
 
-def dequantize_by_blocks(codes, state):
-    """With AVX-512, bitsandbytes 0.49 takes the wrong scales unless each row consists of whole blocks."""
-    from bitsandbytes.functional import dequantize_4bit
-
-    if state.shape.numel() % state.blocksize:
-        return dequantize_4bit(codes, state)
-    in_blocks = copy.copy(state)
-    in_blocks.shape = torch.Size([state.shape.numel() // state.blocksize, state.blocksize])
-    matrix = dequantize_4bit(codes.view(-1, 1), in_blocks).view(state.shape)
-    return matrix.T if len(codes) == 1 else matrix
-
-
-if importlib.metadata.version("bitsandbytes").startswith("0.49."):
-    # This corrects only that library's own layers, which are the oracle. Gradwire must be right without it.
-    _layers = importlib.import_module("bitsandbytes.autograd._functions")
-    _layers.F = types.SimpleNamespace(**vars(_layers.F) | {"dequantize_4bit": dequantize_by_blocks})
-
-
 def pretrained(path, **quantization):
+    correct_4_bit_layers()
     config = transformers.AutoConfig.from_pretrained(path)
     is_causal = type(config) in transformers.MODEL_FOR_CAUSAL_LM_MAPPING
     auto_class = transformers.AutoModelForCausalLM if is_causal else transformers.AutoModelForImageTextToText

@@ -33,6 +33,7 @@ from gradwire.torch._lm._generation import generate
 from gradwire.torch._lm._language import check_stored_names
 from gradwire.torch._lm._packing import Packing
 from gradwire.torch._lm._whole import WholeModel
+from quantized_oracle import dequantize_by_blocks
 from safetensors.torch import load_file, save_file
 from test_finetune_choice import LARGE, SMALL, gpu, plan
 
@@ -104,7 +105,7 @@ def in_4_bits(base):
     experts = [tensor for name, tensor in base.named_parameters() if ".experts." in name and tensor.dim() == 3]
     for weight in (*linear, *experts):
         codes = quantize_4bit(weight.detach().reshape(-1, 32), blocksize=64, quant_type="nf4")
-        weight.detach().copy_(lm_case.dequantize_by_blocks(*codes).view(weight.shape))
+        weight.detach().copy_(dequantize_by_blocks(*codes).view(weight.shape))
     return base
 
 
@@ -141,7 +142,7 @@ def to_bitsandbytes(path, code="nf4"):
     for name in [name for name in tensors if name.endswith(("_proj.weight", ".gate.weight"))]:
         is_skipped = "experts.0.down_proj" in name
         codes, state = quantize_4bit(tensors[name].float(), quant_type=code, compress_statistics=not is_skipped)
-        restored[name] = lm_case.dequantize_by_blocks(codes, state)
+        restored[name] = dequantize_by_blocks(codes, state)
         if not is_skipped:
             tensors |= {name: codes} | {f"{name}.{key}": part.clone() for key, part in state.as_dict(True).items()}
     return republish(path, tensors, restored, {"quant_method": "bitsandbytes", "load_in_4bit": True})

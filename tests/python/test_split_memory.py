@@ -17,6 +17,7 @@ from gradwire.torch.split import _estimate, _memory, _placement, _profile, estim
 from gradwire.torch.split._links import Link
 from gradwire.torch.split._survey import NoFitError, Workload
 from peft import LoraConfig, PeftModel, get_peft_model
+from quantized_oracle import correct_4_bit_layers
 from torch.testing import assert_close
 from transformers import AutoModelForCausalLM, BitsAndBytesConfig, LlamaConfig
 
@@ -30,6 +31,7 @@ def free(size, module=_placement):
 
 
 def in_4_bits(path):
+    correct_4_bit_layers()
     config = BitsAndBytesConfig(load_in_4bit=True, bnb_4bit_quant_type="nf4", bnb_4bit_compute_dtype=torch.float32)
     return AutoModelForCausalLM.from_pretrained(path, dtype=torch.float32, quantization_config=config, device_map="cpu")
 
