@@ -48,7 +48,7 @@ gradwire_script_test(NAME sim_endings COMMAND sim_endings 1 ${seeds} LABELS sim 
 gradwire_script_test(NAME sim_faulty COMMAND sim_faulty 1 ${seeds} LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_home COMMAND sim_home 1 30 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_remote COMMAND sim_remote 1 20 LABELS sim TIMEOUT 300)
-gradwire_script_test(NAME sim_links COMMAND sim_links 0 12 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_links COMMAND sim_links 0 13 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_pace COMMAND sim_pace 1 ${pace_seeds} LABELS sim long TIMEOUT 600)
 gradwire_script_test(NAME sim_pace_own_data COMMAND sim_pace 1 ${own_data_seeds} own-data LABELS sim long TIMEOUT 300)
 if(NOT GRADWIRE_SANITIZE)

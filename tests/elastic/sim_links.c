@@ -10,7 +10,8 @@
 #include <stdlib.h>
 
 enum { BATCH = 16, STEPS = 60, SAMPLE_MS = 100, CHANGE_STEP = 12, TIMED_STEP = 40 };
-enum { STALLING_MS = 5000 }; /* a link this slow also stalls in CHANGE_STEP */
+enum { STALLING_MS = 5000 };                    /* a link this slow also stalls in CHANGE_STEP */
+enum { DISTANT_MS = 6, DISTANT_DELAY_MS = 60 }; /* a link of this speed has a long delay */
 
 /* One member takes 1600 ms for a step.  Two can send for 400 ms of theirs, and four for 200 ms. */
 static const struct story {
@@ -33,7 +34,8 @@ static const struct story {
                {"the link slows down", ELASTIC_AUTO, 2, 5, 2400, false, CODEC_ROT4, 1.65},
                {"the link recovers", ELASTIC_AUTO, 2, 2400, 5, false, CODEC_F32, 1.85},
                {"a hopeless link", ELASTIC_AUTO, 2, 14000, 14000, false, CODEC_F32, 0.99},
-               {"mode sync", ELASTIC_SYNC, 2, 600, 600, false, CODEC_F32, 1.35}};
+               {"mode sync", ELASTIC_SYNC, 2, 600, 600, false, CODEC_F32, 1.35},
+               {"a distant link", ELASTIC_AUTO, 2, DISTANT_MS, DISTANT_MS, false, CODEC_F32, 1.7}};
 
 static float costs[STEPS * BATCH];
 
@@ -46,9 +48,10 @@ static struct run {
 static void set_links(uint32_t gradient_ms)
 {
     const uint64_t gradient_bits = 8 * sizeof(float) * SCRIPT_FLOATS_MAX;
+    const uint64_t delay_ms = gradient_ms == DISTANT_MS ? DISTANT_DELAY_MS : 1;
 
     for (uint32_t i = 0; i < run.story->members; i++) {
-        const struct rdt_link_config link = {.delay_ns = millisecond,
+        const struct rdt_link_config link = {.delay_ns = delay_ms * millisecond,
                                              .rate_bps = 1000 * gradient_bits / gradient_ms,
                                              .loss = 0.001,
                                              .seed = world.seed * MACHINES + i};

@@ -11,7 +11,8 @@ enum {
     MESSAGES_MAX = 512,
     IN_FLIGHT_MAX = 64,
     REPEATS_MAX = 2,
-    MARKED_MIN = 8 /* fewer may all be acknowledged at once, after a loss */
+    ROUND_TRIPS_MIN = 10, /* in fewer, slow start limits the rate, and not the link */
+    MARKED_MIN = 8        /* fewer may all be acknowledged at once, after a loss */
 };
 
 void probe_start(struct probe *probe, uint32_t rank, uint64_t len)
@@ -24,6 +25,12 @@ void probe_start(struct probe *probe, uint32_t rank, uint64_t len)
                                                                : messages};
 }
 
+uint64_t probe_rtt_ns(const struct uplink *uplink, const struct peer *peer)
+{
+    return peer->link ? step_conn_stats(uplink->ep, peer->link->conn).rtt_min_ns
+                      : 2 * step_conn_stats(uplink->ep, uplink->conn).rtt_min_ns;
+}
+
 bool probe_is_running(const struct probe *probe)
 {
     return probe->limit > 0;
@@ -34,6 +41,8 @@ static bool has_more_to_send(const struct probe *probe, uint64_t now_ns)
     const uint64_t end_ns =
         probe->sent < MESSAGES_WANTED ? probe->began_ns + long_duration_ns : probe->end_ns;
 
+    if (now_ns < probe->slow_start_end_ns && probe->sent < MESSAGES_MAX)
+        return true;
     return probe->sent < MESSAGES_MIN || (probe->sent < probe->limit && now_ns < end_ns);
 }
 
@@ -51,6 +60,13 @@ static bool has_stalled(const struct probe *probe, uint64_t now_ns)
            4 * probe->longest_pause_ns > 3 * (now_ns - probe->began_ns);
 }
 
+static uint64_t slow_start_ns(const struct uplink *uplink, const struct peer *peer)
+{
+    const uint64_t wanted_ns = ROUND_TRIPS_MIN * probe_rtt_ns(uplink, peer);
+
+    return wanted_ns < long_duration_ns ? wanted_ns : long_duration_ns;
+}
+
 /* Returns the attempt's rate when it ends, and otherwise 0. */
 static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
 {
@@ -64,6 +80,7 @@ static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
         return 0;
     if (probe->sent == 0) {
         probe->began_ns = now;
+        probe->slow_start_end_ns = now + slow_start_ns(peering->uplink, peer);
         probe->end_ns = now + (peer->link ? duration_ns : long_duration_ns);
         probe->older.at_ns = probe->newer.at_ns = probe->latest.at_ns = now;
     }

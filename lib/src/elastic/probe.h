@@ -17,7 +17,7 @@
 struct probe {
     uint32_t rank;
     uint64_t limit, sent; /* messages */
-    uint64_t began_ns, end_ns;
+    uint64_t began_ns, end_ns, slow_start_end_ns;
     /* Taken whenever the acknowledged messages have doubled.  The older one starts the measurement.
      */
     struct probe_mark {
@@ -29,11 +29,14 @@ struct probe {
     uint64_t best_bps; /* of the earlier attempts */
 };
 
-/* It sends no more than `len` bytes, unless those are too few to measure. */
+/* It sends no more than `len` bytes, unless those are too few to measure or to end slow start. */
 void probe_start(struct probe *probe, uint32_t rank, uint64_t len);
 bool probe_is_running(const struct probe *probe);
 
 /* Returns the rate in bytes a second when it ends, and otherwise 0. */
 uint64_t probe_advance(struct probe *probe, struct peering *peering);
+
+/* Returns the shortest round trip to a peer.  For a relayed path it is an estimate. */
+uint64_t probe_rtt_ns(const struct uplink *uplink, const struct peer *peer);
 
 #endif

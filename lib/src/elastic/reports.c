@@ -75,8 +75,7 @@ static uint64_t longest_rtt_ns(const struct participant *p)
     uint64_t longest_ns = peers->count == 0 ? hub_ns : 0;
 
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
-        const uint64_t rtt_ns =
-            peer->link ? step_conn_stats(p->uplink->ep, peer->link->conn).rtt_min_ns : 2 * hub_ns;
+        const uint64_t rtt_ns = probe_rtt_ns(p->uplink, peer);
 
         /* A follower's long path does not delay the exchanges, unless it is the only peer.  And its
          * own connections are idle, apart from its donor's, so their figures may be an outage's. */
