@@ -3,6 +3,8 @@
 
 static const uint64_t duration_ns = 500000000, stall_min_ns = 50000000;
 static const uint64_t long_duration_ns = 2000000000;
+/* A shorter slow start does not make a link seem slow enough for compression. */
+static const uint64_t slow_start_min_ns = 40000000;
 
 enum {
     MESSAGE_LEN = 32000,
@@ -64,6 +66,8 @@ static uint64_t slow_start_ns(const struct uplink *uplink, const struct peer *pe
 {
     const uint64_t wanted_ns = ROUND_TRIPS_MIN * probe_rtt_ns(uplink, peer);
 
+    if (wanted_ns < slow_start_min_ns)
+        return 0;
     return wanted_ns < long_duration_ns ? wanted_ns : long_duration_ns;
 }
 
