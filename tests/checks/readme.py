@@ -25,6 +25,7 @@ STAGES = {
     "tools/test": "test",
     "pip install gradwire-*.whl": "wheel",
     "pip install git+file:///path/to/gradwire": "newest",
+    "pip install 'gradwire[finetune] @ git+file://localhost/path/to/gradwire'": "newest",
 }
 
 

@@ -7,6 +7,8 @@ gradwire_script_test(NAME packaging_without_apt LABELS checks
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/without_apt.py)
 gradwire_script_test(NAME packaging_wheel_licences LABELS checks
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/wheel_licences.py)
+gradwire_script_test(NAME packaging_uninstall LABELS checks
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/uninstall.py)
 gradwire_script_test(NAME packaging_shells LABELS integration
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shells.py)
 gradwire_script_test(NAME packaging_pip_settings LABELS integration
