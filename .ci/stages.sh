@@ -10,8 +10,16 @@ exec </dev/null
 export PATH=/usr/bin:/bin:$PATH:$test_env/bin GRADWIRE_PYTHON=$test_env/bin/python
 
 durations=$(mktemp)
-trap 'cat "$durations" >&2; rm "$durations"; kill $(jobs -pr) 2>/dev/null || true' EXIT
+background_log=$(mktemp)
+background_pid=
 failed_stages=()
+
+clean_up() {
+    [ -z "$background_pid" ] || kill -- "-$background_pid" 2>/dev/null || true
+    cat "$durations" >&2
+    rm "$durations" "$background_log"
+}
+trap clean_up EXIT
 
 check_stages() {
     local name known
@@ -32,6 +40,26 @@ run_stage() {
     status=$?
     set -e
     [ $status -eq 0 ] || failed_stages+=("$1")
+}
+
+# start_background_stage NAME: runs it at the lowest priority, so that it uses the time in which
+# tests wait.  Job control gives it a process group, through which clean_up stops all of it.
+start_background_stage() {
+    set -m
+    (
+        renice -n 19 -p $BASHPID >/dev/null
+        run_stage "$1"
+        [ ${#failed_stages[@]} -eq 0 ]
+    ) >"$background_log" 2>&1 &
+    background_pid=$!
+    set +m
+}
+
+# finish_background_stage NAME: waits for it, prints its output, and notes a failure.
+finish_background_stage() {
+    wait "$background_pid" || failed_stages+=("$1")
+    background_pid=
+    cat "$background_log"
 }
 
 stop_if_failed() {
