@@ -106,7 +106,9 @@ class Place:
                 os.close(PACED.pop(process))
         reports = [path.read_text(errors="replace") for path in self.path.glob("sanitizer.*")]
         self.temporary.cleanup()
-        if reports:
+        # LeakSanitizer logs this line if its process is killed during the check at exit.
+        reports = [re.sub(r"==\d+==Unable to get registers from thread \d+\.\n", "", text) for text in reports]
+        if any(reports):
             print("\n".join(reports), flush=True)
             fail("a sanitizer complains")
 
