@@ -45,6 +45,12 @@ class Seeds(unittest.TestCase):
                 seen |= World(seed).run()
         self.assertLessEqual({*FAULTS, "hung script", "kill between actions", "Refuse", "RestartFailedMembers"}, seen)
 
+    def test_a_hung_member_does_not_block_the_repeat_after_the_saver_is_gone(self):
+        seed = 643215437
+        self.assertLessEqual({"hung script", "machine gone"}, World(seed).run())
+        with mock.patch.object(joiner, "_EXIT_S", NEVER_S), self.assertRaisesRegex(Violation, "^endless"):
+            World(seed).run()
+
 
 class PlantedFaults(unittest.TestCase):
     def test_each_is_found(self):

@@ -3,7 +3,7 @@
 
 DESIGN: as on the host, an event only changes what the joiner knows, and rules then turn that knowledge into actions.
 Two rules protect a result. Members never start while this machine holds files that the host has not confirmed, and
-members that have reached the end of the run are stopped only by this machine's user.
+members that may be saving after the end of the run are stopped only by this machine's user.
 """
 
 from collections.abc import Iterator
@@ -46,6 +46,7 @@ CUT_OFF_S = 180  # Without the host for this long, the members stop and free the
 RESTART_MIN_S, RESTART_MAX_S = 5, 600  # The delay doubles with each crash, until a member has run for the maximum.
 _OUTCOME_S = 1  # The host may learn this much later than the members that the run has ended.
 _RESULT_S = 30  # A machine that has nothing left to do waits this long to learn that the host has the result.
+_EXIT_S = 60  # Members with nothing to save have this long to exit when the host repeats the end of their run.
 _QUIET_S = 60  # A shorter wait is not worth a line.
 
 
@@ -75,7 +76,7 @@ class JoinerMachine:
         self._lost_advice = ""
         self._offer: Offer | None = None
         self._outcome: Outcome | None = None
-        self._outcome_time = 0.0
+        self._offer_time = self._outcome_time = 0.0
         self._sent_report: Report | None = None
         self._unnoted_reports = 0
         self._is_fetching = self._is_fetched = False
@@ -134,7 +135,7 @@ class JoinerMachine:
             case ConnectionLost(advice) if self._is_connected:
                 self._lost_time, self._lost_advice = self._now, advice
             case JobOffered(offer):
-                self._offer = offer
+                self._offer, self._offer_time = offer, self._now
             case JobFetched():
                 self._is_fetched = True
             case Ended(outcome):
@@ -173,8 +174,19 @@ class JoinerMachine:
 
     # ---------- the members ----------
 
+    def _is_blocked_by_finished_members(self) -> bool:
+        """Whether members that have nothing to save keep this machine out of a run that trains again."""
+        has_nothing_to_save = self._has_single_result and self._members.has_finished and not self._members.is_main
+        is_wanted = self._is_job_open and self._served_attempt != self._attempt
+        return has_nothing_to_save and is_wanted and self._now >= self._offer_time + _EXIT_S
+
     def _end_members(self) -> Iterator[Action]:
         if not self._members.is_running or self._is_stopping:
+            return
+        if self._is_blocked_by_finished_members():
+            yield Log("the host trains again, and the earlier members on this machine have not exited; restarting them")
+            self._is_stopping = True
+            yield StopMembers()
             return
         is_training = not self._members.has_finished
         is_trained = self._outcome in (Outcome.TRAINED, Outcome.FINISHED)
