@@ -51,6 +51,9 @@ class Seeds(unittest.TestCase):
         with mock.patch.object(joiner, "_EXIT_S", NEVER_S), self.assertRaisesRegex(Violation, "^endless"):
             World(seed).run()
 
+    def test_a_full_disk_does_not_extend_the_wait_for_an_absent_saver(self):
+        self.assertLessEqual({"full disk", "cut"}, World(643246387).run())
+
 
 class PlantedFaults(unittest.TestCase):
     def test_each_is_found(self):

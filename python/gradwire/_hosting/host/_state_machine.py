@@ -270,8 +270,10 @@ class HostMachine:
         yield from collection.store_and_release(self._now)
         if self._members.is_running:
             yield from self._wait_for_own_members()
-        elif collection.is_busy:
+        elif collection.machines(Activity.HOLDING):
             self._idle_since = self._now
+        elif collection.is_busy:
+            return  # Writing the record extends no wait, because a full disk makes the host repeat that.
         elif self._progress.has_result:
             yield from self._wait_for_other_files()
         else:
