@@ -6,7 +6,8 @@ idle cores. Runs that have succeeded at this commit in the --json file are skipp
 
 The speed-up is the time that one machine needs to reach a run's final validation loss, divided by the run's time.
 "Plain" is one machine with AdamW, "same rule" adds the merge rule, and "best" is the first of all one-machine runs to
-reach the loss. ">=" marks that one machine had not reached it when its run ended.
+reach the loss. ">=" marks that one machine had not reached it when its run ended. Elastic has mode "local",
+and so works in rounds as the peers do, unless the name of a run states a different mode.
 
 A byte-level GPT, or LoRA on distilgpt2, learns windows of the GCIDE dictionary. The runs show only the start of
 training, and the learning rate was not tuned for any side. A seed fixes the weights and the sample order for all sides.

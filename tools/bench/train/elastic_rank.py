@@ -107,7 +107,7 @@ def elastic(machine: Machine) -> None:
     run, task = machine.run, machine.task
     micro_batch = UNEQUAL_MICRO_BATCH if run.variant == "unequal" else run.batch // run.machines
     options: dict[str, Any] = {} if run.setting == "auto" else {"merge": run.setting}
-    options |= {"mode": "auto" if run.machines > 1 else "local", "name": f"m{machine.rank}"}
+    options |= {"mode": run.mode, "name": f"m{machine.rank}"}
     with Elastic(task.model, task.optimizer, scheduler=machine.schedulers, checkpoint=False, **options) as group:
         machine.start()
         for batch in group.batches(machine.train, batch=run.batch, micro_batch=micro_batch, shuffle=False):

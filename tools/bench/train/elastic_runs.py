@@ -39,6 +39,7 @@ class Run:
     batch: int = 16
     length: float = 1  # times the samples of a group
     seed: int = 0
+    mode: str = "local"  # of Elastic
 
     @property
     def samples(self) -> int:
@@ -70,7 +71,8 @@ class Run:
 
     def __str__(self) -> str:
         where = f"{self.machines} on {self.link}" if self.link else f"alone, batch {self.batch}"
-        what = " ".join(filter(None, [self.task, self.side, self.setting, self.variant]))
+        mode = "" if self.mode == "local" else f"in mode {self.mode}"
+        what = " ".join(filter(None, [self.task, self.side, self.setting, self.variant, mode]))
         return f"{what}, {where}, seed {self.seed}"
 
 
@@ -93,7 +95,11 @@ ALONE = {
     "lora": [dataclasses.replace(run, task="lora", batch=8, length=1.25) for run in (PLAIN, RULE)],
 }
 GROUPS = [Run("elastic", "auto", link, count) for link in LINKS for count in COUNTS]
-FURTHER = [*(Run("elastic", "mean", "wifi", count) for count in (4, 8)), Run("elastic", "auto", "wifi", 2, "unequal")]
+FURTHER = [
+    *(Run("elastic", "auto", "wifi", count, mode="auto") for count in COUNTS),
+    *(Run("elastic", "mean", "wifi", count) for count in (4, 8)),
+    Run("elastic", "auto", "wifi", 2, "unequal"),
+]
 RESTART = Run("elastic", "auto", "wifi", 4, "restart")
 LORA = Run("elastic", "auto", "wifi", 4, task="lora", batch=8)
 
