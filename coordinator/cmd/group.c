@@ -26,7 +26,7 @@ static const uint64_t second_ns = 1000000000;
 
 static struct {
     bool use_all_nodes, release_idle, show_launcher, show_stored;
-    const char *run, *default_run, *finetune;
+    const char *run, *default_run, *finetune, *finetune_alpha;
     uint32_t dead_ms, grace_s, port_fd, finetune_rank, prefix_percent;
 } given;
 
@@ -42,6 +42,7 @@ static const struct option options[] = {
     {"--default-run", .text = &given.default_run},
     {"--finetune", .text = &given.finetune},
     {"--finetune-rank", .number = &given.finetune_rank, .max = INT32_MAX},
+    {"--finetune-alpha", .text = &given.finetune_alpha},
     {"--finetune-prefix", .number = &given.prefix_percent, .max = INT32_MAX},
     {.name = NULL}};
 
@@ -321,11 +322,22 @@ static uint64_t parse_run(const char *text)
     return is_number ? strtoull(text, NULL, 16) : 0;
 }
 
+/* Returns 0 if the option is missing or invalid. */
+static double given_alpha(void)
+{
+    enum { ALPHA_MAX = 65536 };
+    char *end;
+    const double alpha = strtod(given.finetune_alpha ? given.finetune_alpha : "", &end);
+
+    return *end == '\0' && alpha > 0 && alpha <= ALPHA_MAX ? alpha : 0;
+}
+
 static struct finetune given_finetune(void)
 {
     return (struct finetune){.is_used = given.finetune != NULL,
                              .has_steps = given.finetune && strcmp(given.finetune, "steps") == 0,
                              .rank = given.finetune_rank,
+                             .alpha = given_alpha(),
                              .prefix_samples = given.prefix_percent / 100.0};
 }
 
@@ -441,6 +453,8 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
                                why);
     if (given.finetune && !given_finetune().has_steps && strcmp(given.finetune, "epochs") != 0)
         return command_misused("--finetune", " takes 'epochs' or 'steps'", why);
+    if (given.finetune_alpha && given_alpha() <= 0)
+        return command_misused("--finetune-alpha", " takes a number above 0 and up to 65536", why);
     struct group_run *run = calloc(1, sizeof *run);
 
     if (!run) {
@@ -493,6 +507,7 @@ const struct command group_command = {
             "  --finetune UNIT      word advice for gradwire finetune, whose length is\n"
             "                       given in 'epochs' or 'steps'\n"
             "  --finetune-rank N    its LoRA rank, if advice may lower that\n"
+            "  --finetune-alpha X   its LoRA alpha, which advice on the rank repeats\n"
             "  --finetune-prefix N  its shared prefix, in percent of the rest of a sample\n"
             "  --show-stored        print as JSON whether the group in --out is unfinished,\n"
             "                       and whether it has taken a step, and exit\n"

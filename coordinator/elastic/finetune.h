@@ -13,6 +13,7 @@ struct finetune {
     uint32_t rank;  /* 0: --rank cannot change the run */
     /* The shared prefix, which every share repeats, takes as long as so many mean samples. */
     double prefix_samples;
+    double alpha; /* of LoRA; 0: unknown */
 };
 
 #endif
