@@ -16,11 +16,12 @@
 
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the formats are little-endian");
 
-enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4, INT4_MAX = 7 };
+enum { TILE = CODEC_INT8_BLOCK, HALF_LEN = 2, ENTRY_LEN = 4, INT4_MAX = 7, INT6_MAX = 31 };
 
 #define NAME(kind, name) #name,
 static const char *const names[CODEC_LIMIT] = {
-    CODECS(NAME)[CODEC_INT4] = "int4", [CODEC_ROT8] = "rot8", [CODEC_ROT4] = "rot4"};
+    CODECS(NAME)[CODEC_INT4] = "int4", [CODEC_ROT8] = "rot8", [CODEC_ROT4] = "rot4",
+    [CODEC_ROT6] = "rot6"};
 
 static const struct format {
     size_t block;      /* floats */
@@ -37,6 +38,7 @@ static const struct format {
     [CODEC_INT4] = {.block = TILE, .value_bits = 4, .steps = INT4_MAX, .largest = F32_INT4_MAX},
     [CODEC_ROT8] = {.block = TILE, .value_bits = 8, .steps = INT8_MAX},
     [CODEC_ROT4] = {.block = TILE, .value_bits = 4, .steps = INT4_MAX},
+    [CODEC_ROT6] = {.block = TILE, .value_bits = 6, .steps = INT6_MAX},
 };
 
 static size_t min_size(size_t a, size_t b)
@@ -124,7 +126,7 @@ bool codec_is_dense(uint32_t kind)
 
 bool codec_is_rotated(uint32_t kind)
 {
-    return kind == CODEC_ROT8 || kind == CODEC_ROT4;
+    return kind == CODEC_ROT8 || kind == CODEC_ROT6 || kind == CODEC_ROT4;
 }
 
 uint32_t codec_bits(enum codec_kind kind)
@@ -236,6 +238,7 @@ VECTORISED static void decode_block(struct codec codec, const uint8_t *restrict 
         break;
     case CODEC_KINDS:
     case CODEC_ROT8:
+    case CODEC_ROT6:
     case CODEC_ROT4:
         break;
     }

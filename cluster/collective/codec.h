@@ -39,10 +39,11 @@ enum codec_kind {
     /* Only for gradients of elastic groups.  They need a seed, so rotated.h has their kernels. */
     CODEC_ROT8,
     CODEC_ROT4,
+    CODEC_ROT6,
 };
 
 enum {
-    CODEC_LIMIT = CODEC_ROT4 + 1, /* the length of an array that any codec may index */
+    CODEC_LIMIT = CODEC_ROT6 + 1, /* the length of an array that any codec may index */
     CODEC_INT8_BLOCK = 128,       /* also of CODEC_INT4 */
     CODEC_TOPK_BLOCK = 65536,
     CODEC_PPM = 1000000,

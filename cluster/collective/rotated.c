@@ -37,7 +37,7 @@ enum {
 enum {
     LOGARITHMIC_FLAG = HALF_SIGN,
     RANGE_MASK = 15,
-    RANGE_MAX = 12,  /* octaves with four bits, and pairs of them with eight */
+    RANGE_MAX = 12,  /* its unit is an octave for every four bits of a level */
     OCTAVE = 1 << 23 /* the bits of a float are a piecewise linear logarithm */
 };
 
@@ -136,9 +136,15 @@ static void transform_back(float in[restrict BLOCK], float out[restrict BLOCK])
     combine_distant(out, 8);
 }
 
+/* As codec_bits(), which the kernels cannot inline. */
+static uint32_t level_bits(enum codec_kind kind)
+{
+    return kind == CODEC_ROT4 ? 4 : kind == CODEC_ROT6 ? 6 : 8;
+}
+
 static int32_t top_level(enum codec_kind kind)
 {
-    return kind == CODEC_ROT4 ? 15 : UINT8_MAX;
+    return (1 << level_bits(kind)) - 1;
 }
 
 /* ---------- logarithmic blocks ---------- */
@@ -152,8 +158,8 @@ struct series {
 static struct series series_of(enum codec_kind kind, uint32_t header)
 {
     const uint32_t last = (uint32_t)top_level(kind) / 2;
-    const uint32_t octaves = (header & RANGE_MASK) * (kind == CODEC_ROT4 ? 1 : 2);
-    const uint32_t step = octaves * OCTAVE / (last - 1);
+    const uint32_t range = (header & RANGE_MASK) * level_bits(kind) * (OCTAVE / 4);
+    const uint32_t step = range / (last - 1);
     const uint32_t largest = (header & (HALF_MAGNITUDE - RANGE_MASK)) << 16;
 
     return (struct series){largest - last * step, step};
@@ -316,6 +322,26 @@ static void decode_levels(struct rotation rotation, uint32_t header,
     }
 }
 
+/* Four levels of six bits fill three bytes, the first in the low bits. */
+static void pack_six_bits(const uint8_t levels[restrict BLOCK], uint8_t packed[restrict BLOCK])
+{
+    for (size_t i = 0; i < BLOCK / 4; i++) {
+        packed[3 * i] = (uint8_t)(levels[4 * i] | levels[4 * i + 1] << 6);
+        packed[3 * i + 1] = (uint8_t)(levels[4 * i + 1] >> 2 | levels[4 * i + 2] << 4);
+        packed[3 * i + 2] = (uint8_t)(levels[4 * i + 2] >> 4 | levels[4 * i + 3] << 2);
+    }
+}
+
+static void unpack_six_bits(const uint8_t *restrict packed, uint8_t levels[restrict BLOCK])
+{
+    for (size_t i = 0; i < BLOCK / 4; i++) {
+        levels[4 * i] = packed[3 * i] & 63;
+        levels[4 * i + 1] = (packed[3 * i] >> 6 | packed[3 * i + 1] << 2) & 63;
+        levels[4 * i + 2] = (packed[3 * i + 1] >> 4 | packed[3 * i + 2] << 4) & 63;
+        levels[4 * i + 3] = packed[3 * i + 2] >> 2;
+    }
+}
+
 /* Writes the scale and the first `count` levels. */
 VECTORISED static void encode_block(struct rotation rotation, const float values[restrict BLOCK],
                                     size_t count, uint8_t *restrict bytes)
@@ -328,6 +354,13 @@ VECTORISED static void encode_block(struct rotation rotation, const float values
     memcpy(bytes, &scale, SCALE_LEN);
     if (rotation.kind == CODEC_ROT8) {
         memcpy(bytes + SCALE_LEN, levels, count);
+        return;
+    }
+    if (rotation.kind == CODEC_ROT6) {
+        uint8_t packed[BLOCK];
+
+        pack_six_bits(levels, packed);
+        memcpy(bytes + SCALE_LEN, packed, (3 * count + 3) / 4);
         return;
     }
     for (size_t i = 0; i < pairs; i++)
@@ -348,6 +381,9 @@ VECTORISED static void decode_block(struct rotation rotation, const uint8_t *res
             unpacked[2 * i] = levels[i] & 15;
             unpacked[2 * i + 1] = levels[i] >> 4;
         }
+        levels = unpacked;
+    } else if (rotation.kind == CODEC_ROT6) {
+        unpack_six_bits(levels, unpacked);
         levels = unpacked;
     }
     decode_levels(rotation, scale, levels, values);

@@ -19,6 +19,14 @@ const char *elastic_merge_name(enum elastic_merge merge)
     return names[merge];
 }
 
+const char *elastic_optimizer_name(enum elastic_optimizer optimizer)
+{
+    static const char *const names[ELASTIC_OPTIMIZERS] = {"unknown", "sgd", "adaptive",
+                                                          "orthogonal"};
+
+    return names[optimizer];
+}
+
 /* Control characters other than a newline are refused. */
 static void wire_lines(struct wire_cursor *c, char *text, size_t cap)
 {
@@ -44,6 +52,8 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_u64(c, &model->parameters);
     wire_bool(c, &model->hands_in_early);
     wire_bool(c, &model->is_fine_tuning);
+    wire_narrow(c, &model->optimizer, 1);
+    wire_check(c, model->optimizer < ELASTIC_OPTIMIZERS);
     wire_check(c, model->parameters <= model->count);
     wire_check(c, model->count > 0 && model->count < count_max);
     wire_check(c, model->mode < ELASTIC_MODES || model->mode == ELASTIC_SPLIT);
@@ -191,6 +201,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_totals(c, &report->totals);
     wire_time(c, &report->times.sample_ns);
     wire_time(c, &report->times.leaf_ns);
+    wire_bool(c, &report->times.is_leaf_measured);
     wire_time(c, &report->times.excess_ns);
     wire_time(c, &report->times.apply_ns);
     wire_time(c, &report->times.overhead_ns);

@@ -51,6 +51,17 @@ enum elastic_merge {
 
 const char *elastic_merge_name(enum elastic_merge merge);
 
+/* How the callers turn a gradient into a step.  It decides how few bits a gradient may have. */
+enum elastic_optimizer {
+    OPTIMIZER_UNKNOWN,
+    OPTIMIZER_SGD,        /* with or without momentum */
+    OPTIMIZER_ADAPTIVE,   /* Adam and other rules that scale each value */
+    OPTIMIZER_ORTHOGONAL, /* Muon, Shampoo and other rules that transform whole matrices */
+    ELASTIC_OPTIMIZERS
+};
+
+const char *elastic_optimizer_name(enum elastic_optimizer optimizer);
+
 /* GROUP_DESCRIBE: what all members must agree on. */
 struct elastic_model {
     uint64_t count;        /* floats of an update */
@@ -61,6 +72,7 @@ struct elastic_model {
     uint64_t parameters; /* floats at the start of a gradient that may be compressed */
     bool hands_in_early; /* the callers can send a gradient during its backward pass */
     bool is_fine_tuning;
+    enum elastic_optimizer optimizer;
     char description[ELASTIC_DESCRIPTION_MAX];
 };
 
@@ -132,6 +144,8 @@ struct elastic_times {
     uint64_t rate_bps;    /* bytes a second */
     uint64_t rtt_ns;
     uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
+    /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0. */
+    bool is_leaf_measured;
 };
 
 /* What a member's process has computed, and the group has applied. */

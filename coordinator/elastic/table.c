@@ -196,6 +196,9 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->is_fine_tuning != run->is_fine_tuning) {
         text_format(why, BODY_TEXT_MAX, "its is_fine_tuning is %d, but the run's is %d",
                     own->is_fine_tuning, run->is_fine_tuning);
+    } else if (own->optimizer != run->optimizer) {
+        text_format(why, BODY_TEXT_MAX, "its kind of optimizer is %s, but the run's is %s",
+                    elastic_optimizer_name(own->optimizer), elastic_optimizer_name(run->optimizer));
     }
     return why[0] != '\0';
 }

@@ -12,7 +12,8 @@
 enum { COUNT = 16 * ROTATED_BLOCK };
 enum shape { NORMAL, ONE_OUTLIER, CONSTANT, WITH_ZEROS, MANY_OUTLIERS, SOME_TINY, SHAPES };
 
-static const enum codec_kind kinds[] = {CODEC_ROT4, CODEC_ROT8};
+static const enum codec_kind kinds[] = {CODEC_ROT4, CODEC_ROT8, CODEC_ROT6};
+enum { KINDS = sizeof kinds / sizeof *kinds };
 
 static float values[COUNT], usual_sizes[COUNT], decoded[COUNT];
 static uint8_t bytes[2 * COUNT];
@@ -64,13 +65,13 @@ static double relative_error(enum codec_kind kind, uint32_t seeds)
 
 START_TEST(rotated__the_error_is_small_whatever_the_shape)
 {
-    static const double limits[SHAPES][2] = {
-        [NORMAL] = {0.014, 0.00005},     [ONE_OUTLIER] = {0.25, 0.003},
-        [CONSTANT] = {0.014, 0.00005},   [WITH_ZEROS] = {0.035, 0.0004},
-        [MANY_OUTLIERS] = {0.35, 0.004}, [SOME_TINY] = {0.35, 0.004}};
+    static const double limits[SHAPES][KINDS] = {
+        [NORMAL] = {0.014, 0.00005, 0.0008},   [ONE_OUTLIER] = {0.25, 0.003, 0.02},
+        [CONSTANT] = {0.014, 0.00005, 0.0008}, [WITH_ZEROS] = {0.035, 0.0004, 0.003},
+        [MANY_OUTLIERS] = {0.35, 0.004, 0.03}, [SOME_TINY] = {0.35, 0.004, 0.03}};
 
-    draw_values((enum shape)(_i / 2));
-    ck_assert_double_lt(relative_error(kinds[_i % 2], 1), limits[_i / 2][_i % 2]);
+    draw_values((enum shape)(_i / KINDS));
+    ck_assert_double_lt(relative_error(kinds[_i % KINDS], 1), limits[_i / KINDS][_i % KINDS]);
 }
 END_TEST
 
@@ -78,9 +79,9 @@ START_TEST(rotated__the_errors_of_different_seeds_average_out)
 {
     enum { SEEDS = 1000 };
 
-    draw_values((enum shape)(_i / 2));
-    ck_assert_double_lt(relative_error(kinds[_i % 2], SEEDS),
-                        1.4 * relative_error(kinds[_i % 2], 1) / SEEDS);
+    draw_values((enum shape)(_i / KINDS));
+    ck_assert_double_lt(relative_error(kinds[_i % KINDS], SEEDS),
+                        1.4 * relative_error(kinds[_i % KINDS], 1) / SEEDS);
 }
 END_TEST
 
@@ -101,6 +102,8 @@ END_TEST
 
 START_TEST(rotated__any_count_stays_within_its_bytes)
 {
+    static const float tolerances[KINDS] = {1.5F, 0.2F, 0.5F};
+
     draw_values(NORMAL);
     for (size_t count = 1; count <= 2 * ROTATED_BLOCK + 1; count++) {
         memset(bytes, 0xee, sizeof bytes);
@@ -108,7 +111,7 @@ START_TEST(rotated__any_count_stays_within_its_bytes)
         round_trip(kinds[_i], count, count);
         ck_assert_uint_eq(bytes[codec_len((struct codec){kinds[_i], 0}, count)], 0xee);
         ck_assert_float_eq(decoded[count], 77);
-        ck_assert_float_eq_tol(decoded[count - 1], values[count - 1], _i == 0 ? 1.5F : 0.2F);
+        ck_assert_float_eq_tol(decoded[count - 1], values[count - 1], tolerances[_i]);
     }
 }
 END_TEST
@@ -147,18 +150,42 @@ START_TEST(rotated__the_bytes_and_the_values_are_golden)
 }
 END_TEST
 
+START_TEST(rotated__six_bits_are_golden)
+{
+    /* Worked out from docs/protocol.md.  M is 1 and R is 10, so two indices make an octave.  The
+     * levels are 62, 59, 0, 2 and 61. */
+    static const uint8_t block[] = {0x8a, 0xbf, 0xfe, 0x0e, 0x08, 0x3d};
+    static const float expected[] = {1, -0.5F, 0, 0x1p-15F, -0.75F};
+    const struct codec codec = {CODEC_ROT6, 0};
+    uint64_t hash = 0;
+
+    ck_assert_uint_eq(codec_len(codec, 5), sizeof block);
+    rotated_decode((struct rotation){CODEC_ROT6, 0, 0}, block, decoded, 5);
+    ck_assert_mem_eq(decoded, expected, sizeof expected);
+    for (enum shape shape = 0; shape < SHAPES; shape++) {
+        draw_values(shape);
+        round_trip(CODEC_ROT6, 7, COUNT - 3);
+        hash = add_to_hash(hash, bytes, codec_len(codec, COUNT - 3));
+        hash = add_to_hash(hash, decoded, (COUNT - 3) * sizeof *decoded);
+    }
+    ck_assert_uint_eq(hash, UINT64_C(16836004656495806921));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("rotated");
     TCase *tcase = tcase_create("rotated");
     SRunner *runner = srunner_create(suite);
 
-    tcase_add_loop_test(tcase, rotated__the_error_is_small_whatever_the_shape, 0, 2 * SHAPES);
-    tcase_add_loop_test(tcase, rotated__the_errors_of_different_seeds_average_out, 0, 2 * SHAPES);
-    tcase_add_loop_test(tcase, rotated__zeros_stay_zero, 0, 2);
-    tcase_add_loop_test(tcase, rotated__any_count_stays_within_its_bytes, 0, 2);
-    tcase_add_loop_test(tcase, rotated__only_a_block_that_is_not_finite_becomes_nan, 0, 2);
+    tcase_add_loop_test(tcase, rotated__the_error_is_small_whatever_the_shape, 0, KINDS * SHAPES);
+    tcase_add_loop_test(tcase, rotated__the_errors_of_different_seeds_average_out, 0,
+                        KINDS * SHAPES);
+    tcase_add_loop_test(tcase, rotated__zeros_stay_zero, 0, KINDS);
+    tcase_add_loop_test(tcase, rotated__any_count_stays_within_its_bytes, 0, KINDS);
+    tcase_add_loop_test(tcase, rotated__only_a_block_that_is_not_finite_becomes_nan, 0, KINDS);
     tcase_add_test(tcase, rotated__the_bytes_and_the_values_are_golden);
+    tcase_add_test(tcase, rotated__six_bits_are_golden);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

@@ -386,11 +386,11 @@ static void set_slow_rounds(void)
     }
 }
 
-/* Exact gradients, those that mode auto chooses, or either codec, on links that need them. */
+/* Exact gradients, those that mode auto chooses, or each codec, on links that need them. */
 static void set_slow_gradients(void)
 {
     static const uint32_t codecs[] = {CODEC_F32, STRATEGY_CODEC_AUTO, CODEC_ROT8, CODEC_ROT4,
-                                      STRATEGY_CODEC_AUTO};
+                                      CODEC_ROT6};
     struct script_plan *plan = &world.plan;
 
     script_plan_state_parameters(plan);

@@ -89,6 +89,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     check(codec, input, count);
     if (kind == CODEC_INT8) /* whose blocks have the same size and start with a scale too */
         check((struct codec){CODEC_INT4, 0}, input, count);
-    check_rotated((struct rotation){count % 2 ? CODEC_ROT4 : CODEC_ROT8, codec.keep_ppm, 0}, input);
+    static const enum codec_kind rotated[] = {CODEC_ROT8, CODEC_ROT6, CODEC_ROT4};
+
+    check_rotated((struct rotation){rotated[count % 3], codec.keep_ppm, 0}, input);
     return 0;
 }

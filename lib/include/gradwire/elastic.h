@@ -55,6 +55,15 @@ enum gradwire_merge {
     GRADWIRE_MERGE_EQUALIZE = 2 /* also as a group's only member.  Needs `tensors` */
 };
 
+/* How the caller turns a gradient into a step.  Some rules amplify the error of a compressed
+ * gradient, so mode auto gives UNKNOWN and ORTHOGONAL at least 8 bits, unless `codec` is set. */
+enum gradwire_optimizer {
+    GRADWIRE_OPTIMIZER_UNKNOWN = 0,
+    GRADWIRE_OPTIMIZER_SGD = 1,       /* with or without momentum */
+    GRADWIRE_OPTIMIZER_ADAPTIVE = 2,  /* Adam and other rules that scale each value */
+    GRADWIRE_OPTIMIZER_ORTHOGONAL = 3 /* Muon, Shampoo and others that transform whole matrices */
+};
+
 struct gradwire_elastic;
 
 /* A part of the vector.  Buckets and tasks hold only whole rows. */
@@ -79,8 +88,8 @@ struct gradwire_elastic_options {
     /* All members must agree on these four.  The others are refused. */
     enum gradwire_mode mode;
     /* Default: chosen.  "f32", "bf16", "f16", "int8" and "int4" are for deltas, and keep gradients
-     * exact.  "rot8" and "rot4" are for gradients: mode auto then always compresses them, and uses
-     * no local steps in a group.  Those two need `parameters`. */
+     * exact.  "rot8", "rot6" and "rot4" are for gradients: mode auto then always compresses them,
+     * and uses no local steps in a group.  Those three need `parameters`. */
     const char *codec;
     size_t count;            /* floats of a gradient, and of the weights */
     const char *description; /* lines of the form "what: value" about the model and settings */
@@ -123,6 +132,7 @@ struct gradwire_elastic_options {
     /* Optional; 1: the model is pretrained.  Local steps then cost much more loss than compressed
      * gradients, so mode auto takes none if it may compress.  All members must agree. */
     uint64_t is_fine_tuning;
+    uint64_t optimizer; /* optional: an enum gradwire_optimizer.  All members must agree */
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
@@ -155,6 +165,11 @@ struct gradwire_pass {
      * `micro_batch` apply. */
     const float *costs;
     size_t costs_count; /* a multiple of `samples` */
+
+    /* Optional: the steps of all passes together, as far as they are known now.  Until the next
+     * pass it acts as the option of that name, and the larger of the two counts.  It does not end
+     * the pass, and may differ when the pass is resumed. */
+    uint64_t planned_steps;
 };
 
 /* Starts the next pass.  If the group is already past it, or has been stopped, the next task is
@@ -374,7 +389,8 @@ struct gradwire_elastic_status {
     uint64_t is_main;
     /* Once a group's run is complete: the main member's name and address, unless it is home. */
     char substitute[128];
-    /* Of each value in the view's synchronous steps: 32 if gradients are exact, or else 8 or 4. */
+    /* Of each value in the view's synchronous steps: 32 if gradients are exact, or else 8, 6 or 4.
+     */
     uint64_t gradient_bits;
     /* Since joining: the steps in which this member has handed in buckets early and kept them, and
      * the times that it has taken buckets back. */

@@ -149,17 +149,18 @@ int gradwire_elastic_begin(struct gradwire_elastic *member, const struct gradwir
 {
     struct pass_settings settings;
     struct division division = {.items = NULL};
-    uint32_t number = 0;
+    struct pass_place place = {.number = 0};
     int err = check_unfinished(member, "begin");
 
     if (err == 0)
-        err = options_read_pass(&settings, &number, pass, member->participant.model.mode);
+        err = options_read_pass(&settings, &place, pass, member->participant.model.mode);
     if (err == 0)
         err = options_read_costs(&division, pass);
     if (err < 0)
         return err;
-    if (number > 0)
-        member->trainer.pass = number - 1;
+    if (place.number > 0)
+        member->trainer.pass = place.number - 1;
+    member->trainer.pass_planned_steps = place.planned_steps;
     trainer_begin(&member->trainer, &settings);
     if (division.items)
         trainer_use_costs(&member->trainer, &division);

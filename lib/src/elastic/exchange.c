@@ -28,7 +28,7 @@ enum codec_kind exchange_total_codec(const struct elastic_view *view)
 {
     const bool travels = view->schedule != ROUTE_DIRECT || view->count > view->size;
 
-    return view->gradient_codec == CODEC_ROT4 && !travels ? CODEC_ROT8 : view->gradient_codec;
+    return codec_is_rotated(view->gradient_codec) && !travels ? CODEC_ROT8 : view->gradient_codec;
 }
 
 bool exchange_open(struct exchange *exchange, struct peering *peering,

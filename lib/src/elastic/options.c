@@ -20,6 +20,10 @@ static_assert((int)GRADWIRE_MODE_SYNC == ELASTIC_SYNC && (int)GRADWIRE_MODE_LOCA
 static_assert((int)GRADWIRE_MERGE_MEAN == MERGE_MEAN &&
                   (int)GRADWIRE_MERGE_EQUALIZE == MERGE_EQUALIZE,
               "as are these");
+static_assert((int)GRADWIRE_OPTIMIZER_SGD == OPTIMIZER_SGD &&
+                  (int)GRADWIRE_OPTIMIZER_ADAPTIVE == OPTIMIZER_ADAPTIVE &&
+                  (int)GRADWIRE_OPTIMIZER_ORTHOGONAL == OPTIMIZER_ORTHOGONAL,
+              "and these");
 static_assert((int)GRADWIRE_ELASTIC_MEMBERS_MAX == ELASTIC_MEMBERS_MAX, "and this limit");
 static_assert((int)GRADWIRE_ELASTIC_DESCRIPTION_MAX == ELASTIC_DESCRIPTION_MAX, "and this");
 static_assert((int)GRADWIRE_ELASTIC_LEAVES_MAX == TREE_LEAVES_MAX, "and this");
@@ -58,9 +62,9 @@ static int read_codec(enum codec_kind *codec, const struct gradwire_elastic_opti
     const char *name = options->codec;
 
     if (name && !codec_parse_dense(name, codec) && !codec_parse_rotated(name, codec))
-        return error_set(GRADWIRE_EINVAL,
-                         "unknown codec '%s' (allowed: f32, bf16, f16, int8, int4, rot8, rot4)",
-                         name);
+        return error_set(
+            GRADWIRE_EINVAL,
+            "unknown codec '%s' (allowed: f32, bf16, f16, int8, int4, rot8, rot6, rot4)", name);
     if (codec_is_rotated(*codec) && options->mode != GRADWIRE_MODE_AUTO)
         return error_set(GRADWIRE_EINVAL,
                          "the codec %s compresses gradients, so it needs mode auto, not %s", name,
@@ -98,6 +102,11 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
                          "mode sync is exact and takes no merge rule; use mode local");
     if (options->merge == GRADWIRE_MERGE_EQUALIZE && options->tensors_count == 0)
         return error_set(GRADWIRE_EINVAL, "the merge rule equalize needs a list of tensors");
+    if (options->optimizer >= ELASTIC_OPTIMIZERS)
+        return error_set(GRADWIRE_EINVAL,
+                         "optimizer is %" PRIu64
+                         " (allowed: 0 unknown, 1 sgd, 2 adaptive, 3 orthogonal)",
+                         options->optimizer);
     if (strlen(description) >= sizeof out->description)
         return error_set(GRADWIRE_EINVAL, "the description has %zu bytes (allowed: up to %zu)",
                          strlen(description), sizeof out->description - 1);
@@ -107,6 +116,7 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
                                   .parameters = options->parameters,
                                   .hands_in_early = options->hands_in_early != 0,
                                   .is_fine_tuning = options->is_fine_tuning != 0,
+                                  .optimizer = (enum elastic_optimizer)options->optimizer,
                                   .codec = options->codec ? codec : STRATEGY_CODEC_AUTO};
     for (size_t i = 0; description[i]; i++) {
         const bool is_control = (unsigned char)description[i] < ' ' && description[i] != '\n';
@@ -182,7 +192,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
     return read_identity(worker, options);
 }
 
-int options_read_pass(struct pass_settings *out, uint32_t *number,
+int options_read_pass(struct pass_settings *out, struct pass_place *place,
                       const struct gradwire_pass *given, enum elastic_mode mode)
 {
     struct gradwire_pass pass;
@@ -200,7 +210,7 @@ int options_read_pass(struct pass_settings *out, uint32_t *number,
         .steps = pass.steps,
         .has_own_data = pass.own_data != 0,
         .avoids_single_samples = pass.avoids_single_samples != 0};
-    *number = pass.number;
+    *place = (struct pass_place){pass.number, pass.planned_steps};
     if (pass.steps > 0 && pass.samples > 0 && pass.batch > 0)
         out->epochs = (uint32_t)((pass.steps - 1) / ((pass.samples - 1) / pass.batch + 1) + 1);
     if (pass.samples == 0 || !pass_settings_are_valid(out)) {

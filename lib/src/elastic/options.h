@@ -21,7 +21,13 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
                          uint8_t key[RDT_KEY_BYTES],
                          const struct gradwire_elastic_options *options);
 
-int options_read_pass(struct pass_settings *out, uint32_t *number,
+/* Where a pass lies in its run.  The members do not compare or store this.  0: not given. */
+struct pass_place {
+    uint32_t number;
+    uint64_t planned_steps;
+};
+
+int options_read_pass(struct pass_settings *out, struct pass_place *place,
                       const struct gradwire_pass *given, enum elastic_mode mode);
 
 /* For a pass that options_read_pass has accepted.  Opens `out` if the pass has costs. */

@@ -36,6 +36,8 @@ struct elastic_totals task_totals(const struct trainer *t)
 
     if (t->planned_steps > totals.steps_total)
         totals.steps_total = t->planned_steps;
+    if (t->pass_planned_steps > totals.steps_total)
+        totals.steps_total = t->pass_planned_steps;
     return totals;
 }
 

@@ -15,7 +15,7 @@
  * Every large buffer of a member, in vectors of floats:
  *
  *     step.entry            1      sync: this member's sum, then the total and the log's entry.
- *                                  Compressed, it has only the total, in 0.13 or 0.25
+ *                                  Compressed, it has only the total, in 0.13 to 0.25
  *     step.sent[0]          1      sync, compressed or with overlap: its sum, then a decoded total
  *     step.sent[1...]       1 each sync: the further parts of a share that is not one subtree
  *     step.stack            1 each sync, without a list of tensors: the levels of the tree
@@ -62,8 +62,9 @@ struct run_position {
 struct trainer {
     struct participant *participant; /* without a coordinator it stays unconnected */
     bool is_alone, uses_files;
-    uint64_t planned_steps; /* of all passes; 0: unknown */
-    struct failure failure; /* final; only what has begun is completed after it */
+    uint64_t planned_steps;      /* of all passes; 0: unknown */
+    uint64_t pass_planned_steps; /* the same, as the latest pass has stated it */
+    struct failure failure;      /* final; only what has begun is completed after it */
 
     /* What the caller has asked for.  Each of trainer_begin, _barrier, _stop and _finish sets the
      * goal, and DONE returns it to GOAL_NONE, except that the last two are final. */
