@@ -144,7 +144,8 @@ struct elastic_times {
     uint64_t rate_bps;    /* bytes a second */
     uint64_t rtt_ns;
     uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
-    /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0. */
+    /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0.  Until
+     * then it is 0, or a guess from rehearsals. */
     bool is_leaf_measured;
 };
 

@@ -5,10 +5,18 @@
 
 #include <cluster/util/text.h>
 
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { STEPS = 40, SETTLED_STEP = 6, EVENT_STEP = 20, ARRIVAL_STEP = 1, NOISE_PERCENT = 4 };
+enum {
+    STEPS = 40,
+    SETTLED_STEP = 6,
+    MEASURED_STEP = 10,
+    EVENT_STEP = 20,
+    ARRIVAL_STEP = 1,
+    NOISE_PERCENT = 4
+};
 
 /* Times are in those of a mean sample on the first member. */
 static const struct story {
@@ -62,6 +70,16 @@ static void on_event(const struct event *event)
     observed.misses += event->kind == EVENT_STANDBY && strstr(event->text, "held up");
 }
 
+/* The shares of equal members in a large batch hardly vary by themselves. */
+static void check_fixed_cost(const struct script *script)
+{
+    const struct elastic_times *times = &script->trainer.times;
+    const double error_ns = fabs((double)times->leaf_ns - (double)script->fixed_ns);
+
+    require(times->is_leaf_measured, "the fixed cost was not measured");
+    require(error_ns < 0.15 * elastic_cost_ns(times, times->task_cost), "the fixed cost is wrong");
+}
+
 static void after_script(struct machine *machine)
 {
     struct script *script = &machine->script;
@@ -74,6 +92,9 @@ static void after_script(struct machine *machine)
     script->ready_ns += noise_ns * draw(101) / 100 - noise_ns / 2;
     if (script->task.is_rehearsal)
         return;
+    if (step == MEASURED_STEP && story->batch >= 8 * story->members && story->slowness == 1 &&
+        story->fixed == 0)
+        check_fixed_cost(script);
     if (observed.began_ns[step] == 0)
         observed.began_ns[step] = world.now;
     if (machine == last_member() && step < observed.first_step)

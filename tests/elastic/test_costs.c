@@ -83,15 +83,22 @@ END_TEST
 static void check_fit(const uint64_t (*tasks)[2], size_t count, double sample_ms, double fixed_ms)
 {
     struct cost_fit fit = {.is_warm = false};
-    struct elastic_times times = {.sample_ns = 0};
 
-    for (size_t i = 0; i < count; i++) {
-        times.task_cost = tasks[i][0] * ELASTIC_MEAN_COST;
-        cost_fit_add(&fit, &times, tasks[i][1] * MILLISECOND);
-    }
-    ck_assert_double_eq_tol((double)times.sample_ns / MILLISECOND, sample_ms, 1e-3);
-    ck_assert_double_eq_tol((double)times.leaf_ns / MILLISECOND, fixed_ms, 1e-3);
+    for (size_t i = 0; i < count; i++)
+        cost_fit_add(&fit,
+                     (struct timed_task){(double)tasks[i][0], (double)tasks[i][1] * MILLISECOND});
+    cost_fit_guess(&fit);
+    ck_assert_double_eq_tol((double)cost_fit_sample_ns(&fit) / MILLISECOND, sample_ms, 1e-3);
+    ck_assert_double_eq_tol(fit.fixed_cost * sample_ms, fixed_ms, 1e-3);
 }
+
+START_TEST(cost_fit__ignores_the_compiling_of_each_size)
+{
+    check_fit(
+        (const uint64_t[][2]){{8, 9000}, {8, 216}, {10, 7000}, {6, 8000}, {10, 220}, {6, 212}}, 6,
+        2, 200);
+}
+END_TEST
 
 START_TEST(cost_fit__finds_the_fixed_cost_despite_a_slow_first_task)
 {
@@ -101,7 +108,8 @@ END_TEST
 
 START_TEST(cost_fit__keeps_the_speed_of_a_shrinking_share)
 {
-    check_fit((const uint64_t[][2]){{8, 130}, {8, 130}, {4, 90}, {3, 80}, {1, 60}}, 5, 10, 50);
+    check_fit((const uint64_t[][2]){{8, 130}, {8, 130}, {8, 130}, {4, 90}, {3, 80}, {1, 60}}, 6, 10,
+              50);
 }
 END_TEST
 
@@ -113,7 +121,8 @@ END_TEST
 
 START_TEST(cost_fit__does_not_take_slowing_down_for_a_fixed_cost)
 {
-    check_fit((const uint64_t[][2]){{8, 80}, {8, 80}, {8, 160}, {8, 160}, {4, 80}}, 5, 20, 0);
+    check_fit((const uint64_t[][2]){{8, 80}, {8, 80}, {8, 160}, {8, 160}, {4, 80}, {4, 80}}, 6, 20,
+              0);
 }
 END_TEST
 
@@ -151,6 +160,7 @@ int main(void)
     tcase_add_test(tcase, division__follows_speeds_and_fixed_costs);
     tcase_add_test(tcase, cost_fit__finds_the_fixed_cost_despite_a_slow_first_task);
     tcase_add_test(tcase, cost_fit__keeps_the_speed_of_a_shrinking_share);
+    tcase_add_test(tcase, cost_fit__ignores_the_compiling_of_each_size);
     tcase_add_test(tcase, cost_fit__ignores_a_pause);
     tcase_add_test(tcase, cost_fit__does_not_take_slowing_down_for_a_fixed_cost);
     tcase_add_test(tcase, options__refuse_bad_costs);

@@ -75,11 +75,13 @@ static uint32_t run_steps(struct elastic_times *times, uint64_t fixed_ns, uint64
     uint32_t largest = 0;
 
     for (int step = 1; step <= 100; step++) {
-        const uint32_t len = timing_next_len(&timing, 2, micro_batch);
+        const uint32_t len = timing_next_len(&timing, 2, micro_batch, 100);
         const uint64_t noise_ns = step % 7 == 0 && step < 30 ? 5000000 : 0;
 
-        ck_assert(step < 30 || len == 2);
-        timing_on_leaf(&timing, times, len, fixed_ns + sample_ns * len + noise_ns);
+        ck_assert(step < 10 || len == 2);
+        timing_on_leaf(
+            &timing, times,
+            (struct timed_leaf){.samples = len, .taken_ns = fixed_ns + sample_ns * len + noise_ns});
         largest = len > largest ? len : largest;
     }
     return largest;
@@ -87,10 +89,11 @@ static uint32_t run_steps(struct elastic_times *times, uint64_t fixed_ns, uint64
 
 START_TEST(timing__finds_the_fixed_cost_of_a_micro_batch)
 {
-    const uint64_t fixed_ns = (uint64_t)_i * 4000000;
+    const uint64_t fixed_ns = (const uint64_t[]){0, 4000000, 12000000, 150000000}[_i];
     struct elastic_times times = {.sample_ns = 0};
 
     ck_assert_uint_eq(run_steps(&times, fixed_ns, 1000000, 16), 4);
+    ck_assert(times.is_leaf_measured);
     ck_assert_double_eq_tol((double)times.leaf_ns, (double)fixed_ns, 1e3);
     ck_assert_double_eq_tol(timing_step_ns(&times, 20, 16), 2 * (double)fixed_ns + 20e6, 1e5);
 }
@@ -102,6 +105,7 @@ START_TEST(timing__never_exceeds_the_micro_batch)
 
     ck_assert_uint_eq(run_steps(&times, 4000000, 1000000, 2), 2);
     ck_assert_uint_eq(times.leaf_ns, 0);
+    ck_assert(!times.is_leaf_measured);
     ck_assert_double_eq_tol(timing_step_ns(&times, 2, 2), 6e6, 1e4);
 }
 END_TEST
@@ -116,7 +120,10 @@ START_TEST(timing__a_hang_counts_little_and_long_samples_fully)
         const uint64_t delay_ns = step == 10 ? 600 : step > 20 && step % 10 == 9 ? 40 : 0;
 
         timing.is_pass_new = step == 5;
-        timing_on_leaf(&timing, &times, 1, 1000000 + (step == 5 ? 30 : delay_ns) * second_ns);
+        timing_on_leaf(
+            &timing, &times,
+            (struct timed_leaf){.samples = 1,
+                                .taken_ns = 1000000 + (step == 5 ? 30 : delay_ns) * second_ns});
         timing_on_step(&timing, &times, 1000);
         if (step <= 20)
             ck_assert_uint_le(times.excess_ns, step < 10 ? 0 : 6 * second_ns);

@@ -160,9 +160,9 @@ struct gradwire_pass {
     /* Optional; copied.  Sample s of a task takes a time in proportion to costs[s % costs_count],
      * which is positive.  List one epoch, or all if their orders differ.  A step is then divided by
      * cost, a member gets its whole share as one COMPUTE task, and the rounding of the sum depends
-     * on the shares.  All members must agree.  Needs a `batch` of at most 65536, and no `own_data`.
-     * A pass that the run has begun without costs continues without them; only then does
-     * `micro_batch` apply. */
+     * on the shares.  A few early steps are divided unevenly, to measure the members.  All members
+     * must agree.  Needs a `batch` of at most 65536, and no `own_data`. A pass that the run has
+     * begun without costs continues without them; only then does `micro_batch` apply. */
     const float *costs;
     size_t costs_count; /* a multiple of `samples` */
 

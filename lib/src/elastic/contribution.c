@@ -72,6 +72,7 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_u32(c, &contribution->settings.steps);
     wire_u64(c, &contribution->surplus);
     wire_f64(c, &contribution->peak);
+    wire_bool(c, &contribution->wants_tilt);
     wire_check(c, isfinite(contribution->peak) && contribution->peak >= 0);
     wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
     wire_check(c, !contribution->waits || contribution->content == CONTENT_SETTINGS);
@@ -115,6 +116,14 @@ bool contribution_any_ends_view(const struct contribution *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         if (list[i].ends_view)
+            return true;
+    return false;
+}
+
+bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].wants_tilt)
             return true;
     return false;
 }

@@ -43,6 +43,7 @@ struct contribution {
     bool ends_rounds;  /* it has no further local steps, and is ready for synchronous ones */
     bool is_new;       /* it opens a pass, but has not been in one of this run */
     bool peak_follows; /* in a message of its own, once the whole gradient is there */
+    bool wants_tilt;   /* of the next step, as in division.h */
     uint64_t serial;   /* of the offer that it carries; 0: none */
     uint64_t samples;  /* that it was computed from */
     double weight;     /* of a delta: what its losses counted, over the batch */
@@ -56,7 +57,7 @@ struct contribution {
     struct pass_settings settings;
 };
 
-enum { CONTRIBUTION_LEN = 135 };
+enum { CONTRIBUTION_LEN = 136 };
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
 
@@ -68,6 +69,7 @@ double contribution_total_weight(const struct contribution *list, uint32_t count
 bool contribution_any_stops(const struct contribution *list, uint32_t count);
 bool contribution_any_ends_view(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
+bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count);
 bool contribution_all_end_rounds(const struct contribution *list, uint32_t count);
 
 /* The first of those that have the most equals. */

@@ -2,9 +2,12 @@
 #include "cost_fit.h"
 
 #include <math.h>
+#include <stdlib.h>
+
+enum { COMPARED_TASKS = 4 };
 
 static const double distinct_ratio = 1.3;   /* of two costs; closer ones would show only noise */
-static const double fixed_ratio_max = 5;    /* of the fixed cost to the larger of those */
+static const double fixed_ratio_max = 50;   /* of the fixed cost to the larger of those */
 static const double sample_max_ns = 3.6e12; /* so that a report stays valid */
 
 /* Returns the least value that, with the smaller ones, has half of the weight; 0 without values. */
@@ -23,51 +26,100 @@ static double weighted_median(const double *values, const double *weights, uint3
     return median;
 }
 
-static void compare_tasks(struct cost_fit *fit, struct timed_task a, struct timed_task b)
+bool cost_fit_are_distinct(double smaller_cost, double larger_cost)
 {
-    const struct timed_task small = a.cost < b.cost ? a : b, large = a.cost < b.cost ? b : a;
+    return larger_cost >= distinct_ratio * smaller_cost;
+}
 
-    if (large.cost < distinct_ratio * small.cost)
-        return;
+/* The line through two tasks gives the time of no samples. */
+static double fixed_cost_of(struct timed_task small, struct timed_task large)
+{
     const double unit_ns = (large.taken_ns - small.taken_ns) / (large.cost - small.cost);
     const double most = fixed_ratio_max * large.cost;
     const double fixed_cost = unit_ns > 0 ? small.taken_ns / unit_ns - small.cost : most;
 
-    memmove(fit->fixed_costs + 1, fit->fixed_costs, (COST_FIT_HISTORY - 1) * sizeof(double));
-    fit->fixed_costs[0] = fmin(fmax(fixed_cost, 0), most);
-    fit->fixed_costs_count += fit->fixed_costs_count < COST_FIT_HISTORY;
+    return fmin(fmax(fixed_cost, 0), most);
 }
 
-static void record(struct cost_fit *fit, struct timed_task task)
+static double unit_ns_of(const struct cost_fit *fit, struct timed_task task)
 {
+    return task.taken_ns / (fit->fixed_cost + task.cost);
+}
+
+/* The outer task makes the better estimate, so the further out it is, the slower it may be. */
+static struct timed_task faster_of(const struct cost_fit *fit, struct timed_task outer,
+                                   struct timed_task inner)
+{
+    const double ratio = fmax(outer.cost, inner.cost) / fmin(outer.cost, inner.cost);
+    const double allowance = pow(ratio, 0.2);
+
+    return unit_ns_of(fit, outer) < allowance * unit_ns_of(fit, inner) ? outer : inner;
+}
+
+static int by_cost(const void *left, const void *right)
+{
+    const struct timed_task *a = left, *b = right;
+
+    return (a->cost > b->cost) - (a->cost < b->cost);
+}
+
+static void push_front(double list[COST_FIT_HISTORY], double value)
+{
+    memmove(list + 1, list, (COST_FIT_HISTORY - 1) * sizeof *list);
+    list[0] = value;
+}
+
+static bool add_estimate(struct cost_fit *fit)
+{
+    struct timed_task sorted[COMPARED_TASKS];
+
+    memcpy(sorted, fit->tasks, sizeof sorted);
+    qsort(sorted, COMPARED_TASKS, sizeof *sorted, by_cost);
+    const struct timed_task small = faster_of(fit, sorted[0], sorted[1]);
+    const struct timed_task large = faster_of(fit, sorted[3], sorted[2]);
+    const bool are_small_ones_disturbed = small.taken_ns > distinct_ratio * large.taken_ns;
+
+    if (!cost_fit_are_distinct(small.cost, large.cost) || are_small_ones_disturbed)
+        return false;
+    push_front(fit->estimates, fixed_cost_of(small, large));
+    push_front(fit->spans, large.cost - small.cost);
+    fit->estimates_count += fit->estimates_count < COST_FIT_HISTORY;
+    fit->fixed_cost = weighted_median(fit->estimates, fit->spans, fit->estimates_count);
+    return true;
+}
+
+bool cost_fit_add(struct cost_fit *fit, struct timed_task task)
+{
+    assert(task.cost > 0);
     if (fit->tasks_count == 1 && !fit->is_warm) {
         fit->tasks_count = 0;
         fit->is_warm = true;
     }
-    if (fit->tasks_count > 0)
-        compare_tasks(fit, fit->tasks[0], task);
     memmove(fit->tasks + 1, fit->tasks, (COST_FIT_HISTORY - 1) * sizeof task);
     fit->tasks[0] = task;
     fit->tasks_count += fit->tasks_count < COST_FIT_HISTORY;
+    return fit->tasks_count >= COMPARED_TASKS && add_estimate(fit);
 }
 
-void cost_fit_add(struct cost_fit *fit, struct elastic_times *times, uint64_t taken_ns)
+void cost_fit_guess(struct cost_fit *fit)
 {
-    static const double equal_weights[COST_FIT_HISTORY] = {1, 1, 1, 1, 1};
-    double units_ns[COST_FIT_HISTORY] = {0}, costs[COST_FIT_HISTORY] = {0};
+    /* Two small tasks must not suggest that a whole step is as cheap as they are. */
+    const double guessed_ratio_max = 5;
+    const struct timed_task small = fit->tasks[1], large = fit->tasks[0];
 
-    assert(times->task_cost > 0);
-    record(fit, (struct timed_task){(double)times->task_cost, (double)taken_ns});
-    const double fixed_cost =
-        weighted_median(fit->fixed_costs, equal_weights, fit->fixed_costs_count);
+    if (fit->estimates_count == 0 && fit->tasks_count >= 2 &&
+        cost_fit_are_distinct(small.cost, large.cost))
+        fit->fixed_cost = fmin(fixed_cost_of(small, large), guessed_ratio_max * large.cost);
+}
+
+uint64_t cost_fit_sample_ns(const struct cost_fit *fit)
+{
+    double units_ns[COST_FIT_HISTORY] = {0}, costs[COST_FIT_HISTORY] = {0};
 
     /* By their costs, a newcomer's first real share outweighs its small rehearsals. */
     for (uint32_t i = 0; i < fit->tasks_count; i++) {
         costs[i] = fit->tasks[i].cost;
-        units_ns[i] = fit->tasks[i].taken_ns / (fixed_cost + costs[i]);
+        units_ns[i] = unit_ns_of(fit, fit->tasks[i]);
     }
-    const double unit_ns = weighted_median(units_ns, costs, fit->tasks_count);
-
-    times->sample_ns = (uint64_t)fmin(unit_ns * ELASTIC_MEAN_COST, sample_max_ns) + 1;
-    times->leaf_ns = (uint64_t)(unit_ns * fixed_cost);
+    return (uint64_t)fmin(weighted_median(units_ns, costs, fit->tasks_count), sample_max_ns) + 1;
 }

@@ -6,26 +6,39 @@
  * DESIGN: fits `time = (fixed cost + cost) * time of a unit` to a member's COMPUTE tasks.  Without
  * the fixed cost, a member would look slower as its share shrinks, and get an even smaller one.
  *
- * The fixed cost comes from successive tasks of clearly different costs.  A regression over all
- * tasks would mistake a member that slowed down, and therefore got less, for one with a large fixed
- * cost.  Both figures are medians, so that a pause changes neither.
+ * Pauses and compiling only lengthen a task.  So of four successive ones, it takes the faster of
+ * the two smaller, and of the two larger.  If their costs clearly differ, they give an *estimate*
+ * of the fixed cost.  A regression over all tasks would mistake a member that slowed down, and
+ * therefore got less, for one with a large fixed cost.  Both figures are medians over the latest
+ * values.
  */
 
 #include <cluster/proto/elastic.h>
 
 enum { COST_FIT_HISTORY = 5 };
 
-/* Starts zeroed.  The lists begin with the newest entry. */
+/* Starts zeroed.  The lists begin with the newest entry.  Costs are in mean samples. */
 struct cost_fit {
     struct timed_task {
         double cost, taken_ns;
     } tasks[COST_FIT_HISTORY];
-    double fixed_costs[COST_FIT_HISTORY];
-    uint32_t tasks_count, fixed_costs_count;
-    bool is_warm; /* the first task, which may have compiled the model, has been dropped */
+    double estimates[COST_FIT_HISTORY];
+    double spans[COST_FIT_HISTORY]; /* between the two costs of each estimate, and its weight */
+    uint32_t tasks_count, estimates_count;
+    double fixed_cost; /* without estimates it is 0, or a guess */
+    bool is_warm;      /* the first task, which may have compiled the model, has been dropped */
 };
 
-/* Takes the time of a task whose cost is `times->task_cost`, and sets `sample_ns` and `leaf_ns`. */
-void cost_fit_add(struct cost_fit *fit, struct elastic_times *times, uint64_t taken_ns);
+/* Whether the times of two such tasks would show more than noise. */
+bool cost_fit_are_distinct(double smaller_cost, double larger_cost);
+
+/* Returns whether the task has given an estimate. */
+bool cost_fit_add(struct cost_fit *fit, struct timed_task task);
+
+/* Without an estimate, takes the fixed cost from the latest two tasks, if the second is larger. */
+void cost_fit_guess(struct cost_fit *fit);
+
+/* Returns the time that a mean sample adds to a task.  It is never 0. */
+uint64_t cost_fit_sample_ns(const struct cost_fit *fit);
 
 #endif

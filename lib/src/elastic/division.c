@@ -6,6 +6,9 @@
 /* An improvement takes quadratic time, and many items are divided evenly without any. */
 enum { IMPROVED_ITEMS_MAX = 256, IMPROVEMENTS_MAX = 32 };
 
+/* Two equal members then get 5/8 and 3/8 of a step. */
+enum { TILT_LARGE = 5, TILT_SMALL = 3 };
+
 struct division_item {
     uint64_t cost;
     uint32_t first, len; /* among the step's samples */
@@ -42,8 +45,14 @@ void division_follow_view(struct division *division, const struct elastic_view *
     assert(view->rank < view->size);
     division->rank = view->rank;
     division->size = view->size;
+    division->tilt = TILT_NONE;
     for (uint32_t rank = 0; rank < view->size; rank++)
         division->speeds[rank] = view->members[rank].speed;
+}
+
+void division_tilt(struct division *division, uint64_t position)
+{
+    division->tilt = position % 2 == 0 ? TILT_EVEN : TILT_ODD;
 }
 
 static int by_position(const void *left, const void *right)
@@ -83,8 +92,10 @@ static uint32_t list_items(const struct division *division, struct division_step
 static uint64_t finish_time(const struct division *division, uint32_t rank, uint64_t load)
 {
     const struct elastic_speed speed = division->speeds[rank];
+    const bool gets_less = division->tilt == (rank % 2 == 0 ? TILT_EVEN : TILT_ODD);
+    const uint64_t counted = gets_less ? load * TILT_LARGE / TILT_SMALL : load;
 
-    return load > 0 ? (load + speed.fixed_cost) * speed.unit_time : 0;
+    return load > 0 ? (counted + speed.fixed_cost) * speed.unit_time : 0;
 }
 
 static void assign(const struct division *division, struct division_item *item, uint64_t *loads)

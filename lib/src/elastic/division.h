@@ -11,9 +11,15 @@
  * An *item* is a sample, or two neighbours if no member may get a single one.  The most expensive
  * item goes first, to the member that would finish it earliest.  Then the member that finishes last
  * gives away or swaps an item for as long as that helps.
+ *
+ * In a *tilted* step every other rank counts as slower than it is, and in the next such step the
+ * remaining ones do.  Each member thus times a large and a small share, which show its fixed cost.
  */
 
 #include "costs.h"
+
+/* The ranks that get less. */
+enum division_tilt { TILT_NONE, TILT_EVEN, TILT_ODD };
 
 /* Starts zeroed. */
 struct division {
@@ -22,6 +28,7 @@ struct division {
     /* Copied from the view, so that a forecast needs no lock. */
     uint32_t rank, size;
     struct elastic_speed speeds[ELASTIC_MEMBERS_MAX];
+    enum division_tilt tilt;
 };
 
 /* The functions below move the samples that they choose to the front, and keep their order. */
@@ -40,8 +47,11 @@ struct division_share {
 bool division_open(struct division *division, const float *costs, size_t count, uint32_t batch);
 void division_close(struct division *division);
 
-/* The view is synchronous and has costs, and this member is active in it. */
+/* The view is synchronous and has costs, and this member is active in it.  It ends a tilt. */
 void division_follow_view(struct division *division, const struct elastic_view *view);
+
+/* Tilts the steps that are divided from now on, as the step at this position of the history. */
+void division_tilt(struct division *division, uint64_t position);
 
 struct division_share division_choose_own(const struct division *division,
                                           struct division_step step);

@@ -28,7 +28,8 @@ static void list_samples(const struct trainer *t, uint64_t skipped, uint32_t cou
 /* With costs, a member has at most one micro-batch in each synchronous step. */
 static uint32_t forecast_share(const struct trainer *t, uint32_t ahead, uint64_t *out)
 {
-    uint64_t skipped = 0;
+    struct division division = t->division;
+    uint64_t skipped = 0, position = t->applied;
 
     for (uint32_t empty_steps = 0; empty_steps <= EMPTY_STEPS_MAX;) {
         const struct division_step step = {out, progress_step_len(&t->progress, skipped),
@@ -37,7 +38,9 @@ static uint32_t forecast_share(const struct trainer *t, uint32_t ahead, uint64_t
         if (step.len == 0)
             break;
         progress_list_free(&t->progress, skipped, step.len, out);
-        const uint32_t len = division_choose_own(&t->division, step).len;
+        if (division.tilt != TILT_NONE) /* the later steps are probably tilted too */
+            division_tilt(&division, position++);
+        const uint32_t len = division_choose_own(&division, step).len;
 
         if (len > 0 && ahead == 0)
             return len;

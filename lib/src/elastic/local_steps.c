@@ -166,8 +166,9 @@ enum trainer_result local_open_step(struct trainer *t, uint64_t available)
 {
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
     const bool may_vary = !t->settings.has_own_data && available > 2 * (uint64_t)t->unit + 1;
-    const uint32_t unit =
-        may_vary ? timing_next_len(&t->timing, t->unit, t->settings.micro_batch) : t->unit;
+    const uint32_t unit = may_vary ? timing_next_len(&t->timing, t->unit, t->settings.micro_batch,
+                                                     task_totals(t).steps_total)
+                                   : t->unit;
     const struct step_shape shape = shape_of(t, unit, available);
 
     if (!step_open(&t->step, shape, NULL, 0))

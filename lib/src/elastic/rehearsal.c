@@ -75,7 +75,9 @@ enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *tas
     /* What was measured before it went on standby may no longer hold. */
     if (t->participant->rehearsals-- == PARTICIPANT_REHEARSALS) {
         t->times.sample_ns = 0;
-        t->timing.fit = (struct cost_fit){.is_warm = false};
+        t->timing.fit.tasks_count = 0;
+        if (settings->has_costs) /* these rehearsals show the fixed cost again */
+            t->timing.fit = (struct cost_fit){.is_warm = false};
     }
     task->is_rehearsal = 1;
     return task_compute(t, task);
@@ -84,12 +86,17 @@ enum trainer_result rehearsal_begin(struct trainer *t, struct gradwire_task *tas
 /* Without costs, the shortest time counts.  If that flatters the member, its steps will show it. */
 void rehearsal_take(struct trainer *t, uint64_t taken_ns)
 {
-    const uint64_t before_ns = t->times.sample_ns;
+    const struct elastic_times before = t->times;
+    const struct timed_leaf leaf = {.samples = step_leaf_samples(&t->step.shape, 0).count,
+                                    .taken_ns = taken_ns,
+                                    .is_rehearsal = true};
 
     t->times.sample_ns = 0;
-    timing_on_leaf(&t->timing, &t->times, step_leaf_samples(&t->step.shape, 0).count, taken_ns);
-    if (!t->settings.has_costs && before_ns > 0 && before_ns < t->times.sample_ns)
-        t->times.sample_ns = before_ns;
+    timing_on_leaf(&t->timing, &t->times, leaf);
+    if (!t->settings.has_costs && before.sample_ns > 0 && before.sample_ns < t->times.sample_ns) {
+        t->times.sample_ns = before.sample_ns;
+        t->times.leaf_ns = before.leaf_ns;
+    }
     t->step.is_open = t->is_rehearsing = false;
     t->rounds.is_stale |= t->has_agreed; /* its forward pass may have changed buffers */
 }

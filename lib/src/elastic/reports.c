@@ -170,6 +170,7 @@ static bool is_urgent(const struct elastic_report *now, const struct elastic_rep
            now->is_main != last->is_main || now->has_tried != last->has_tried ||
            now->totals.is_local != last->totals.is_local ||
            (now->times.rate_bps > 0) != (last->times.rate_bps > 0) ||
+           now->times.is_leaf_measured != last->times.is_leaf_measured ||
            now->totals.batch != last->totals.batch ||
            now->totals.has_costs != last->totals.has_costs ||
            now->totals.micro_batch != last->totals.micro_batch ||

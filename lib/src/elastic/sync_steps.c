@@ -43,6 +43,9 @@ static void divide_step(struct trainer *t)
         return;
     if (!t->is_alone)
         division_follow_view(&t->division, &t->participant->view);
+    /* A member that began the view with a snapshot has not seen the entry before it. */
+    if (t->is_tilt_wanted && t->applied > t->participant->view.start.position)
+        division_tilt(&t->division, t->applied);
     const struct division_share share = division_choose_own(&t->division, step);
 
     step_set_share(&t->step, share.leaf, share.len);
@@ -133,6 +136,8 @@ static void offer_step(struct trainer *t, uint64_t now_ns)
 {
     struct offer offer = describe_gradient(t, 0);
 
+    if (t->step.shape.is_divided && t->participant->view.size > 1)
+        offer.contribution.wants_tilt = timing_next_varies(&t->timing, task_totals(t).steps_total);
     if (t->goal == GOAL_STOP)
         offer.contribution = task_stop_contribution(t, false);
     t->is_step_offered = true;

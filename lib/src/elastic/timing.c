@@ -3,11 +3,17 @@
 
 #include <math.h>
 
-enum { WARM_UP_LEAVES = 2, SLOW_FACTOR = 3, SETTLING_STEPS = 8, COMPARED_PAIRS = 5 };
+enum { WARM_UP_LEAVES = 2, SLOW_FACTOR = 3 };
 enum { EXCESS_MEMORY = 128 /* steps, over which a long one fades to a third */ };
 
 static const uint64_t first_excess_max_ns = 5000000000;
-static const double fixed_part_max = 0.9; /* of a micro-batch's time */
+
+/* Varying usually costs the time of up to one step, which a short run would not win back. */
+enum { VARIED_RUN_STEPS_MIN = 24, VARIED_STEPS_MAX = 8 };
+
+/* A short task is noisier, and cheap to vary, so it gets several estimates. */
+enum { SHORT_TASK_ESTIMATES = 3 };
+static const double short_task_ns = 1e8;
 
 uint64_t timing_mean_ns(uint64_t mean, uint64_t sample)
 {
@@ -22,38 +28,6 @@ static void note_time(uint64_t *mean_ns, bool *was_slow, uint64_t taken_ns)
     if (!is_slow || *was_slow)
         *mean_ns = timing_mean_ns(*mean_ns, taken_ns);
     *was_slow = is_slow;
-}
-
-/* The line through the two times gives the time of no samples. */
-static void find_fixed_cost(struct timing *timing, struct elastic_times *times)
-{
-    const double small_ns = (double)timing->least_ns[0], large_ns = (double)timing->least_ns[1];
-    const double sample_ns = (large_ns - small_ns) / (timing->larger - timing->share);
-    const double fixed_ns = small_ns - timing->share * sample_ns;
-    const double part = fmin(fmax(fixed_ns / small_ns, 0), fixed_part_max);
-    const double usual_ns = (double)times->sample_ns * timing->share;
-
-    times->leaf_ns = (uint64_t)(part * fmin(small_ns, usual_ns));
-    times->sample_ns = (uint64_t)((usual_ns - (double)times->leaf_ns) / timing->share) + 1;
-    timing->is_compared = true;
-}
-
-/* true: it was one of the larger micro-batches. */
-static bool compare(struct timing *timing, struct elastic_times *times, uint32_t samples,
-                    uint64_t taken_ns)
-{
-    if (timing->is_compared || timing->steps <= SETTLING_STEPS ||
-        (samples != timing->share && samples != timing->larger))
-        return false;
-    const bool is_larger = samples == timing->larger;
-    uint64_t *least_ns = &timing->least_ns[is_larger];
-
-    if (*least_ns == 0 || taken_ns < *least_ns)
-        *least_ns = taken_ns;
-    if (timing->steps >= SETTLING_STEPS + 2 * COMPARED_PAIRS && timing->least_ns[0] > 0 &&
-        timing->least_ns[1] > 0)
-        find_fixed_cost(timing, times);
-    return is_larger;
 }
 
 /* A single pause may be a hang, so it can only double the figure, beyond the first seconds. */
@@ -72,22 +46,33 @@ static void note_excess(struct timing *timing, struct elastic_times *times, uint
         times->excess_ns = timing->excess_ns;
 }
 
-void timing_on_leaf(struct timing *timing, struct elastic_times *times, uint32_t samples,
-                    uint64_t taken_ns)
+void timing_on_leaf(struct timing *timing, struct elastic_times *times, struct timed_leaf leaf)
 {
+    struct cost_fit *fit = &timing->fit;
+    const bool has_costs = times->task_cost > 0;
+    const double cost = has_costs ? (double)times->task_cost / ELASTIC_MEAN_COST : leaf.samples;
+    const struct timed_task task = {cost, (double)leaf.taken_ns};
+
+    timing->real_leaves = leaf.is_rehearsal ? 0 : timing->real_leaves + 1;
     if (timing->leaves++ <= WARM_UP_LEAVES)
         times->sample_ns = times->apply_ns = 0;
-    if (times->task_cost > 0) {
-        note_excess(timing, times, (uint64_t)elastic_cost_ns(times, times->task_cost), taken_ns);
-        cost_fit_add(&timing->fit, times, taken_ns);
-        timing->is_compared = true;
-        return;
-    }
-    note_excess(timing, times, times->leaf_ns + samples * times->sample_ns, taken_ns);
-    if (compare(timing, times, samples, taken_ns))
-        return;
-    times->leaf_ns = (uint64_t)fmin((double)times->leaf_ns, fixed_part_max * (double)taken_ns);
-    note_time(&times->sample_ns, &timing->was_leaf_slow, (taken_ns - times->leaf_ns) / samples);
+    note_excess(timing, times, times->leaf_ns + (uint64_t)(cost * (double)times->sample_ns),
+                leaf.taken_ns);
+    const bool is_fitted = has_costs || !leaf.has_siblings;
+    const bool has_new_estimate = is_fitted && cost_fit_add(fit, task);
+
+    if (!is_fitted) /* the fit compares only tasks that follow each other */
+        fit->tasks_count = 0;
+    if (has_costs && leaf.is_rehearsal)
+        cost_fit_guess(fit);
+    /* Without costs, samples may differ in time, so their mean predicts better than a median. */
+    if (has_costs || has_new_estimate)
+        times->sample_ns = cost_fit_sample_ns(fit);
+    else
+        note_time(&times->sample_ns, &timing->was_leaf_slow,
+                  (uint64_t)(task.taken_ns / (fit->fixed_cost + cost)));
+    times->leaf_ns = (uint64_t)(fit->fixed_cost * (double)times->sample_ns);
+    times->is_leaf_measured = fit->estimates_count > 0;
 }
 
 void timing_on_step(struct timing *timing, struct elastic_times *times, uint64_t taken_ns)
@@ -98,21 +83,36 @@ void timing_on_step(struct timing *timing, struct elastic_times *times, uint64_t
     timing->excess_ns = 0;
 }
 
-uint32_t timing_next_len(struct timing *timing, uint32_t share, uint32_t micro_batch)
+/* As when a member has joined.  One more task of the new size then gives an estimate for free. */
+static bool has_share_just_shrunk(const struct timing *timing)
 {
-    const uint32_t larger = share < micro_batch / 2 ? 2 * share : micro_batch;
+    const struct cost_fit *fit = &timing->fit;
 
-    if (timing->is_compared)
-        return share;
-    if (share != timing->share || larger != timing->larger) {
-        timing->share = share;
-        timing->larger = larger;
-        timing->least_ns[0] = timing->least_ns[1] = timing->steps = 0;
-    }
-    if (2 * (uint64_t)larger < 3 * (uint64_t)share) /* too close to tell apart */
-        return share;
-    timing->steps++;
-    return timing->steps > SETTLING_STEPS && timing->steps % 2 == 0 ? larger : share;
+    return timing->varied_steps == 0 && fit->tasks_count > 2 &&
+           cost_fit_are_distinct(fit->tasks[0].cost, fit->tasks[1].cost);
+}
+
+bool timing_next_varies(struct timing *timing, uint64_t steps_total)
+{
+    const struct cost_fit *fit = &timing->fit;
+    const uint32_t wanted = fit->tasks[0].taken_ns < short_task_ns ? SHORT_TASK_ESTIMATES : 1;
+    const bool is_affordable =
+        steps_total >= VARIED_RUN_STEPS_MIN && timing->varied_steps < VARIED_STEPS_MAX;
+    const bool varies = is_affordable && timing->real_leaves >= WARM_UP_LEAVES &&
+                        fit->estimates_count < wanted && !has_share_just_shrunk(timing);
+
+    timing->varied_steps += varies;
+    return varies;
+}
+
+uint32_t timing_next_len(struct timing *timing, uint32_t share, uint32_t micro_batch,
+                         uint64_t steps_total)
+{
+    const uint32_t larger = share <= micro_batch / 2 ? 2 * share : micro_batch;
+    const bool varies =
+        cost_fit_are_distinct(share, larger) && timing_next_varies(timing, steps_total);
+
+    return varies && timing->varied_steps % 2 == 1 ? larger : share;
 }
 
 double timing_step_ns(const struct elastic_times *times, uint32_t samples, uint32_t micro_batch)

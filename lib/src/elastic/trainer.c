@@ -122,6 +122,8 @@ void trainer_begin(struct trainer *t, const struct pass_settings *settings)
 {
     cancel_compute(t);
     t->goal = GOAL_PASS;
+    if (settings->batch != t->settings.batch) /* its samples may be of a different kind too */
+        t->timing.fit.tasks_count = 0;
     t->settings = *settings;
     division_close(&t->division);
     t->settings.has_own_data &= !t->is_alone;
@@ -201,11 +203,14 @@ static void fail_if_rejected(struct trainer *t)
 
 static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint64_t taken_ns)
 {
-    const uint32_t before = t->step.computed;
+    const struct timed_leaf leaf = {.samples =
+                                        step_leaf_samples(&t->step.shape, t->step.leaf).count,
+                                    .taken_ns = taken_ns,
+                                    .has_siblings = t->step.shape.share.count > 1};
 
     if (!step_add_leaf(&t->step, task->loss, task->count))
         fail_not_finite(t, "gradient has");
-    timing_on_leaf(&t->timing, &t->times, t->step.computed - before, taken_ns);
+    timing_on_leaf(&t->timing, &t->times, leaf);
     t->unapplied_compute_ns += taken_ns;
 }
 
@@ -339,6 +344,7 @@ static bool record(struct trainer *t, const struct contribution *list, uint32_t 
     if (!progress_apply(&t->progress, list, count))
         return false;
     t->applied++;
+    t->is_tilt_wanted = contribution_any_wants_tilt(list, count);
     if (t->progress.loss.samples > before.loss.samples)
         t->loss = loss_mean_since(t->progress.loss, before.loss);
     if (t->progress.passes != passes)

@@ -96,7 +96,8 @@ struct trainer {
     struct step step;
     uint64_t step_view, step_number;
     bool is_step_offered;
-    bool may_hand_in; /* as in the task that the caller is carrying out */
+    bool is_tilt_wanted; /* by a contribution to the latest entry that it has applied */
+    bool may_hand_in;    /* as in the task that the caller is carrying out */
     struct overlap overlap;
     struct gradient_update {
         struct compressed_total total; /* in `mapped` */
