@@ -51,8 +51,10 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_lines(c, model->description, sizeof model->description);
     wire_u64(c, &model->parameters);
     wire_bool(c, &model->hands_in_early);
-    wire_bool(c, &model->is_fine_tuning);
     wire_narrow(c, &model->optimizer, 1);
+    wire_bool(c, &model->is_fine_tuning);
+    wire_u64(c, &model->matrix_parameters);
+    wire_check(c, model->matrix_parameters <= model->count);
     wire_check(c, model->optimizer < ELASTIC_OPTIMIZERS);
     wire_check(c, model->parameters <= model->count);
     wire_check(c, model->count > 0 && model->count < count_max);
@@ -279,6 +281,7 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     wire_narrow(c, &view->gradient_codec, 1);
     wire_narrow(c, &view->schedule, 1);
     wire_time(c, &view->period_ns);
+    wire_u32(c, &view->round_steps_max);
     wire_check(c, view->group != 0 && view->run != 0);
     wire_check(c, view->size >= 1 && view->size <= view->count && view->rank <= view->count);
     wire_check(c, view->is_local ? !view->is_trial : !view->ends_rounds);

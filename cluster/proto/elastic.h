@@ -71,10 +71,16 @@ struct elastic_model {
     enum elastic_merge merge;
     uint64_t parameters; /* floats at the start of a gradient that may be compressed */
     bool hands_in_early; /* the callers can send a gradient during its backward pass */
-    bool is_fine_tuning;
     enum elastic_optimizer optimizer;
     char description[ELASTIC_DESCRIPTION_MAX];
+
+    /* Hints for the planner, in which members may differ. */
+    bool is_fine_tuning;
+    uint64_t matrix_parameters; /* floats of the tensors that the merge rule can equalize */
 };
+
+/* The hints are the last so many bytes of the message. */
+enum { ELASTIC_MODEL_HINTS_LEN = 9 };
 
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 
@@ -266,7 +272,8 @@ struct elastic_view {
     uint32_t codec;     /* enum codec_kind, of deltas */
     enum codec_kind gradient_codec; /* CODEC_F32 or a rotated one */
     enum route_schedule schedule;
-    uint64_t period_ns; /* of a round */
+    uint64_t period_ns;       /* of a round */
+    uint32_t round_steps_max; /* of the run, after which a round ends before its period; 0: none */
     struct view_member {
         struct view_peer peer;
         uint32_t share;    /* leaves of a step; in local mode or with costs, samples */

@@ -130,7 +130,8 @@ struct gradwire_elastic_options {
      * accepts GET_GRADIENT tasks in any order of the buckets.  All members must agree. */
     uint64_t hands_in_early;
     /* Optional; 1: the model is pretrained.  Local steps then cost much more loss than compressed
-     * gradients, so mode auto takes none if it may compress.  All members must agree. */
+     * gradients, so mode auto takes none if it may compress.  It holds for the run if any member
+     * sets it. */
     uint64_t is_fine_tuning;
     uint64_t optimizer; /* optional: an enum gradwire_optimizer.  All members must agree */
 };

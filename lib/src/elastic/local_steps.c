@@ -36,6 +36,7 @@ void local_follow_plan(struct trainer *t)
     if (t->own.size > 0)
         t->unit = (uint32_t)fmin(fmax(round(t->own.share * batch), UNIT_MIN), batch);
     t->period_ns = view->period_ns;
+    t->round_steps_max = view->round_steps_max;
     t->group_len = 0;
     for (uint32_t rank = 0; rank < view->size; rank++)
         t->group_len += view->members[rank].share;
@@ -68,13 +69,15 @@ uint64_t local_wanted(const struct trainer *t, uint64_t pending)
     return (uint64_t)(t->unit + (t->unit == 0)) * (uint64_t)fmax(steps, LEASE_STEPS_MIN);
 }
 
-/* Whether its unsent steps are its part of the longest round that the run's length allows.  It then
- * takes no further step until it has offered them. */
+/* Whether its unsent steps are its part of the longest round that the view and the run's length
+ * allow.  It then takes no further step until it has offered them. */
 static bool is_round_full(const struct trainer *t)
 {
     if (t->settings.has_own_data || t->group_len <= t->unit || t->rounds.unsent == 0)
         return false;
-    const uint64_t steps_max = elastic_round_steps_max(task_totals(t).steps_total);
+    const uint64_t by_length = elastic_round_steps_max(task_totals(t).steps_total);
+    const uint64_t by_view = t->round_steps_max > 0 ? t->round_steps_max : UINT64_MAX;
+    const uint64_t steps_max = by_view < by_length ? by_view : by_length;
     const double own_part = (double)t->unit / (double)t->group_len;
 
     return (double)t->rounds.unsent >= round(own_part * (double)steps_max * t->settings.batch);

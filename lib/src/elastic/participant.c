@@ -30,12 +30,23 @@ static uint64_t blend(uint64_t mean, uint64_t sample)
     return mean == 0 ? sample : (3 * mean + sample) / 4;
 }
 
+static uint64_t count_matrix_floats(const struct buckets *buckets)
+{
+    uint64_t floats = 0;
+
+    for (size_t idx = 0; idx < buckets->count; idx++)
+        for (struct matrix_part part = {.tensor = NULL}; buckets_next_matrix(buckets, idx, &part);)
+            floats += part.rows * part.tensor->columns;
+    return floats;
+}
+
 void participant_init(struct participant *participant, const struct elastic_model *model,
                       uint64_t instance, struct history history)
 {
     participant->model = *model;
     participant->model.buckets_hash =
         hash_mix(participant->buckets.hash, participant->round_buckets.hash);
+    participant->model.matrix_parameters = count_matrix_floats(&participant->round_buckets);
     participant->instance = instance;
     participant->log.large_len = LARGE_BUCKETS * participant->buckets.usual_len;
     participant->log.usual_snapshot_len = USUAL_STATE_VECTORS * model->count * sizeof(float);

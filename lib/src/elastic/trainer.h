@@ -114,9 +114,10 @@ struct trainer {
     struct sweep sweep;
     struct pacing pacing;
     struct block *previewed; /* holds rounds.preview; NULL: none */
-    uint32_t unit; /* samples of a local step; this and the next two from the last active view */
+    uint32_t unit; /* samples of a local step; this and the next three from the last active view */
     uint64_t group_len; /* samples of one step of each member */
     uint64_t period_ns;
+    uint32_t round_steps_max;
     uint64_t serial, offered_ns; /* of the latest offer */
     uint64_t surplus;            /* that the offered delta returns; it takes no step on them */
     bool has_agreed;             /* weights, in `rounds` */
