@@ -5,12 +5,14 @@
 add_library(coordinator_core STATIC
   membership/inspection.c membership/members.c membership/patience.c membership/unreached.c
   job/lifecycle.c job/planner.c job/tasks.c
-  elastic/remedy.c elastic/tally.c elastic/tally_text.c
+  elastic/tally.c elastic/tally_text.c
   elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c
-  elastic/elastic.c elastic/ending.c elastic/estimate.c elastic/furthest.c elastic/growth.c elastic/identity.c
-  elastic/local_shares.c elastic/lost_work.c elastic/roles.c elastic/round_plan.c
-  elastic/run_length.c elastic/shares.c elastic/slowdown.c elastic/table.c
-  elastic/gradient_plan.c elastic/standby.c elastic/sync_shares.c
+  elastic/elastic.c elastic/ending.c elastic/furthest.c elastic/identity.c
+  elastic/lost_work.c elastic/roles.c
+  elastic/slowdown.c elastic/table.c
+  elastic/plan/candidates.c elastic/plan/choose.c elastic/plan/cost.c elastic/plan/estimate.c
+  elastic/plan/explain.c elastic/plan/followers.c elastic/plan/growth.c elastic/plan/policy.c
+  elastic/plan/quality.c elastic/plan/remedy.c elastic/plan/round_shares.c elastic/plan/step_shares.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c

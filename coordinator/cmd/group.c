@@ -170,9 +170,9 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
     monitor_record(run->monitor, record);
 }
 
-static uint32_t gradient_bits(const struct shares *running)
+static uint32_t gradient_bits(const struct plan *running)
 {
-    return running->size > 1 && !running->is_local ? codec_bits(running->gradient_codec) : 0;
+    return running->size > 1 && !running->is_local ? codec_bits(running->codec) : 0;
 }
 
 static void update_status(struct group_run *run)

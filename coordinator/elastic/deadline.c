@@ -2,6 +2,7 @@
 #include <coordinator/elastic/deadline.h>
 
 #include <coordinator/elastic/backoff.h>
+#include <coordinator/elastic/plan/cost.h>
 
 #include <math.h>
 
@@ -14,8 +15,8 @@ static const double own_data_ns = 10e9;
 static const double noticed_ns = 0.5e9; /* no deadline is shorter */
 static const double shown_ns = 5e9, shown_steps = 3;
 static const double uplink_noise_ns = 10e6;
-static const double uplink_memory = 0.97;    /* of a delay, from one check to the next */
-static const double report_every_ns = 0.3e9; /* at most */
+static const double uplink_memory = 0.97; /* of a delay, from one check to the next */
+static const double report_every_ns = REPORT_INTERVAL_NS;
 
 static const double slow_disk_factor = 5, repeat_factor = 10;
 static const double last_rounds = 2; /* for which members are idle at the end of a pass */
@@ -37,7 +38,7 @@ static uint64_t bit_of(uint32_t rank)
 /* NULL: it has no fresh figures for this view. */
 static struct group_member *ranked(const struct roles_config *config, uint64_t view, uint32_t rank)
 {
-    struct group_member *who = config->running->ranks[rank].who;
+    struct group_member *who = roles_ranked(config, rank);
 
     return group_member_is_present(who) && who->role == ROLE_ACTIVE && who->report.installed == view
                ? who
@@ -50,31 +51,33 @@ static double samples_ns(const struct elastic_times *times, uint32_t samples, ui
            (double)(times->apply_ns + times->overhead_ns);
 }
 
-static double step_ns_of(const struct shares *running, uint32_t rank, uint32_t samples)
+static double step_ns_of(const struct roles_config *config, uint32_t rank, uint32_t samples)
 {
-    return samples_ns(&running->ranks[rank].who->report.times, samples, running->micro_batch);
+    return samples_ns(&roles_ranked(config, rank)->report.times, samples,
+                      config->running->micro_batch);
 }
 
 /* What the cost of its present micro-batch should take; 0 without costs.  A member that has not
  * been measured is taken to be like the slowest that has. */
-static double expected_task_ns(const struct shares *running, uint32_t rank)
+static double expected_task_ns(const struct roles_config *config, uint32_t rank)
 {
-    const struct elastic_times *own = &running->ranks[rank].who->report.times, *like = own;
+    const struct elastic_times *own = &roles_ranked(config, rank)->report.times, *like = own;
 
-    if (!running->has_costs)
+    if (!config->running->has_costs)
         return 0;
-    for (uint32_t other = 0; own->sample_ns == 0 && other < running->size; other++)
-        if (running->ranks[other].who->report.times.sample_ns > like->sample_ns)
-            like = &running->ranks[other].who->report.times;
+    for (uint32_t other = 0; own->sample_ns == 0 && other < config->running->size; other++)
+        if (roles_ranked(config, other)->report.times.sample_ns > like->sample_ns)
+            like = &roles_ranked(config, other)->report.times;
     return elastic_cost_ns(like, own->task_cost);
 }
 
-static double own_step_ns(const struct shares *running, uint32_t rank)
+static double own_step_ns(const struct roles_config *config, uint32_t rank)
 {
-    if (running->has_costs && !running->is_local)
-        return expected_task_ns(running, rank) + step_ns_of(running, rank, 0);
-    return step_ns_of(running, rank,
-                      running->ranks[rank].count * (running->is_local ? 1 : running->micro_batch));
+    if (config->running->has_costs && !config->running->is_local)
+        return expected_task_ns(config, rank) + step_ns_of(config, rank, 0);
+    return step_ns_of(config, rank,
+                      config->running->ranks[rank].count *
+                          (config->running->is_local ? 1 : config->running->micro_batch));
 }
 
 /* By how much its next report is overdue. */
@@ -135,12 +138,12 @@ static struct punctual find_punctual(const struct roles_config *config, struct d
 /* A long sample would delay any member.  If no active one is left to compare with, all count. */
 static uint64_t usual_excess_ns(const struct roles_config *config, uint64_t ranks)
 {
-    const struct shares *running = config->running;
+    const struct plan *running = config->running;
     const bool has_others = (uint32_t)__builtin_popcountll(ranks) < running->size;
     uint64_t longest_ns = 0;
 
     for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
-        const struct share *share = shares_find(running, at);
+        const struct share *share = plan_find(running, table_index(config->table, at));
         const bool is_other = share && !(ranks & bit_of((uint32_t)(share - running->ranks)));
 
         if ((is_other || !has_others) && at->report.times.excess_ns > longest_ns)
@@ -168,18 +171,18 @@ static double deadline_ns(const struct roles_config *config, const struct punctu
 
 /* Members step at about the same rate.  But one may still be in a step with an earlier view's
  * share, and a part of the batch that is set by the member's own data does not follow its speed. */
-static double usual_local_step_ns(const struct shares *running, const struct group_member *who)
+static double usual_local_step_ns(const struct roles_config *config, const struct group_member *who)
 {
     double shortest_ns = (double)INFINITY;
 
     if (who->report.totals.has_own_data)
-        return samples_ns(&who->report.times, running->batch, running->micro_batch);
-    for (uint32_t rank = 0; rank < running->size; rank++) {
+        return samples_ns(&who->report.times, config->running->batch, config->running->micro_batch);
+    for (uint32_t rank = 0; rank < config->running->size; rank++) {
         const double step_ns = who->report.exchanges < SETTLED_EXCHANGES
-                                   ? step_ns_of(running, rank, running->batch)
-                                   : own_step_ns(running, rank);
+                                   ? step_ns_of(config, rank, config->running->batch)
+                                   : own_step_ns(config, rank);
 
-        if (running->ranks[rank].who->report.times.sample_ns > 0 && step_ns < shortest_ns)
+        if (roles_ranked(config, rank)->report.times.sample_ns > 0 && step_ns < shortest_ns)
             shortest_ns = step_ns;
     }
     return isinf(shortest_ns) ? 0 : shortest_ns;
@@ -194,8 +197,7 @@ static bool is_cut_off(const struct roles_config *config, const struct group_mem
 
 /* How much of the others' idle time is due to a member that has been away for so long.  In local
  * mode they may also wait through several such times, for the samples that it has leased. */
-static double caused_ns(const struct shares *running, const struct punctual *punctual,
-                        double away_ns)
+static double caused_ns(const struct plan *running, const struct punctual *punctual, double away_ns)
 {
     const double usual_ns = last_rounds * fmax(running->period_ns, running->exchange_ns);
     const bool has_leases = running->is_local && !punctual->has_own_data;
@@ -207,7 +209,7 @@ static double caused_ns(const struct shares *running, const struct punctual *pun
 static double delay_ns(const struct roles_config *config, const struct punctual *punctual,
                        uint32_t rank)
 {
-    const struct group_member *who = config->running->ranks[rank].who;
+    const struct group_member *who = roles_ranked(config, rank);
     const struct elastic_pace *pace = &who->report.pace;
     double busy_ns = (double)pace->busy_ns;
 
@@ -223,11 +225,10 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
         return 0;
     if (pace->is_moving_state)
         busy_ns -= starting_ns + slow_disk_factor * roles_snapshot_ns(config);
-    if (config->running->has_costs &&
-        busy_ns <= cost_margin * expected_task_ns(config->running, rank))
+    if (config->running->has_costs && busy_ns <= cost_margin * expected_task_ns(config, rank))
         return 0;
     if (config->running->is_local &&
-        busy_ns <= fmax(local_stall_factor * usual_local_step_ns(config->running, who), noticed_ns))
+        busy_ns <= fmax(local_stall_factor * usual_local_step_ns(config, who), noticed_ns))
         return 0;
     return caused_ns(config->running, punctual, busy_ns);
 }
@@ -245,7 +246,7 @@ static bool check_members(struct deadlines *deadlines, const struct roles_config
     const double limit_ns = suspects != 0 ? deadline_ns(config, punctual, suspects) : 0;
 
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
-        struct group_member *who = config->running->ranks[rank].who;
+        struct group_member *who = roles_ranked(config, rank);
         const enum miss miss = is_cut_off(config, who) ? MISS_LINK : MISS_SCRIPT;
         /* A member that has never been measured may just be slow. */
         const bool may_blame_samples = miss == MISS_SCRIPT && who->report.times.sample_ns > 0;
@@ -294,7 +295,6 @@ static bool is_likelier_cause(const struct group_member *who, const struct group
 static struct slow_link find_slow_link(const struct roles_config *config, uint64_t view)
 {
     const uint32_t size = config->running->size;
-    const struct share *ranks = config->running->ranks;
     uint64_t longest_ns = 0, common = UINT64_MAX;
     struct slow_link found = {.sending_ns = 0};
 
@@ -314,7 +314,8 @@ static struct slow_link find_slow_link(const struct roles_config *config, uint64
     }
     for (uint32_t rank = 0; common != UINT64_MAX && rank < size; rank++) {
         if ((common & bit_of(rank)) &&
-            (found.sending_ns == 0 || is_likelier_cause(ranks[rank].who, ranks[found.rank].who)))
+            (found.sending_ns == 0 ||
+             is_likelier_cause(roles_ranked(config, rank), roles_ranked(config, found.rank))))
             found = (struct slow_link){(double)longest_ns, rank};
     }
     return found;
@@ -323,18 +324,18 @@ static struct slow_link find_slow_link(const struct roles_config *config, uint64
 /* An exchange that is no longer than this is a matter for the plan. */
 static double usual_exchange_ns(const struct roles_config *config)
 {
-    const struct shares *running = config->running;
+    const struct plan *running = config->running;
     uint64_t wait_ns = 0;
     double overlap_ns = 0; /* for which members may send before they wait */
     bool has_rates = true;
 
     for (uint32_t rank = 0; rank < running->size; rank++) {
-        const struct elastic_times *times = &running->ranks[rank].who->report.times;
+        const struct elastic_times *times = &roles_ranked(config, rank)->report.times;
 
         wait_ns = times->wait_ns > wait_ns ? times->wait_ns : wait_ns;
         has_rates &= times->rate_bps > 0;
-        if (running->overlaps && own_step_ns(running, rank) > overlap_ns)
-            overlap_ns = own_step_ns(running, rank);
+        if (running->overlaps && own_step_ns(config, rank) > overlap_ns)
+            overlap_ns = own_step_ns(config, rank);
     }
     if (!running->is_local)
         return sync_exchange_margin *
@@ -352,8 +353,8 @@ static bool is_unusual(const struct roles_config *config, struct slow_link link)
 /* Either of two members can go on alone, so the home member stays unless it is clearly slower. */
 static uint32_t rank_to_drop(const struct roles_config *config, uint32_t suspect)
 {
-    const double home_tolerance = 1.2;
-    const struct group_member *who = config->running->ranks[suspect].who;
+    const double home_tolerance = 1 + config->policy->main_gain;
+    const struct group_member *who = roles_ranked(config, suspect);
 
     if (config->running->size != 2 || !who->report.is_home || silence_ns(config, who) > noticed_ns)
         return suspect;
@@ -366,15 +367,14 @@ static uint32_t rank_to_drop(const struct roles_config *config, uint32_t suspect
 
 /* A member that is dropped needs a snapshot.  On a link that needs compression that takes many
  * steps, in which the group has about half its speed. */
-static double return_cost_ns(const struct shares *running, uint32_t rank)
+static double return_cost_ns(const struct roles_config *config, uint32_t rank)
 {
-    const double snapshot_bytes_per_float = 12; /* with Adam's state */
-    const struct group_member *who = running->ranks[rank].who;
-    const double rate_bps = (double)who->report.times.rate_bps;
+    const struct group_member *who = roles_ranked(config, rank);
+    const uint64_t rate_bps = who->report.times.rate_bps;
 
-    if (running->gradient_codec == CODEC_F32 || rate_bps == 0)
+    if (!plan_compresses_gradients(config->running) || rate_bps == 0)
         return 0;
-    return 1e9 * snapshot_bytes_per_float * (double)who->model.count / rate_bps / 2;
+    return cost_state_transfer_ns(who->model.count, rate_bps) / 2;
 }
 
 static bool check_link(const struct roles_config *config, const struct punctual *punctual,
@@ -383,20 +383,19 @@ static bool check_link(const struct roles_config *config, const struct punctual 
     /* A wait that is far longer than the sending has a different cause, such as a long sample. */
     const double idle_ns = fmin(punctual->idle_ns, link.sending_ns + pause_ns);
 
-    if (!is_unusual(config, link) ||
-        link.sending_ns <= return_cost_ns(config->running, link.rank) ||
+    if (!is_unusual(config, link) || link.sending_ns <= return_cost_ns(config, link.rank) ||
         fmax(link.sending_ns, idle_ns) <= deadline_ns(config, punctual, bit_of(link.rank)))
         return false;
-    backoff_on_miss(config, config->running->ranks[rank_to_drop(config, link.rank)].who, MISS_LINK);
+    backoff_on_miss(config, roles_ranked(config, rank_to_drop(config, link.rank)), MISS_LINK);
     return true;
 }
 
 /* ---------- stalls ---------- */
 
-static bool are_all_waiting(const struct shares *running)
+static bool are_all_waiting(const struct roles_config *config)
 {
-    for (uint32_t rank = 0; rank < running->size; rank++)
-        if (!running->ranks[rank].who->report.pace.is_waiting)
+    for (uint32_t rank = 0; rank < config->running->size; rank++)
+        if (!roles_ranked(config, rank)->report.pace.is_waiting)
             return false;
     return true;
 }
@@ -404,13 +403,13 @@ static bool are_all_waiting(const struct shares *running)
 static enum miss present_stall(const struct roles_config *config, uint32_t rank, double step_ns,
                                struct slow_link link)
 {
-    const struct elastic_report *report = &config->running->ranks[rank].who->report;
+    const struct elastic_report *report = &roles_ranked(config, rank)->report;
 
     if (!report->pace.is_waiting && !report->pace.is_moving_state && report->times.sample_ns > 0 &&
         (double)report->pace.busy_ns > sync_stall_factor * step_ns)
         return MISS_SCRIPT;
     /* The sending time is reported until the next exchange ends, also while members compute. */
-    if (!are_all_waiting(config->running))
+    if (!are_all_waiting(config))
         return MISS_NONE;
     return link.rank == rank && is_unusual(config, link) ? MISS_LINK : MISS_NONE;
 }
@@ -424,10 +423,10 @@ static bool count_stalls(const struct roles_config *config, struct slow_link lin
     double step_ns = 0;
 
     for (uint32_t rank = 0; rank < config->running->size; rank++)
-        if (own_step_ns(config->running, rank) > step_ns)
-            step_ns = own_step_ns(config->running, rank);
+        if (own_step_ns(config, rank) > step_ns)
+            step_ns = own_step_ns(config, rank);
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
-        struct stalls *stalls = &config->running->ranks[rank].who->stalls;
+        struct stalls *stalls = &roles_ranked(config, rank)->stalls;
         const enum miss cause = present_stall(config, rank, step_ns, link);
 
         if (cause != MISS_NONE) {
@@ -444,14 +443,15 @@ static bool count_stalls(const struct roles_config *config, struct slow_link lin
 /* Only what it stalls more than any other member counts, since the rest would stay without it. */
 static bool check_stalls(struct deadlines *deadlines, const struct roles_config *config)
 {
-    const struct shares *running = config->running;
+    const struct plan *running = config->running;
     uint64_t second_ns = 0;
     uint32_t worst = 0;
 
     for (uint32_t rank = 1; rank < running->size; rank++)
-        if (running->ranks[rank].who->stalls.total_ns > running->ranks[worst].who->stalls.total_ns)
+        if (roles_ranked(config, rank)->stalls.total_ns >
+            roles_ranked(config, worst)->stalls.total_ns)
             worst = rank;
-    struct group_member *who = running->ranks[worst].who;
+    struct group_member *who = roles_ranked(config, worst);
     const double stalled_ns = (double)who->stalls.total_ns;
     const enum miss cause = who->stalls.cause;
 
@@ -459,8 +459,8 @@ static bool check_stalls(struct deadlines *deadlines, const struct roles_config 
         stalled_ns < deadline_ns(config, &(struct punctual){0}, bit_of(worst)))
         return false;
     for (uint32_t rank = 0; rank < running->size; rank++)
-        if (rank != worst && running->ranks[rank].who->stalls.total_ns > second_ns)
-            second_ns = running->ranks[rank].who->stalls.total_ns;
+        if (rank != worst && roles_ranked(config, rank)->stalls.total_ns > second_ns)
+            second_ns = roles_ranked(config, rank)->stalls.total_ns;
     const double cost =
         (stalled_ns - (double)second_ns) / (double)(config->now_ns - deadlines->counted_ns);
     const double gain =
@@ -477,10 +477,10 @@ static bool check_stalls(struct deadlines *deadlines, const struct roles_config 
     return true;
 }
 
-static bool has_stalls(const struct shares *running)
+static bool has_stalls(const struct roles_config *config)
 {
-    for (uint32_t rank = 0; rank < running->size; rank++)
-        if (running->ranks[rank].who->stalls.total_ns > 0)
+    for (uint32_t rank = 0; rank < config->running->size; rank++)
+        if (roles_ranked(config, rank)->stalls.total_ns > 0)
             return true;
     return false;
 }
@@ -500,7 +500,7 @@ enum deadline_verdict deadline_check(struct deadlines *deadlines, const struct r
         return DEADLINE_MISSED;
     if (config->running->is_local || config->running->size == 1)
         return DEADLINE_MET;
-    if (!has_stalls(config->running))
+    if (!has_stalls(config))
         deadlines->counted_ns = since_ns;
     if (count_stalls(config, link, config->now_ns - since_ns))
         return DEADLINE_MET;
@@ -549,7 +549,7 @@ void deadline_describe(const struct roles_config *config, uint64_t view)
         const double busy_ns =
             who && !who->report.pace.is_waiting ? (double)who->report.pace.busy_ns : 0;
 
-        if (who && busy_ns > fmax(shown_ns, shown_steps * own_step_ns(config->running, rank)))
+        if (who && busy_ns > fmax(shown_ns, shown_steps * own_step_ns(config, rank)))
             describe(who, is_any_stepping ? LAG_BUSY : LAG_AWAITED_SCRIPT, busy_ns);
         else if (who && link.rank == rank && link.sending_ns > shown_ns && is_unusual(config, link))
             describe(who, LAG_AWAITED_LINK, link.sending_ns);

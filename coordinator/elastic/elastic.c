@@ -94,7 +94,8 @@ static void count_work(struct elastic *job, struct group_member *who, bool was_l
         return;
     if (who->role == ROLE_ACTIVE)
         who->standby_reason[0] = '\0';
-    tally_on_report(&job->tally, who, &job->running, job->life.step);
+    tally_on_report(&job->tally, who, &job->running,
+                    plan_find(&job->running, table_index(&job->table, who)), job->life.step);
     if (who->report.is_leaving && !was_leaving && !who->report.is_home && close_tally(job))
         send_part(job, who);
 }
@@ -207,6 +208,7 @@ static bool screen(struct elastic *job, struct group_member *who)
     if (job->identity.run != 0
             ? identity_admits(&job->identity, &job->table, who, why)
             : job->wanted_run == 0 || identity_admits_to(job->wanted_run, who, why)) {
+        job->table.is_fine_tuning |= job->identity.run != 0 && who->model.is_fine_tuning;
         if (job->identity.run != 0)
             job->identity.model = who->model_hash;
         return true;
@@ -244,6 +246,7 @@ static void forget_unused_run(struct elastic *job)
             return;
     job->identity = (struct run_identity){.group = job->identity.group};
     job->furthest = (struct furthest){.steps = 0};
+    job->table.is_fine_tuning = false;
     job->tally.count = 0;
     job->tally.begun_ns = 0;
 }
@@ -546,6 +549,8 @@ void elastic_init(struct elastic *job, const struct lifecycle_config *lifecycle,
                                          .advance = advance,
                                          .interrupt = interrupt};
 
+    job->policy = config->policy ? *config->policy : policy_default;
+    job->forces_rounds = config->forces_rounds;
     job->use_all = config->use_all;
     job->table.finetune = config->finetune;
     job->is_restart = config->is_restart;

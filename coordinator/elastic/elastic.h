@@ -28,6 +28,8 @@ struct elastic_memory {
 };
 
 struct elastic_config {
+    const struct policy *policy; /* copied; NULL: the default */
+    bool forces_rounds;          /* as in struct plan_job */
     bool use_all;
     bool is_restart; /* members were at work before this process */
     uint64_t grace_ns;
@@ -40,7 +42,8 @@ struct elastic_config {
 
 struct elastic {
     struct lifecycle life;
-    bool use_all;
+    struct policy policy;
+    bool use_all, forces_rounds;
     bool is_restart;
     /* Until then, members that have not reconnected yet may have a newer state or need the result.
      */
@@ -61,7 +64,7 @@ struct elastic {
 
     /* Of the latest view.  Its ranks are the members with ROLE_ACTIVE, unless one has left since;
      * then a change is wanted or in progress. */
-    struct shares running;
+    struct plan running;
     enum { ELASTIC_HALTING, ELASTIC_INSTALLING, ELASTIC_RUNNING } phase;
     /* Both only grow until the next view.  `halting` is what the members have been told: at most
      * `wanted` or CHANGE_ALL, and CHANGE_NONE outside ELASTIC_HALTING. */
@@ -71,8 +74,8 @@ struct elastic {
 
     bool is_trial;         /* the active members wait for the choice of a mode; it is not local */
     uint64_t trial_end_ns; /* whoever has not reported by then is not asked; 0: none has */
-    uint64_t stay_ns;      /* local mode does not end before then */
-    uint32_t stays;        /* so far; each is twice as long as the one before */
+    bool began_as_trial;   /* the latest view did */
+    uint32_t returns;      /* from rounds to synchronous steps */
 
     uint64_t review_ns;           /* no planned change for speed before then */
     bool has_news;                /* for the next review */

@@ -2,33 +2,37 @@
 #ifndef COORDINATOR_ELASTIC_ROLES_H
 #define COORDINATOR_ELASTIC_ROLES_H
 
-/*
- * Which members of an elastic group work, which catch up in the background, and which wait.  A
- * member becomes active only once it has caught up and has been measured, so the others never wait
- * for its state or its first micro-batch.
- */
+/* Describes the live members of an elastic group to the planner (plan/choose.h), and applies its
+ * answers to them. */
 
 #include <coordinator/elastic/main_role.h>
-#include <coordinator/elastic/shares.h>
+#include <coordinator/elastic/plan/choose.h>
+#include <coordinator/elastic/slowdown.h>
 
 struct roles {
-    struct shares shares;
+    struct plan_input input;
+    struct plan_decision decision;
     struct main_role main;
-    enum role of[ELASTIC_MEMBERS_MAX]; /* as in struct group_table */
-    bool is_better;                    /* than what runs, by enough to change it */
-    double running_ns;                 /* of a step of the running plan, if that is synchronous */
-    bool is_exchange_long;             /* among all ready members, with or without a share */
+    bool needs_view;
 };
 
 struct roles_config {
+    const struct policy *policy;
     struct group_table *table;
     const struct group_member *leader;
-    const struct shares *running;
-    bool use_all, may_end_rounds, is_slowdown_lasting;
+    const struct plan *running;
+    bool use_all, forces_rounds;
+    bool is_trial; /* the running view began as one */
+    struct slowdown slowdown;
+    uint32_t returns; /* from rounds */
+    uint64_t view;
     uint64_t now_ns;
 };
 
 void roles_choose(const struct roles_config *config, struct roles *out);
+
+/* Returns the member with this rank in the running plan.  It may have gone since. */
+struct group_member *roles_ranked(const struct roles_config *config, uint32_t rank);
 
 /* Otherwise a follower need not prove itself. */
 bool roles_is_any_working(struct group_table *table);
@@ -45,10 +49,10 @@ double roles_snapshot_ns(const struct roles_config *config);
 
 /* Why a member is on standby. */
 void roles_explain(const struct roles_config *config, const struct roles *roles,
-                   const struct group_member *who, char why[BODY_TEXT_MAX]);
+                   struct group_member *who, char why[BODY_TEXT_MAX]);
 
 /* Records in each member's plan, for `status`, what limits the running group's growth. */
-void roles_advise(const struct roles_config *config);
+void roles_advise(const struct roles_config *config, const struct plan_input *input);
 
 /* Those of the member that has applied the most. */
 struct elastic_totals roles_totals(struct group_table *table);

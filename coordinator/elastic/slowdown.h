@@ -3,22 +3,22 @@
 #define COORDINATOR_ELASTIC_SLOWDOWN_H
 
 /*
- * Tells a lasting slowdown of synchronous steps from a stall, so that mode auto gives up exact
- * steps only for the former.  Members report moving averages, in which a stall shows for many steps
- * after it has ended.  A slowdown therefore counts only once it has lasted without fading.
+ * Measures for how long a change of mode has been better, so that the planner can tell a lasting
+ * slowdown from a stall.  Members report moving averages, in which a stall shows for many steps
+ * after it has ended.  The measurement therefore starts again whenever the gain fades.
  */
 
-#include <coordinator/elastic/plan.h>
+#include <coordinator/elastic/plan/choose.h>
 
 /* Zeroed, there is none. */
 struct slowdown {
-    double loss_ns, sample_ns; /* the largest since it began */
+    double gain_ns, sample_ns; /* the largest since it began */
     uint64_t first_step, began_ns;
-    bool is_lasting;
+    uint64_t lasted_ns, lasted_steps;
 };
 
-/* `plan` is the best one by the latest reports. */
-void slowdown_observe(struct slowdown *slowdown, const struct shares *plan, uint64_t step,
+void slowdown_observe(struct slowdown *slowdown, const struct policy *policy,
+                      const struct plan_input *input, const struct plan_decision *decision,
                       uint64_t now_ns);
 
 #endif

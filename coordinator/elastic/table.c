@@ -52,6 +52,11 @@ struct group_member *table_by_id(struct group_table *table, uint32_t id)
     return NULL;
 }
 
+uint32_t table_index(const struct group_table *table, const struct group_member *who)
+{
+    return (uint32_t)(who - table->all);
+}
+
 bool group_member_is_present(const struct group_member *who)
 {
     return who->member && who->has_report && member_is_able(who->member);
@@ -193,9 +198,6 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->hands_in_early != run->hands_in_early) {
         text_format(why, BODY_TEXT_MAX, "its hands_in_early is %d, but the run's is %d",
                     own->hands_in_early, run->hands_in_early);
-    } else if (own->is_fine_tuning != run->is_fine_tuning) {
-        text_format(why, BODY_TEXT_MAX, "its is_fine_tuning is %d, but the run's is %d",
-                    own->is_fine_tuning, run->is_fine_tuning);
     } else if (own->optimizer != run->optimizer) {
         text_format(why, BODY_TEXT_MAX, "its kind of optimizer is %s, but the run's is %s",
                     elastic_optimizer_name(own->optimizer), elastic_optimizer_name(run->optimizer));

@@ -7,15 +7,8 @@
 
 #include <cluster/proto/split.h>
 #include <coordinator/elastic/finetune.h>
+#include <coordinator/elastic/plan/input.h>
 #include <coordinator/membership/members.h>
-
-enum role {
-    ROLE_NEW,
-    ROLE_STANDBY,
-    ROLE_FOLLOWER, /* receives the state and the updates, but has no share */
-    ROLE_DONOR,    /* has no share either, but the state that active members lack */
-    ROLE_ACTIVE
-};
 
 /* How a member has cost its group time. */
 enum miss {
@@ -91,6 +84,7 @@ struct group_table {
     struct group_member all[SPLIT_RANKS_MAX];
     uint32_t extra; /* of those entries have ever been used */
     struct finetune finetune;
+    bool is_fine_tuning; /* by any member that has belonged to the run */
 };
 
 /* No later entry is in use. */
@@ -105,6 +99,9 @@ bool table_move_forward(struct group_table *table, struct group_member *who);
 /* NULL: it has no entry. */
 struct group_member *table_find(struct group_table *table, const struct member *member);
 struct group_member *table_by_id(struct group_table *table, uint32_t id);
+
+/* Returns the index by which plans name this member. */
+uint32_t table_index(const struct group_table *table, const struct group_member *who);
 
 /* It has described itself, and is not being dropped. */
 bool group_member_is_present(const struct group_member *who);

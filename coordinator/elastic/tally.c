@@ -31,10 +31,9 @@ static struct tally_entry *unused_entry(struct tally *tally)
 }
 
 static void add_work(struct tally_entry *entry, const struct group_member *who,
-                     const struct shares *running)
+                     const struct plan *running, const struct share *share)
 {
     const struct elastic_report *report = &who->report;
-    const struct share *share = shares_find(running, who);
     const uint64_t samples = increase(entry->reported.samples, report->work.samples);
     const uint64_t exchanges = increase(entry->reported.exchanges, report->work.exchanges);
     const bool has_rounds = running->is_local && share && share->count > 0;
@@ -55,7 +54,7 @@ static void add_work(struct tally_entry *entry, const struct group_member *who,
 }
 
 void tally_on_report(struct tally *tally, const struct group_member *who,
-                     const struct shares *running, uint64_t step)
+                     const struct plan *running, const struct share *share, uint64_t step)
 {
     const struct elastic_report *report = &who->report;
     struct tally_entry *entry = tally_find(tally, who);
@@ -69,7 +68,7 @@ void tally_on_report(struct tally *tally, const struct group_member *who,
                                       .reported = report->work};
         memcpy(entry->name, who->member->name, sizeof entry->name);
     }
-    add_work(entry, who, running);
+    add_work(entry, who, running, share);
     if (report->times.sample_ns > 0)
         entry->times = report->times;
     entry->state = report->is_leaving ? TALLY_LEFT : TALLY_PRESENT;

@@ -13,7 +13,7 @@
  * savings.
  */
 
-#include <coordinator/elastic/plan.h>
+#include <coordinator/elastic/table.h>
 
 /* When it is full, the entry of the departed member with the fewest samples is used again. */
 enum { TALLY_ENTRIES_MAX = 2 * ELASTIC_MEMBERS_MAX };
@@ -53,9 +53,9 @@ struct tally {
 /* The first view starts from this report. */
 void tally_begin(struct tally *tally, const struct elastic_report *leader, uint64_t now_ns);
 
-/* Takes the member's new report.  The run is at `step`. */
+/* Takes the member's new report.  Its `share` may be NULL.  The run is at `step`. */
 void tally_on_report(struct tally *tally, const struct group_member *who,
-                     const struct shares *running, uint64_t step);
+                     const struct plan *running, const struct share *share, uint64_t step);
 void tally_on_departure(struct tally *tally, const struct group_member *who, enum tally_state state,
                         uint64_t step);
 

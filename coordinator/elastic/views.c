@@ -3,17 +3,16 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/elastic/backoff.h>
+#include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/refresh.h>
 
 #include <inttypes.h>
 
-static const uint64_t review_every_ns = 2000000000, retry_after_ns = 60000000000;
-
 static const uint64_t heard_within_ns = 1000000000; /* several reports */
 
-static const uint64_t trial_patience_ns = 30000000000, first_stay_ns = 3000000000;
+static const uint64_t trial_patience_ns = 30000000000;
 
-enum { TRIAL_EXCHANGES = 4, STAY_DOUBLINGS = 10, RETRY_DOUBLINGS = 4, LOGGED_RANKS = 8 };
+enum { RETRY_DOUBLINGS = 4, LOGGED_RANKS = 8 };
 
 /* A retry from standby costs its donor a snapshot, so it waits at least so many times as long. */
 enum { RETRY_SNAPSHOTS = 200 };
@@ -36,8 +35,12 @@ static struct roles_config roles_config(struct elastic *job)
                                  .leader = table_leader(&job->table),
                                  .running = &job->running,
                                  .use_all = job->use_all,
-                                 .may_end_rounds = now >= job->stay_ns && !job->running.ends_rounds,
-                                 .is_slowdown_lasting = job->slowdown.is_lasting,
+                                 .forces_rounds = job->forces_rounds,
+                                 .policy = &job->policy,
+                                 .is_trial = job->began_as_trial,
+                                 .slowdown = job->slowdown,
+                                 .returns = job->returns,
+                                 .view = job->view,
                                  .now_ns = now};
 }
 
@@ -85,6 +88,7 @@ static void put_off(struct elastic *job, struct group_member *who)
 {
     const struct roles_config config = {.leader = who};
     const uint64_t snapshots_ns = (uint64_t)(RETRY_SNAPSHOTS * roles_snapshot_ns(&config));
+    const uint64_t retry_after_ns = (uint64_t)(1e9 * job->policy.retry_s);
     const uint64_t first_ns = snapshots_ns > retry_after_ns ? snapshots_ns : retry_after_ns;
 
     who->retry_ns = members_of(job)->now + (first_ns << who->retries);
@@ -282,31 +286,41 @@ static void send_view(struct elastic *job, const struct group_member *who,
                       body, w.len);
 }
 
-static void log_view(struct elastic *job, const struct shares *shares)
+static void log_view(struct elastic *job, const struct plan *plan)
 {
     char text[ACTION_TEXT_MAX] = "";
 
-    if (shares->is_local && shares->size > 1)
-        text_append(text, sizeof text, " codec=%s round_ms=%.0f",
-                    codec_name((enum codec_kind)shares->codec), shares->period_ns / 1e6);
-    if (shares->gradient_codec != CODEC_F32)
-        text_append(text, sizeof text, " codec=%s", codec_name(shares->gradient_codec));
-    if (shares->overlaps)
+    if (plan->is_local && plan->size > 1)
+        text_append(text, sizeof text, " codec=%s round_ms=%.0f", codec_name(plan->codec),
+                    plan->period_ns / 1e6);
+    if (plan_compresses_gradients(plan))
+        text_append(text, sizeof text, " codec=%s", codec_name(plan->codec));
+    if (plan->overlaps)
         text_append(text, sizeof text, " overlap=yes");
-    for (uint32_t rank = 0; rank < shares->size && rank < LOGGED_RANKS; rank++)
-        text_append(text, sizeof text, "%s%s:%" PRIu32,
-                    rank > 0 ? "," : " shares=", shares->ranks[rank].who->member->name,
-                    shares->ranks[rank].count);
+    for (uint32_t rank = 0; rank < plan->size && rank < LOGGED_RANKS; rank++)
+        text_append(text, sizeof text, "%s%s:%" PRIu32, rank > 0 ? "," : " shares=",
+                    job->table.all[plan->ranks[rank].member].member->name, plan->ranks[rank].count);
     actions_event(members_of(job)->out, EVENT_PLAN,
                   "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32 " mode=%s%s%s", job->view,
-                  job->life.step, shares->size, shares->is_local ? "local" : "sync", text,
-                  shares->size > LOGGED_RANKS ? ",..." : "");
-    if (shares->is_local > job->running.is_local && shares->reason[0])
-        actions_event(members_of(job)->out, EVENT_DECISION, "mode=local reason=\"%s\"",
-                      shares->reason);
-    if (shares->is_local < job->running.is_local)
-        actions_event(members_of(job)->out, EVENT_DECISION,
-                      "mode=sync reason=\"an exchange now takes little of a step\"");
+                  job->life.step, plan->size, plan->is_local ? "local" : "sync", text,
+                  plan->size > LOGGED_RANKS ? ",..." : "");
+    if (plan->is_local > job->running.is_local && plan->batch > 0)
+        actions_event(
+            members_of(job)->out, EVENT_DECISION,
+            "mode=local reason=\"a step takes %.1f ms in rounds, and an exchange %.1f ms\"",
+            plan->step_ns / 1e6, plan->exchange_ns / 1e6);
+    if (plan->is_local < job->running.is_local)
+        actions_event(members_of(job)->out, EVENT_DECISION, "mode=sync reason=\"%s\"",
+                      plan_reason_text(REASON_ROUNDS_END));
+}
+
+static void note_decision(struct elastic *job, const struct plan_input *input,
+                          const struct plan_decision *decision, bool is_installed)
+{
+    (void)job;
+    (void)input;
+    (void)decision;
+    (void)is_installed;
 }
 
 static void change_role(struct elastic *job, struct group_member *who, enum role role,
@@ -348,45 +362,44 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
     who->must_halt = false;
 }
 
-static bool needs_trial(const struct elastic_model *model, const struct shares *shares)
+static bool needs_trial(const struct roles_config *config, const struct plan *plan)
 {
     bool has_speed = false, has_rate = false;
 
-    for (uint32_t rank = 0; rank < shares->size; rank++) {
-        has_speed |= shares->ranks[rank].who->report.times.sample_ns > 0;
-        has_rate |= shares->ranks[rank].who->report.times.rate_bps > 0;
+    for (uint32_t rank = 0; rank < plan->size; rank++) {
+        has_speed |= config->table->all[plan->ranks[rank].member].report.times.sample_ns > 0;
+        has_rate |= config->table->all[plan->ranks[rank].member].report.times.rate_bps > 0;
     }
-    return elastic_is_probed(model) && !shares->is_local && shares->batch > 0 && shares->size > 1 &&
-           !(has_speed && has_rate);
+    return elastic_is_probed(&config->leader->model) && !plan->is_local && plan->batch > 0 &&
+           plan->size > 1 && !(has_speed && has_rate);
 }
 
-static struct elastic_view new_view(const struct roles_config *config, const struct shares *shares)
+static struct elastic_view new_view(const struct roles_config *config, const struct plan *plan)
 {
     return (struct elastic_view){.start = config->leader->report.history,
-                                 .size = shares->size,
-                                 .batch = shares->batch,
-                                 .micro_batch = shares->micro_batch,
-                                 .is_local = shares->is_local,
-                                 .has_costs = shares->has_costs,
-                                 .is_trial = needs_trial(&config->leader->model, shares),
-                                 .ends_rounds = shares->ends_rounds,
-                                 .overlaps = shares->overlaps,
-                                 .codec = shares->codec,
-                                 .gradient_codec = shares->gradient_codec,
-                                 .schedule = shares->schedule,
-                                 .period_ns = (uint64_t)shares->period_ns};
+                                 .size = plan->size,
+                                 .batch = plan->batch,
+                                 .micro_batch = plan->micro_batch,
+                                 .is_local = plan->is_local,
+                                 .has_costs = plan->has_costs,
+                                 .is_trial = needs_trial(config, plan),
+                                 .ends_rounds = plan->ends_rounds,
+                                 .overlaps = plan->overlaps,
+                                 .codec = plan->is_local ? plan->codec : CODEC_F32,
+                                 .gradient_codec = plan->is_local ? CODEC_F32 : plan->codec,
+                                 .schedule = plan->schedule,
+                                 .period_ns = (uint64_t)plan->period_ns};
 }
 
-static void begin_installing(struct elastic *job, const struct shares *shares, bool is_trial)
+static void begin_installing(struct elastic *job, const struct plan *plan, bool is_trial)
 {
     assert(job->phase == ELASTIC_HALTING);
-    if (shares->is_local > job->running.is_local || shares->ends_rounds) {
-        job->stay_ns = members_of(job)->now + (first_stay_ns << job->stays);
-        job->stays += job->stays < STAY_DOUBLINGS;
-    }
-    if (shares->is_local || job->slowdown.is_lasting)
-        job->slowdown = (struct slowdown){.is_lasting = false};
-    job->running = *shares;
+    job->returns += job->running.ends_rounds;
+    /* New shares alone do not interrupt the observation of a slowdown. */
+    if (!candidates_are_alike(plan, &job->running))
+        job->slowdown = (struct slowdown){.gain_ns = 0};
+    job->began_as_trial = is_trial;
+    job->running = *plan;
     job->is_trial = is_trial;
     job->trial_end_ns = job->halted_ns = 0;
     job->installed_ns = members_of(job)->now;
@@ -396,10 +409,10 @@ static void begin_installing(struct elastic *job, const struct shares *shares, b
 
 /* Members that only hold the state do not take the run back. */
 static void announce_going_back(struct elastic *job, const struct roles_config *config,
-                                const struct shares *shares, char notice[BODY_TEXT_MAX])
+                                const struct plan *plan, char notice[BODY_TEXT_MAX])
 {
-    for (uint32_t rank = 0; rank < shares->size && !notice[0]; rank++)
-        if (!group_member_is_done(shares->ranks[rank].who))
+    for (uint32_t rank = 0; rank < plan->size && !notice[0]; rank++)
+        if (!group_member_is_done(&job->table.all[plan->ranks[rank].member]))
             furthest_announce(&job->furthest, config->leader, members_of(job)->out, notice);
     if (notice[0] || config->leader->report.totals.steps > job->life.step)
         job->life.step = config->leader->report.totals.steps;
@@ -409,8 +422,8 @@ static void announce_going_back(struct elastic *job, const struct roles_config *
  * compression that is expensive, so its first miss counts as a repeated one. */
 static void note_lack_of_gain(const struct roles_config *config, struct group_member *who)
 {
-    if (who->role == ROLE_ACTIVE && who->report.exchanges >= TRIAL_EXCHANGES &&
-        config->running->gradient_codec != CODEC_F32 && !who->is_first)
+    if (who->role == ROLE_ACTIVE && who->report.exchanges >= config->policy->measured_exchanges &&
+        plan_compresses_gradients(config->running) && !who->is_first)
         who->backoff.forgotten_ns = UINT64_MAX;
     backoff_on_miss(config, who, MISS_GAIN);
 }
@@ -423,26 +436,29 @@ void views_install(struct elastic *job)
     struct roles roles;
 
     roles_choose(&config, &roles);
-    struct elastic_view view = new_view(&config, &roles.shares);
+    const struct plan *plan = &roles.decision.winner;
+    struct elastic_view view = new_view(&config, plan);
 
     view.group = job->identity.group;
     view.has_deadlines = !job->use_all && !roles.main.is_called;
     view.run = job->identity.run;
     view.awaits_main = roles.main.is_awaited;
-    announce_going_back(job, &config, &roles.shares, notice);
+    announce_going_back(job, &config, plan, notice);
     job->view = ++members_of(job)->view;
-    log_view(job, &roles.shares);
+    log_view(job, plan);
+    note_decision(job, &roles.input, &roles.decision, true);
     for (; view.count < view.size; view.count++)
-        ranked[view.count] = roles.shares.ranks[view.count].who;
-    for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
-        if (roles.of[at - job->table.all] == ROLE_STANDBY)
+        ranked[view.count] = &job->table.all[plan->ranks[view.count].member];
+    for (struct group_member *at = NULL; (at = table_next(&job->table, at));)
+        if (roles.decision.roles[at - job->table.all] == ROLE_STANDBY)
             roles_explain(&config, &roles, at, reasons[at - job->table.all]);
     for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if ((at->role == ROLE_ACTIVE || at->role == ROLE_FOLLOWER) &&
-            roles.of[at - job->table.all] == ROLE_STANDBY && group_member_is_willing(at) &&
-            !job->use_all && !roles.main.is_called)
+            roles.decision.roles[at - job->table.all] == ROLE_STANDBY &&
+            group_member_is_willing(at) && !job->use_all && !roles.main.is_called)
             note_lack_of_gain(&config, at);
-        change_role(job, at, roles.of[at - job->table.all], reasons[at - job->table.all]);
+        change_role(job, at, roles.decision.roles[at - job->table.all],
+                    reasons[at - job->table.all]);
         if (at->role == ROLE_FOLLOWER || at->role == ROLE_DONOR || refresh_is_wanted(&config, at))
             ranked[view.count++] = at;
         else if (at->role == ROLE_STANDBY)
@@ -451,8 +467,8 @@ void views_install(struct elastic *job)
     main_role_install(roles.main, &job->table, main_wait_end_ns(job));
     for (uint32_t rank = 0; rank < view.count; rank++) {
         view.members[rank].peer = member_as_peer(ranked[rank]->member, rank);
-        view.members[rank].share = rank < view.size ? roles.shares.ranks[rank].count : 0;
-        view.members[rank].speed = roles.shares.speeds[rank];
+        view.members[rank].share = rank < view.size ? plan->ranks[rank].count : 0;
+        view.members[rank].speed = plan->ranks[rank].speed;
         assign_transfer(job, &view, ranked, rank);
     }
     for (; view.rank < view.count; view.rank++) {
@@ -467,20 +483,20 @@ void views_install(struct elastic *job)
         if (at->role == ROLE_STANDBY && !refresh_is_running(at))
             send_view(job, at, &view);
     }
-    begin_installing(job, &roles.shares, view.is_trial);
+    begin_installing(job, plan, view.is_trial);
 }
 
 static void send_start(struct elastic *job, enum elastic_start what)
 {
     for (uint32_t rank = 0; rank < job->running.size; rank++)
-        member_send(members_of(job), job->running.ranks[rank].who->member,
+        member_send(members_of(job), job->table.all[job->running.ranks[rank].member].member,
                     (struct message){.kind = MSG_GROUP_START, .aux = what});
 }
 
 static void start_when_installed(struct elastic *job)
 {
     for (uint32_t rank = 0; rank < job->running.size; rank++)
-        if (job->running.ranks[rank].who->report.installed != job->view)
+        if (job->table.all[job->running.ranks[rank].member].report.installed != job->view)
             return;
     send_start(job, START_VIEW);
     job->phase = ELASTIC_RUNNING;
@@ -495,8 +511,8 @@ static void judge_trial(struct elastic *job)
     struct roles roles;
 
     for (uint32_t rank = 0; rank < job->running.size; rank++)
-        tried += job->running.ranks[rank].who->report.has_tried ||
-                 job->running.ranks[rank].who->report.is_finished;
+        tried += job->table.all[job->running.ranks[rank].member].report.has_tried ||
+                 job->table.all[job->running.ranks[rank].member].report.is_finished;
     if (tried > 0 && job->trial_end_ns == 0)
         job->trial_end_ns = now + trial_patience_ns;
     if (tried == 0 || (tried < job->running.size && now < job->trial_end_ns))
@@ -505,23 +521,19 @@ static void judge_trial(struct elastic *job)
 
     job->is_trial = false;
     roles_choose(&config, &roles);
-    const bool changes_exchange = shares_differ_in_exchange(&roles.shares, &job->running);
-    /* A new view computes the trial's step again, which pays if finishing it would take longer. */
-    const bool is_worth_a_step = roles.shares.is_local || roles.shares.size < job->running.size ||
-                                 (changes_exchange && roles.running_ns > 2 * roles.shares.step_ns);
-
-    if (roles.is_exchange_long && is_worth_a_step) {
+    note_decision(job, &roles.input, &roles.decision, false);
+    if (roles.decision.drops_trial) {
         views_want(job, CHANGE_NOW);
         return;
     }
-    if (changes_exchange && job->phase == ELASTIC_RUNNING) {
+    if (roles.needs_view && job->phase == ELASTIC_RUNNING) {
         views_want(job, CHANGE_PLANNED);
         halt(job); /* before the start, so that the first exchange ends the view */
     }
     send_start(job, START_AFTER_TRIAL);
 }
 
-static bool is_measured(struct elastic *job, uint32_t exchanges)
+static bool is_measured(struct elastic *job, double exchanges)
 {
     for (const struct group_member *at = NULL; (at = table_next(&job->table, at));)
         if (at->role == ROLE_ACTIVE && (at->report.exchanges < exchanges || at->report.is_finished))
@@ -551,7 +563,7 @@ static bool is_outdated(const struct elastic *job, const struct group_member *le
 {
     for (uint32_t rank = 0; rank < job->running.size; rank++)
         if (!history_is_longer(leader->report.history,
-                               job->running.ranks[rank].who->report.history))
+                               job->table.all[job->running.ranks[rank].member].report.history))
             return false;
     return leader->role == ROLE_NEW;
 }
@@ -559,7 +571,7 @@ static bool is_outdated(const struct elastic *job, const struct group_member *le
 static void review(struct elastic *job)
 {
     const uint64_t now = members_of(job)->now;
-    const bool is_early = !job->has_news && !is_measured(job, TRIAL_EXCHANGES);
+    const bool is_early = !job->has_news && !is_measured(job, job->policy.measured_exchanges);
     struct roles roles;
 
     if (is_finishing(job) || (!job->has_news && now < job->review_ns) ||
@@ -567,17 +579,14 @@ static void review(struct elastic *job)
         return;
     const struct roles_config config = roles_config(job);
 
-    job->review_ns = job->has_news ? job->review_ns : now + review_every_ns;
+    job->review_ns = job->has_news ? job->review_ns : now + (uint64_t)(1e9 * job->policy.review_s);
     job->has_news = false;
-    roles_advise(&config);
     roles_choose(&config, &roles);
-    /* The mode and the number of members also depend on the exchanges, which take longer to show.
-     */
-    if (is_early && (roles.shares.is_local || roles.shares.size != job->running.size))
-        return;
-    if (is_measured(job, TRIAL_EXCHANGES))
-        slowdown_observe(&job->slowdown, &roles.shares, config.leader->report.totals.steps, now);
-    if (roles.is_better || job->slowdown.is_lasting)
+    roles_advise(&config, &roles.input);
+    note_decision(job, &roles.input, &roles.decision, false);
+    if (is_measured(job, job->policy.measured_exchanges))
+        slowdown_observe(&job->slowdown, &job->policy, &roles.input, &roles.decision, now);
+    if (roles.needs_view)
         views_want(job, is_outdated(job, config.leader) ? CHANGE_NOW : CHANGE_PLANNED);
 }
 

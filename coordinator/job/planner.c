@@ -123,6 +123,7 @@ void planner_estimate(const struct planner_problem *problem, struct step_plan *p
     if (problem->medium_bps > 0 && plan->size > 1)
         transfer_ns = larger(transfer_ns, 1e9 * total_vectors(plan, parts[0], all) *
                                               problem->vector_bytes / problem->medium_bps);
+    transfer_ns = larger(transfer_ns, problem->codec_ns);
     plan->exchange_ns = plan->size > 1 ? transfer_ns + latency_ns(plan, rtt_ns) : 0;
     plan->step_ns = plan->compute_ns + problem->correction * plan->exchange_ns -
                     hidden_ns(problem, plan, transfer_ns) +
@@ -287,13 +288,16 @@ void planner_choose(const struct planner_problem *problem, struct planner_node *
     int (*const orders[])(const void *, const void *) = {by_speed, by_rate, by_rtt};
     const uint32_t shares =
         problem->sample_leaves > 0 ? problem->leaves / problem->sample_leaves : problem->leaves;
-    const uint32_t most = count < shares ? count : shares;
+    const uint32_t usable = count < shares ? count : shares;
+    const uint32_t most =
+        problem->size_max > 0 && problem->size_max < usable ? problem->size_max : usable;
+    const uint32_t fewest = problem->size_min > 0 ? problem->size_min : 1;
 
     out->size = 0;
     for (size_t order = 0; order < sizeof orders / sizeof *orders; order++) {
         qsort(nodes, count, sizeof *nodes, orders[order]);
         /* Every small group, the powers of two, and all but the worst 0, 1, 2, 4 ... nodes. */
-        for (uint32_t size = problem->use_all_nodes ? most : 1; size <= most; size++)
+        for (uint32_t size = problem->use_all_nodes ? most : fewest; size <= most; size++)
             if (size <= EVERY_SIZE_UP_TO || (size & (size - 1)) == 0 ||
                 ((most - size) & (most - size - 1)) == 0)
                 try_nodes(problem, nodes, size, out);

@@ -31,6 +31,8 @@ struct planner_problem {
     uint32_t sample_leaves;
     double vector_bytes;
     bool use_all_nodes;
+    uint32_t size_min, size_max; /* of a plan; 0: no limit */
+    double codec_ns; /* of CPU time for encoding and decoding, which runs beside the transfer */
     enum route_schedule schedule; /* ROUTE_SCHEDULES: choose one */
     bool rates_unknown;           /* then no plan spends bytes to save a hop */
     double correction;            /* measured over estimated exchange time */

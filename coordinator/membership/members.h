@@ -62,7 +62,7 @@ enum member_lag {
 
 /* What the scheduler has concluded about a member, for the status model. */
 struct member_plan {
-    enum {
+    enum standby_reason {
         STANDBY_NO,
         STANDBY_SURPLUS,
         STANDBY_SLOW,

@@ -45,10 +45,9 @@ static bool local_pays(const struct strategy_context *context)
     const double int8_ns =
         fmax(context->last.wait_ns / 4, now->rate_bps > 0 ? bytes_ns(context) : 0);
     const double local_ns = now->shared_ns + (segment_ns + now->rtt_ns + int8_ns) / steps;
-    const double gain = context->worthwhile > 0 ? context->worthwhile : worthwhile;
 
     return steps >= EPOCH_STEPS_MIN &&
-           gain * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
+           worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
 }
 
 static void explain_sync(const struct strategy_context *context, struct decision *out)

@@ -67,8 +67,7 @@ struct strategy_context {
     struct switch_config switching;
     struct schedule schedule;
     size_t parameters;
-    bool rate_scales;  /* the optimizer's rate can safely follow the batch size */
-    double worthwhile; /* speed-up for which `auto` gives up synchronous steps; 0: the default */
+    bool rate_scales;        /* the optimizer's rate can safely follow the batch size */
     bool keeps_divided_rule; /* it was resumed, and its servers have used SERVER_RULE_DIVIDED */
     struct conditions now;
     struct observation last;

@@ -15,10 +15,10 @@ struct run {
 
 static struct member members[ELASTIC_MEMBERS_MAX];
 static struct group_table table;
-static struct shares running;
+static struct plan running;
 static struct roles roles;
 static const struct roles_config config = {
-    .table = &table, .leader = &table.all[0], .running = &running};
+    .policy = &policy_default, .table = &table, .leader = &table.all[0], .running = &running};
 
 /* Returns the last member, after its trial.  A sample takes a quarter of a second. */
 static struct group_member *start(struct run run)
@@ -26,7 +26,7 @@ static struct group_member *start(struct run run)
     const uint64_t values = (uint64_t)run.rank * VALUES_PER_RANK;
 
     table = (struct group_table){.extra = 0};
-    running = (struct shares){.size = 0};
+    running = (struct plan){.size = 0};
     for (uint32_t i = 0; i < run.members; i++) {
         members[i] = (struct member){.state = MEMBER_READY, .id = i + 2};
         table.all[i] = (struct group_member){
@@ -36,7 +36,8 @@ static struct group_member *start(struct run run)
             .model = {.count = values,
                       .parameters = values,
                       .mode = run.mode,
-                      .codec = STRATEGY_CODEC_AUTO},
+                      .codec = STRATEGY_CODEC_AUTO,
+                      .optimizer = OPTIMIZER_ADAPTIVE},
             .report = {.totals = {.batch = run.batch,
                                   .micro_batch = run.micro_batch > 0 ? run.micro_batch : run.batch,
                                   .has_costs = run.micro_batch == 0,
@@ -47,16 +48,16 @@ static struct group_member *start(struct run run)
     table.all[run.members - 1].report.times.sample_ns *= run.slowness;
     for (int view = 0; view < 2; view++) {
         roles_choose(&config, &roles);
-        running = roles.shares;
+        running = roles.decision.winner;
     }
     return &table.all[run.members - 1];
 }
 
 static void advise(struct run run, struct finetune finetune, char why[BODY_TEXT_MAX])
 {
-    const struct group_member *who = start(run);
+    struct group_member *who = start(run);
 
-    ck_assert_ptr_null(shares_find(&running, who));
+    ck_assert_ptr_null(plan_find(&running, table_index(&table, who)));
     table.finetune = finetune;
     roles_explain(&config, &roles, who, why);
 }
@@ -88,20 +89,41 @@ static const struct {
 } cases[] = {
     /* A step of 2 s, and 4.3 s for 4-bit gradients.  Two members save half of a step, so they gain
      * once it is over 4.3 times as long. */
-    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1}, {true, false, RANK, 0}, "--batch 64 (", "--steps"},
-    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1}, {true, true, RANK, 0}, "--batch 64 --steps 12", "="},
-    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1}, {true, false, 0, 0}, "--mode local", "--rank"},
-    {{ELASTIC_AUTO, 2, 8, 0, 48, RANK, 20, 1}, {true, false, RANK, 0}, "--batch 32 --rank 4", "="},
-    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 45, 1}, {true, false, RANK, 0}, "--rank 2", "--batch"},
-    {{ELASTIC_SYNC, 2, 8, 0, 96, RANK, 300, 1}, {true, false, RANK, 0}, "with --mode auto (", "="},
-    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 45, 1}, {false, false, 0, 0}, "1/4 of the trainable", "--"},
+    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1},
+     {true, false, RANK, 0, 16},
+     "--batch 64 (",
+     "--steps"},
+    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1},
+     {true, true, RANK, 0, 16},
+     "--batch 64 --steps 12",
+     "="},
+    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 20, 1}, {true, false, 0, 0, 16}, "--mode local", "--rank"},
+    {{ELASTIC_AUTO, 2, 8, 0, 48, RANK, 20, 1},
+     {true, false, RANK, 0, 16},
+     "--batch 32 --rank 4",
+     "="},
+    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 45, 1},
+     {true, false, RANK, 0, 16},
+     "--rank 2 --alpha 16 (",
+     "--batch"},
+    {{ELASTIC_SYNC, 2, 8, 0, 96, RANK, 300, 1},
+     {true, false, RANK, 0, 16},
+     "with --mode auto (",
+     "="},
+    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 45, 1},
+     {false, false, 0, 0, 16},
+     "1/4 of the trainable",
+     "--"},
     {{ELASTIC_SYNC, 2, 8, 8, 96, RANK, 99999, 1},
-     {false, false, 0, 0},
+     {false, false, 0, 0, 16},
      "micro_batch=4 (2.0x",
      "--"},
-    {{ELASTIC_SYNC, 4, 2, 0, 96, RANK, 99999, 1}, {true, false, RANK, 0}, "--batch 4 (", "--rank"},
-    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 99999, 50}, {true, false, RANK, 0}, "no practical", "("},
-    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 1, 1}, {true, false, RANK, 0}, "no practical", "("}};
+    {{ELASTIC_SYNC, 4, 2, 0, 96, RANK, 99999, 1},
+     {true, false, RANK, 0, 16},
+     "--batch 4 (",
+     "--rank"},
+    {{ELASTIC_AUTO, 2, 8, 0, 96, RANK, 99999, 50}, {true, false, RANK, 0, 16}, "no practical", "("},
+    {{ELASTIC_AUTO, 2, 8, 0, 16, RANK, 1, 1}, {true, false, RANK, 0, 16}, "no practical", "("}};
 
 START_TEST(remedy__gives_the_member_work_at_the_promised_speed)
 {
@@ -113,10 +135,10 @@ START_TEST(remedy__gives_the_member_work_at_the_promised_speed)
 
     for (char *remedy = why, *gain; (gain = strchr(remedy, '(')); remedy = gain + 1) {
         *gain = '\0';
-        const struct group_member *who = start(follow(cases[_i].run, remedy));
+        struct group_member *who = start(follow(cases[_i].run, remedy));
         const double speed_up = before_ns * running.batch / running.step_ns;
 
-        ck_assert_msg(shares_find(&running, who), "%s", remedy);
+        ck_assert_msg(plan_find(&running, table_index(&table, who)), "%s", remedy);
         ck_assert_double_gt(strtod(gain + 1, NULL), 1);
         ck_assert_double_le(strtod(gain + 1, NULL), speed_up + 0.051);
     }
@@ -125,7 +147,7 @@ END_TEST
 
 START_TEST(remedy__promises_two_equal_members_at_most_twice_the_speed)
 {
-    const struct group_member *who = start((struct run){ELASTIC_SYNC, 2, 8, 0, 9000, RANK, 20, 1});
+    struct group_member *who = start((struct run){ELASTIC_SYNC, 2, 8, 0, 9000, RANK, 20, 1});
     char why[BODY_TEXT_MAX];
 
     table.all[0].report.times.overhead_ns = table.all[1].report.times.overhead_ns = 300000000;

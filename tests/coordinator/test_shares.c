@@ -14,14 +14,14 @@ enum { FLOATS = 100000 };
 
 static struct member members[ELASTIC_MEMBERS_MAX];
 static struct group_table table;
-static struct shares running;
+static struct plan running;
 static struct roles roles;
 
 /* Equal members in mode local on a gigabit network, which need 10 ms for a sample. */
 static void reset(uint32_t count, uint32_t batch)
 {
     table = (struct group_table){0};
-    running = (struct shares){.size = 0};
+    running = (struct plan){.size = 0};
     for (uint32_t i = 0; i < count; i++) {
         members[i] = (struct member){.state = MEMBER_READY, .id = i + 2};
         table.all[i] = (struct group_member){
@@ -29,7 +29,10 @@ static void reset(uint32_t count, uint32_t batch)
             .has_model = true,
             .has_report = true,
             .role = ROLE_ACTIVE,
-            .model = {.count = FLOATS, .mode = ELASTIC_LOCAL, .codec = STRATEGY_CODEC_AUTO},
+            .model = {.count = FLOATS,
+                      .mode = ELASTIC_LOCAL,
+                      .codec = STRATEGY_CODEC_AUTO,
+                      .optimizer = OPTIMIZER_ADAPTIVE},
             .report = {
                 .history = {.position = 9},
                 .totals = {.batch = batch, .micro_batch = batch, .steps_total = 1000, .samples = 1},
@@ -39,8 +42,11 @@ static void reset(uint32_t count, uint32_t batch)
 
 static struct roles_config config(void)
 {
-    return (struct roles_config){
-        .table = &table, .leader = &table.all[0], .running = &running, .may_end_rounds = true};
+    return (struct roles_config){.policy = &policy_default,
+                                 .table = &table,
+                                 .leader = &table.all[0],
+                                 .running = &running,
+                                 .slowdown = {.lasted_ns = 60000 * MS, .lasted_steps = 100}};
 }
 
 /* Whether the view would change. */
@@ -49,15 +55,15 @@ static bool review(void)
     const struct roles_config now = config();
 
     roles_choose(&now, &roles);
-    return roles.is_better;
+    return roles.needs_view;
 }
 
 static void install(void)
 {
     review();
-    running = roles.shares;
+    running = roles.decision.winner;
     for (struct group_member *at = table.all; at->member; at++) {
-        at->role = roles.of[at - table.all];
+        at->role = roles.decision.roles[at - table.all];
         at->report.exchanges = 0;
     }
 }
@@ -99,12 +105,12 @@ START_TEST(period__is_four_steps_on_any_link)
     reset(2, 16);
     install();
     assert_period_ms(4 * 80);
-    ck_assert_ptr_nonnull(strstr(running.reason, "80.0 ms and an exchange may take 0.8 ms"));
+    ck_assert_double_eq_tol(running.exchange_ns / MS, 0.8, 0.05);
     measure_wait(400);
     ck_assert(!review());
     install();
     assert_period_ms(4 * 80);
-    ck_assert_ptr_nonnull(strstr(running.reason, "an exchange takes 400.0 ms"));
+    ck_assert_double_eq_tol(running.exchange_ns / MS, 400, 0.05);
 }
 END_TEST
 
@@ -131,6 +137,7 @@ START_TEST(period__leaves_the_link_to_a_follower)
     install();
     assert_period_ms(4 * 400);
     table.all[2].report.times.rate_bps = 100000; /* a total takes about a second */
+    measure_wait(400);
     install();
     ck_assert_double_gt(running.period_ns, 2000.0 * MS);
     table.all[2].report.history.position = 9;
@@ -163,8 +170,8 @@ START_TEST(codec__follows_the_measured_exchange_with_hysteresis)
     static const struct {
         uint64_t wait_ms;
         uint32_t codec;
-    } sequence[] = {{460, CODEC_INT8}, {500, CODEC_INT4}, {260, CODEC_INT4},
-                    {180, CODEC_INT4}, {150, CODEC_INT8}, {300, CODEC_INT8}};
+    } sequence[] = {{460, CODEC_INT8}, {800, CODEC_INT4}, {400, CODEC_INT4},
+                    {230, CODEC_INT4}, {150, CODEC_INT8}, {300, CODEC_INT8}};
 
     reset(2, 16);
     install();
@@ -213,9 +220,9 @@ START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
     }
     install();
     running.codec = _i == 0 ? CODEC_INT8 : CODEC_INT4;
-    measure_wait(2); /* a gradient may take 8 ms */
+    measure_wait(1); /* a gradient then takes 4 or 8 ms */
     review();
-    ck_assert(roles.shares.ends_rounds == (_i == 0));
+    ck_assert(roles.decision.winner.ends_rounds == (_i == 0));
 }
 END_TEST
 
@@ -241,7 +248,7 @@ static void plan_adapter(struct adapter_run run)
     install();
 }
 
-static void assert_reason_has(const struct group_member *who, const char *part)
+static void assert_reason_has(struct group_member *who, const char *part)
 {
     const struct roles_config now = config();
     char why[BODY_TEXT_MAX];
@@ -277,13 +284,14 @@ START_TEST(length__decides_whether_auto_leaves_sync)
         bool is_local;
         uint32_t size;
     } cases[] = {{{4, 19, 2700, 3}, 0, 1, false, 1},    {{8, 19, 2700, 3}, 0, 1, false, 1},
-                 {{4, 200, 2700, 3}, 0, 1, false, 1},   {{4, 300, 2700, 3}, 0, 1, true, 4},
-                 {{4, 300, 2700, 3}, 290, 1, false, 1}, {{4, 300, 2700, 3}, 290, 30, true, 4},
+                 {{4, 120, 2700, 3}, 0, 1, false, 1},   {{4, 300, 2700, 3}, 0, 1, true, 4},
+                 {{4, 300, 2700, 3}, 297, 1, false, 1}, {{4, 300, 2700, 3}, 297, 30, true, 4},
                  {{2, 127, 2700, 90}, 0, 1, false, 2},  {{2, 129, 2700, 90}, 0, 1, true, 2},
                  {{8, 300, 2700, 20}, 0, 1, true, 4},   {{8, 300, 2700, 3}, 0, 1, true, 4},
                  {{8, 1000, 2700, 20}, 0, 1, true, 4}};
 
     plan_adapter(cases[_i].run);
+    running = (struct plan){.size = 0};
     for (struct group_member *at = table.all; at->member; at++) {
         at->report.totals.steps = cases[_i].done;
         at->report.totals.passes = cases[_i].passes;
@@ -295,7 +303,7 @@ START_TEST(length__decides_whether_auto_leaves_sync)
     if (running.size < cases[_i].run.members) {
         /* Even in a longer run, rounds have work for only four members. */
         const uint32_t asked = running.is_local ? cases[_i].run.members : 4;
-        const struct group_member *last = &table.all[asked - 1];
+        struct group_member *last = &table.all[asked - 1];
 
         assert_reason_has(last, running.is_local ? "too few samples" : "Mbit/s costs more");
     }
@@ -336,7 +344,7 @@ END_TEST
 static void plan_compressible_adapter(struct adapter_run run)
 {
     plan_adapter(run);
-    running = (struct shares){.size = 0};
+    running = (struct plan){.size = 0};
     for (struct group_member *at = table.all; at->member; at++) {
         at->role = ROLE_ACTIVE;
         at->model.parameters = at->model.count;
@@ -357,13 +365,13 @@ START_TEST(gradients__are_compressed_unless_rounds_gain_much_in_a_long_run)
         enum codec_kind codec;
     } cases[] = {
         {{2, 30, 2700, 1000}, false, 2, CODEC_F32}, {{2, 30, 2700, 40}, false, 2, CODEC_ROT8},
-        {{2, 30, 2700, 10}, false, 2, CODEC_ROT4},  {{2, 9000, 2700, 10}, false, 2, CODEC_ROT4},
-        {{2, 300, 2700, 3}, false, 1, CODEC_F32},   {{2, 9000, 2700, 3}, true, 2, CODEC_F32}};
+        {{2, 30, 2700, 10}, false, 2, CODEC_ROT4},  {{2, 9000, 2700, 40}, false, 2, CODEC_ROT8},
+        {{2, 100, 2700, 3}, false, 1, CODEC_F32},   {{2, 9000, 2700, 3}, true, 2, CODEC_INT4}};
 
     plan_compressible_adapter(cases[_i].run);
     ck_assert_int_eq(running.is_local, cases[_i].is_local);
     ck_assert_uint_eq(running.size, cases[_i].size);
-    ck_assert_int_eq(running.gradient_codec, cases[_i].codec);
+    ck_assert_int_eq(running.codec, cases[_i].codec);
     ck_assert(!review());
 }
 END_TEST
@@ -371,7 +379,7 @@ END_TEST
 START_TEST(gradients__of_fine_tuning_never_give_way_to_rounds)
 {
     plan_compressible_adapter((struct adapter_run){2, 30, 2700, 3});
-    table.all[0].model.is_fine_tuning = _i == 0;
+    table.is_fine_tuning = _i == 0;
     table.all[0].report.totals.steps_total = 9000;
     install();
     ck_assert_int_eq(running.is_local, _i == 1);
@@ -387,7 +395,7 @@ START_TEST(gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas)
         table.all[0].model.codec = CODEC_F32;
     install();
     ck_assert_uint_eq(running.size, 2);
-    ck_assert_int_eq(running.gradient_codec, CODEC_F32);
+    ck_assert_int_eq(running.codec, CODEC_F32);
     ck_assert(running.overlaps);
 }
 END_TEST
@@ -422,7 +430,7 @@ START_TEST(follower__replaces_the_home_member_only_if_it_is_clearly_faster)
         table.all[0].report.times.sample_ns / 4 * (_i == 0 ? 3 : 2);
     install();
     ck_assert_uint_eq(running.size, 1);
-    ck_assert_ptr_eq(running.ranks[0].who, &table.all[_i]);
+    ck_assert_int_eq(running.ranks[0].member, _i);
 }
 END_TEST
 
@@ -448,12 +456,12 @@ START_TEST(follower__that_turns_out_equal_gives_the_work_back_to_the_home_member
     table.all[0].role = ROLE_DONOR;
     table.all[1].role = ROLE_ACTIVE;
     table.all[1].report.history.position++;
-    running.ranks[0].who = &table.all[1];
+    running.ranks[0].member = 1;
     struct roles_config now = config();
 
     now.leader = &table.all[1];
     roles_choose(&now, &roles);
-    ck_assert_int_eq(roles.of[0], ROLE_FOLLOWER);
+    ck_assert_int_eq(roles.decision.roles[0], ROLE_FOLLOWER);
 }
 END_TEST
 
@@ -605,10 +613,12 @@ START_TEST(growth__is_limited_by_the_batch_the_leaves_or_the_link)
     ck_assert_uint_eq(running.size, cases[_i].size);
     const struct roles_config now = config();
 
-    roles_advise(&now);
+    review();
+    roles_advise(&now, &roles.input);
     ck_assert_int_eq(members[0].plan.growth, GROWTH_OPEN); /* until exchanges are measured */
     measure_wait(cases[_i].wait_ms);
-    roles_advise(&now);
+    review();
+    roles_advise(&now, &roles.input);
     ck_assert_int_eq(members[0].plan.growth, cases[_i].limit);
 }
 END_TEST

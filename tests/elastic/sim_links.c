@@ -25,12 +25,12 @@ static const struct story {
 } stories[] = {{"a fast link", ELASTIC_AUTO, 2, 5, 5, false, CODEC_F32, 1.85},
                {"floats are hidden", ELASTIC_AUTO, 2, 150, 150, false, CODEC_F32, 1.8},
                {"eight bits are hidden", ELASTIC_AUTO, 2, 800, 800, false, CODEC_ROT8, 1.75},
-               {"four bits are hidden", ELASTIC_AUTO, 2, 2400, 2400, false, CODEC_ROT4, 1.65},
+               {"four bits are hidden", ELASTIC_AUTO, 2, 2800, 2800, false, CODEC_ROT4, 1.65},
                {"four bits are not hidden", ELASTIC_AUTO, 2, STALLING_MS, STALLING_MS, false,
                 CODEC_ROT4, 1.35},
                {"four members", ELASTIC_AUTO, 4, 900, 900, false, CODEC_ROT4, 3},
                {"a newcomer", ELASTIC_AUTO, 2, 2400, 2400, true, CODEC_ROT4, 1.65},
-               {"a third member", ELASTIC_AUTO, 3, 1200, 1200, true, CODEC_ROT4, 2.3},
+               {"a third member", ELASTIC_AUTO, 3, 1600, 1600, true, CODEC_ROT4, 2.3},
                {"the link slows down", ELASTIC_AUTO, 2, 5, 2400, false, CODEC_ROT4, 1.65},
                {"the link recovers", ELASTIC_AUTO, 2, 2400, 5, false, CODEC_F32, 1.85},
                {"a hopeless link", ELASTIC_AUTO, 2, 14000, 14000, false, CODEC_F32, 0.99},
@@ -95,12 +95,13 @@ static void set_up(void)
 
     run = (struct run){.story = &stories[world.seed % (sizeof stories / sizeof *stories)]};
     world_draw_costs(costs, sizeof costs / sizeof *costs);
-    world.plan =
-        (struct script_plan){.model = {.mode = run.story->mode, .codec = STRATEGY_CODEC_AUTO},
-                             .passes = {pass, pass},
-                             .costs = {costs, costs},
+    world.plan = (struct script_plan){.model = {.mode = run.story->mode,
+                                                .codec = STRATEGY_CODEC_AUTO,
+                                                .optimizer = OPTIMIZER_SGD},
+                                      .passes = {pass, pass},
+                                      .costs = {costs, costs},
 
-                             .lists_tensors = true};
+                                      .lists_tensors = true};
     world.plan.passes[0].samples *= STEPS;
     script_plan_state_parameters(&world.plan);
     world.nodes = run.story->members - run.story->joins_late;

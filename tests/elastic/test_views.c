@@ -22,8 +22,7 @@ static enum change change_after(struct elastic_totals totals)
 
     member.state = MEMBER_READY;
     *who = (struct group_member){.member = &member, .has_model = true, .role = ROLE_ACTIVE};
-    job->running = (struct shares){.size = 1, .batch = BATCH, .micro_batch = 1};
-    job->running.ranks[0].who = who;
+    job->running = (struct plan){.size = 1, .batch = BATCH, .micro_batch = 1};
     job->view = VIEW;
     job->phase = ELASTIC_RUNNING;
     job->wanted = CHANGE_NONE;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "world.h"
 
+#include "tests/cluster/random.h"
 #include "tests/regions.h"
-#include "tests/sim/plan.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -23,7 +23,7 @@ void require(bool holds, const char *failure)
 
 uint32_t draw(uint32_t count)
 {
-    return (uint32_t)(plan_random(&world.random) % count);
+    return (uint32_t)(random_next(&world.random) % count);
 }
 
 static struct rdt_addr addr_of(ptrdiff_t idx)
@@ -157,7 +157,7 @@ static void start(struct machine *machine)
         .addr = addr_of(machine - world.machines),
         .client = {machine, step, deadline, run, on_event, on_record, NULL},
         .transport = host_transport_config(24),
-        .seed = plan_random(&world.random) | 1};
+        .seed = random_next(&world.random) | 1};
 
     config.transport.listen = true;
     config.transport.datagram_max = 8000;

@@ -1,0 +1,358 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * DESIGN: the best candidate is proposed, and replaces the running plan if it has to, or if it
+ * passes the one rule for switching in judge_gain.  A change that is expensive to undo, or that
+ * gives up exact results, is proposed only on firm evidence.  Until then, the proposal keeps the
+ * running members and mode, so that they are measured further.
+ */
+#include <coordinator/elastic/plan/choose.h>
+
+#include <coordinator/elastic/plan/candidates.h>
+#include <coordinator/elastic/plan/cost.h>
+#include <coordinator/elastic/plan/followers.h>
+
+#include <math.h>
+
+#define DESCRIBE(constant, name, needs_view, text) [constant] = {name, text, needs_view},
+static const struct {
+    const char *name, *text;
+    bool needs_view;
+} reasons[REASONS] = {PLAN_REASONS(DESCRIBE)};
+
+const char *plan_reason_name(enum plan_reason reason)
+{
+    return reasons[reason].name;
+}
+
+const char *plan_reason_text(enum plan_reason reason)
+{
+    return reasons[reason].text;
+}
+
+bool plan_reason_needs_view(enum plan_reason reason)
+{
+    return reasons[reason].needs_view;
+}
+
+struct choice {
+    struct estimates estimates;
+    struct search willing, ready;
+    struct plan running;    /* with its present estimates; size 0 if it does not fit the pass */
+    struct plan wished;     /* the best plan if all willing members were ready */
+    enum plan_reason delay; /* why the proposal is not the best plan, or REASON_BEST */
+    struct plan_decision *decision; /* its winner is the proposal */
+};
+
+/* ---------- the rule for switching ---------- */
+
+/* A plan that is more exact needs no margin, since the running one needed that to be chosen. */
+static enum plan_reason judge_gain(const struct estimates *estimates, const struct plan *from,
+                                   const struct plan *to)
+{
+    const bool restores_bits = to->is_local == from->is_local && to->size == from->size &&
+                               cost_inexactness(to) < cost_inexactness(from);
+    const double margin = restores_bits ? 0 : estimates->policy->switch_gain;
+    const double gain_ns = from->score_ns - to->score_ns;
+
+    if (gain_ns <= margin * to->score_ns)
+        return gain_ns <= 0 || candidates_are_alike(from, to) ? REASON_BEST : REASON_SMALL_GAIN;
+    if (gain_ns * estimate_steps_left(estimates->job) <= cost_change_ns(estimates, to))
+        return REASON_NOT_REPAID;
+    return REASON_FASTER;
+}
+
+/* Each return from rounds doubles the time, so that a wrong estimate costs ever less. */
+static bool has_lasted(const struct estimates *estimates)
+{
+    const struct plan_input *input = estimates->input;
+    const double factor = exp2(input->returns);
+
+    return (double)input->lasted_ns >= factor * 1e9 * estimates->policy->lasting_s &&
+           (double)input->lasted_steps >= factor * estimates->policy->lasting_steps;
+}
+
+static bool is_transfer_long(const struct estimates *estimates, uint64_t members)
+{
+    return estimate_exact_transfer_ns(estimates, members) >
+           1e6 * estimates->policy->long_transfer_ms;
+}
+
+/* ---------- the proposal ---------- */
+
+static struct search find_pool(const struct estimates *estimates, bool must_be_ready)
+{
+    uint64_t pool = 0, holders = estimates->active;
+
+    FOR_EACH_MEMBER (member, estimates->present) {
+        const struct plan_member *who = &estimates->input->members[member];
+
+        if (who->is_stopping)
+            return (struct search){.pool = member_set_of(member)};
+        if (who->obstacle == OBSTACLE_NONE &&
+            (!must_be_ready || followers_is_ready(estimates, member)))
+            pool |= member_set_of(member);
+        if (who->is_leader)
+            holders |= member_set_of(member);
+    }
+    /* If no member can work, some still have to hold the state. */
+    return (struct search){.pool = pool != 0 ? pool : holders, .uses_all = pool == 0};
+}
+
+/* The former proposal becomes the runner-up. */
+static void propose_instead(struct choice *choice, struct search search)
+{
+    struct plan_decision *decision = choice->decision;
+    const struct plan next = candidates_search(&choice->estimates, search).best;
+
+    if (!candidates_are_alike(&next, &decision->winner))
+        decision->runner_up = decision->winner;
+    decision->winner = next;
+}
+
+/* Returns REASON_FASTER if the evidence for a gain is firm, and otherwise what it lacks. */
+static enum plan_reason await_lasting(struct choice *choice, double gain_ns)
+{
+    if (!estimate_is_running_measured(&choice->estimates))
+        return REASON_UNMEASURED;
+    choice->decision->waiting_gain_ns = fmax(gain_ns, 1);
+    return has_lasted(&choice->estimates) ? REASON_FASTER : REASON_MAY_BE_STALL;
+}
+
+/* The proposal has synchronous steps, but only a last round can lead to those. */
+static void propose_last_round(struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan steps = choice->decision->winner;
+    struct plan *rounds = &choice->decision->winner;
+    const uint64_t members = plan_members(&steps) | (estimates->active & choice->ready.pool);
+
+    propose_instead(choice, (struct search){members, SEARCH_ROUNDS, true});
+    const bool is_allowed = candidates_is_allowed(estimates, rounds);
+    enum plan_reason reason = is_allowed ? judge_gain(estimates, rounds, &steps) : REASON_FASTER;
+
+    if (reason == REASON_FASTER && (is_allowed || choice->running.size != 1))
+        reason = await_lasting(choice, rounds->score_ns - steps.score_ns);
+    if (reason != REASON_FASTER)
+        choice->delay = reason;
+    else
+        rounds->ends_rounds =
+            choice->ready.pool == choice->willing.pool && !estimates->input->running.ends_rounds;
+}
+
+/* Further steps would say nothing about a member that has no share, and a stall hardly changes the
+ * links' rates.  So a proposal that rests on either does not wait. */
+static void hold_back_without_evidence(struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan *running = &choice->running, *next = &choice->decision->winner;
+    const uint64_t members = plan_members(running);
+
+    if (running->ends_rounds || (plan_members(next) & ~members) != 0 ||
+        (members & ~choice->ready.pool) != 0)
+        return;
+    const bool is_link_slow = is_transfer_long(estimates, members);
+    const bool drops_members = next->size < running->size;
+    const bool begins_rounds = next->is_local && !running->is_local && next->size > 1;
+    const bool stays_exact = cost_inexactness(running) == 0 && !is_link_slow;
+    const bool must_last = (running->is_local && drops_members) ||
+                           (stays_exact && cost_inexactness(next) > 0) ||
+                           (begins_rounds && (!is_link_slow || estimates->input->returns > 0));
+    const bool is_known =
+        estimate_is_running_measured(estimates) || (estimates->input->is_trial && is_link_slow);
+    enum plan_reason reason = REASON_FASTER;
+
+    if (must_last)
+        reason = await_lasting(choice, running->score_ns - next->score_ns);
+    else if ((drops_members || begins_rounds) && !is_known)
+        reason = REASON_UNMEASURED;
+    if (reason == REASON_FASTER)
+        return;
+    const enum search_modes step_modes = stays_exact ? SEARCH_EXACT_STEPS : SEARCH_STEPS;
+
+    choice->delay = reason;
+    propose_instead(choice,
+                    (struct search){members, running->is_local ? SEARCH_ROUNDS : step_modes, true});
+}
+
+/* Adds the main member for the end of a pass, in the same mode.  If a step has too few parts for
+ * that, it displaces others. */
+static void call_main(struct choice *choice, uint32_t main)
+{
+    struct plan_decision *decision = choice->decision;
+    const struct plan others = decision->winner;
+    struct search search = {member_set_of(main), others.is_local ? SEARCH_ROUNDS : SEARCH_STEPS,
+                            true};
+
+    for (uint32_t rank = 0; rank < others.size; rank++)
+        if (others.is_local || others.batch == 0 ||
+            rank + 1 < plan_job_parts(choice->estimates.job))
+            search.pool |= member_set_of(others.ranks[rank].member);
+    propose_instead(choice, search);
+    decision->calls_main = true;
+}
+
+static void propose(struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan_input *input = estimates->input;
+    struct plan_decision *decision = choice->decision;
+    struct ranking ranking = candidates_search(estimates, choice->willing);
+    struct search search = choice->ready;
+
+    choice->wished = ranking.best;
+    const uint64_t awaited = plan_members(&choice->wished) & ~search.pool;
+
+    /* A member whose link is too slow for synchronous steps could not follow them either. */
+    if (choice->wished.is_local && is_transfer_long(estimates, awaited))
+        search.modes = SEARCH_ROUNDS;
+    else if (input->running.ends_rounds && !input->must_be_local)
+        search.modes = SEARCH_STEPS;
+    if (search.pool != choice->willing.pool || search.modes != SEARCH_ALLOWED)
+        ranking = candidates_search(estimates, search);
+    decision->winner = ranking.best;
+    decision->runner_up = ranking.runner_up;
+    if (input->must_be_local && !decision->winner.is_local)
+        propose_last_round(choice);
+    else if (input->job.batch > 0 && (search.modes == SEARCH_ALLOWED || input->must_be_local))
+        hold_back_without_evidence(choice);
+    FOR_EACH_MEMBER (member, estimates->present)
+        if (input->members[member].is_needed && !plan_find(&decision->winner, member))
+            call_main(choice, member);
+    followers_assign_roles(estimates, &choice->wished, decision);
+    followers_serve(estimates, &choice->wished, decision);
+}
+
+/* ---------- the decision ---------- */
+
+static bool have_same_rounds(const struct plan *a, const struct plan *b)
+{
+    for (uint32_t rank = 0; rank < a->size; rank++) {
+        const struct share *other = plan_find(b, a->ranks[rank].member);
+
+        if (!other || other->count != a->ranks[rank].count)
+            return false;
+    }
+    return a->period_ns == b->period_ns && a->round_steps_max == b->round_steps_max;
+}
+
+static bool must_change_members(const struct choice *choice)
+{
+    const struct plan_job *job = choice->estimates.job;
+    const uint64_t before = plan_members(&choice->running),
+                   after = plan_members(&choice->decision->winner);
+    const bool wants_all = job->batch == 0 || job->use_all || job->mode == ELASTIC_LOCAL;
+
+    if ((before & ~after & ~choice->ready.pool) != 0 ||
+        (wants_all && member_set_count(after) != choice->running.size))
+        return true;
+    FOR_EACH_MEMBER (member, after & ~before)
+        if (choice->estimates.input->members[member].stays_main)
+            return true;
+    return false;
+}
+
+/* Returns why the running plan cannot go on, whatever the gain, or REASON_BEST if it can. */
+static enum plan_reason judge_necessity(const struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan *running = &choice->running, *next = &choice->decision->winner;
+    const bool is_for_follower = running->serves_follower || next->serves_follower;
+
+    if (running->size == 0)
+        return estimates->input->running.size == 0 ? REASON_NO_PLAN : REASON_NEW_PASS;
+    if (must_change_members(choice))
+        return REASON_MEMBERS;
+    if (running->ends_rounds || next->ends_rounds)
+        return REASON_ROUNDS_END;
+    if (estimates->input->must_be_local && !running->is_local)
+        return REASON_NO_PLAN;
+    if (running->batch == 0)
+        return REASON_BEST;
+    if (is_for_follower &&
+        (running->is_local != next->is_local ||
+         (running->codec != next->codec && (!next->is_local || next->size == 1))))
+        return REASON_FOLLOWER;
+    if (!is_for_follower && !candidates_is_allowed(estimates, running) &&
+        candidates_is_allowed(estimates, next))
+        return REASON_QUALITY;
+    if (running->is_local && next->is_local && plan_members(running) == plan_members(next) &&
+        !have_same_rounds(running, next))
+        return is_for_follower ? REASON_FOLLOWER : REASON_REBALANCE;
+    return REASON_BEST;
+}
+
+/* Whether the proposal differs only in what the running plan's first steps have yet to show.  With
+ * costs, one step shows the speeds. */
+static bool is_premature(const struct choice *choice)
+{
+    const struct plan *running = &choice->running, *next = &choice->decision->winner;
+
+    if (estimate_is_running_measured(&choice->estimates) ||
+        plan_members(running) != plan_members(next))
+        return false;
+    if (cost_inexactness(next) != cost_inexactness(running))
+        return cost_inexactness(next) < cost_inexactness(running);
+    const bool has_speeds =
+        running->has_costs && estimate_running_exchanges(choice->estimates.input) > 0;
+
+    return next->overlaps == running->overlaps && !has_speeds;
+}
+
+static enum plan_reason judge(const struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan *next = &choice->decision->winner;
+    enum plan_reason reason = judge_necessity(choice);
+
+    if (reason != REASON_BEST || next->batch == 0)
+        return reason;
+    /* A member that has just caught up needs a new view in any case, if only for standby. */
+    FOR_EACH_MEMBER (member, plan_members(next) & ~estimates->active)
+        if (estimates->input->members[member].role != ROLE_STANDBY)
+            return REASON_FASTER;
+    reason =
+        is_premature(choice) ? REASON_UNMEASURED : judge_gain(estimates, &choice->running, next);
+    return reason == REASON_FASTER || choice->delay == REASON_BEST ? reason : choice->delay;
+}
+
+static void keep_running(struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    struct plan_decision *decision = choice->decision;
+
+    if (!candidates_are_alike(&decision->winner, &choice->running))
+        decision->runner_up = decision->winner;
+    decision->winner = choice->running;
+    followers_assign_roles(estimates, &choice->wished, decision);
+    FOR_EACH_MEMBER (member, estimates->present)
+        if (decision->roles[member] != estimates->input->members[member].role)
+            decision->reason = REASON_FOLLOWER;
+}
+
+void plan_choose(const struct policy *policy, const struct plan_input *input,
+                 struct plan_decision *out)
+{
+    struct choice choice = {.delay = REASON_BEST, .decision = out};
+    struct estimates *estimates = &choice.estimates;
+
+    *out = (struct plan_decision){.reason = REASON_BEST};
+    estimates_init(estimates, policy, input);
+    cost_calibrate(estimates);
+    choice.willing = find_pool(estimates, false);
+    choice.ready = find_pool(estimates, true);
+    if (estimate_running_fits(input))
+        choice.running = input->running;
+    if (choice.running.batch > 0)
+        cost_evaluate(estimates, &choice.running);
+    propose(&choice);
+    out->reason = judge(&choice);
+    if (!plan_reason_needs_view(out->reason)) {
+        keep_running(&choice);
+        return;
+    }
+    /* The trial's step has been computed, so finishing it takes just its exchange. */
+    const bool leaves_steps = out->winner.is_local || out->winner.size < choice.running.size;
+
+    out->drops_trial = input->is_trial && is_transfer_long(estimates, estimates->active) &&
+                       (leaves_steps || choice.running.exchange_ns > out->winner.step_ns);
+}

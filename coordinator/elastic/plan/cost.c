@@ -1,0 +1,284 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/plan/cost.h>
+
+#include <coordinator/elastic/plan/quality.h>
+
+#include <math.h>
+
+/* The CPU time for encoding and decoding a value, as `codec-bench` measures it. */
+static const double gradient_codec_ns_per_float = 4.5, delta_codec_ns_per_float = 2;
+
+static const double state_bytes_per_float = 12; /* a weight and Adam's two moments */
+static const double disk_bytes_per_s = 100e6;
+
+enum {
+    VIEW_ROUND_TRIPS = 3,  /* to halt, to install and to start */
+    PASS_END_EXCHANGES = 2 /* the one in flight and the last, which no steps overlap */
+};
+
+/* ---------- synchronous steps ---------- */
+
+struct planner_problem cost_step_problem(const struct estimates *estimates, const struct plan *plan)
+{
+    const struct plan_job *job = estimates->job;
+    struct planner_problem problem = {.leaves = elastic_leaves(job->batch, job->micro_batch),
+                                      .vector_bytes = estimate_update_len(job, plan->codec),
+                                      .schedule = ROUTE_SCHEDULES,
+                                      .correction = fmax(estimates->correction, 1),
+                                      .overhead_ns = estimates->overhead_ns,
+                                      .is_encoded = plan_compresses_gradients(plan),
+                                      .overlaps = plan->overlaps};
+
+    if (problem.is_encoded)
+        problem.codec_ns = gradient_codec_ns_per_float * (double)job->parameters;
+    if (job->has_costs) { /* a leaf is then one unit of cost */
+        problem.sample_leaves = ELASTIC_MEAN_COST;
+        problem.leaves = job->batch * ELASTIC_MEAN_COST;
+    }
+    return problem;
+}
+
+struct planner_node cost_step_node(const struct estimates *estimates, uint32_t member)
+{
+    const struct elastic_times *times = &estimates->times[member];
+    const uint32_t micro_batch = estimates->job->micro_batch;
+    struct planner_node node = {.id = member,
+                                .threads = 1,
+                                .leaf_ns = elastic_compute_ns(times, micro_batch, micro_batch),
+                                .apply_ns = (double)(times->apply_ns + times->overhead_ns),
+                                .rtt_ns = (double)times->rtt_ns,
+                                .rate_bps = (double)times->rate_bps};
+
+    /* Until the overlap is measured, the backward pass is taken to be half of a micro-batch. */
+    node.overlap_ns = times->overlap_ns > 0 ? (double)times->overlap_ns : node.leaf_ns / 2;
+    if (estimates->job->has_costs) {
+        node.leaf_ns = (double)times->sample_ns / ELASTIC_MEAN_COST;
+        node.apply_ns += (double)times->leaf_ns;
+    }
+    return node;
+}
+
+static void estimate_steps(const struct estimates *estimates, const struct plan *plan,
+                           struct step_plan *steps)
+{
+    const struct plan *running = &estimates->input->running;
+    struct planner_problem problem = cost_step_problem(estimates, plan);
+
+    /* A wait can be shorter than the exchange, because some members start early.  That says nothing
+     * about a plan with other members or more bytes. */
+    if (!running->is_local && plan_members(plan) == plan_members(running) &&
+        codec_bits(plan->codec) <= codec_bits(running->codec))
+        problem.correction = estimates->correction;
+    steps->size = plan->size;
+    steps->schedule = plan->schedule;
+    for (uint32_t rank = 0; rank < plan->size; rank++) {
+        const struct share *share = &plan->ranks[rank];
+
+        steps->ranks[rank] = cost_step_node(estimates, share->member);
+        steps->ranks[rank].leaves = plan->has_costs ? share->cost : share->count;
+    }
+    planner_estimate(&problem, steps);
+    steps->exchange_ns *= problem.correction;
+}
+
+static void evaluate_steps(const struct estimates *estimates, struct plan *plan)
+{
+    struct step_plan steps;
+
+    estimate_steps(estimates, plan, &steps);
+    plan->exchange_ns = steps.exchange_ns;
+    plan->round_steps = 0;
+    plan->score_ns = plan->step_ns = steps.step_ns;
+}
+
+/* ---------- rounds ---------- */
+
+static double sum_of_shares(const struct plan *plan)
+{
+    double sum = 0;
+
+    for (uint32_t rank = 0; rank < plan->size; rank++)
+        sum += plan->ranks[rank].count;
+    return sum;
+}
+
+double cost_local_step_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    double samples_per_ns = 0;
+
+    for (const struct share *share = plan->ranks; share < plan->ranks + plan->size; share++) {
+        const struct elastic_times *times = &estimates->times[share->member];
+        const double compute_ns = elastic_compute_ns(times, share->count, plan->micro_batch);
+
+        samples_per_ns += share->count / (compute_ns + (double)times->apply_ns);
+    }
+    return sum_of_shares(plan) / samples_per_ns;
+}
+
+double cost_local_batch_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    return cost_local_step_ns(estimates, plan) * plan->batch / sum_of_shares(plan);
+}
+
+/* With the batch B taken as critical and shares that sum to S, a loss needs a number of samples
+ * that is proportional to S + B (McCandlish et al. 2018, "An Empirical Model of Large-Batch
+ * Training").  A sum below the batch comes from rounding, and must not count as a gain. */
+static double large_batch_factor(const struct plan *plan)
+{
+    return (fmax(sum_of_shares(plan) / plan->batch, 1) + 1) / 2;
+}
+
+double cost_local_progress_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    return cost_local_batch_ns(estimates, plan) * large_batch_factor(plan);
+}
+
+double cost_merge_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    uint64_t slowest_ns = 0;
+
+    FOR_EACH_MEMBER (member, plan_members(plan))
+        if (estimates->times[member].merge_ns > slowest_ns)
+            slowest_ns = estimates->times[member].merge_ns;
+    return (double)slowest_ns + delta_codec_ns_per_float * (double)estimates->job->count;
+}
+
+double cost_round_steps_max(const struct plan_job *job, const struct plan *plan)
+{
+    const double steps = (double)elastic_round_steps_max(job->has_own_data ? 0 : job->steps_total);
+
+    return plan->round_steps_max > 0 ? fmin(steps, plan->round_steps_max) : steps;
+}
+
+/* Each member sends all but its own part of a delta, and then its part of the total to all. */
+static double round_exchange_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    const double len =
+        2.0 * (plan->size - 1) / plan->size * estimate_update_len(estimates->job, plan->codec);
+    double slowest_ns = 0;
+
+    if (plan->size == 1)
+        return 0;
+    FOR_EACH_MEMBER (member, plan_members(plan)) {
+        const double rtt_ns = (double)estimates->times[member].rtt_ns;
+
+        slowest_ns = fmax(slowest_ns, estimate_transfer_ns(estimates, member, len) + rtt_ns);
+    }
+    const double correction =
+        estimates->input->running.is_local ? estimates->correction : fmax(estimates->correction, 1);
+
+    return correction * slowest_ns + estimates->overhead_ns;
+}
+
+/* Rounds that have yet to begin must repay their end within the steps that are left. */
+static double steps_between_pass_ends(const struct estimates *estimates)
+{
+    const struct plan_job *job = estimates->job;
+
+    if (job->passes > 1)
+        return fmax((double)job->steps / (job->passes - 1), 1);
+    if (estimates->input->must_be_local && job->steps_total > 0)
+        return (double)job->steps_total;
+    return fmax(estimate_steps_left(job), 1);
+}
+
+/* A round lasts for its period or its exchange, whichever is longer.  The members keep stepping
+ * meanwhile, unless the round already has the most steps that it may have. */
+static void evaluate_rounds(const struct estimates *estimates, struct plan *plan)
+{
+    const struct plan_job *job = estimates->job;
+    const double batch_ns = cost_local_batch_ns(estimates, plan);
+
+    plan->exchange_ns = round_exchange_ns(estimates, plan);
+    const double round_ns = fmax(fmax(plan->period_ns, plan->exchange_ns), batch_ns);
+
+    plan->round_steps = fmin(round_ns / batch_ns, cost_round_steps_max(job, plan));
+    const double busy_ns = batch_ns + cost_merge_ns(estimates, plan) / plan->round_steps;
+    const double pass_end_ns =
+        PASS_END_EXCHANGES * plan->exchange_ns / steps_between_pass_ends(estimates);
+
+    plan->step_ns = fmax(busy_ns, plan->exchange_ns / plan->round_steps) + pass_end_ns;
+    plan->score_ns = plan->step_ns * large_batch_factor(plan) *
+                     quality_rounds_factor(estimates->policy, job, plan->size, plan->round_steps);
+}
+
+/* ---------- any plan ---------- */
+
+/* The member that starts last waits least, which is what the network adds to a synchronous step.
+ * The longest wait is the time of a round's exchange. */
+void cost_calibrate(struct estimates *estimates)
+{
+    const struct plan *running = &estimates->input->running;
+    double least_ns = (double)INFINITY, longest_ns = 0;
+    struct step_plan steps;
+
+    estimates->correction = 1;
+    estimates->overhead_ns = 0;
+    if (running->size < 2 || !estimate_is_running_measured(estimates))
+        return;
+    FOR_EACH_MEMBER (member, plan_members(running)) {
+        least_ns = fmin(least_ns, (double)estimates->times[member].wait_ns);
+        longest_ns = fmax(longest_ns, (double)estimates->times[member].wait_ns);
+    }
+    if (running->is_local) {
+        estimates->correction = longest_ns / round_exchange_ns(estimates, running);
+        return;
+    }
+    estimate_steps(estimates, running, &steps);
+    /* A wait shows only the end of an overlapped exchange.  So a short one says nothing about the
+     * link, and a long one may be due to a lost last packet, which fewer bytes would not cure. */
+    if (running->overlaps)
+        estimates->overhead_ns = fmax(steps.compute_ns + least_ns - steps.step_ns, 0);
+    else if (least_ns > 0)
+        estimates->correction = least_ns / steps.exchange_ns;
+}
+
+void cost_evaluate(const struct estimates *estimates, struct plan *plan)
+{
+    if (plan->is_local)
+        evaluate_rounds(estimates, plan);
+    else
+        evaluate_steps(estimates, plan);
+    plan->score_ns *= 1 + estimates->policy->inexact_gain * cost_inexactness(plan);
+}
+
+double cost_inexactness(const struct plan *plan)
+{
+    if (plan->size == 1 || (!plan->is_local && plan->codec == CODEC_F32))
+        return 0;
+    if (plan->codec == CODEC_ROT8)
+        return 1;
+    if (plan->codec == CODEC_INT4) /* its rounding error is sent with the next delta */
+        return 2.5;
+    return plan->codec == CODEC_ROT4 ? 3 : 2;
+}
+
+double cost_snapshot_ns(uint64_t count)
+{
+    return 1e9 * state_bytes_per_float * (double)count / disk_bytes_per_s;
+}
+
+double cost_state_transfer_ns(uint64_t count, uint64_t rate_bytes_per_s)
+{
+    return 1e9 * state_bytes_per_float * (double)count / (double)rate_bytes_per_s;
+}
+
+/* When rounds end, one member sends its optimizer state to all the others. */
+double cost_change_ns(const struct estimates *estimates, const struct plan *next)
+{
+    const bool was_local = estimates->input->must_be_local;
+    double longest_ns = 0;
+
+    FOR_EACH_MEMBER (member, plan_members(next)) {
+        const struct elastic_times *times = &estimates->times[member];
+        double change_ns = VIEW_ROUND_TRIPS * (double)times->rtt_ns;
+
+        if (was_local && !next->is_local)
+            change_ns +=
+                cost_snapshot_ns(estimates->job->count) +
+                (next->size - 1) * cost_state_transfer_ns(estimates->job->count, times->rate_bps);
+
+        longest_ns = fmax(longest_ns, change_ns);
+    }
+    return longest_ns;
+}

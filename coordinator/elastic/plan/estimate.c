@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/plan/estimate.h>
+
+#include <math.h>
+
+/* These stand in until the first measurement.  Such a plan uses all members in any case. */
+static const double assumed_sample_ns = 1e6, assumed_sample_ns_per_float = 0.2;
+static const uint64_t assumed_rate_bytes_per_s = 125000000;
+
+static void assume_mean_speed(const struct estimates *estimates, struct elastic_times *times)
+{
+    const uint32_t count = member_set_count(estimates->measured);
+
+    times->sample_ns = times->leaf_ns = times->apply_ns = 0;
+    if (count == 0) {
+        const double model_ns = assumed_sample_ns_per_float * (double)estimates->job->count;
+
+        times->sample_ns = (uint64_t)fmax(assumed_sample_ns, model_ns);
+        return;
+    }
+    FOR_EACH_MEMBER (other, estimates->measured) {
+        const struct elastic_times *measured = &estimates->input->members[other].times;
+
+        times->sample_ns += measured->sample_ns;
+        times->leaf_ns += measured->leaf_ns;
+        times->apply_ns += measured->apply_ns;
+    }
+    times->sample_ns /= count;
+    times->leaf_ns /= count;
+    times->apply_ns /= count;
+}
+
+/* A newcomer's slow link says nothing about the links of the members at work. */
+static uint64_t assume_rate(const struct estimates *estimates, uint32_t member)
+{
+    const bool is_active = member_set_has(estimates->active, member);
+    uint64_t slowest = UINT64_MAX;
+
+    FOR_EACH_MEMBER (other, is_active ? estimates->active : estimates->present) {
+        const struct plan_member *alike = &estimates->input->members[other];
+
+        if (alike->obstacle == OBSTACLE_NONE && alike->times.rate_bps > 0 &&
+            alike->times.rate_bps < slowest)
+            slowest = alike->times.rate_bps;
+    }
+    return slowest < UINT64_MAX ? slowest : assumed_rate_bytes_per_s;
+}
+
+/* A follower's time for a step is extrapolated from small tasks, so noise can halve it.  Its lead
+ * over a working member therefore counts only as far as its last task has shown it. */
+static void limit_extrapolation(const struct estimates *estimates, struct elastic_times *times)
+{
+    const uint64_t working = estimates->active & estimates->measured;
+    const uint64_t step_cost = (uint64_t)estimates->job->batch * ELASTIC_MEAN_COST;
+
+    if (working == 0 || times->task_cost == 0)
+        return;
+    const struct elastic_times *known = &estimates->input->members[member_set_first(working)].times;
+    const double task_ratio =
+        elastic_cost_ns(times, times->task_cost) / elastic_cost_ns(known, times->task_cost);
+    const double proven_ratio = fmin(task_ratio, 1);
+
+    if (elastic_cost_ns(times, step_cost) >= proven_ratio * elastic_cost_ns(known, step_cost))
+        return;
+    times->sample_ns = (uint64_t)(proven_ratio * (double)known->sample_ns) + 1;
+    times->leaf_ns = (uint64_t)(proven_ratio * (double)known->leaf_ns);
+}
+
+void estimates_init(struct estimates *estimates, const struct policy *policy,
+                    const struct plan_input *input)
+{
+    *estimates =
+        (struct estimates){.policy = policy, .input = input, .job = &input->job, .correction = 1};
+    for (uint32_t idx = 0; idx < ELASTIC_MEMBERS_MAX; idx++) {
+        const struct plan_member *member = &input->members[idx];
+
+        if (!member->is_present)
+            continue;
+        estimates->present |= member_set_of(idx);
+        if (member->role == ROLE_ACTIVE)
+            estimates->active |= member_set_of(idx);
+        if (member->times.sample_ns > 0 && !member->is_stale)
+            estimates->measured |= member_set_of(idx);
+    }
+    FOR_EACH_MEMBER (member, estimates->present) {
+        struct elastic_times *times = &estimates->times[member];
+
+        *times = input->members[member].times;
+        if (!member_set_has(estimates->measured, member))
+            assume_mean_speed(estimates, times);
+        else if (input->members[member].role == ROLE_FOLLOWER)
+            limit_extrapolation(estimates, times);
+        if (times->rate_bps == 0)
+            times->rate_bps = assume_rate(estimates, member);
+    }
+}
+
+struct estimates estimates_without_links(const struct estimates *estimates)
+{
+    struct estimates ideal = *estimates;
+
+    ideal.correction = 1;
+    ideal.overhead_ns = 0;
+    FOR_EACH_MEMBER (member, ideal.present) {
+        ideal.times[member].rate_bps = UINT64_MAX;
+        ideal.times[member].rtt_ns = 0;
+    }
+    return ideal;
+}
+
+bool estimate_running_fits(const struct plan_input *input)
+{
+    const struct plan *running = &input->running;
+
+    return running->size > 0 && running->batch == input->job.batch &&
+           running->micro_batch == input->job.micro_batch &&
+           running->has_costs == input->job.has_costs;
+}
+
+uint32_t estimate_running_exchanges(const struct plan_input *input)
+{
+    uint32_t fewest = input->running.size > 0 ? UINT32_MAX : 0;
+
+    FOR_EACH_MEMBER (member, plan_members(&input->running))
+        if (input->members[member].exchanges < fewest)
+            fewest = input->members[member].exchanges;
+    return fewest;
+}
+
+bool estimate_is_running_measured(const struct estimates *estimates)
+{
+    return estimates->job->batch > 0 && estimate_running_fits(estimates->input) &&
+           estimate_running_exchanges(estimates->input) >= estimates->policy->measured_exchanges;
+}
+
+double estimate_update_len(const struct plan_job *job, enum codec_kind codec)
+{
+    const uint64_t encoded = codec_is_rotated(codec) ? job->parameters : job->count;
+
+    return (double)(codec_len((struct codec){codec, 0}, encoded) +
+                    (job->count - encoded) * sizeof(float));
+}
+
+double estimate_transfer_ns(const struct estimates *estimates, uint32_t member, double len)
+{
+    return 1e9 * len / (double)estimates->times[member].rate_bps;
+}
+
+double estimate_exact_transfer_ns(const struct estimates *estimates, uint64_t members)
+{
+    const double len = estimate_update_len(estimates->job, CODEC_F32);
+    double longest_ns = 0;
+
+    FOR_EACH_MEMBER (member, members)
+        if (estimates->input->members[member].times.rate_bps > 0)
+            longest_ns = fmax(longest_ns, estimate_transfer_ns(estimates, member, len));
+    return longest_ns;
+}
+
+double estimate_batch_ns(const struct estimates *estimates, uint32_t member)
+{
+    return elastic_compute_ns(&estimates->times[member], estimates->job->batch,
+                              estimates->job->micro_batch);
+}
+
+/* A script that has begun a second pass probably has one for each epoch, and may not have stated
+ * their number.  Such a run is expected to last as long again. */
+double estimate_steps_left(const struct plan_job *job)
+{
+    if (job->steps_total == 0)
+        return (double)INFINITY;
+    const double known_steps = (double)job->steps_total - (double)job->steps;
+
+    return fmax(known_steps, job->passes > 1 ? (double)job->steps : 0);
+}

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/plan/explain.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/elastic/plan/candidates.h>
+
+static void explain_miss(const struct plan_member *who, char why[BODY_TEXT_MAX])
+{
+    const char *cause = "its script held up the group";
+
+    if (who->obstacle == OBSTACLE_LATE_LINK)
+        cause = "its link held up the group";
+    else if (who->obstacle == OBSTACLE_ABSENCE)
+        cause = "it dropped out of the group";
+    if (who->obstacle_ns > 0)
+        text_format(why, BODY_TEXT_MAX, "%s again; it is tried again in %.0f s", cause,
+                    (double)who->obstacle_ns / 1e9);
+    else
+        text_format(why, BODY_TEXT_MAX, "%s; it joins again when it asks for more work", cause);
+}
+
+/* Whether the member would shorten the plan's step if exchanges took no time. */
+static bool would_gain_without_links(const struct estimates *estimates, const struct plan *plan,
+                                     uint32_t member)
+{
+    const struct estimates ideal = estimates_without_links(estimates);
+    struct search search = {plan_members(plan), plan->is_local ? SEARCH_ROUNDS : SEARCH_STEPS,
+                            true};
+    const double without_ns = candidates_search(&ideal, search).best.score_ns;
+
+    search.pool |= member_set_of(member);
+    const double with_ns = candidates_search(&ideal, search).best.score_ns;
+
+    return (1 + estimates->policy->switch_gain) * with_ns < without_ns;
+}
+
+static enum standby_reason explain_lack_of_gain(const struct estimates *estimates,
+                                                const struct plan *plan, uint32_t member,
+                                                char why[BODY_TEXT_MAX])
+{
+    const struct plan_job *job = estimates->job;
+    const struct elastic_times *times = &estimates->times[member];
+    const uint32_t part_samples = job->has_costs ? 1 : job->micro_batch;
+    const char *part = job->has_costs ? "sample" : "micro-batch";
+    const double part_ms = elastic_compute_ns(times, part_samples, part_samples) / 1e6;
+    const double step_ms = plan->step_ns / 1e6,
+                 fixed_ms = (double)(times->leaf_ns + times->apply_ns) / 1e6;
+
+    if (!plan->is_local && plan->size == plan_job_parts(job)) {
+        text_format(why, BODY_TEXT_MAX, "every %s of a step already has a member", part);
+        return STANDBY_SURPLUS;
+    }
+    if (plan->is_local && job->mode == ELASTIC_AUTO &&
+        (plan->size + 1) * LOCAL_SHARE_MIN > job->batch) {
+        text_format(why, BODY_TEXT_MAX, "a step has too few samples for a further member");
+        return STANDBY_SURPLUS;
+    }
+    const bool is_mostly_fixed =
+        2 * fixed_ms > step_ms && fixed_ms < step_ms && (job->has_costs || plan->is_local);
+
+    if (would_gain_without_links(estimates, plan, member)) {
+        text_format(why, BODY_TEXT_MAX,
+                    "its link of %.2f Mbit/s costs more than it saves of a step of %.1f ms",
+                    8e-6 * (double)times->rate_bps, step_ms);
+        return STANDBY_NETWORK;
+    }
+    if (is_mostly_fixed) {
+        text_format(why, BODY_TEXT_MAX,
+                    "%.1f ms of a step of %.1f ms do not shrink with a smaller share", fixed_ms,
+                    step_ms);
+        return STANDBY_SURPLUS;
+    }
+    if ((1 + estimates->policy->switch_gain) * part_ms >= step_ms) {
+        text_format(why, BODY_TEXT_MAX,
+                    "it needs %.1f ms for one %s and the others finish a step in %.1f ms", part_ms,
+                    part, step_ms);
+        return STANDBY_SLOW;
+    }
+    text_format(why, BODY_TEXT_MAX,
+                "a step has too few %s for it to be shorter with a further member",
+                job->has_costs || plan->is_local ? "samples" : "micro-batches");
+    return STANDBY_SURPLUS;
+}
+
+enum standby_reason explain_standby(const struct policy *policy, const struct plan_input *input,
+                                    const struct plan *plan, uint32_t member,
+                                    char why[BODY_TEXT_MAX])
+{
+    const struct plan_member *who = &input->members[member];
+    struct estimates estimates;
+
+    if (plan_member_is_done(who)) {
+        text_format(why, BODY_TEXT_MAX, "%s",
+                    who->obstacle == OBSTACLE_LEAVING
+                        ? "it is leaving"
+                        : "it has finished, and waits for the others");
+        return STANDBY_DONE;
+    }
+    if (plan_input_is_stopping(input)) {
+        text_format(why, BODY_TEXT_MAX, "the main member is stopping the run");
+        return STANDBY_NETWORK;
+    }
+    if (plan_member_is_late(who)) {
+        explain_miss(who, why);
+        return STANDBY_LATE;
+    }
+    if (who->obstacle == OBSTACLE_BEHIND || plan->batch == 0) {
+        text_format(why, BODY_TEXT_MAX, "%s",
+                    who->obstacle == OBSTACLE_BEHIND
+                        ? "it cannot receive the updates as fast as the group makes them"
+                        : "it lacks the group's state");
+        return STANDBY_NETWORK;
+    }
+    estimates_init(&estimates, policy, input);
+    return explain_lack_of_gain(&estimates, plan, member, why);
+}

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/plan/growth.h>
+
+#include <coordinator/elastic/plan/candidates.h>
+#include <coordinator/elastic/plan/cost.h>
+
+#include <math.h>
+
+/* Returns the member of median speed; of two, the faster. */
+static uint32_t find_typical(const struct estimates *estimates, uint64_t members)
+{
+    uint32_t typical = member_set_first(members);
+    double typical_ns = 0;
+
+    FOR_EACH_MEMBER (member, members) {
+        const double batch_ns = estimate_batch_ns(estimates, member);
+        uint32_t faster = 0;
+
+        FOR_EACH_MEMBER (other, members)
+            faster += estimate_batch_ns(estimates, other) < batch_ns;
+        if (2 * faster < member_set_count(members) && batch_ns > typical_ns) {
+            typical = member;
+            typical_ns = batch_ns;
+        }
+    }
+    return typical;
+}
+
+/* A large group gains little from one member even if nothing limits it.  There, half of the
+ * member's speed counts as enough. */
+static bool pays(const struct estimates *estimates, uint32_t newcomer)
+{
+    const struct plan *running = &estimates->input->running;
+    struct search search = {plan_members(running), running->is_local ? SEARCH_ROUNDS : SEARCH_STEPS,
+                            true};
+    const double before_ns = candidates_search(estimates, search).best.score_ns;
+
+    search.pool |= member_set_of(newcomer);
+    const double after_ns = candidates_search(estimates, search).best.score_ns;
+
+    return before_ns / after_ns - 1 >= fmin(estimates->policy->switch_gain, 0.5 / running->size);
+}
+
+enum growth_limit growth_limit(const struct policy *policy, const struct plan_input *input)
+{
+    const uint64_t members = plan_members(&input->running);
+    struct plan_input grown = *input;
+    struct estimates estimates;
+
+    estimates_init(&estimates, policy, input);
+    if (input->running.size < 2 || input->running.size == ELASTIC_MEMBERS_MAX ||
+        !estimate_is_running_measured(&estimates) || (members & ~estimates.measured) != 0)
+        return GROWTH_OPEN;
+    const uint32_t newcomer = member_set_first(~members);
+
+    grown.members[newcomer] = input->members[find_typical(&estimates, members)];
+    estimates_init(&estimates, policy, &grown);
+    cost_calibrate(&estimates);
+    if (pays(&estimates, newcomer))
+        return GROWTH_OPEN;
+    const struct estimates ideal = estimates_without_links(&estimates);
+
+    if (pays(&ideal, newcomer))
+        return GROWTH_LINK;
+    if (input->running.is_local || input->job.has_costs || input->job.micro_batch == 1)
+        return GROWTH_BATCH;
+    /* Smaller micro-batches do not help if the optimizer takes most of the step. */
+    const double share_ns = estimate_batch_ns(&estimates, newcomer) / input->running.size;
+
+    return (double)estimates.times[newcomer].apply_ns < share_ns ? GROWTH_LEAVES : GROWTH_BATCH;
+}

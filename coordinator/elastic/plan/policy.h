@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_ELASTIC_PLAN_POLICY_H
+#define COORDINATOR_ELASTIC_PLAN_POLICY_H
+
+/* The thresholds of an elastic group.  docs/design/scheduling.md states the rules that use them. */
+
+#include <stddef.h>
+
+/* X(name, default, unit, scenario that fails at a quarter, scenario that fails at four times).
+ * The scenarios are in tests/elastic/scenarios. */
+#define POLICY_THRESHOLDS(X)                                                                       \
+    X(switch_gain, 0.03, "part of a step", "", "")                                                 \
+    X(inexact_gain, 0.025, "part of a step", "", "")                                               \
+    X(member_gain, 0.1, "part of a step", "", "")                                                  \
+    X(main_gain, 0.2, "part of a step", "", "")                                                    \
+    X(scale_gain, 0.05, "part of a step", "", "")                                                  \
+    X(drift_tolerance, 0.3, "part of the value", "", "")                                           \
+    X(probe_error, 0.5, "part of the rate", "", "")                                                \
+    X(measured_exchanges, 4, "exchanges", "", "")                                                  \
+    X(lasting_s, 2, "seconds", "", "")                                                             \
+    X(lasting_steps, 8, "steps", "", "")                                                           \
+    X(fading_tolerance, 0.7, "part of the gain", "", "")                                           \
+    X(round_max_steps, 8, "steps", "", "")                                                         \
+    X(fast_link_gbit, 2, "Gbit/s", "", "")                                                         \
+    X(short_transfer_ms, 4, "milliseconds", "", "")                                                \
+    X(long_transfer_ms, 40, "milliseconds", "", "")                                                \
+    X(four_bit_steps, 250, "steps", "", "")                                                        \
+    X(six_bit_steps, 4000, "steps", "", "")                                                        \
+    X(rounds_min, 32, "rounds", "", "")                                                            \
+    X(doubling_round_steps, 100, "steps", "", "")                                                  \
+    X(round_min_steps, 4, "steps", "", "")                                                         \
+    X(round_min_ms, 100, "milliseconds", "", "")                                                   \
+    X(long_round_s, 2, "seconds", "", "")                                                          \
+    X(catch_up_speed, 4, "times the group's pace", "", "")                                         \
+    X(review_s, 1, "seconds", "", "")                                                              \
+    X(retry_s, 60, "seconds", "", "")
+
+#define POLICY_FIELD(name, ...) double name;
+struct policy {
+    POLICY_THRESHOLDS(POLICY_FIELD)
+};
+
+enum { POLICY_COUNT = sizeof(struct policy) / sizeof(double) };
+
+struct policy_threshold {
+    const char *name, *unit;
+    const char *quarter_scenario, *quadruple_scenario;
+    size_t offset; /* in struct policy */
+};
+
+/* The planner accepts any values in this range. */
+static const double policy_value_min = 1e-6, policy_value_max = 1e9;
+
+extern const struct policy policy_default;
+extern const struct policy_threshold policy_thresholds[POLICY_COUNT];
+
+/* Returns the threshold with this name, or NULL. */
+double *policy_find(struct policy *policy, const char *name);
+
+#endif

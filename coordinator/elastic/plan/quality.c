@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/elastic/plan/quality.h>
+
+#include <math.h>
+
+const enum codec_kind quality_codecs[QUALITY_CODECS] = {CODEC_F32, CODEC_ROT8, CODEC_ROT6,
+                                                        CODEC_ROT4};
+
+static bool is_known_to_bear_noise(const struct plan_job *job)
+{
+    return job->optimizer == OPTIMIZER_SGD || job->optimizer == OPTIMIZER_ADAPTIVE;
+}
+
+static bool may_choose_compression(const struct plan_job *job)
+{
+    return job->mode == ELASTIC_AUTO && job->codec == STRATEGY_CODEC_AUTO && job->parameters > 0;
+}
+
+bool quality_allows_gradients(const struct policy *policy, const struct plan_job *job,
+                              uint32_t members, enum codec_kind codec)
+{
+    if (job->mode == ELASTIC_LOCAL)
+        return false;
+    if (codec_is_rotated(job->codec))
+        return codec == job->codec;
+    if (codec == CODEC_F32)
+        return true;
+    if (!may_choose_compression(job))
+        return false;
+    if (codec == CODEC_ROT8)
+        return true;
+    if (!is_known_to_bear_noise(job) || job->steps_total == 0)
+        return false;
+    /* Two members exchange their terms directly.  More members also round the total. */
+    const double roundings = (double)job->steps_total * (members > 2 ? 2 : 1);
+
+    return roundings <= (codec == CODEC_ROT4 ? policy->four_bit_steps : policy->six_bit_steps);
+}
+
+static bool is_mostly_equalized(const struct plan_job *job)
+{
+    return job->merge != MERGE_MEAN && 2 * job->matrix_parameters >= job->parameters;
+}
+
+enum rounds_verdict quality_judge_rounds(const struct policy *policy, const struct plan_job *job,
+                                         uint32_t members, double round_steps)
+{
+    if (job->mode == ELASTIC_SYNC || codec_is_rotated(job->codec))
+        return ROUNDS_NOT_WANTED;
+    if (job->mode == ELASTIC_LOCAL || job->has_own_data || members == 1)
+        return ROUNDS_ALLOWED;
+    if (job->use_all && members > plan_job_parts(job)) /* only rounds can use them all */
+        return ROUNDS_ALLOWED;
+    if (may_choose_compression(job) && job->is_fine_tuning)
+        return ROUNDS_FINE_TUNING;
+    if (may_choose_compression(job) && !is_known_to_bear_noise(job))
+        return ROUNDS_OPTIMIZER;
+    if (may_choose_compression(job) && !is_mostly_equalized(job))
+        return ROUNDS_PLAIN_MEAN;
+    if (!job->use_all && members * LOCAL_SHARE_MIN > job->batch)
+        return ROUNDS_SMALL_BATCH;
+    if (job->steps_total > 0 && (double)job->steps_total < policy->rounds_min * round_steps)
+        return ROUNDS_TOO_FEW;
+    return ROUNDS_ALLOWED;
+}
+
+uint32_t quality_round_steps_max(const struct policy *policy, const struct plan_job *job,
+                                 uint32_t members)
+{
+    if (job->mode != ELASTIC_AUTO || job->has_own_data || members == 1)
+        return 0;
+    double steps = may_choose_compression(job) ? policy->round_max_steps : UINT32_MAX;
+
+    if (job->steps_total > 0)
+        steps = fmin(steps,
+                     fmax((double)job->steps_total / policy->rounds_min, policy->round_min_steps));
+    return (uint32_t)fmax(steps, 1);
+}
+
+double quality_rounds_factor(const struct policy *policy, const struct plan_job *job,
+                             uint32_t members, double round_steps)
+{
+    (void)job;
+    return members > 1 ? 1 + round_steps / policy->doubling_round_steps : 1;
+}
