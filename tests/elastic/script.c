@@ -13,8 +13,27 @@ enum {
     MICRO_BATCH_MAX = 33,
     STAGES = 6, /* of a task that may hand in; the backward pass begins after the second */
     ALONE_RUN = 0xa10e,
-    FINISHING = SCRIPT_PASSES + 1
+    BLANK_LAYERS = 16, /* each is a matrix, and a stage of the backward pass */
+    BLANK_COLUMNS = 128
 };
+
+static double charged_ns;
+
+static bool is_blank(const struct script *script)
+{
+    return script->plan->blank.loops > 0;
+}
+
+static uint32_t finishing_phase(const struct script *script)
+{
+    return 1 + (is_blank(script) ? script->plan->blank.loops : SCRIPT_PASSES);
+}
+
+/* Returns the index of the current loop's settings and costs in the plan. */
+static uint32_t pass_of(const struct script *script)
+{
+    return is_blank(script) ? 0 : script->phase - 1;
+}
 
 static size_t floats_of(const struct script *script)
 {
@@ -25,13 +44,31 @@ static uint64_t weights_hash(const struct script *script)
 {
     uint64_t hash = 0;
 
-    for (size_t i = 0; i < floats_of(script); i++) {
+    for (size_t i = 0; !is_blank(script) && i < floats_of(script); i++) {
         uint32_t bits;
 
         memcpy(&bits, &script->state.weights[i], sizeof bits);
         hash = hash_mix(hash, bits);
     }
     return hash;
+}
+
+/* Returns the number of tensors: equal layers, and a vector with the remaining floats. */
+static size_t list_layers(const struct script_plan *plan,
+                          struct gradwire_tensor layers[BLANK_LAYERS + 1])
+{
+    const size_t floats = plan->model.count;
+    const size_t columns = plan->blank.has_no_matrices ? 1 : BLANK_COLUMNS;
+    const size_t rows = floats / BLANK_LAYERS / columns;
+    size_t count = 0, first = 0;
+
+    for (; rows > 0 && count < BLANK_LAYERS; first += rows * columns)
+        layers[count++] =
+            (struct gradwire_tensor){.first = first, .rows = rows, .columns = columns};
+    if (first < floats)
+        layers[count++] =
+            (struct gradwire_tensor){.first = first, .rows = floats - first, .columns = 1};
+    return count;
 }
 
 static void open_trainer(struct script *script, const struct script_plan *plan, uint64_t instance,
@@ -54,9 +91,15 @@ static void open_trainer(struct script *script, const struct script_plan *plan, 
         .uses_files = plan->uses_files,
         .instance = instance | 1,
         .run = instance == 0 ? ALONE_RUN : 0,
+        .planned_steps = plan->planned_steps,
         .resumed = resumed};
+    struct gradwire_tensor layers[BLANK_LAYERS + 1];
 
     script->plan = plan;
+    if (is_blank(script)) {
+        config.tensors = layers;
+        config.tensors_count = list_layers(plan, layers);
+    }
     script->task.size = sizeof script->task;
     config.state_hash = weights_hash(script);
     const int err = trainer_init(&script->trainer, &script->participant, &config);
@@ -226,8 +269,8 @@ static void step(struct script *script, const struct gradwire_task *task)
 
 static void begin_pass(struct script *script)
 {
-    const struct pass_settings *settings = &script->plan->passes[script->phase - 1];
-    const float *costs = script->plan->costs[script->phase - 1];
+    const struct pass_settings *settings = &script->plan->passes[pass_of(script)];
+    const float *costs = script->plan->costs[pass_of(script)];
     struct division division;
 
     trainer_begin(&script->trainer, settings);
@@ -249,9 +292,9 @@ static void next_phase(struct script *script)
     script->is_at_barrier = script->uses_barrier && script->phase == 1 && !script->is_at_barrier;
     if (script->is_at_barrier)
         trainer_barrier(&script->trainer);
-    else if (++script->phase <= SCRIPT_PASSES)
+    else if (++script->phase < finishing_phase(script))
         begin_pass(script);
-    else if (script->phase == FINISHING)
+    else if (script->phase == finishing_phase(script))
         trainer_finish(&script->trainer, script->can_save);
 }
 
@@ -324,6 +367,24 @@ static void carry_out(struct script *script, struct gradwire_task *task)
     }
 }
 
+static void carry_out_blank(struct script *script, struct gradwire_task *task)
+{
+    const struct script_blank *blank = &script->plan->blank;
+
+    if (task->kind == GRADWIRE_TASK_GET_GRADIENT || task->kind == GRADWIRE_TASK_GET_WEIGHTS) {
+        memset(task->vector, 0, task->floats * sizeof(float));
+    } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
+        task->loss = 1;
+    } else if (task->kind == GRADWIRE_TASK_SAVE) {
+        const size_t floats_in_library = task->vector ? floats_of(script) : 0;
+
+        task->state = blank->state;
+        task->state_len = (blank->state_floats - floats_in_library) * sizeof(float);
+    } else if (task->kind == GRADWIRE_TASK_DONE) {
+        next_phase(script);
+    }
+}
+
 /* The checks of the simulator expect a step to take no time. */
 static bool pauses(struct script *script, const struct gradwire_task *task)
 {
@@ -354,14 +415,14 @@ static bool ends_loop(struct script *script, const struct gradwire_task *task)
     }
     if (script->break_step == 0 || task->step < script->break_step)
         return false;
-    script->phase = FINISHING;
+    script->phase = finishing_phase(script);
     trainer_finish(&script->trainer, script->can_save);
     return true;
 }
 
 static uint64_t compute_ns(const struct script *script, const struct gradwire_task *task)
 {
-    const uint32_t pass = script->phase - 1;
+    const uint32_t pass = pass_of(script);
     const float *costs = script->plan->costs[pass];
     double cost = 0;
 
@@ -409,6 +470,46 @@ static void end_stage(struct script *script, uint64_t now_ns)
     script->ready_ns = now_ns + script->stage_ns;
 }
 
+static void end_blank_stage(struct script *script, uint64_t now_ns)
+{
+    const struct gradwire_task *task = &script->task;
+    const size_t len = floats_of(script) * sizeof(float);
+
+    if (script->stage++ == 0) {
+        for (uint32_t part = 0; part < task->part; part++)
+            memset(script->trainer.step.sent[part]->bytes, 0, len);
+        memset(task->vector, 0, len);
+    }
+    hand_in(script, parameters_of(script) * (BLANK_LAYERS - script->stage) / BLANK_LAYERS, now_ns);
+    script->ready_ns += script->stage_ns;
+}
+
+/* The noise is uniform, so its range is sqrt(3) standard deviations to either side. */
+static uint64_t add_noise(struct script *script, uint64_t time_ns)
+{
+    const uint64_t random = hash_mix(hash_mix(script->participant.instance, ++script->draws), 0);
+    const double deviation = sqrt(3) * ((double)(random >> 11) * 0x1p-52 - 1);
+
+    return (uint64_t)((double)time_ns * (1 + script->noise * deviation));
+}
+
+/* Returns the time until the first stage of the COMPUTE task ends. */
+static uint64_t begin_compute(struct script *script, const struct gradwire_task *task)
+{
+    const uint64_t task_ns = add_noise(script, compute_ns(script, task));
+    const uint64_t delay_ns = script->delay_ns, pass_samples = script->plan->blank.pass_samples;
+    uint64_t backward_ns = task_ns * 2 / 3;
+
+    script->delay_ns = 0;
+    script->stage_ns = task_ns / (task->may_hand_in ? STAGES : 1);
+    if (!is_blank(script) || !task->may_hand_in)
+        return delay_ns + script->stage_ns;
+    if (pass_samples > 0 && pass_samples < task->samples_count)
+        backward_ns = backward_ns / task->samples_count * pass_samples;
+    script->stage_ns = backward_ns / BLANK_LAYERS;
+    return delay_ns + task_ns - backward_ns + script->stage_ns;
+}
+
 void script_run(struct script *script, uint64_t now_ns)
 {
     struct gradwire_task *task = &script->task;
@@ -419,25 +520,35 @@ void script_run(struct script *script, uint64_t now_ns)
         task->kind = GRADWIRE_TASK_NONE;
     }
     if (task->kind == GRADWIRE_TASK_COMPUTE && task->may_hand_in) {
-        end_stage(script, now_ns);
-        if (script->stage < STAGES)
+        (is_blank(script) ? end_blank_stage : end_stage)(script, now_ns);
+        if (script->stage < (is_blank(script) ? BLANK_LAYERS : STAGES))
             return;
     }
     script->stage = 0;
-    while (result != TRAINER_WAIT && result != TRAINER_FAILED && script->phase <= FINISHING) {
+    while (result != TRAINER_WAIT && result != TRAINER_FAILED &&
+           script->phase <= finishing_phase(script)) {
         if (result == TRAINER_WORK) {
             trainer_work(&script->trainer);
         } else {
-            carry_out(script, task);
+            (is_blank(script) ? carry_out_blank : carry_out)(script, task);
             trainer_take(&script->trainer, task, now_ns);
+        }
+        if (charged_ns > 0) {
+            task->kind = GRADWIRE_TASK_NONE;
+            script->is_waiting = false;
+            script->ready_ns = now_ns + script_take_charge();
+            return;
         }
         result = trainer_poll(&script->trainer, task, now_ns);
         if (task->kind == GRADWIRE_TASK_COMPUTE && ends_loop(script, task)) {
             task->kind = GRADWIRE_TASK_NONE;
         } else if (task->kind == GRADWIRE_TASK_COMPUTE) {
             script->is_waiting = false;
-            script->stage_ns = compute_ns(script, task) / (task->may_hand_in ? STAGES : 1);
-            script->ready_ns = now_ns + script->stage_ns;
+            script->ready_ns = now_ns + begin_compute(script, task);
+            return;
+        } else if (task->kind == GRADWIRE_TASK_STEP && script->apply_ns > 0) {
+            script->is_waiting = false;
+            script->ready_ns = now_ns + add_noise(script, script->apply_ns);
             return;
         } else if (begins_epilogue(script, task)) {
             script->is_waiting = false;
@@ -459,9 +570,27 @@ void script_run(struct script *script, uint64_t now_ns)
     script->ready_ns = script->is_waiting ? script->trainer.deadline_ns : UINT64_MAX;
 }
 
+void script_charge(double cpu_ns)
+{
+    charged_ns += cpu_ns;
+}
+
+uint64_t script_take_charge(void)
+{
+    const uint64_t cpu_ns = (uint64_t)charged_ns;
+
+    charged_ns = 0;
+    return cpu_ns;
+}
+
+bool script_has_left_loops(const struct script *script)
+{
+    return script->plan && script->phase >= finishing_phase(script);
+}
+
 bool script_has_finished(const struct script *script)
 {
-    return script->phase > FINISHING;
+    return script->plan && script->phase > finishing_phase(script);
 }
 
 bool script_has_used_every_sample(const struct script *script)

@@ -11,6 +11,9 @@
  *
  * If the plan checks totals, the gradient is dense and does not depend on the shares, and
  * its last float counts the samples.  A step can then check its total against a sum of its own.
+ *
+ * A *blank* script only takes time.  All its values are zero, so its model may have any size and
+ * its run any length.
  */
 
 #include <lib/src/elastic/trainer.h>
@@ -30,7 +33,15 @@ struct script_plan {
     const float *costs[SCRIPT_PASSES]; /* of an epoch, as factors of `sample_ns`; NULL: none */
     size_t bucket_floats;              /* 0: the usual */
     bool lists_tensors, uses_files, checks_totals;
-    uint64_t stop_step; /* at which scripts that may stop the run do so; 0: never */
+    uint64_t stop_step;     /* at which scripts that may stop the run do so; 0: never */
+    uint64_t planned_steps; /* as in the options */
+    struct script_blank {
+        uint32_t loops;        /* that each repeat the first pass; 0: the script is not blank */
+        uint32_t pass_samples; /* of a task's last backward pass, at most; 0: all of the task's */
+        bool has_no_matrices;
+        const float *state; /* (state_floats) zeros: the optimizer's state and the weights */
+        size_t state_floats;
+    } blank;
 };
 
 struct script {
@@ -41,6 +52,10 @@ struct script {
     uint32_t phase; /* 0: joining; then the passes; then finishing; then finished */
     uint64_t sample_ns, ready_ns;
     uint64_t fixed_ns;                 /* of each COMPUTE task */
+    uint64_t apply_ns;                 /* of each STEP task */
+    uint64_t delay_ns;                 /* is added to its next COMPUTE task only */
+    double noise;                      /* the relative standard deviation of those tasks' times */
+    uint64_t draws;                    /* of noise, so far */
     uint64_t pause_ns;                 /* of some tasks that move weights, gradients or states */
     uint64_t epilogue_ns;              /* after its last loop, if it is the main member then */
     uint64_t evaluation_ns;            /* likewise after each loop */
@@ -86,6 +101,12 @@ void script_resume(struct script *script, const struct script *from, uint64_t in
  * `is_waiting` also whenever participant_take_change says so. */
 void script_run(struct script *script, uint64_t now_ns);
 
+/* Adds CPU time to the script or the network thread that is running.  The second call returns the
+ * sum, and clears it. */
+void script_charge(double cpu_ns);
+uint64_t script_take_charge(void);
+
+bool script_has_left_loops(const struct script *script);
 bool script_has_finished(const struct script *script);
 bool script_has_used_every_sample(const struct script *script);
 

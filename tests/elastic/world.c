@@ -4,6 +4,8 @@
 #include "tests/cluster/random.h"
 #include "tests/regions.h"
 
+#include <cluster/util/text.h>
+
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -100,6 +102,8 @@ static void on_record(void *state, const void *bytes, uint64_t now_ns)
     memcpy(&record, bytes, sizeof record);
     require(record.kind != RECORD_STEP || (record.loss > 0.99 && record.loss < 2.01),
             "a wrong loss");
+    if (world.hooks->on_record)
+        world.hooks->on_record(&record);
 }
 
 static void close_member(struct machine *machine)
@@ -137,13 +141,13 @@ static void open_coordinator(void)
 
 static void open_member(struct machine *machine, uint64_t instance)
 {
-    const struct worker_config config = {.peers = {addr_of(HUB)},
-                                         .peers_count = 1,
-                                         .instance = instance,
-                                         .name = {'m', (char)('0' + (machine - world.machines))},
-                                         .threads = 1,
-                                         .wait_ns = UINT64_MAX};
+    struct worker_config config = {.peers = {addr_of(HUB)},
+                                   .peers_count = 1,
+                                   .instance = instance,
+                                   .threads = 1,
+                                   .wait_ns = UINT64_MAX};
 
+    text_format(config.name, sizeof config.name, "m%td", machine - world.machines);
     machine->is_counted = false;
     world.hooks->open_script(machine, instance);
     require(participant_open_worker(&machine->worker, &machine->script.participant, &config) == 0,
@@ -156,12 +160,12 @@ static void start(struct machine *machine)
         .name = "machine",
         .addr = addr_of(machine - world.machines),
         .client = {machine, step, deadline, run, on_event, on_record, NULL},
-        .transport = host_transport_config(24),
+        .transport = host_transport_config(4 * MACHINES),
         .seed = random_next(&world.random) | 1};
 
     config.transport.listen = true;
     config.transport.datagram_max = 8000;
-    config.transport.busy_max = 12;
+    config.transport.busy_max = 2 * MACHINES;
     config.transport.pool_bytes = 16 << 20;
     config.transport.allocator = regions_allocator();
     close_member(machine);
@@ -170,6 +174,7 @@ static void start(struct machine *machine)
     else
         open_member(machine, config.seed);
     machine->start_ns = UINT64_MAX;
+    machine->member_due_ns = machine->busy_until_ns = 0;
     member_start(&machine->member, &config, world.now);
 }
 
@@ -230,12 +235,16 @@ static void send_all(struct machine *from)
     }
 }
 
-static void forward_uplink(const struct machine *from)
+/* Moves the datagrams that are due into `next`, or without one into their receivers' links. */
+static void forward(struct rdt_link *link, struct rdt_link *next)
 {
     struct rdt_arrival datagram;
 
-    while (from->uplink && rdt_link_next(from->uplink, world.now, &datagram))
-        rdt_link_put(world.machines[datagram.local.port - FIRST_PORT].link, &datagram, world.now);
+    while (link && rdt_link_next(link, world.now, &datagram)) {
+        const struct machine *to = &world.machines[datagram.local.port - FIRST_PORT];
+
+        rdt_link_put(next ? next : to->link, &datagram, world.now);
+    }
 }
 
 static uint64_t earlier(uint64_t a, uint64_t b)
@@ -251,13 +260,41 @@ static uint64_t script_ns(const struct machine *machine)
                                                              : machine->hung_until_ns;
 }
 
-static uint64_t due_ns(const struct machine *machine)
+static uint64_t link_ns(const struct rdt_link *link)
 {
-    const uint64_t own = machine->member.running ? member_deadline(&machine->member) : UINT64_MAX;
-    const uint64_t uplink_ns = machine->uplink ? rdt_link_deadline(machine->uplink) : UINT64_MAX;
+    return link ? rdt_link_deadline(link) : UINT64_MAX;
+}
 
-    return earlier(earlier(earlier(own, uplink_ns), script_ns(machine)),
-                   earlier(rdt_link_deadline(machine->link), machine->start_ns));
+static uint64_t process_ns(const struct machine *machine)
+{
+    uint64_t own_ns = UINT64_MAX;
+
+    if (machine->busy_until_ns > 0)
+        return machine->busy_until_ns;
+    if (machine->member.running)
+        own_ns =
+            world.skips_idle_turns ? machine->member_due_ns : member_deadline(&machine->member);
+    return earlier(earlier(own_ns, script_ns(machine)), link_ns(machine->link));
+}
+
+/* Returns the first of the machines that are due soonest. */
+static struct machine *next_machine(uint64_t *due_ns)
+{
+    struct machine *next = world.machines;
+
+    *due_ns = UINT64_MAX;
+    for (struct machine *at = world.machines; at < world.machines + MACHINES; at++) {
+        if (!at->member.name && at->start_ns == UINT64_MAX && world.skips_idle_turns &&
+            at != &world.machines[HUB])
+            continue; /* it has never run, so no datagram is addressed to it */
+        const uint64_t at_ns = earlier(earlier(process_ns(at), link_ns(at->uplink)), at->start_ns);
+
+        if (at_ns < *due_ns) {
+            *due_ns = at_ns;
+            next = at;
+        }
+    }
+    return next;
 }
 
 static void run_script(struct machine *machine)
@@ -303,7 +340,12 @@ static void take_turn(struct machine *machine)
 
     if (world.now >= machine->start_ns)
         start(machine);
-    forward_uplink(machine);
+    forward(machine->uplink, world.medium);
+    if (world.skips_idle_turns && world.now < process_ns(machine))
+        return;
+    if (machine->busy_until_ns > 0)
+        send_all(machine);
+    machine->busy_until_ns = 0;
     while (rdt_link_next(machine->link, world.now, &arrival))
         if (member->running && world.now >= machine->dark_until_ns)
             member_arrival(member, &arrival, world.now);
@@ -323,7 +365,15 @@ static void take_turn(struct machine *machine)
         store_memory();
     if (world.hooks->after_turn)
         world.hooks->after_turn(machine);
+    const uint64_t busy_ns = script_take_charge();
+
+    if (busy_ns > 0) {
+        assert(world.skips_idle_turns);
+        machine->busy_until_ns = world.now + busy_ns;
+        return;
+    }
     send_all(machine);
+    machine->member_due_ns = member_deadline(member);
     if (!member_is_done(member, world.now))
         return;
     if (machine->worker)
@@ -344,6 +394,7 @@ void world_open(uint64_t seed, const struct world_hooks *hooks, bool verbose)
     world.grace_ns = grace_ns;
     world.fault_ns = UINT64_MAX;
     world.limit_ns = LIMIT_S * second;
+    world.views_max = VIEWS_MAX;
     for (uint32_t i = 0; i < MACHINES; i++) {
         const struct rdt_link_config link = {.seed = seed * MACHINES + i};
 
@@ -360,6 +411,7 @@ void world_close(void)
         if (at->uplink)
             rdt_link_free(at->uplink);
     }
+    rdt_link_free(world.medium);
     free(world.job);
 }
 
@@ -406,8 +458,12 @@ bool world_counts_like_one_process(const struct script *result)
 
 void world_draw_costs(float *costs, size_t count)
 {
+    world_draw_spread_costs(costs, count, 0.6);
+}
+
+void world_draw_spread_costs(float *costs, size_t count, double sigma)
+{
     enum { TERMS = 12, RESOLUTION = 1 << 16 }; /* the sum of so many has a variance of 1 */
-    const double sigma = 0.6;
 
     for (size_t i = 0; i < count; i++) {
         double normal = 0;
@@ -482,20 +538,20 @@ static bool is_deserted(void)
 void world_run(void)
 {
     while (world.is_over ? is_member_left() : !is_deserted()) {
-        struct machine *next = world.machines;
-
-        for (struct machine *at = world.machines; at < world.machines + MACHINES; at++)
-            next = due_ns(at) < due_ns(next) ? at : next;
-        const uint64_t due = earlier(due_ns(next), world.fault_ns);
+        uint64_t machine_ns;
+        struct machine *next = next_machine(&machine_ns);
+        const uint64_t due = earlier(earlier(machine_ns, link_ns(world.medium)), world.fault_ns);
 
         world.now = due > world.now ? due : world.now + 1;
         if (world.now >= world.limit_ns)
             print_members();
-        require(world.job == NULL || world.job->view < VIEWS_MAX, "the plan keeps changing");
+        require(world.job == NULL || world.job->view < world.views_max, "the plan keeps changing");
         require(world.now < world.limit_ns,
                 world.is_over ? "a member does not end" : "the run does not end");
         if (world.now >= world.fault_ns)
             world.hooks->strike();
+        else if (world.now >= link_ns(world.medium))
+            forward(world.medium, NULL);
         else
             take_turn(next);
         note_end();

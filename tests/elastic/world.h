@@ -18,7 +18,12 @@
 
 static const uint64_t second = 1000000000, millisecond = 1000000, grace_ns = 30000000000;
 
-enum { HUB = 5 /* the coordinator's machine */, MACHINES };
+/* Simulators draw machines by number, so one that needs more is built with its own limit. */
+#ifndef WORLD_MEMBERS
+#define WORLD_MEMBERS 5
+#endif
+
+enum { HUB = WORLD_MEMBERS /* the coordinator's machine */, MACHINES };
 
 enum mishap {
     MISHAP_KILL,
@@ -40,8 +45,10 @@ struct machine {
     uint64_t start_ns;       /* of a new process, in place of any other */
     uint64_t dark_until_ns, hung_until_ns, sample_ns, drift_position;
     bool is_behind_nat, is_stranger;
-    uint64_t struck; /* the instance that had its latest mishap; 0: none */
-    bool is_counted; /* its release */
+    uint64_t struck;        /* the instance that had its latest mishap; 0: none */
+    bool is_counted;        /* its release */
+    uint64_t busy_until_ns; /* its network thread spends what script_charge was given */
+    uint64_t member_due_ns; /* the member's deadline after its latest turn */
 };
 
 /* All but the first are optional. */
@@ -49,6 +56,7 @@ struct world_hooks {
     void (*open_script)(struct machine *machine, uint64_t instance);
     void (*strike)(void); /* at `fault_ns`, which it must change */
     void (*on_event)(const struct event *event);
+    void (*on_record)(const struct record *record);
     void (*on_message)(const struct message *head); /* that any machine has received */
     void (*after_script)(struct machine *machine);
     void (*after_turn)(struct machine *machine);
@@ -70,6 +78,11 @@ extern struct world {
     uint64_t fault_ns;
     bool must_fail;    /* every member ends with an error */
     uint64_t limit_ns; /* by which everything must have ended */
+    uint64_t views_max;
+    /* A member gets a turn only for an input or a deadline.  That is much faster, but hooks must
+     * then leave the state of members and of the coordinator alone. */
+    bool skips_idle_turns;
+    struct rdt_link *medium; /* owned; all uplinks lead through it.  NULL: there is none */
     struct machine machines[MACHINES];
 
     struct elastic *job;
@@ -100,6 +113,9 @@ bool world_counts_like_one_process(const struct script *result);
 
 /* Log-normal ones, with a mean of about 1 and about as uneven as the lengths of chats. */
 void world_draw_costs(float *costs, size_t count);
+
+/* The same, where `sigma` is the standard deviation of their logarithms. */
+void world_draw_spread_costs(float *costs, size_t count, double sigma);
 
 /* The scripts stay for inspection, unless they were killed. */
 void world_run(void);

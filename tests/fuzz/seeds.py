@@ -199,6 +199,14 @@ def texts():
         "pair": "burst=1:20", "empty": "", "fraction": "loss=0.05,rate=1.5gbit", "bad": "loss=101%",
         "unknown": "speed=3", "twice": "seed=1,seed=2", "two-lines": "lo\nss=1",
     })
+    put("scenario", {
+        "all": "link l rate=1gbit\nscenario a long whole # b\n"
+               "job parameters=1.5k batch=4 micro-batch=2 steps=8 loops=2 costs=0.6 codec=rot8 optimizer=sgd planned\n"
+               "machine m count=2 sample=1ms noise=5% home link=l\nmedium rate=4mbit\n"
+               "at step=2 m pause=1s every=2 times=3\nat time=1min all speed=0.5\n"
+               "expect mode=sync views=..4 ratio=1.2\nexpect never stands-by=m overlap=no\n",
+        "incomplete": "scenario a\nmachine m sample=1s",
+    })
     put("addr", {
         "v4": "127.0.0.1:7171", "v6": "[fe80::1%2]:77", "mapped": "[::ffff:1.2.3.4]:1",
         "no-port": "1.2.3.4", "long": "[1:2:3:4:5:6:7:8%4294967295]:65535", "empty": "",

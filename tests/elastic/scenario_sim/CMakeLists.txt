@@ -1,0 +1,13 @@
+# SPDX-License-Identifier: MIT
+add_library(scenario_parser STATIC scenario.c)
+target_compile_definitions(scenario_parser PRIVATE _GNU_SOURCE)
+target_link_libraries(scenario_parser PUBLIC cluster PRIVATE gradwire_options m)
+
+list(TRANSFORM world_sources PREPEND ../)
+add_executable(sim_scenarios main.c blank_kernels.c cache.c fixed.c observer.c simulation.c verdict.c ${world_sources})
+target_compile_definitions(sim_scenarios PRIVATE _GNU_SOURCE WORLD_MEMBERS=16
+  SCENARIO_FILES="${PROJECT_SOURCE_DIR}/tests/elastic/scenarios/*.txt")
+target_link_libraries(sim_scenarios PRIVATE scenario_parser gradwire_objects coordinator_core gradwire_options m)
+target_link_options(sim_scenarios PRIVATE LINKER:--wrap=rotated_encode,--wrap=rotated_decode
+  LINKER:--wrap=codec_encode,--wrap=codec_decode,--wrap=equalize,--wrap=outliers_measure)
+set_target_properties(sim_scenarios PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
