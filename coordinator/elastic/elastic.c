@@ -380,7 +380,7 @@ static bool on_describe(struct elastic *job, struct group_member *who, const str
     if (!read_done(&r))
         return false;
     who->has_model = true;
-    who->model_hash = nn_hash64(input->body, input->body_len);
+    who->model_hash = nn_hash64(input->body, input->body_len - ELASTIC_MODEL_HINTS_LEN);
     if (who->model.mode != ELASTIC_SPLIT && !table_move_forward(&job->table, who)) {
         refuse_surplus(job, who->member, ELASTIC_MEMBERS_MAX, why);
         forget(job, who);

@@ -120,7 +120,7 @@ static struct plan_job describe_job(const struct roles_config *config)
 
     return (struct plan_job){.count = model->count,
                              .parameters = model->parameters,
-                             .matrix_parameters = model->parameters,
+                             .matrix_parameters = model->matrix_parameters,
                              .mode = model->mode,
                              .codec = model->codec,
                              .merge = model->merge,

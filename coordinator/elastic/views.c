@@ -127,6 +127,7 @@ void views_take_report(struct elastic *job, struct group_member *who,
     job->has_news |=
         !who->has_report || report->is_caught_up > before.is_caught_up ||
         report->is_stalled != before.is_stalled ||
+        report->times.is_leaf_measured > before.times.is_leaf_measured ||
         (who->role == ROLE_FOLLOWER && report->times.rate_bps > 0 && before.times.rate_bps == 0) ||
         report->is_finished != before.is_finished || report->wants_stop > before.wants_stop;
     job->has_news |= who->role == ROLE_FOLLOWER && report->wants_work && report->pace.is_waiting &&
@@ -388,6 +389,7 @@ static struct elastic_view new_view(const struct roles_config *config, const str
                                  .codec = plan->is_local ? plan->codec : CODEC_F32,
                                  .gradient_codec = plan->is_local ? CODEC_F32 : plan->codec,
                                  .schedule = plan->schedule,
+                                 .round_steps_max = plan->round_steps_max,
                                  .period_ns = (uint64_t)plan->period_ns};
 }
 

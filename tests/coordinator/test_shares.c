@@ -132,10 +132,10 @@ START_TEST(period__leaves_the_link_to_a_follower)
     table.all[2].report.history.position = 0;
     install();
     ck_assert_int_eq(table.all[2].role, ROLE_FOLLOWER);
-    measure_wait(400);
+    measure_wait(300);
     ck_assert(review());
     install();
-    assert_period_ms(4 * 400);
+    assert_period_ms(4 * 300);
     table.all[2].report.times.rate_bps = 100000; /* a total takes about a second */
     measure_wait(400);
     install();
@@ -347,7 +347,7 @@ static void plan_compressible_adapter(struct adapter_run run)
     running = (struct plan){.size = 0};
     for (struct group_member *at = table.all; at->member; at++) {
         at->role = ROLE_ACTIVE;
-        at->model.parameters = at->model.count;
+        at->model.matrix_parameters = at->model.parameters = at->model.count;
         at->model.hands_in_early = true;
         at->report.totals.has_costs = true;
         at->report.totals.micro_batch = 8;
@@ -366,7 +366,7 @@ START_TEST(gradients__are_compressed_unless_rounds_gain_much_in_a_long_run)
     } cases[] = {
         {{2, 30, 2700, 1000}, false, 2, CODEC_F32}, {{2, 30, 2700, 40}, false, 2, CODEC_ROT8},
         {{2, 30, 2700, 10}, false, 2, CODEC_ROT4},  {{2, 9000, 2700, 40}, false, 2, CODEC_ROT8},
-        {{2, 100, 2700, 3}, false, 1, CODEC_F32},   {{2, 9000, 2700, 3}, true, 2, CODEC_INT4}};
+        {{2, 100, 2700, 3}, false, 1, CODEC_F32},   {{2, 9000, 2700, 3}, true, 2, CODEC_INT8}};
 
     plan_compressible_adapter(cases[_i].run);
     ck_assert_int_eq(running.is_local, cases[_i].is_local);
