@@ -13,6 +13,7 @@ add_library(coordinator_core STATIC
   elastic/plan/candidates.c elastic/plan/choose.c elastic/plan/cost.c elastic/plan/estimate.c
   elastic/plan/explain.c elastic/plan/followers.c elastic/plan/growth.c elastic/plan/policy.c
   elastic/plan/quality.c elastic/plan/remedy.c elastic/plan/round_shares.c elastic/plan/step_shares.c
+  elastic/decision_log.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c
   strategy/switch.c strategy/sync.c
   train/best.c train/control.c train/coord.c train/evaluation.c train/group.c train/journal.c train/roster.c
@@ -46,6 +47,12 @@ add_library(coordinator_store STATIC store/npz_writer.c store/product_dir.c stor
   store/group_files.c store/group_work.c store/matrix_file.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options PkgConfig::ZIP m)
+
+add_library(coordinator_decisions STATIC store/decision_check.c store/decision_fields.c
+  store/decision_json.c store/decision_reader.c store/decision_writer.c)
+target_compile_definitions(coordinator_decisions PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(coordinator_decisions PUBLIC coordinator_store coordinator_core
+  PRIVATE gradwire_options PkgConfig::JANSSON)
 
 add_library(coordinator_search STATIC search/match_log.c search/match_sort.c search/match_store.c
   search/record_file.c search/survey.c search/top_row.c search/top_table.c)
@@ -88,9 +95,10 @@ pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_columns.c cmd/init_photos.c
   cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
   cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c
+  cmd/explain.c cmd/explain_document.c cmd/explain_print.c cmd/explain_replay.c cmd/explain_settings.c
   cmd/describe.c cmd/init_pretrained.c)
-target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE)
-target_link_libraries(coordinator_cmd PUBLIC coordinator_serve PRIVATE gradwire_options PkgConfig::NCURSES)
+target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(coordinator_cmd PUBLIC coordinator_serve coordinator_decisions PRIVATE gradwire_options PkgConfig::NCURSES)
 
 add_executable(coordinator cmd/main.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")

@@ -140,6 +140,7 @@ DOORS = {
                     "coordinator/status/", "coordinator/driver/monitor.c", "coordinator/run/resume.c",
                     "coordinator/setup/class_weights.c",
                     "coordinator/cmd/operate.c", "coordinator/cmd/top.c",
+                    "coordinator/cmd/explain", "coordinator/store/decision_json.c",
                     "examples/", "tests/"),
     "curses.h":    ("coordinator/cmd/top.c",),
     "microhttpd.h": ("coordinator/listen/http.c",),

@@ -9,6 +9,7 @@
 #include <coordinator/launch/launcher.h>
 #include <coordinator/serve/dashboard/dashboard.h>
 #include <coordinator/status/history.h>
+#include <coordinator/store/decision_writer.h>
 #include <coordinator/store/group_files.h>
 #include <coordinator/store/group_work.h>
 #include <coordinator/store/rundir.h>
@@ -57,6 +58,8 @@ struct group_run {
     struct elastic_memory stored; /* in the directory */
     uint64_t store_ns;            /* the furthest history is not written again before then */
     bool has_failed_to_store, has_stored_work;
+    struct decision_writer decisions;
+    bool has_failed_to_log;
     uint32_t announced_members;
     bool has_announced_steps;
 };
@@ -127,6 +130,19 @@ static void store_work(struct group_run *run)
     log_event(run, &event);
 }
 
+static void store_decision(struct group_run *run, const struct logged_decision *decision)
+{
+    struct event event;
+
+    if (decision_writer_add(&run->decisions, decision) || run->has_failed_to_log)
+        return;
+    run->has_failed_to_log = true;
+    event_format(&event, EVENT_WARNING_TEXT,
+                 "cannot write %s/" DECISIONS_NAME ": %s; explain may lack decisions",
+                 run->dir.path, strerror(errno));
+    log_event(run, &event);
+}
+
 /* The program that has started this coordinator follows the group by these events. */
 static void announce_group(struct group_run *run)
 {
@@ -163,6 +179,10 @@ static void on_record(void *context, const struct record *record, uint64_t now_n
     struct group_run *run = context;
     const struct elastic_totals *totals = &run->job.totals;
 
+    if (record->kind == RECORD_DECISION) {
+        store_decision(run, record->decision);
+        return;
+    }
     run->progress.steps = totals->steps_total > totals->steps ? totals->steps_total : totals->steps;
     run->progress.epochs = totals->epochs;
     if (record->preparing == 0)
@@ -371,6 +391,7 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
 
     elastic_init(&run->job, &lifecycle, &config);
     run->job.ending.releases_idle = given.release_idle;
+    decision_writer_init(&run->decisions, dirfd(run->dir.handle));
     publish_status(run);
     int code = driver_open(&driver, why, COMMAND_WHY_MAX);
 
@@ -387,6 +408,7 @@ static int coordinate(struct group_run *run, const struct args *args, char why[C
     if (code == 0)
         print_result(run, args->json);
     driver_close(&driver);
+    decision_writer_close(&run->decisions);
     return code;
 }
 

@@ -154,6 +154,7 @@ void progress_record(struct progress *progress, const struct record *record, uin
     case RECORD_RESULT:
     case RECORD_SCORES:
     case RECORD_GROUPS:
+    case RECORD_DECISION:
     case RECORD_POSITION:
         return;
     case RECORD_STEP:

@@ -12,6 +12,7 @@
  */
 
 #include <coordinator/elastic/deadline.h>
+#include <coordinator/elastic/decision_log.h>
 #include <coordinator/elastic/ending.h>
 #include <coordinator/elastic/identity.h>
 #include <coordinator/elastic/lost_work.h>
@@ -57,6 +58,7 @@ struct elastic {
     struct lost_work lost_work;
     struct deadlines deadlines;
     struct slowdown slowdown;
+    struct decision_log decisions;
     struct tally tally;
     bool is_summarized; /* the tally is closed, and has something to say */
     bool is_split;      /* by the latest members that were present */

@@ -318,10 +318,16 @@ static void log_view(struct elastic *job, const struct plan *plan)
 static void note_decision(struct elastic *job, const struct plan_input *input,
                           const struct plan_decision *decision, bool is_installed)
 {
-    (void)job;
-    (void)input;
-    (void)decision;
-    (void)is_installed;
+    const struct logged_decision entry = {.run = job->identity.run,
+                                          .view = job->view,
+                                          .step = job->life.step,
+                                          .is_installed = is_installed,
+                                          .policy = job->policy,
+                                          .finetune = job->table.finetune,
+                                          .input = *input,
+                                          .decision = *decision};
+
+    decision_log_add(&job->decisions, &job->life, &entry);
 }
 
 static void change_role(struct elastic *job, struct group_member *who, enum role role,

@@ -12,12 +12,13 @@ enum record_kind {
     RECORD_MEMBERS,
     RECORD_STEP,
     RECORD_EVAL,
-    RECORD_SAVE,    /* a checkpoint is about to be written */
-    RECORD_SAVED,   /* that attempt is over */
-    RECORD_RESULT,  /* the result is about to be written */
-    RECORD_SCORES,  /* `scores` changed without an evaluation */
-    RECORD_GROUPS,  /* a federated run has new groups; it pauses until they are written */
-    RECORD_POSITION /* the run continues from `step` with `scores`; later steps will be repeated */
+    RECORD_SAVE,     /* a checkpoint is about to be written */
+    RECORD_SAVED,    /* that attempt is over */
+    RECORD_RESULT,   /* the result is about to be written */
+    RECORD_SCORES,   /* `scores` changed without an evaluation */
+    RECORD_GROUPS,   /* a federated run has new groups; it pauses until they are written */
+    RECORD_DECISION, /* the planner of an elastic group has decided */
+    RECORD_POSITION  /* the run continues from `step` with `scores`; later steps will be repeated */
 };
 
 struct record {
@@ -35,6 +36,8 @@ struct record {
     struct scores scores;        /* EVAL, POSITION */
     uint64_t taken_ns;           /* STEP, EVAL: since the end of the previous one */
     char hash[COMMIT_HASH_TEXT]; /* STEP, POSITION: of the weights */
+
+    const struct logged_decision *decision; /* DECISION: borrowed until the job's next step */
 };
 
 #endif

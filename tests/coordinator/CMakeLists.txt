@@ -38,3 +38,5 @@ gradwire_test(NAME test_records SOURCES test_records.c LIBS coordinator_run LABE
 gradwire_test(NAME test_matmul_command SOURCES test_matmul_command.c LIBS coordinator_run LABELS coordinator)
 target_compile_definitions(test_matmul_command PRIVATE _GNU_SOURCE)
 gradwire_test(NAME test_command SOURCES test_command.c LIBS coordinator_cmd LABELS coordinator)
+gradwire_test(NAME test_decision_log SOURCES test_decision_log.c LIBS coordinator_decisions LABELS coordinator)
+target_compile_definitions(test_decision_log PRIVATE _GNU_SOURCE)

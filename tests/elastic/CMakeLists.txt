@@ -60,5 +60,11 @@ if(NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME e2e_elastic_operate LABELS lib e2e threads TIMEOUT 180
     COMMAND python3 tests/elastic/operate.py ${PROJECT_BINARY_DIR})
   add_dependencies(tests_with_threads elastic_fit)
+  gradwire_script_test(NAME e2e_elastic_explain LABELS coordinator e2e TIMEOUT 180
+    COMMAND python3 tests/elastic/explain.py ${PROJECT_BINARY_DIR})
 endif()
 add_subdirectory(scenario_sim)
+add_executable(sim_decisions sim_decisions.c)
+target_link_libraries(sim_decisions PRIVATE elastic_world gradwire_objects coordinator_decisions gradwire_options m)
+set_target_properties(sim_decisions PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+gradwire_script_test(NAME sim_decisions COMMAND sim_decisions 1 24 LABELS sim TIMEOUT 300)

@@ -91,10 +91,21 @@ def check_restart_status(group, step, mode):
         assert (status["step"], status["strategy"]) == (step, mode), (step, mode, status)
 
 
+def explain(group):
+    """Returns the answer, after checking that the whole log can be read and replayed."""
+    done = run(COORDINATOR, "explain", group.out, "--json")
+    assert done.returncode == 0, done
+    answer = json.loads(done.stdout)
+    assert (answer["differing"], answer["skipped"]) == (0, 0), answer
+    return answer
+
+
 def operate(group):
     coordinator, members = group.coordinator(), [group.member(ENDLESS) for _ in range(2)]
     status = group.wait_for(2)
     assert status["job"] == "group" and 0 <= status["loss"] < 2, status
+    working = explain(group)["decision"]["plan"]["members"]
+    assert sorted(working) == sorted(node["name"] for node in status["nodes"]), working
     with urllib.request.urlopen(f"http://{group.http}/metrics", timeout=LIMIT_S) as response:
         assert re.search(r"^gradwire_\w*loss\S* \d", response.read().decode(), re.MULTILINE)
 
@@ -115,6 +126,10 @@ def operate(group):
     assert killed["step"] == stored_step(group) and killed["strategy"] == status["strategy"], killed
     assert "--out" in killed["bottleneck"]["text"], killed
 
+    with (group.out / "decisions.jsonl").open("a") as decisions:
+        decisions.write('{"time":"20')
+    first_plan = explain(group)["timeline"][0]
+
     for mode in ("split", "local", "sync"):
         check_restart_status(group, killed["step"], mode)
     coordinator = group.coordinator()
@@ -130,6 +145,8 @@ def operate(group):
     assert coordinator.wait(LIMIT_S) == 4
     assert "the run is over" in members[1].communicate(timeout=LIMIT_S)[1]
     assert json.loads(run(COORDINATOR, "status", group.out, "--json").stdout)["state"] == "stopped"
+    answer = explain(group)
+    assert answer["timeline"][0] == first_plan and name not in answer["decision"]["plan"]["members"], answer
 
     # A new run in the directory takes nothing from the plans of the one that has ended.
     group.first_status()
@@ -144,6 +161,8 @@ def finish(group):
     assert [member.communicate(timeout=LIMIT_S)[0] for member in members] == [alone] * 2
     assert coordinator.communicate(timeout=LIMIT_S)[0] == "done after 80 steps and 5000 samples\n"
     assert coordinator.returncode == 0
+    answer = explain(group)
+    assert all(plan["step"] < 80 for plan in [*answer["timeline"], answer["decision"]]), answer
 
 
 with contextlib.ExitStack() as stack:

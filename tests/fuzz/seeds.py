@@ -643,8 +643,32 @@ def match_store() -> None:
                         for state, damage in (("", b""), ("-damaged", bytes(90) + b"\x01"))})
 
 
+def decisions() -> None:
+    def line(job: dict[str, object], plan: dict[str, object], third_role: str) -> str:
+        times = {"sample_ns": 9000000, "leaf_ns": 1000, "wait_ns": 5000000, "rate_bps": 12500000, "rtt_ns": 900000}
+        roles = ["active", "active", third_role]
+        members = [{"is_present": True, "name": f"m-{i}", "role": role, "obstacle": "none", "is_leader": i == 0,
+                    "has_state": i < 2, "is_ready": i < 2, "exchanges": 9, "times": times}
+                   for i, role in enumerate(roles)]
+        job = {"count": 900000, "parameters": 800000, "codec": "auto", "optimizer": "adaptive", "batch": 16,
+               "micro_batch": 2, "steps": 9, "steps_total": 900, **job}
+        ranks = [{"member": i, "count": 4, "cost": 8192, "speed": {"unit_time": 9}} for i in range(2)]
+        plan = {"batch": 16, "micro_batch": 2, "size": 2, "scale": 1, "step_ns": 9e7, "ranks": ranks, **plan}
+        return json.dumps({"policy": {"switch_gain": 0.05}, "finetune": {"is_used": True, "rank": 8},
+                           "input": {"job": job, "members": members, "running": plan,
+                                     "must_be_local": "is_local" in plan},
+                           "decision": {"reason": "best", "winner": plan, "roles": roles}},
+                          separators=(",", ":")) + "\n"
+
+    costs: dict[str, object] = {"has_costs": True, "micro_batch": 16}
+    put("decision", {
+        "steps": line({}, {"codec": "rot8"}, "standby") + "m-2.link=1gbit\ndelay=5ms\nmicro_batch=1\nmode=sync",
+        "costs": line(costs, costs, "standby") + "batch=64\nsteps=50\nparameters=1000\ncodec=rot6\noptimizer=sgd",
+        "rounds": line({}, {"is_local": True, "codec": "int8", "period_ns": 5e8}, "follower") + "switch_gain=0.5"})
+
+
 def main():
-    for write in (frame, framing, sharing, handshake, encrypted, files, split, panels, service, match_store,
+    for write in (decisions, frame, framing, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg):
         write()
