@@ -19,6 +19,7 @@ static void open_script(struct machine *machine, uint64_t instance)
     script_open(&machine->script, &world.plan, instance, 0);
     machine->script.sample_ns = machine->sample_ns;
     machine->script.participant.is_home = machine == world.machines && world.seed % 2 == 0;
+    machine->script.participant.refresh_ns = 20 * second;
 }
 
 static void on_event(const struct event *event)
