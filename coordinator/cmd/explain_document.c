@@ -12,7 +12,7 @@
 #include <jansson.h>
 #include <math.h>
 
-enum { SENTENCE_MAX = 640 };
+enum { SENTENCE_MAX = 640, LISTED_SHARES_MAX = 8 };
 
 /* Returns null for what is not positive, which means that it has not been measured. */
 static json_t *measured(double value)
@@ -50,6 +50,8 @@ static double step_ns(const struct plan_input *input, const struct plan *plan)
 static void describe_plan(const struct plan_input *input, const struct plan *plan,
                           char text[SENTENCE_MAX])
 {
+    const bool lists_shares = plan->size > 1 && plan->size <= LISTED_SHARES_MAX;
+
     if (plan->size == 1)
         text_format(text, SENTENCE_MAX, "%s alone", input->members[plan->ranks[0].member].name);
     else
@@ -67,6 +69,11 @@ static void describe_plan(const struct plan_input *input, const struct plan *pla
         text_append(text, SENTENCE_MAX, " with %" PRIu32 "-bit gradients", codec_bits(plan->codec));
     else if (plan->size > 1)
         text_append(text, SENTENCE_MAX, " with exact gradients");
+    if (plan->size > 1 && plan->overlaps)
+        text_append(text, SENTENCE_MAX, " sent during the backward pass");
+    for (uint32_t rank = 0; lists_shares && rank < plan->size; rank++)
+        text_append(text, SENTENCE_MAX, "%s%" PRIu32, rank > 0 ? ":" : ", shares ",
+                    plan->ranks[rank].count);
     if (!(step_ns(input, plan) > 0)) {
         text_append(text, SENTENCE_MAX, ", not measured yet");
         return;
@@ -102,13 +109,20 @@ json_t *explain_document_plan(const struct plan_input *input, const struct plan 
 json_t *explain_document_summary(const struct logged_decision *entry)
 {
     const struct plan_decision *decision = &entry->decision;
+    const bool is_runner_up_faster = decision->runner_up.size > 0 &&
+                                     step_ns(&entry->input, &decision->runner_up) > 0 &&
+                                     decision->runner_up.score_ns < decision->winner.score_ns;
+    char reason[SENTENCE_MAX];
 
-    return json_pack(
-        "{ss so so so ss ss so}", "time", entry->time, "view",
-        status_json_number((double)entry->view), "step", status_json_number((double)entry->step),
-        "plan", explain_document_plan(&entry->input, &decision->winner), "reason",
-        plan_reason_name(decision->reason), "reason_text", plan_reason_text(decision->reason),
-        "runner_up", explain_document_plan(&entry->input, &decision->runner_up));
+    text_format(reason, sizeof reason, "%s", plan_reason_text(decision->reason));
+    if (is_runner_up_faster && decision->reason == REASON_FASTER)
+        text_append(reason, sizeof reason, "; the runner-up's lead is too small or too uncertain");
+    return json_pack("{ss so so so ss ss so}", "time", entry->time, "view",
+                     status_json_number((double)entry->view), "step",
+                     status_json_number((double)entry->step), "plan",
+                     explain_document_plan(&entry->input, &decision->winner), "reason",
+                     plan_reason_name(decision->reason), "reason_text", reason, "runner_up",
+                     explain_document_plan(&entry->input, &decision->runner_up));
 }
 
 /* ---------- members ---------- */
