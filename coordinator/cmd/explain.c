@@ -62,7 +62,7 @@ static int open_directory(const char *path)
 static const char *find_wrong_kind(int dir)
 {
     if (!is_of_group(dir))
-        return "not the directory of an elastic group; expected the --out of group, gradwire run "
+        return "no elastic group has started here; expected the --out of group, gradwire run "
                "or gradwire finetune (for other jobs, status names the bottleneck)";
     json_t *status = history_load(dir);
     const bool is_split = strcmp(status_text(status, "strategy"), "split") == 0;
