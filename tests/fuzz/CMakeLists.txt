@@ -71,7 +71,7 @@ fuzz_target(federated SOURCES ../federated/study.c LIBS coordinator_core node_co
   LABELS coordinator)
 target_compile_definitions(fuzz_federated PRIVATE _GNU_SOURCE)
 fuzz_target(exchange SOURCES ../train/ranks.c LIBS train LABELS train)
-fuzz_target(scenario LIBS scenario_parser LABELS sim)
+fuzz_target(scenario LIBS scenario_parser LABELS coordinator)
 fuzz_target(matches LIBS cluster m LABELS cluster)
 fuzz_target(panels LIBS node_core LABELS node)
 fuzz_target(follower LIBS node_core LABELS node)

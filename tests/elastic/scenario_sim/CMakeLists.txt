@@ -11,3 +11,15 @@ target_link_libraries(sim_scenarios PRIVATE scenario_parser gradwire_objects coo
 target_link_options(sim_scenarios PRIVATE LINKER:--wrap=rotated_encode,--wrap=rotated_decode
   LINKER:--wrap=codec_encode,--wrap=codec_decode,--wrap=equalize,--wrap=outliers_measure)
 set_target_properties(sim_scenarios PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+
+if(NOT CMAKE_CROSSCOMPILING)
+  gradwire_script_test(NAME sim_scenarios_self LABELS sim TIMEOUT 300
+    COMMAND python3 tests/elastic/scenario_sim/test_simulator.py $<TARGET_FILE:sim_scenarios>)
+endif()
+set(shards 4)
+foreach(shard RANGE 1 ${shards})
+  set(command sim_scenarios --shards ${shards} --shard ${shard})
+  gradwire_script_test(NAME sim_scenarios_${shard} COMMAND ${command} LABELS sim slow TIMEOUT 300)
+  gradwire_script_test(NAME sim_thresholds_${shard} COMMAND ${command} --thresholds LABELS sim slow TIMEOUT 300)
+endforeach()
+gradwire_script_test(NAME sim_scenarios_long COMMAND sim_scenarios --long LABELS sim slow long TIMEOUT 600)

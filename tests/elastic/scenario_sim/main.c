@@ -248,13 +248,14 @@ static uint32_t print_row(const struct scenario *scenario)
     if (best)
         text_format(ratio, sizeof ratio, "%.3f", outcome->time_ns / best->time_ns);
     printf("%-26s ", scenario->name);
-    if (!outcome->failure[0])
+    if (!outcome->failure[0]) {
         printf("%-20s %8.1f%c %8.2f %5u %9u  %-20s %6s %5.2f+%-5.2f ",
                observed_plan_text(&outcome->final, outcome->round_steps, plan),
                outcome->time_ns / 1e9, outcome->simulated_part < 1 ? '~' : ' ',
                verdict_speed_up(scenario, outcome), (unsigned)outcome->views,
                (unsigned)outcome->transfers, best ? best->text : "-", ratio, middle_s - start_s,
                children_cpu_s() - middle_s);
+    }
     printf("%s%s\n", verdict_names[verdict.kind], verdict.why);
     return verdict.kind != VERDICT_PASSED;
 }

@@ -22,7 +22,7 @@ static const double stall_max_ns = 3600e9;    /* without an exchange; then a run
 
 /* A trend is extrapolated once it covers so many exchanges, and its halves agree.  The default's
  * must also last long enough for the planner to have reconsidered. */
-enum { STEADY_EXCHANGES = 20, STEADY_EXCHANGES_WITH_COSTS = 32, HOPELESS_EXCHANGES = 6 };
+enum { STEADY_EXCHANGES = 40, STEADY_EXCHANGES_WITH_COSTS = 48, HOPELESS_EXCHANGES = 6 };
 static const double steady_tolerance = 0.02, default_steady_ns = 20e9;
 
 /* A fixed plan is abandoned if even the better half of its trend is so far behind. */
@@ -177,7 +177,8 @@ static bool needs_whole_run(void)
 
         counts_changes |= subject == EXPECT_VIEWS || subject == EXPECT_TRANSFERS;
     }
-    return run.simulation->is_whole || scenario->is_whole ||
+    /* With their own data, fast members finish early, so the pace changes. */
+    return scenario->job.has_own_data || run.simulation->is_whole || scenario->is_whole ||
            (!run.simulation->fixed && (learns_length || counts_changes));
 }
 
