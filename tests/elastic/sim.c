@@ -136,7 +136,8 @@ static void on_exit_of(struct machine *machine)
     } else {
         const struct participant *p = &script->participant;
         /* The run does not wait for an idle member whose state would take more than 3 s. */
-        const bool is_link_slow = p->rate_bps > 0 && 3 * p->rate_bps < 12 * p->model.count;
+        const bool is_link_slow =
+            p->rate.bytes_per_s > 0 && 3 * p->rate.bytes_per_s < 12 * p->model.count;
         const bool is_excused = setup.has_faults || (p->view.rank >= p->view.size && is_link_slow);
 
         require(machine->member.code != WORKER_NOT_STARTED || world.is_over, machine->member.text);

@@ -53,7 +53,8 @@ static void open_script(struct machine *machine, uint64_t instance)
 /* Over the link's true rate. */
 static double measured_ratio(const struct machine *machine)
 {
-    return 8 * (double)machine->script.participant.rate_bps / (double)story->bits_per_second;
+    return 8 * (double)machine->script.participant.rate.bytes_per_s /
+           (double)story->bits_per_second;
 }
 
 static void after_turn(struct machine *machine)

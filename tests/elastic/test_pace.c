@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* What a member concludes from the time that its link and its micro-batches take. */
+#include <lib/src/elastic/link_rate.h>
 #include <lib/src/elastic/pacing.h>
 #include <lib/src/elastic/timing.h>
 
@@ -132,6 +133,32 @@ START_TEST(timing__a_hang_counts_little_and_long_samples_fully)
 }
 END_TEST
 
+START_TEST(link_rate__is_not_lowered_by_waits_for_a_cpu)
+{
+    const uint64_t true_rate = 1000000000;
+    struct link_rate rate = {.bytes_per_s = true_rate / 50}; /* the probe had to wait too */
+
+    for (int i = 0; i < 30; i++) {
+        const uint64_t seen = i % 3 == 0 ? true_rate : true_rate / 50;
+
+        link_rate_on_exchange(&rate, (struct link_sample){.bytes = 1 << 20, .bytes_per_s = seen});
+        ck_assert_uint_eq(rate.bytes_per_s, true_rate);
+    }
+}
+END_TEST
+
+START_TEST(link_rate__is_not_lowered_by_the_latency_of_small_exchanges)
+{
+    const struct link_sample one_round_trip = {
+        .bytes = 50000, .bytes_per_s = 500000, .rtt_ns = 100000000, .wait_ns = 100000000};
+    struct link_rate rate = {.bytes_per_s = 100000000};
+
+    for (int i = 0; i < 10; i++)
+        link_rate_on_exchange(&rate, one_round_trip);
+    ck_assert_uint_eq(rate.bytes_per_s, 100000000);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("pace");
@@ -142,6 +169,8 @@ int main(void)
     tcase_add_loop_test(tcase, timing__finds_the_fixed_cost_of_a_micro_batch, 0, 4);
     tcase_add_test(tcase, timing__never_exceeds_the_micro_batch);
     tcase_add_test(tcase, timing__a_hang_counts_little_and_long_samples_fully);
+    tcase_add_test(tcase, link_rate__is_not_lowered_by_waits_for_a_cpu);
+    tcase_add_test(tcase, link_rate__is_not_lowered_by_the_latency_of_small_exchanges);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

@@ -9,7 +9,6 @@
 #include <inttypes.h>
 
 enum {
-    RATE_BYTES_MIN = 1 << 18, /* the time for fewer is latency */
     LARGE_BUCKETS = 2,
     BACKLOG_LEN_MAX = 1 << 20,
     USUAL_STATE_VECTORS = 3 /* the weights, and Adam's two */
@@ -187,9 +186,9 @@ static bool follow(struct participant *p)
     }
     /* A probe is too short to reach the rate of a fast link, so only a much lower one counts. */
     if (follower->rate_bps > 0)
-        p->rate_bps = p->upload_bps > 0 && 2 * p->upload_bps < follower->rate_bps
-                          ? p->upload_bps
-                          : follower->rate_bps;
+        link_rate_set(&p->rate, p->upload_bps > 0 && 2 * p->upload_bps < follower->rate_bps
+                                    ? p->upload_bps
+                                    : follower->rate_bps);
     if (is_active(p) && follower->transfer != 0 && history_equal(p->log.end, p->view.start)) {
         follower_set_transfer(follower, 0, 0);
         p->has_state = true;
@@ -268,7 +267,7 @@ static void start_probe(struct participant *p)
     const struct elastic_view *view = &p->view;
     const struct view_member *listed = &view->members[view->rank];
 
-    if (!p->must_probe && (p->rate_bps > 0 || !elastic_is_probed(&p->model)))
+    if (!p->must_probe && (p->rate.bytes_per_s > 0 || !elastic_is_probed(&p->model)))
         return;
     if (view->is_trial && view->rank < view->size)
         probe_start(&p->probe, (view->rank + 1) % view->size, p->model.count * sizeof(float));
@@ -320,7 +319,7 @@ static const char *on_view(struct participant *p, const struct input *input)
     p->wait_ns = 0;
     /* Its rate was that of the link to an earlier peer.  A follower measures the present one. */
     if (view->size == 1 && view->rank == 0 && view->count > 1)
-        p->rate_bps = 0;
+        link_rate_set(&p->rate, 0);
     p->active_ns = was_active ? p->active_ns : p->uplink->now;
     connect_peers(p);
     plan_proof(p);
@@ -518,13 +517,15 @@ static void measure_exchange(struct participant *p, const struct entry *entry, u
         p->wait_ns = blend(p->wait_ns, wait_ns);
     const bool has_overlapped = p->backlog_len != SIZE_MAX;
     const bool is_lower_bound =
-        has_overlapped && p->rate_bps > 0 &&
-        (rate_bps > p->rate_bps || !was_limited_by_link(p, bytes, rate_bps));
+        has_overlapped && p->rate.bytes_per_s > 0 &&
+        (rate_bps > p->rate.bytes_per_s || !was_limited_by_link(p, bytes, rate_bps));
 
-    if (bytes >= RATE_BYTES_MIN && p->view.size > 1 && !is_lower_bound)
-        p->rate_bps = blend(p->rate_bps, rate_bps);
-    else if (p->view.size > 1 && p->rate_bps > 0 && rate_bps > p->rate_bps)
-        p->rate_bps = rate_bps; /* it is at least that */
+    if (p->view.size > 1)
+        link_rate_on_exchange(&p->rate, (struct link_sample){.bytes = bytes,
+                                                             .bytes_per_s = rate_bps,
+                                                             .rtt_ns = p->reported.times.rtt_ns,
+                                                             .wait_ns = wait_ns,
+                                                             .is_lower_bound = is_lower_bound});
 }
 
 static void advance_exchange(struct participant *p)
@@ -610,8 +611,10 @@ static void advance_probe(struct participant *p)
 
     if (probed_bps == 0)
         return;
-    if (p->must_probe || p->rate_bps == 0)
-        p->rate_bps = p->upload_bps = probed_bps;
+    if (p->must_probe || p->rate.bytes_per_s == 0) {
+        p->upload_bps = probed_bps;
+        link_rate_set(&p->rate, probed_bps);
+    }
     p->must_probe = false;
 }
 

@@ -10,6 +10,7 @@
 
 #include "bulletin.h"
 #include "exchange.h"
+#include "link_rate.h"
 #include "probe.h"
 #include "transfer.h"
 
@@ -107,7 +108,8 @@ struct participant {
     uint32_t exchanges;
     uint32_t realignments;
     uint64_t opened; /* exchanges up to and including the latest that opened a pass */
-    uint64_t wait_ns, rate_bps;
+    uint64_t wait_ns;
+    struct link_rate rate;
     /* The bytes that were unacknowledged when its backward pass ended; SIZE_MAX: none went early.
      */
     size_t backlog_len;

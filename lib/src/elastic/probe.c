@@ -5,6 +5,8 @@ static const uint64_t duration_ns = 500000000, stall_min_ns = 50000000;
 static const uint64_t long_duration_ns = 2000000000;
 /* A shorter slow start does not make a link seem slow enough for compression. */
 static const uint64_t slow_start_min_ns = 40000000;
+/* A few waits for a CPU can spoil a short attempt, which is also cheap to repeat. */
+static const uint64_t cpu_wait_min_ns = 8000000, short_attempt_ns = 250000000;
 
 enum {
     MESSAGE_LEN = 32000,
@@ -58,8 +60,12 @@ static void note_pause(struct probe *probe, uint64_t acknowledged, uint64_t now_
 
 static bool has_stalled(const struct probe *probe, uint64_t now_ns)
 {
-    return probe->longest_pause_ns > stall_min_ns &&
-           4 * probe->longest_pause_ns > 3 * (now_ns - probe->began_ns);
+    const uint64_t taken_ns = now_ns - probe->began_ns, pause_ns = probe->longest_pause_ns;
+    const bool is_mostly_pause = pause_ns > stall_min_ns && 4 * pause_ns > 3 * taken_ns;
+    const bool may_be_cpu_wait =
+        pause_ns > cpu_wait_min_ns && pause_ns > ROUND_TRIPS_MIN * probe->rtt_ns;
+
+    return is_mostly_pause || (may_be_cpu_wait && taken_ns < short_attempt_ns);
 }
 
 static uint64_t slow_start_ns(const struct uplink *uplink, const struct peer *peer)
@@ -84,6 +90,7 @@ static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
         return 0;
     if (probe->sent == 0) {
         probe->began_ns = now;
+        probe->rtt_ns = probe_rtt_ns(peering->uplink, peer);
         probe->slow_start_end_ns = now + slow_start_ns(peering->uplink, peer);
         probe->end_ns = now + (peer->link ? duration_ns : long_duration_ns);
         probe->older.at_ns = probe->newer.at_ns = probe->latest.at_ns = now;

@@ -6,9 +6,9 @@
  * Measures the rate to one peer before the first exchange, by sending it padding for half a second
  * usually.  The number of messages in flight doubles with each round trip, so a slow link is not
  * left with a long queue.  The rate is that of the later acknowledgements, after the transport has
- * found its own.  If a single pause took most of the time, a machine has stalled, and the probe is
- * repeated.  A relayed path gets two seconds, because a TCP stream on it starts slowly too.
- * So does a path that has carried only a few messages.
+ * found its own.  If a single pause took most of the time, or many round trips of a short probe, a
+ * machine has stalled, and the probe is repeated.  A relayed path gets two seconds, because a TCP
+ * stream on it starts slowly too. So does a path that has carried only a few messages.
  */
 
 #include "peer_message.h"
@@ -24,7 +24,7 @@ struct probe {
         uint64_t acknowledged, at_ns;
     } older, newer;
     struct probe_mark latest; /* of any acknowledgement */
-    uint64_t longest_pause_ns;
+    uint64_t longest_pause_ns, rtt_ns;
     uint32_t repeats;
     uint64_t best_bps; /* of the earlier attempts */
 };

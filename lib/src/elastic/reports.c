@@ -229,7 +229,7 @@ void reports_advance(struct participant *p)
     describe_ending(p, &now);
     memcpy(now.repeated, p->caller.repeated, sizeof now.repeated);
     now.totals.is_local = p->is_local;
-    now.times.rate_bps = p->rate_bps;
+    now.times.rate_bps = p->rate.bytes_per_s;
     if (p->caller.step_ns > 0)
         meter_add_step(&p->uplink->meter, p->caller.step_ns);
     p->caller.step_ns = 0;

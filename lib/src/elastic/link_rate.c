@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: MIT */
+#include "link_rate.h"
+
+enum { FAR_FACTOR = 2, SLOW_EXCHANGES = 5 };
+
+/* The time of a small exchange is latency, unless it is far longer than a round trip and than a
+ * wait for a CPU.  A compressed gradient on a slow link is such a case. */
+enum { LARGE_BYTES = 1 << 18, SMALL_BYTES_MIN = 1 << 13, ROUND_TRIPS_MIN = 5 };
+static const double small_time_min_ns = 50e6;
+static const double waited_part_min = 0.05; /* with overlap, most is sent before the wait begins */
+
+void link_rate_set(struct link_rate *rate, uint64_t bytes_per_s)
+{
+    *rate = (struct link_rate){.bytes_per_s = bytes_per_s};
+}
+
+static bool shows_rate(struct link_sample sample)
+{
+    if (sample.is_lower_bound || sample.bytes < SMALL_BYTES_MIN || sample.bytes_per_s == 0)
+        return false;
+    const double taken_ns = 1e9 * (double)sample.bytes / (double)sample.bytes_per_s;
+    const bool is_long =
+        taken_ns > small_time_min_ns && taken_ns > ROUND_TRIPS_MIN * (double)sample.rtt_ns;
+    /* Otherwise only the acknowledgements may have been late. */
+    const bool has_held_up_exchange = (double)sample.wait_ns > waited_part_min * taken_ns;
+
+    return sample.bytes >= LARGE_BYTES || (is_long && has_held_up_exchange);
+}
+
+void link_rate_on_exchange(struct link_rate *rate, struct link_sample sample)
+{
+    const uint64_t known = rate->bytes_per_s, seen = sample.bytes_per_s;
+    const bool is_far_slower = FAR_FACTOR * seen < known;
+
+    if (is_far_slower && rate->rtt_ns > 0 && rate->rtt_ns < sample.rtt_ns)
+        sample.rtt_ns = rate->rtt_ns;
+    if (!shows_rate(sample)) {
+        if (known > 0 && (seen > known || sample.bytes >= SMALL_BYTES_MIN))
+            link_rate_set(rate, seen > known ? seen : known);
+    } else if (seen > FAR_FACTOR * known) {
+        link_rate_set(rate, seen);
+    } else if (!is_far_slower) {
+        link_rate_set(rate, (3 * known + seen) / 4);
+    } else {
+        if (rate->slow_count > 0 && seen > rate->slow_bytes_per_s)
+            rate->slow_bytes_per_s = seen;
+        if (++rate->slow_count == SLOW_EXCHANGES)
+            link_rate_set(rate, rate->slow_bytes_per_s);
+    }
+    rate->rtt_ns = sample.rtt_ns;
+}
