@@ -80,6 +80,17 @@ static bool may_be_here(const struct addresses *own, const struct contact *conta
     return true;
 }
 
+bool contacts_share_machine(const struct contact *a, const struct contact *b)
+{
+    const bool have_same_interfaces = may_be_here(&a->local, b) && may_be_here(&b->local, a);
+    /* Machines behind different routers may have the same private address. */
+    const bool are_seen_alike = memcmp(a->observed.ip, b->observed.ip, sizeof a->observed.ip) == 0;
+    const bool have_no_nat =
+        leads_here(&a->local, &a->observed) && leads_here(&b->local, &b->observed);
+
+    return have_same_interfaces && (are_seen_alike || have_no_nat);
+}
+
 /* Through a tunnel, a hub on a different machine has a loopback address too.  The peers that it
  * sees on loopback are then not here, which shows in their best interface. */
 static bool is_foreign_loopback(const struct addresses *own, const struct contact *contact)

@@ -32,6 +32,10 @@ bool addresses_equal(const struct addresses *a, const struct addresses *b);
 /* `seen` is one of them, or their port on loopback, so no NAT has translated it. */
 bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen);
 
+/* Whether their addresses are those of one machine.  A container with its own network counts as a
+ * machine. */
+bool contacts_share_machine(const struct contact *a, const struct contact *b);
+
 void wire_addresses(struct wire_cursor *c, struct addresses *addresses);
 void wire_contact(struct wire_cursor *c, struct contact *contact);
 

@@ -218,6 +218,9 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_u64(c, &report->work.exchanges);
     wire_u64(c, &report->work.compute_ns);
     wire_u64(c, &report->work.held_ns);
+    wire_u64(c, &report->work.leaves);
+    wire_u64(c, &report->work.cost);
+    wire_u64(c, &report->work.steps);
     wire_lines(c, report->repeated, sizeof report->repeated);
     for (const char *at = report->repeated; !c->failed && *at; at++)
         wire_check(c, elastic_is_quotable(*at));

@@ -161,6 +161,10 @@ struct elastic_work {
     uint64_t exchanges;  /* steps or rounds to which it has added samples */
     uint64_t compute_ns; /* of their micro-batches */
     uint64_t held_ns;    /* for which its caller has waited for the group, or moved a state */
+    /* These also count the work that was dropped, such as rehearsals. */
+    uint64_t leaves; /* micro-batches */
+    uint64_t cost;   /* of those; a sample without a cost has the mean one */
+    uint64_t steps;  /* of its optimizer */
 };
 
 /* What a member is doing at this moment. */

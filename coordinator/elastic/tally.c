@@ -11,8 +11,10 @@ static uint64_t increase(uint64_t before, uint64_t now)
 void tally_begin(struct tally *tally, const struct elastic_report *leader, uint64_t now_ns)
 {
     tally->begun_ns = now_ns;
-    tally->first_step = leader->totals.steps;
-    tally->first_samples = leader->history.samples;
+    tally->has_rounds = false;
+    tally->alone_leaves = 0;
+    tally->first_step = tally->counted_step = leader->totals.steps;
+    tally->first_samples = tally->counted_samples = leader->history.samples;
     for (uint32_t i = 0; i < tally->count; i++)
         tally->entries[i].first_step = tally->entries[i].last_step = tally->first_step;
 }
@@ -30,27 +32,40 @@ static struct tally_entry *unused_entry(struct tally *tally)
     return least;
 }
 
-static void add_work(struct tally_entry *entry, const struct group_member *who,
-                     const struct plan *running, const struct share *share)
+static void add_work(struct tally_entry *entry, const struct elastic_report *report,
+                     const struct plan *running)
 {
-    const struct elastic_report *report = &who->report;
-    const uint64_t samples = increase(entry->reported.samples, report->work.samples);
-    const uint64_t exchanges = increase(entry->reported.exchanges, report->work.exchanges);
-    const bool has_rounds = running->is_local && share && share->count > 0;
-    const bool is_shared = running->size > 1 && !running->is_local;
-    /* A division by cost gives a slow member the cheap samples, so their number would mislead. */
-    const double share_cost = (double)entry->times.task_cost / ELASTIC_MEAN_COST;
+    const struct elastic_work *before = &entry->reported, *now = &report->work;
+    const uint64_t exchanges = increase(before->exchanges, now->exchanges);
 
-    entry->mean_samples +=
-        is_shared && share_cost > 0 ? (double)exchanges * share_cost : (double)samples;
-    entry->work.samples += samples;
+    entry->work.samples += increase(before->samples, now->samples);
     entry->work.exchanges += exchanges;
-    entry->steps += has_rounds ? (double)samples / share->count : (double)exchanges;
-    entry->work.compute_ns += increase(entry->reported.compute_ns, report->work.compute_ns);
-    entry->work.held_ns += increase(entry->reported.held_ns, report->work.held_ns);
-    if (is_shared)
-        entry->work.held_ns += exchanges * report->times.overhead_ns;
-    entry->reported = report->work;
+    entry->work.compute_ns += increase(before->compute_ns, now->compute_ns);
+    entry->work.held_ns += increase(before->held_ns, now->held_ns);
+    entry->work.leaves += increase(before->leaves, now->leaves);
+    entry->work.cost += increase(before->cost, now->cost);
+    entry->work.steps += increase(before->steps, now->steps);
+    /* Alone, it would neither move gradients nor merge weights. */
+    if (running->size > 1)
+        entry->work.held_ns +=
+            exchanges * (running->is_local ? report->times.merge_ns : report->times.overhead_ns);
+    entry->reported = *now;
+}
+
+/* They are counted as the run goes, because its passes may differ in their micro-batches. */
+static void count_alone_leaves(struct tally *tally, const struct elastic_totals *totals)
+{
+    if (tally->begun_ns == 0 || totals->batch == 0 || totals->steps <= tally->counted_step)
+        return;
+    const double steps = (double)(totals->steps - tally->counted_step);
+    const double batches =
+        (double)increase(tally->counted_samples, totals->samples) / totals->batch;
+    const uint32_t leaves = elastic_leaves(totals->batch, totals->micro_batch);
+
+    /* An epoch's short step has fewer than a full one, but at least one. */
+    tally->alone_leaves += leaves == 1 ? steps : fmax(steps, batches * leaves);
+    tally->counted_step = totals->steps;
+    tally->counted_samples = totals->samples;
 }
 
 void tally_on_report(struct tally *tally, const struct group_member *who,
@@ -68,7 +83,11 @@ void tally_on_report(struct tally *tally, const struct group_member *who,
                                       .reported = report->work};
         memcpy(entry->name, who->member->name, sizeof entry->name);
     }
-    add_work(entry, who, running, share);
+    add_work(entry, report, running);
+    if (share)
+        count_alone_leaves(tally, &report->totals);
+    tally->has_rounds |= running->is_local && running->size > 1;
+    entry->contact = (struct contact){who->member->peer, who->member->local};
     if (report->times.sample_ns > 0)
         entry->times = report->times;
     entry->state = report->is_leaving ? TALLY_LEFT : TALLY_PRESENT;
@@ -112,36 +131,40 @@ static uint32_t choose_baseline(const struct tally *tally)
     return best;
 }
 
-/* What one more sample adds to a step of this member. */
-static double further_sample_ns(const struct tally_entry *entry,
-                                const struct elastic_totals *totals, double prefix_samples)
+static bool were_together(const struct tally_entry *a, const struct tally_entry *b)
 {
-    double fitted_ns = (double)entry->times.sample_ns;
-
-    if (totals->micro_batch < totals->batch) /* more samples need more micro-batches */
-        fitted_ns += (double)entry->times.leaf_ns / totals->micro_batch;
-    /* A member whose shares were all alike cannot tell their fixed cost from that of the samples.
-     */
-    const double computed = entry->mean_samples + entry->steps * prefix_samples;
-
-    return computed > 0 ? fmin(fitted_ns, (double)entry->work.compute_ns / computed) : fitted_ns;
+    return a->first_ns <= b->last_ns && b->first_ns <= a->last_ns;
 }
 
-static double alone_ns(const struct tally *tally, const struct elastic_totals *totals,
-                       double prefix_samples)
+/* Returns for how long other members have computed on this one's machine. */
+static double neighbours_ns(const struct tally *tally, const struct tally_entry *own)
+{
+    double sum_ns = 0;
+
+    for (const struct tally_entry *at = tally->entries; at < tally->entries + tally->count; at++)
+        if (at != own && were_together(at, own) &&
+            contacts_share_machine(&at->contact, &own->contact))
+            sum_ns += (double)at->work.compute_ns;
+    return sum_ns;
+}
+
+static struct tally_alone estimate_alone(const struct tally *tally,
+                                         const struct elastic_totals *totals, double prefix_samples)
 {
     const struct tally_entry *own = &tally->entries[tally->baseline];
+    const struct tally_baseline baseline = {
+        .work = own->work,
+        .times = own->times,
+        .busy_ns = (double)increase(own->work.held_ns, own->last_ns - own->first_ns),
+        .neighbours_ns = neighbours_ns(tally, own)};
+    const struct tally_run run = {.steps = (double)(tally->last_step - tally->first_step),
+                                  .leaves = tally->alone_leaves,
+                                  .samples = (double)tally->samples,
+                                  .prefix_samples = prefix_samples,
+                                  .taken_ns = tally->taken_ns,
+                                  .has_own_data = totals->has_own_data};
 
-    if (own->times.sample_ns == 0 || totals->micro_batch == 0 || totals->has_own_data)
-        return (double)NAN;
-    const uint64_t busy_ns = increase(own->work.held_ns, own->last_ns - own->first_ns);
-    const double missed_steps =
-        fmax((double)(tally->last_step - tally->first_step) - own->steps, 0);
-    const uint64_t pass_ns = totals->micro_batch < totals->batch ? 0 : own->times.leaf_ns;
-    const double other_samples = fmax((double)tally->samples - own->mean_samples, 0);
-
-    return (double)busy_ns + missed_steps * (double)(pass_ns + own->times.apply_ns) +
-           other_samples * further_sample_ns(own, totals, prefix_samples);
+    return tally_alone_estimate(&baseline, &run);
 }
 
 static bool has_had_company(const struct tally *tally)
@@ -150,7 +173,7 @@ static bool has_had_company(const struct tally *tally)
 
     for (const struct tally_entry *a = tally->entries; a < end; a++)
         for (const struct tally_entry *b = a + 1; b < end; b++)
-            if (a->first_ns <= b->last_ns && b->first_ns <= a->last_ns)
+            if (were_together(a, b))
                 return true;
     return false;
 }
@@ -170,6 +193,7 @@ bool tally_close(struct tally *tally, const struct elastic_totals *totals, doubl
     tally->gathering_ns =
         (double)increase(tally->entries[tally->baseline].first_ns, tally->begun_ns);
     tally->taken_ns = tally->gathering_ns + (double)(now_ns - tally->begun_ns);
-    tally->alone_ns = alone_ns(tally, totals, prefix_samples);
+    count_alone_leaves(tally, totals);
+    tally->alone = estimate_alone(tally, totals, prefix_samples);
     return true;
 }

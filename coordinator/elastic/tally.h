@@ -4,16 +4,12 @@
 
 /*
  * What each member has contributed since this coordinator started, including members that are gone,
- * and how long one member would have taken alone.
- *
- * DESIGN: The *baseline* is the home member, or else the one with the most samples.  Alone, it
- * would have spent all the time that it did spend, except where the group held it up, and would
- * also have computed the others' samples.  Those count only at what a further sample adds to a
- * step. Fixed costs and the script's own work, such as evaluating, are thus never counted as
- * savings.
+ * and how long one member would have taken alone.  That *baseline* is the home member, or else the
+ * one with the most samples.
  */
 
 #include <coordinator/elastic/table.h>
+#include <coordinator/elastic/tally_alone.h>
 
 /* When it is full, the entry of the departed member with the fewest samples is used again. */
 enum { TALLY_ENTRIES_MAX = 2 * ELASTIC_MEMBERS_MAX };
@@ -29,9 +25,8 @@ struct tally_entry {
     uint64_t first_ns, last_ns;     /* of its reports */
     struct elastic_work reported;   /* last; it may include work for an earlier coordinator */
     struct elastic_work work;
-    struct elastic_times times;  /* the latest that were measured */
-    double steps;                /* in which it has computed; an estimate in mode local */
-    double mean_samples;         /* its work, in samples of the mean cost */
+    struct elastic_times times; /* the latest that were measured */
+    struct contact contact;
     char standby[BODY_TEXT_MAX]; /* why the latest plan could not use it, or "" */
 };
 
@@ -41,13 +36,17 @@ struct tally {
     struct tally_entry entries[TALLY_ENTRIES_MAX];
     uint64_t begun_ns; /* of the first view; 0: there has been none */
     uint64_t first_step, first_samples;
+    bool has_rounds; /* of several members, at any time */
+    /* The micro-batches that one member would have computed up to this step and sample. */
+    double alone_leaves;
+    uint64_t counted_step, counted_samples;
 
     /* Set by tally_close. */
     uint64_t last_step, samples;
     uint32_t baseline; /* an index of `entries` */
     double taken_ns;
     double gathering_ns; /* the part of that before the first view */
-    double alone_ns;     /* NAN: unknown */
+    struct tally_alone alone;
 };
 
 /* The first view starts from this report. */

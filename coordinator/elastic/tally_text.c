@@ -4,10 +4,6 @@
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
-#include <math.h>
-
-/* A difference below either of these is within the error of the estimate. */
-static const double noticeable_part = 0.05, noticeable_ns = 5e8;
 
 static void append_duration(char out[BODY_TEXT_MAX], const char *before, double duration_ns)
 {
@@ -40,27 +36,71 @@ void tally_text_part(const struct tally *tally, const struct tally_entry *entry,
                     entry->state == TALLY_LEFT ? "left" : "was lost", entry->last_step);
 }
 
+static void append_figure(const struct tally *tally, char out[BODY_TEXT_MAX])
+{
+    const double noticeable_ns = tally_alone_noticeable_ns(tally->taken_ns);
+    const double saved_ns = tally->alone.likely_ns - tally->taken_ns;
+
+    append_duration(out, " alone would need about ", tally->alone.likely_ns);
+    if (saved_ns >= noticeable_ns)
+        append_duration(out, ", so the group saved about ", saved_ns);
+    else if (saved_ns <= -noticeable_ns)
+        append_duration(out, ", so the group lost about ", -saved_ns);
+    else
+        text_append(out, BODY_TEXT_MAX, ", so the group saved little or no time");
+}
+
+static void append_range(const struct tally *tally, char out[BODY_TEXT_MAX])
+{
+    const double noticeable_ns = tally_alone_noticeable_ns(tally->taken_ns);
+    const double least_saved_ns = tally->alone.least_ns - tally->taken_ns;
+    const double most_saved_ns = tally->alone.most_ns - tally->taken_ns;
+
+    append_duration(out, " alone would need ", tally->alone.least_ns);
+    append_duration(out, " to ", tally->alone.most_ns);
+    if (least_saved_ns >= noticeable_ns)
+        append_duration(out, ", so the group saved at least ", least_saved_ns);
+    else if (most_saved_ns <= -noticeable_ns)
+        append_duration(out, ", so the group lost at least ", -most_saved_ns);
+    else if (most_saved_ns < noticeable_ns)
+        text_append(out, BODY_TEXT_MAX, ", so the group saved little or no time");
+    else
+        text_append(out, BODY_TEXT_MAX, ", so a saving is not certain");
+}
+
+static void append_if_it_fits(char out[BODY_TEXT_MAX], const char *text)
+{
+    if (strlen(out) + strlen(text) < BODY_TEXT_MAX)
+        text_append(out, BODY_TEXT_MAX, "%s", text);
+}
+
 void tally_text_saving(const struct tally *tally, char out[BODY_TEXT_MAX])
 {
-    const double least_ns = fmax(noticeable_part * tally->taken_ns, noticeable_ns);
-    const double saved_ns = tally->alone_ns - tally->taken_ns;
+    const enum tally_doubt doubt = tally->alone.doubt;
 
     text_format(out, BODY_TEXT_MAX, "training");
     if (tally->first_step > 0)
         text_append(out, BODY_TEXT_MAX, " resumed at step %" PRIu64 " and", tally->first_step);
     append_duration(out, " took ", tally->taken_ns);
-    if (tally->gathering_ns >= least_ns) {
+    if (tally->gathering_ns >= tally_alone_noticeable_ns(tally->taken_ns)) {
         append_duration(out, ", with ", tally->gathering_ns);
         text_append(out, BODY_TEXT_MAX, " of waiting to start");
     }
-    if (isnan(saved_ns))
+    if (doubt == DOUBT_OWN_DATA)
         return;
-    text_append(out, BODY_TEXT_MAX, "; %s alone", tally->entries[tally->baseline].name);
-    append_duration(out, " would need about ", tally->alone_ns);
-    if (saved_ns >= least_ns)
-        append_duration(out, ", so the group saved about ", saved_ns);
-    else if (saved_ns <= -least_ns)
-        append_duration(out, ", so the group lost about ", -saved_ns);
+    text_append(out, BODY_TEXT_MAX, "; %s", tally->entries[tally->baseline].name);
+    if (doubt == DOUBT_LITTLE_WORK) {
+        text_append(out, BODY_TEXT_MAX, " computed too little to estimate its time alone");
+        return;
+    }
+    if (doubt == DOUBT_NONE)
+        append_figure(tally, out);
     else
-        text_append(out, BODY_TEXT_MAX, ", so the group saved little or no time");
+        append_range(tally, out);
+    if (doubt == DOUBT_SHARED_MACHINE)
+        append_if_it_fits(out, " (members shared its machine)");
+    if (doubt == DOUBT_FIXED_COST)
+        append_if_it_fits(out, " (a step's fixed cost is unclear)");
+    if (tally->has_rounds)
+        append_if_it_fits(out, "; with rounds, the loss may differ");
 }

@@ -36,6 +36,11 @@ static void write_member(struct json_writer *json, const struct tally *tally,
 
 static void write_tally(FILE *file, const struct tally *tally)
 {
+    static const char *const doubts[TALLY_DOUBTS] = {[DOUBT_NONE] = "",
+                                                     [DOUBT_FIXED_COST] = "fixed_cost",
+                                                     [DOUBT_SHARED_MACHINE] = "shared_machine",
+                                                     [DOUBT_LITTLE_WORK] = "little_work",
+                                                     [DOUBT_OWN_DATA] = "own_data"};
     struct json_writer json;
     char text[BODY_TEXT_MAX];
 
@@ -47,8 +52,12 @@ static void write_tally(FILE *file, const struct tally *tally)
     write_seconds(&json, "seconds", tally->taken_ns);
     write_seconds(&json, "gathering_seconds", tally->gathering_ns);
     json_write_text(&json, "baseline", tally->entries[tally->baseline].name);
-    write_seconds(&json, "alone_seconds", tally->alone_ns);
-    write_seconds(&json, "saved_seconds", tally->alone_ns - tally->taken_ns);
+    write_seconds(&json, "alone_seconds", tally->alone.likely_ns);
+    write_seconds(&json, "saved_seconds", tally->alone.likely_ns - tally->taken_ns);
+    write_seconds(&json, "alone_seconds_min", tally->alone.least_ns);
+    write_seconds(&json, "alone_seconds_max", tally->alone.most_ns);
+    json_write_text(&json, "doubt", doubts[tally->alone.doubt]);
+    json_write_bool(&json, "rounds", tally->has_rounds);
     json_write_text(&json, "text", text);
     json_write_open(&json, "members", JSON_AS_ARRAY);
     for (uint32_t i = 0; i < tally->count; i++)

@@ -378,6 +378,22 @@ START_TEST(relay__a_peer_has_left_when_its_last_connection_closes)
 }
 END_TEST
 
+START_TEST(contacts__share_a_machine_only_with_the_same_interfaces_and_router)
+{
+    const struct rdt_addr desk = rdt_addr_v4(192, 168, 1, 2, 1),
+                          laptop = rdt_addr_v4(192, 168, 1, 3, 2);
+    const struct rdt_addr router = rdt_addr_v4(203, 0, 113, 1, 3),
+                          loopback = rdt_addr_v4(127, 0, 0, 1, 4);
+    const struct contact host = {loopback, {1, {desk}}}, remote = {router, {1, {desk}}};
+
+    ck_assert(contacts_share_machine(&host, &(struct contact){desk, {1, {desk}}}));
+    ck_assert(contacts_share_machine(&remote, &remote));
+    ck_assert(!contacts_share_machine(&host, &remote));
+    ck_assert(!contacts_share_machine(&remote, &(struct contact){router, {1, {laptop}}}));
+    ck_assert(!contacts_share_machine(&host, &(struct contact){loopback, {1, {laptop}}}));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("peer_group");
@@ -404,6 +420,7 @@ int main(void)
     tcase_add_test(tcase, window__counts_early_data_only_while_ahead);
     tcase_add_test(tcase, relay__takes_only_messages_that_name_their_true_path);
     tcase_add_test(tcase, relay__a_peer_has_left_when_its_last_connection_closes);
+    tcase_add_test(tcase, contacts__share_a_machine_only_with_the_same_interfaces_and_router);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     failed = srunner_ntests_failed(runner);

@@ -55,7 +55,7 @@ if(NOT GRADWIRE_SANITIZE)
   gradwire_script_test(NAME sim_elastic_short COMMAND sim_elastic 1 50 LABELS sim TIMEOUT 300)
   gradwire_script_test(NAME sim_pace_own_data_short COMMAND sim_pace 1 50 own-data LABELS sim TIMEOUT 300)
 endif()
-gradwire_script_test(NAME sim_tally COMMAND sim_tally 1 12 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_tally COMMAND sim_tally 1 19 LABELS sim TIMEOUT 300)
 if(NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME e2e_elastic_operate LABELS lib e2e threads TIMEOUT 180
     COMMAND python3 tests/elastic/operate.py ${PROJECT_BINARY_DIR})

@@ -9,29 +9,48 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { STEPS = 40, BATCH = 8, SAMPLES = (STEPS + 1) * BATCH, EVENT_STEP = 20 };
+enum { STEPS = 40, SHORT_STEPS = 12, BATCH = 8, EVENT_STEP = 20 };
 
 static const uint64_t sample_ns = 250000000;
+
+enum trait {
+    UNEVEN = 1,
+    STATES_PREFIX = 2, /* the coordinator is given the fixed cost */
+    SHORT = 4,
+    NO_COSTS = 8,
+    WHOLE_BATCH = 16, /* is one micro-batch */
+    ONE_CPU = 32,     /* for both members */
+    SLOW_HOME = 64
+};
 
 static const struct story {
     const char *name, *expected;
     enum { NOTHING, ARRIVAL, KILL, LEAVING, RESTART, LATE_START, EVALUATION, ROUNDS } event;
     uint32_t slowness;       /* of the second member */
     uint32_t prefix_samples; /* the fixed cost of a share */
-    bool is_uneven;
+    unsigned traits;
+    enum tally_doubt doubt;
 } stories[] = {
-    {"equal members", "m1 computed 164 of 328 samples (50%) in 41 s", NOTHING, 1, 0, false},
-    {"a shared prefix", "saved about", NOTHING, 1, 8, false},
-    {"uneven samples", "saved about", NOTHING, 3, 0, true},
-    {"a newcomer", "it joined at step 2", ARRIVAL, 1, 0, false},
-    {"a killed member", "it was lost at step", KILL, 1, 0, false},
-    {"a member that leaves", "it left at step", LEAVING, 1, 0, false},
-    {"a useless member", "m1 stood by: it needs", ARRIVAL, 12, 0, false},
-    {"no saving", "saved little or no time", ARRIVAL, 12, 0, true},
-    {"a restart", "resumed at step", RESTART, 1, 0, false},
-    {"a late start", "lost about", LATE_START, 1, 0, false},
-    {"an evaluation", "saved about", EVALUATION, 1, 0, false},
-    {"rounds", "saved about", ROUNDS, 1, 2, false}};
+    {"equal members", "m1 computed 164 of 328 samples (50%) in 41 s", NOTHING, 1, 0, NO_COSTS, DOUBT_NONE},
+    {"a shared prefix", "saved about", NOTHING, 1, 8, STATES_PREFIX, DOUBT_NONE},
+    {"uneven samples", "saved about", NOTHING, 3, 0, UNEVEN, DOUBT_NONE},
+    {"a newcomer", "it joined at step 2", ARRIVAL, 1, 0, 0, DOUBT_NONE},
+    {"a killed member", "it was lost at step", KILL, 1, 0, 0, DOUBT_NONE},
+    {"a member that leaves", "it left at step", LEAVING, 1, 0, 0, DOUBT_NONE},
+    {"a useless member", "m1 stood by: it needs", ARRIVAL, 12, 0, 0, DOUBT_NONE},
+    {"no saving", "saved little or no time", ARRIVAL, 12, 0, UNEVEN, DOUBT_NONE},
+    {"a restart", "resumed at step", RESTART, 1, 0, 0, DOUBT_NONE},
+    {"a late start", "lost about", LATE_START, 1, 0, 0, DOUBT_NONE},
+    {"an evaluation", "saved about", EVALUATION, 1, 0, 0, DOUBT_NONE},
+    {"rounds", "saved about", ROUNDS, 1, 2, 0, DOUBT_NONE},
+    {"a hidden fixed cost", "saved about", NOTHING, 1, 8, 0, DOUBT_NONE},
+    {"only a fixed cost", "saved little or no time", NOTHING, 1, 100, 0, DOUBT_NONE},
+    {"a short run", "a saving is not certain", NOTHING, 1, 100, SHORT, DOUBT_FIXED_COST},
+    {"full micro-batches", "saved about", NOTHING, 1, 2, SHORT | NO_COSTS, DOUBT_NONE},
+    {"small local steps", "the loss may differ", ROUNDS, 1, 8, NO_COSTS | WHOLE_BATCH, DOUBT_NONE},
+    {"one CPU", "not certain (members shared", NOTHING, 1, 0, ONE_CPU, DOUBT_SHARED_MACHINE},
+    {"an idle baseline", "computed too little", NOTHING, 1, 0, SLOW_HOME | SHORT,
+     DOUBT_LITTLE_WORK}};
 
 static const struct story *story;
 static float costs[SCRIPT_MARKS_MAX];
@@ -42,6 +61,12 @@ static struct observed {
     struct tally tally;
 } observed;
 
+/* The second pass has one step. */
+static uint64_t all_samples(void)
+{
+    return (uint64_t)((story->traits & SHORT ? SHORT_STEPS : STEPS) + 1) * BATCH;
+}
+
 static void open_script(struct machine *machine, uint64_t instance)
 {
     struct script *script = &machine->script;
@@ -50,6 +75,10 @@ static void open_script(struct machine *machine, uint64_t instance)
     script_open(script, &world.plan, instance, 0);
     script->participant.is_home = is_home;
     script->sample_ns = sample_ns * (is_home ? 1 : story->slowness);
+    if ((story->traits & ONE_CPU) && !observed.is_alone)
+        script->sample_ns *= 2;
+    if ((story->traits & SLOW_HOME) && is_home)
+        script->sample_ns *= 20;
     script->fixed_ns = story->prefix_samples * script->sample_ns;
     script->evaluation_ns = story->event == EVALUATION ? 20 * second : 0;
 }
@@ -66,6 +95,16 @@ static void on_event(const struct event *event)
 static void on_message(const struct message *head)
 {
     observed.notes += head->kind == MSG_GROUP_NOTE;
+}
+
+/* The simulated network routes by port, so the members can be given one address. */
+static void move_to_one_machine(struct machine *machine)
+{
+    if (!(story->traits & ONE_CPU) || machine != &world.machines[HUB] || !world.job ||
+        !observed.has_struck)
+        return;
+    for (const struct group_member *at = NULL; (at = table_next(&world.job->table, at));)
+        at->member->peer = rdt_addr_v4(10, 0, 0, 1, at->member->peer.port);
 }
 
 static void after_script(struct machine *machine)
@@ -92,16 +131,19 @@ static double run(uint64_t seed, bool is_alone, bool verbose)
                                              .strike = strike,
                                              .on_event = on_event,
                                              .on_message = on_message,
-                                             .after_script = after_script};
-    const struct pass_settings pass = {
-        .samples = BATCH, .epochs = 1, .batch = BATCH, .micro_batch = 1};
+                                             .after_script = after_script,
+                                             .after_turn = move_to_one_machine};
+    const struct pass_settings pass = {.samples = BATCH,
+                                       .epochs = 1,
+                                       .batch = BATCH,
+                                       .micro_batch = story->traits & WHOLE_BATCH ? BATCH : 1};
 
     observed = (struct observed){.is_alone = is_alone};
     world_open(seed, &hooks, verbose);
     text_format(world.label, sizeof world.label, " (%s)", story->name);
     for (size_t i = 0; i < SCRIPT_MARKS_MAX; i++)
         costs[i] = 1;
-    if (story->is_uneven)
+    if (story->traits & UNEVEN)
         world_draw_costs(costs, SCRIPT_MARKS_MAX);
     world.plan = (struct script_plan){
         .model = {.count = SCRIPT_FLOATS_MAX,
@@ -109,10 +151,13 @@ static double run(uint64_t seed, bool is_alone, bool verbose)
                   .codec = STRATEGY_CODEC_AUTO},
         .passes = {pass, pass},
         .costs = {costs, costs}};
-    world.plan.passes[0].samples *= STEPS;
-    world.directory.finetune.prefix_samples = story->prefix_samples;
+    world.plan.passes[0].samples = all_samples() - BATCH;
+    if (story->traits & NO_COSTS)
+        world.plan.costs[0] = world.plan.costs[1] = NULL;
+    if (story->traits & STATES_PREFIX)
+        world.directory.finetune.prefix_samples = story->prefix_samples;
     world.nodes = is_alone || story->event == ARRIVAL ? 1 : 2;
-    world.limit_ns = 1000 * second;
+    world.limit_ns = 2000 * second;
     world.machines[HUB].start_ns = world.machines[0].start_ns = second;
     if (world.nodes == 2)
         world.machines[1].start_ns = story->event == LATE_START ? 60 * second : second;
@@ -127,10 +172,24 @@ static void check_samples(void)
     const uint64_t own = tally->entries[tally->baseline].work.samples;
 
     require(tally->count == 2 && tally->entries[tally->baseline].is_home, "a member is missing");
-    require(tally->samples == SAMPLES - tally->first_step * BATCH, "the total is wrong");
+    require(tally->samples == all_samples() - tally->first_step * BATCH, "the total is wrong");
     require(counted == tally->samples, "the parts do not add up");
     require(story->event != NOTHING || own + BATCH >= world.machines[0].script.computed,
             "the home member's part is wrong");
+}
+
+static void check_estimate(double alone_ns)
+{
+    const struct tally_alone *alone = &observed.tally.alone;
+
+    require(alone->doubt == story->doubt, "the doubt is wrong");
+    if (story->doubt == DOUBT_NONE)
+        require(fabs(alone->likely_ns / alone_ns - 1) < 0.05, "the time alone is wrong");
+    else
+        require(isnan(alone->likely_ns), "it gives a figure that it cannot know");
+    if (story->doubt != DOUBT_LITTLE_WORK)
+        require(alone->least_ns < 1.05 * alone_ns && alone_ns < 1.05 * alone->most_ns,
+                "the time alone is outside the range");
 }
 
 static void simulate(uint64_t seed, bool verbose)
@@ -143,7 +202,7 @@ static void simulate(uint64_t seed, bool verbose)
     require(observed.lines + observed.notes == 0, "a single member got a summary");
     world_close();
     const double taken_ns = run(seed, false, verbose);
-    const double alone_ns = whole_alone_ns * (double)tally->samples / SAMPLES;
+    const double alone_ns = whole_alone_ns * (double)tally->samples / (double)all_samples();
 
     if (verbose)
         fprintf(stderr, "%s: %.1f s, and %.1f s alone\n", story->name, taken_ns / 1e9,
@@ -151,7 +210,7 @@ static void simulate(uint64_t seed, bool verbose)
     require(observed.has_expected, story->expected);
     require(observed.notes > 0 || story->event == KILL, "the second member was sent no summary");
     check_samples();
-    require(fabs(tally->alone_ns / alone_ns - 1) < 0.05, "the time alone is wrong");
+    check_estimate(alone_ns);
     require(story->event == RESTART || fabs(tally->taken_ns / taken_ns - 1) < 0.05,
             "the time taken is wrong");
     world_close();

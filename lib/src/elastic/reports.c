@@ -21,6 +21,7 @@ struct elastic_work reports_work(const struct caller *caller, uint64_t now_ns)
     const bool is_held = caller->is_waiting || caller->is_moving_state;
     struct elastic_work work = caller->work;
 
+    work.steps = caller->steps;
     if (is_held && now_ns > caller->busy_ns)
         work.held_ns += now_ns - caller->busy_ns;
     return work;

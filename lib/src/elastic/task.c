@@ -47,6 +47,14 @@ uint64_t task_seed(const struct trainer *t, uint64_t first_sample)
                     t->settings.has_own_data ? t->participant->instance : 0);
 }
 
+static void count_leaf(struct trainer *t, size_t samples)
+{
+    struct elastic_work *work = &t->participant->caller.work;
+
+    work->leaves++;
+    work->cost += t->settings.has_costs ? t->times.task_cost : samples * ELASTIC_MEAN_COST;
+}
+
 enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
 {
     if (!step_describe_leaf(&t->step, task))
@@ -54,6 +62,7 @@ enum trainer_result task_compute(struct trainer *t, struct gradwire_task *task)
     t->times.task_cost = t->settings.has_costs
                              ? costs_sum(&t->division.costs, task->samples, task->samples_count)
                              : 0;
+    count_leaf(t, task->samples_count);
     task->step = t->step_number;
     task->loss = (double)NAN;
     task->seed = task_seed(t, task->samples[0]);
