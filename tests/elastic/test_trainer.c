@@ -5,6 +5,7 @@
 #include <lib/src/elastic/local_steps.h>
 
 #include <check.h>
+#include <stddef.h>
 #include <stdlib.h>
 
 enum { INSTANCE = 3, FLOATS = 4 };
@@ -262,10 +263,71 @@ START_TEST(trainer__sends_no_state_that_could_not_be_saved)
 }
 END_TEST
 
+START_TEST(trainer__reports_planned_steps_and_ends_a_round_at_the_views_limit)
+{
+    struct participant *p = &script.participant;
+
+    load((struct pass_settings){.samples = 800, .epochs = 1, .batch = 8, .micro_batch = 4});
+    script.trainer.pass_planned_steps = 5000;
+    p->view.size = p->view.count = 2;
+    p->view.round_steps_max = 3;
+    while (!p->has_offer)
+        ck_assert_int_eq(next(), TRAINER_TASK);
+    ck_assert_uint_eq(p->offer.contribution.samples, 12);
+    ck_assert_uint_eq(p->caller.totals.steps_total, 5000);
+}
+END_TEST
+
+/* Trains a pass of five steps alone, and returns the length of the stored progress. */
+static size_t train_alone(const struct gradwire_pass *pass, uint8_t *progress)
+{
+    const struct gradwire_elastic_options options = {
+        .size = sizeof options, .count = FLOATS, .run = 1};
+    struct gradwire_task task = {.size = sizeof task};
+    struct gradwire_elastic *member;
+    const float *weights;
+    size_t len, steps = 0;
+
+    ck_assert_int_eq(gradwire_elastic_join(&member, &options), 0);
+    ck_assert_int_eq(gradwire_elastic_begin(member, pass), 0);
+    while (task.kind != GRADWIRE_TASK_DONE) {
+        ck_assert_int_eq(gradwire_elastic_next(member, &task, 0), 0);
+        steps += task.kind == GRADWIRE_TASK_STEP;
+    }
+    ck_assert_uint_eq(steps, 5);
+    ck_assert_int_eq(gradwire_elastic_progress(member, progress, &len, &weights), 0);
+    gradwire_elastic_close(member);
+    return len;
+}
+
+START_TEST(pass__planned_steps_change_neither_its_end_nor_its_progress)
+{
+    static uint8_t planned[GRADWIRE_ELASTIC_PROGRESS_MAX], plain[GRADWIRE_ELASTIC_PROGRESS_MAX];
+    struct gradwire_pass pass = {
+        .size = sizeof pass, .samples = 10, .batch = 2, .planned_steps = _i == 0 ? 2 : 900};
+    const size_t len = train_alone(&pass, planned);
+
+    pass.size = offsetof(struct gradwire_pass, planned_steps); /* as in release 0.5.0 */
+    ck_assert_uint_eq(train_alone(&pass, plain), len);
+    ck_assert_mem_eq(planned, plain, len);
+}
+END_TEST
+
+START_TEST(options__refuse_an_unknown_kind_of_optimizer)
+{
+    const struct gradwire_elastic_options options = {
+        .size = sizeof options, .count = FLOATS, .optimizer = 4};
+    struct gradwire_elastic *member;
+
+    ck_assert_int_eq(gradwire_elastic_join(&member, &options), GRADWIRE_EINVAL);
+    ck_assert_ptr_nonnull(strstr(gradwire_last_error(), "optimizer is 4"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("trainer");
-    TCase *tcase = tcase_create("trainer");
+    TCase *tcase = tcase_create("trainer"), *api = tcase_create("api");
 
     tcase_add_checked_fixture(tcase, NULL, close_script);
     tcase_add_test(tcase, trainer__keeps_the_loaded_weights_when_it_is_stopped);
@@ -279,6 +341,10 @@ int main(void)
     tcase_add_test(tcase, progress__knows_what_the_others_can_add_to_a_last_round);
     tcase_add_test(tcase, trainer__hands_in_the_rest_of_a_discarded_offer);
     tcase_add_test(tcase, trainer__sends_no_state_that_could_not_be_saved);
+    tcase_add_test(tcase, trainer__reports_planned_steps_and_ends_a_round_at_the_views_limit);
+    tcase_add_loop_test(api, pass__planned_steps_change_neither_its_end_nor_its_progress, 0, 2);
+    tcase_add_test(api, options__refuse_an_unknown_kind_of_optimizer);
+    suite_add_tcase(suite, api);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 
