@@ -102,11 +102,12 @@ int options_read_model(struct elastic_model *out, const struct gradwire_elastic_
                          "mode sync is exact and takes no merge rule; use mode local");
     if (options->merge == GRADWIRE_MERGE_EQUALIZE && options->tensors_count == 0)
         return error_set(GRADWIRE_EINVAL, "the merge rule equalize needs a list of tensors");
-    if (options->optimizer >= ELASTIC_OPTIMIZERS)
+    if (options->optimizer >= ELASTIC_OPTIMIZERS) {
         return error_set(GRADWIRE_EINVAL,
                          "optimizer is %" PRIu64
                          " (allowed: 0 unknown, 1 sgd, 2 adaptive, 3 orthogonal)",
                          options->optimizer);
+    }
     if (strlen(description) >= sizeof out->description)
         return error_set(GRADWIRE_EINVAL, "the description has %zu bytes (allowed: up to %zu)",
                          strlen(description), sizeof out->description - 1);

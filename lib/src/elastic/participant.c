@@ -520,12 +520,13 @@ static void measure_exchange(struct participant *p, const struct entry *entry, u
         has_overlapped && p->rate.bytes_per_s > 0 &&
         (rate_bps > p->rate.bytes_per_s || !was_limited_by_link(p, bytes, rate_bps));
 
-    if (p->view.size > 1)
+    if (p->view.size > 1) {
         link_rate_on_exchange(&p->rate, (struct link_sample){.bytes = bytes,
                                                              .bytes_per_s = rate_bps,
                                                              .rtt_ns = p->reported.times.rtt_ns,
                                                              .wait_ns = wait_ns,
                                                              .is_lower_bound = is_lower_bound});
+    }
 }
 
 static void advance_exchange(struct participant *p)
