@@ -322,23 +322,37 @@ static void decode_levels(struct rotation rotation, uint32_t header,
     }
 }
 
-/* Four levels of six bits fill three bytes, the first in the low bits. */
+/* Eight levels of six bits fill six bytes, the first in the low bits.  Within a little-endian word,
+ * the gaps are closed between neighbours, then between pairs, and then between the halves. */
+static const uint64_t even_levels = UINT64_C(0x003f003f003f003f);
+static const uint64_t even_pairs = UINT64_C(0x00000fff00000fff), low_half = 0xffffff;
+
 static void pack_six_bits(const uint8_t levels[restrict BLOCK], uint8_t packed[restrict BLOCK])
 {
-    for (size_t i = 0; i < BLOCK / 4; i++) {
-        packed[3 * i] = (uint8_t)(levels[4 * i] | levels[4 * i + 1] << 6);
-        packed[3 * i + 1] = (uint8_t)(levels[4 * i + 1] >> 2 | levels[4 * i + 2] << 4);
-        packed[3 * i + 2] = (uint8_t)(levels[4 * i + 2] >> 4 | levels[4 * i + 3] << 2);
+    for (size_t i = 0; i < BLOCK / 8; i++) {
+        uint64_t word;
+
+        memcpy(&word, levels + 8 * i, sizeof word);
+        word = (word & even_levels) | (word >> 2 & even_levels << 6);
+        word = (word & even_pairs) | (word >> 4 & even_pairs << 12);
+        word = (word & low_half) | (word >> 8 & low_half << 24);
+        memcpy(packed + 6 * i, &word, sizeof word);
     }
 }
 
-static void unpack_six_bits(const uint8_t *restrict packed, uint8_t levels[restrict BLOCK])
+/* `block` starts with the scale.  Each word is read with the two bytes before its six, so that the
+ * last one ends with the block. */
+static void unpack_six_bits(const uint8_t *restrict block, uint8_t levels[restrict BLOCK])
 {
-    for (size_t i = 0; i < BLOCK / 4; i++) {
-        levels[4 * i] = packed[3 * i] & 63;
-        levels[4 * i + 1] = (packed[3 * i] >> 6 | packed[3 * i + 1] << 2) & 63;
-        levels[4 * i + 2] = (packed[3 * i + 1] >> 4 | packed[3 * i + 2] << 4) & 63;
-        levels[4 * i + 3] = packed[3 * i + 2] >> 2;
+    for (size_t i = 0; i < BLOCK / 8; i++) {
+        uint64_t word;
+
+        memcpy(&word, block + 6 * i, sizeof word);
+        word >>= 8 * SCALE_LEN;
+        word = (word & low_half) | (word << 8 & low_half << 32);
+        word = (word & even_pairs) | (word << 4 & even_pairs << 16);
+        word = (word & even_levels) | (word << 2 & even_levels << 8);
+        memcpy(levels + 8 * i, &word, sizeof word);
     }
 }
 
@@ -383,7 +397,7 @@ VECTORISED static void decode_block(struct rotation rotation, const uint8_t *res
         }
         levels = unpacked;
     } else if (rotation.kind == CODEC_ROT6) {
-        unpack_six_bits(levels, unpacked);
+        unpack_six_bits(bytes, unpacked);
         levels = unpacked;
     }
     decode_levels(rotation, scale, levels, values);

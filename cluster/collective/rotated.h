@@ -6,7 +6,7 @@
  * CODEC_ROT8, CODEC_ROT6 and CODEC_ROT4, the codecs for gradients.  They are unbiased: over all
  * seeds, the mean of a decoded value is the value.  So the sender keeps no residual, and the errors
  * of different senders and steps average out.  The squared error is about 1.1 % of the values'
- * squares with four bits, 0.06 % with six, and 0.004 % with eight.  In a block that has a zero, or
+ * squares with four bits, 0.07 % with six, and 0.004 % with eight.  In a block that has a zero, or
  * values of very different sizes, the error is instead in proportion to each value: 3 to 35 % of
  * its square with four bits.
  *
