@@ -250,6 +250,8 @@ static const char *verdict_text(enum rounds_verdict verdict)
         return "they may raise the loss with this optimizer";
     case ROUNDS_PLAIN_MEAN:
         return "most of this model would be merged by a plain mean, which raises the loss";
+    case ROUNDS_MANY_MEMBERS:
+        return "they may raise the loss with so many members";
     case ROUNDS_SMALL_BATCH:
         return "the batch is too small to give each member steps of its own";
     case ROUNDS_TOO_FEW:

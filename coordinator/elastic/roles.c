@@ -100,7 +100,8 @@ static struct plan_member describe_member(const struct roles_config *config,
         .is_main = who->is_first,
         .stays_main = main_role_is_bound_to(who),
         .times = report->times,
-        .is_stale = report->times.sample_ns > 0 && report->times.sample_ns == who->stale_sample_ns,
+        .is_stale = who->role == ROLE_STANDBY && report->times.sample_ns > 0 &&
+                    report->times.sample_ns == who->stale_sample_ns,
         .has_exchanged = report->work.exchanges > 0,
         .exchanges = report->installed == config->view ? report->exchanges : 0};
 
@@ -209,7 +210,8 @@ double roles_step_ns_without(const struct roles_config *config, uint64_t ranks)
     assert(config->running->size > 0);
     describe_group(config, &input);
     estimates_init(&estimates, config->policy, &input);
-    cost_calibrate(&estimates);
+    if (ranks == 0) /* the measured waits may be due to those members */
+        cost_calibrate(&estimates);
     for (uint32_t rank = 0; rank < config->running->size; rank++)
         if (!(ranks >> rank & 1))
             search.pool |= member_set_of(config->running->ranks[rank].member) & estimates.present;

@@ -305,7 +305,7 @@ static void log_view(struct elastic *job, const struct plan *plan)
                   "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32 " mode=%s%s%s", job->view,
                   job->life.step, plan->size, plan->is_local ? "local" : "sync", text,
                   plan->size > LOGGED_RANKS ? ",..." : "");
-    if (plan->is_local > job->running.is_local && plan->batch > 0)
+    if (plan->is_local && !job->running.is_local && plan->batch > 0)
         actions_event(
             members_of(job)->out, EVENT_DECISION,
             "mode=local reason=\"a step takes %.1f ms in rounds, and an exchange %.1f ms\"",
@@ -549,13 +549,6 @@ static bool is_measured(struct elastic *job, double exchanges)
     return true;
 }
 
-/* With costs, one step shows the speeds.  If it included compiling, the next view is still planned
- * from the step after it. */
-static bool has_speeds(struct elastic *job)
-{
-    return job->running.has_costs && !job->running.is_local && is_measured(job, 1);
-}
-
 /* A member that has finished stays until it holds up another, or until all active ones have. */
 static bool is_finishing(struct elastic *job)
 {
@@ -579,11 +572,10 @@ static bool is_outdated(const struct elastic *job, const struct group_member *le
 static void review(struct elastic *job)
 {
     const uint64_t now = members_of(job)->now;
-    const bool is_early = !job->has_news && !is_measured(job, job->policy.measured_exchanges);
     struct roles roles;
 
-    if (is_finishing(job) || (!job->has_news && now < job->review_ns) ||
-        (is_early && !has_speeds(job)))
+    if (is_finishing(job) ||
+        (!job->has_news && (now < job->review_ns || job->is_trial || !is_measured(job, 0))))
         return;
     const struct roles_config config = roles_config(job);
 

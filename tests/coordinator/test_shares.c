@@ -83,6 +83,7 @@ static void set_costs(uint64_t leaf_ns, uint64_t sample_ns, uint64_t apply_ns)
         at->report.times.sample_ns = sample_ns;
         at->report.times.apply_ns = apply_ns;
     }
+    measure_wait(0);
 }
 
 static void assert_shares(uint32_t least, uint32_t most)
@@ -119,9 +120,10 @@ START_TEST(period__grows_with_the_square_root_of_the_cost_of_a_merge)
     reset(2, 16);
     install();
     table.all[1].report.times.merge_ns = 40 * MS;
+    measure_wait(1);
     ck_assert(review());
     install();
-    assert_period_ms(sqrt(100 * 40.2 * 80));
+    assert_period_ms(sqrt(64 * 40.2 * 80));
 }
 END_TEST
 
@@ -170,8 +172,8 @@ START_TEST(codec__follows_the_measured_exchange_with_hysteresis)
     static const struct {
         uint64_t wait_ms;
         uint32_t codec;
-    } sequence[] = {{460, CODEC_INT8}, {800, CODEC_INT4}, {400, CODEC_INT4},
-                    {230, CODEC_INT4}, {150, CODEC_INT8}, {300, CODEC_INT8}};
+    } sequence[] = {{460, CODEC_INT8}, {1000, CODEC_INT4}, {500, CODEC_INT4},
+                    {380, CODEC_INT4}, {150, CODEC_INT8},  {300, CODEC_INT8}};
 
     reset(2, 16);
     install();
@@ -220,7 +222,8 @@ START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
     }
     install();
     running.codec = _i == 0 ? CODEC_INT8 : CODEC_INT4;
-    measure_wait(1); /* a gradient then takes 4 or 8 ms */
+    set_costs(0, 40 * MS, 0);
+    measure_wait(1); /* a gradient then takes 4 or 8 ms, of a step of 320 ms */
     review();
     ck_assert(roles.decision.winner.ends_rounds == (_i == 0));
 }
@@ -488,6 +491,7 @@ START_TEST(shares__follow_speed_and_sum_to_the_batch_if_fixed_costs_are_small)
     install();
     assert_shares(10, 10);
     table.all[1].report.times.sample_ns *= 4;
+    measure_wait(1);
     ck_assert(review());
     install();
     ck_assert_uint_eq(running.ranks[0].count, 16);
@@ -557,6 +561,7 @@ START_TEST(shares__of_equal_members_settle_despite_noise)
             at->report.times.leaf_ns =
                 MS / 20 * (uint64_t)(_i / 21) * (90 + random_below(&seed, 21));
         }
+        measure_wait(1);
         if (!review())
             continue;
         install();

@@ -200,18 +200,25 @@ static void prefer(struct ranking *ranking, const struct plan *plan, double gain
     ranking->best = *plan;
 }
 
-/* A member takes the place of an active one only for a clear gain, not for a lucky measurement. */
+/* A member takes the place of an active one only for a clear gain, not for a lucky measurement. Nor
+ * does one stand by for a small gain, since its return costs a transfer of the state. */
 static void prefer_active(const struct estimates *estimates, struct search search,
                           struct ranking *ranking)
 {
     const uint64_t chosen = plan_members(&ranking->best);
 
     search.pool &= estimates->active;
-    if ((search.pool & ~chosen) == 0 || (chosen & ~search.pool) == 0)
+    if ((search.pool & ~chosen) == 0)
         return;
+    const bool is_replaced = (chosen & ~search.pool) != 0;
+
+    search.uses_all |= !is_replaced;
     const struct ranking kept = search_pool(estimates, search);
 
-    prefer(ranking, &kept.best, estimates->policy->member_gain);
+    if (!candidates_are_alike(&kept.best, &ranking->best) &&
+        candidates_is_allowed(estimates, &kept.best))
+        prefer(ranking, &kept.best,
+               is_replaced ? estimates->policy->member_gain : estimates->policy->switch_gain);
 }
 
 /* On standby, the main member's script would see only some of the steps.  So it replaces the member
@@ -249,6 +256,8 @@ static void prefer_trying(const struct estimates *estimates, struct search searc
 {
     const uint64_t chosen = plan_members(&ranking->best);
     struct estimates hopeful = *estimates;
+    const struct elastic_times *fastest =
+        &estimates->times[find_least(estimates, search.pool, estimate_batch_ns)];
     uint64_t probed = 0;
 
     FOR_EACH_MEMBER (member, search.pool) {
@@ -262,18 +271,25 @@ static void prefer_trying(const struct estimates *estimates, struct search searc
             continue;
         probed |= member_set_of(member);
         hopeful.times[member].rate_bps = (uint64_t)fmin(rate, (double)INT64_MAX);
+        if (who->role == ROLE_ACTIVE) { /* its only pass so far may have included compiling */
+            hopeful.times[member].sample_ns = fastest->sample_ns;
+            hopeful.times[member].leaf_ns = fastest->leaf_ns;
+        }
     }
-    if ((probed & ~chosen) == 0 || ranking->best.is_local || estimates->input->running.size < 2)
+    if ((probed & ~chosen) == 0 || estimates->input->running.size < 2)
         return;
-    search.modes = SEARCH_STEPS;
     const struct plan hoped = search_pool(&hopeful, search).best;
 
-    if (hoped.size <= ranking->best.size ||
-        (1 + estimates->policy->member_gain) * hoped.score_ns > ranking->best.score_ns)
+    if ((plan_members(&hoped) & ~chosen) == 0 ||
+        (1 + estimates->policy->switch_gain) * hoped.score_ns > ranking->best.score_ns)
         return;
-    ranking->runner_up = ranking->best;
-    ranking->best =
-        search_pool(estimates, (struct search){plan_members(&hoped), SEARCH_STEPS, true}).best;
+    search =
+        (struct search){plan_members(&hoped), hoped.is_local ? SEARCH_ROUNDS : SEARCH_STEPS, true};
+    struct plan tried = search_pool(estimates, search).best;
+
+    tried.score_ns = hoped.score_ns;
+    if (tried.size > 1)
+        prefer(ranking, &tried, 0);
 }
 
 struct ranking candidates_search(const struct estimates *estimates, struct search search)

@@ -45,13 +45,25 @@ struct choice {
 
 /* ---------- the rule for switching ---------- */
 
-/* A plan that is more exact needs no margin, since the running one needed that to be chosen. */
+/* New shares for the same members chase the noise in their speeds, so their margin starts high and
+ * falls as the view ages.  More bits need no margin, since fewer needed one to be chosen. */
+static double margin_for(const struct estimates *estimates, const struct plan *from,
+                         const struct plan *to)
+{
+    const struct policy *policy = estimates->policy;
+    const double exchanges = fmax(estimate_running_exchanges(estimates->input), 1);
+
+    if (to->is_local != from->is_local || plan_members(to) != plan_members(from))
+        return policy->switch_gain;
+    if (to->codec == from->codec && to->overlaps == from->overlaps)
+        return fmax(policy->switch_gain, policy->share_gain / sqrt(exchanges));
+    return cost_inexactness(to) < cost_inexactness(from) ? 0 : policy->switch_gain;
+}
+
 static enum plan_reason judge_gain(const struct estimates *estimates, const struct plan *from,
                                    const struct plan *to)
 {
-    const bool restores_bits = to->is_local == from->is_local && to->size == from->size &&
-                               cost_inexactness(to) < cost_inexactness(from);
-    const double margin = restores_bits ? 0 : estimates->policy->switch_gain;
+    const double margin = margin_for(estimates, from, to);
     const double gain_ns = from->score_ns - to->score_ns;
 
     if (gain_ns <= margin * to->score_ns)
@@ -124,7 +136,8 @@ static void propose_last_round(struct choice *choice)
     const struct estimates *estimates = &choice->estimates;
     const struct plan steps = choice->decision->winner;
     struct plan *rounds = &choice->decision->winner;
-    const uint64_t members = plan_members(&steps) | (estimates->active & choice->ready.pool);
+    const uint64_t active = estimates->active & choice->ready.pool;
+    const uint64_t members = member_set_count(active) > 1 ? active : plan_members(&steps);
 
     propose_instead(choice, (struct search){members, SEARCH_ROUNDS, true});
     const bool is_allowed = candidates_is_allowed(estimates, rounds);
@@ -150,6 +163,9 @@ static void hold_back_without_evidence(struct choice *choice)
     if (running->ends_rounds || (plan_members(next) & ~members) != 0 ||
         (members & ~choice->ready.pool) != 0)
         return;
+    if (running->is_local && !running->serves_follower &&
+        !candidates_is_allowed(estimates, running))
+        return;
     const bool is_link_slow = is_transfer_long(estimates, members);
     const bool drops_members = next->size < running->size;
     const bool begins_rounds = next->is_local && !running->is_local && next->size > 1;
@@ -157,8 +173,11 @@ static void hold_back_without_evidence(struct choice *choice)
     const bool must_last = (running->is_local && drops_members) ||
                            (stays_exact && cost_inexactness(next) > 0) ||
                            (begins_rounds && (!is_link_slow || estimates->input->returns > 0));
-    const bool is_known =
-        estimate_is_running_measured(estimates) || (estimates->input->is_trial && is_link_slow);
+    /* The first step may include compiling, but a plan that is half as fast shows in the second. */
+    const bool is_obvious =
+        estimate_running_exchanges(estimates->input) > 1 && running->score_ns > 2 * next->score_ns;
+    const bool is_known = estimate_is_running_measured(estimates) || is_obvious ||
+                          (estimates->input->is_trial && is_link_slow);
     enum plan_reason reason = REASON_FASTER;
 
     if (must_last)
@@ -275,8 +294,11 @@ static enum plan_reason judge_necessity(const struct choice *choice)
     if (!is_for_follower && !candidates_is_allowed(estimates, running) &&
         candidates_is_allowed(estimates, next))
         return REASON_QUALITY;
-    if (running->is_local && next->is_local && plan_members(running) == plan_members(next) &&
-        !have_same_rounds(running, next))
+    const bool may_rebalance = estimate_is_running_measured(estimates) ||
+                               running->serves_follower != next->serves_follower;
+
+    if (may_rebalance && running->is_local && next->is_local &&
+        plan_members(running) == plan_members(next) && !have_same_rounds(running, next))
         return is_for_follower ? REASON_FOLLOWER : REASON_REBALANCE;
     return REASON_BEST;
 }
@@ -287,13 +309,15 @@ static bool is_premature(const struct choice *choice)
 {
     const struct plan *running = &choice->running, *next = &choice->decision->winner;
 
+    const struct plan_input *input = choice->estimates.input;
+
     if (estimate_is_running_measured(&choice->estimates) ||
         plan_members(running) != plan_members(next))
         return false;
     if (cost_inexactness(next) != cost_inexactness(running))
         return cost_inexactness(next) < cost_inexactness(running);
     const bool has_speeds =
-        running->has_costs && estimate_running_exchanges(choice->estimates.input) > 0;
+        running->has_costs ? !input->is_trial : estimate_running_exchanges(input) > 1;
 
     return next->overlaps == running->overlaps && !has_speeds;
 }

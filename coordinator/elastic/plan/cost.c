@@ -217,6 +217,9 @@ void cost_calibrate(struct estimates *estimates)
     if (running->size < 2 || !estimate_is_running_measured(estimates))
         return;
     FOR_EACH_MEMBER (member, plan_members(running)) {
+        /* What a late member has cost says nothing about the others' links. */
+        if (plan_member_is_late(&estimates->input->members[member]))
+            return;
         least_ns = fmin(least_ns, (double)estimates->times[member].wait_ns);
         longest_ns = fmax(longest_ns, (double)estimates->times[member].wait_ns);
     }

@@ -30,6 +30,17 @@ static void assume_mean_speed(const struct estimates *estimates, struct elastic_
     times->apply_ns /= count;
 }
 
+/* An old measurement still counts if it is the better one. */
+static void assume_speed(const struct estimates *estimates, struct elastic_times *times)
+{
+    const struct elastic_times old = *times;
+    const uint64_t cost = (uint64_t)estimates->job->micro_batch * ELASTIC_MEAN_COST;
+
+    assume_mean_speed(estimates, times);
+    if (old.sample_ns > 0 && elastic_cost_ns(&old, cost) < elastic_cost_ns(times, cost))
+        *times = old;
+}
+
 /* A newcomer's slow link says nothing about the links of the members at work. */
 static uint64_t assume_rate(const struct estimates *estimates, uint32_t member)
 {
@@ -39,7 +50,7 @@ static uint64_t assume_rate(const struct estimates *estimates, uint32_t member)
     FOR_EACH_MEMBER (other, is_active ? estimates->active : estimates->present) {
         const struct plan_member *alike = &estimates->input->members[other];
 
-        if (alike->obstacle == OBSTACLE_NONE && alike->times.rate_bps > 0 &&
+        if (alike->obstacle == OBSTACLE_NONE && !alike->is_stale && alike->times.rate_bps > 0 &&
             alike->times.rate_bps < slowest)
             slowest = alike->times.rate_bps;
     }
@@ -66,6 +77,22 @@ static void limit_extrapolation(const struct estimates *estimates, struct elasti
     times->leaf_ns = (uint64_t)(proven_ratio * (double)known->leaf_ns);
 }
 
+/* With costs, a member's overlap is short if its recent shares were small.  So each is taken to
+ * overlap for as large a part of its batch as any member does, within the limit of its share. */
+static void share_longest_overlap(struct estimates *estimates)
+{
+    double longest_part = 0;
+
+    FOR_EACH_MEMBER (member, estimates->measured & estimates->active)
+        longest_part = fmax(longest_part, (double)estimates->times[member].overlap_ns /
+                                              estimate_batch_ns(estimates, member));
+    FOR_EACH_MEMBER (member, estimates->present) {
+        const double overlap_ns = longest_part * estimate_batch_ns(estimates, member);
+
+        estimates->times[member].overlap_ns = (uint64_t)fmin(overlap_ns, (double)INT64_MAX);
+    }
+}
+
 void estimates_init(struct estimates *estimates, const struct policy *policy,
                     const struct plan_input *input)
 {
@@ -87,12 +114,14 @@ void estimates_init(struct estimates *estimates, const struct policy *policy,
 
         *times = input->members[member].times;
         if (!member_set_has(estimates->measured, member))
-            assume_mean_speed(estimates, times);
+            assume_speed(estimates, times);
         else if (input->members[member].role == ROLE_FOLLOWER)
             limit_extrapolation(estimates, times);
-        if (times->rate_bps == 0)
+        if (times->rate_bps == 0 || input->members[member].is_stale)
             times->rate_bps = assume_rate(estimates, member);
     }
+    if (input->job.has_costs && input->job.batch > 0)
+        share_longest_overlap(estimates);
 }
 
 struct estimates estimates_without_links(const struct estimates *estimates)

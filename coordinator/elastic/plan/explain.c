@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/elastic/plan/candidates.h>
+#include <coordinator/elastic/plan/quality.h>
 
 static void explain_miss(const struct plan_member *who, char why[BODY_TEXT_MAX])
 {
@@ -34,6 +35,31 @@ static bool would_gain_without_links(const struct estimates *estimates, const st
     return (1 + estimates->policy->switch_gain) * with_ns < without_ns;
 }
 
+/* Names what limits an exchange: the round trip, or the lowest measured rate. */
+static void explain_link(const struct estimates *estimates, const struct plan *plan,
+                         uint32_t member, char why[BODY_TEXT_MAX])
+{
+    const struct elastic_times *own = &estimates->input->members[member].times;
+    const uint64_t own_set = member_set_of(member);
+    const double own_ns = estimate_exact_transfer_ns(estimates, own_set);
+    const double others_ns = estimate_exact_transfer_ns(estimates, plan_members(plan));
+    const double bits = 8 * estimate_update_len(estimates->job, CODEC_F32);
+
+    if (own->rate_bps == 0)
+        text_format(why, BODY_TEXT_MAX, "its link, with a round trip of %.1f ms,",
+                    (double)own->rtt_ns / 1e6);
+    else if (others_ns > 2 * own_ns)
+        text_format(why, BODY_TEXT_MAX, "a working member's link of %.2f Mbit/s",
+                    1e3 * bits / others_ns);
+    else
+        text_format(why, BODY_TEXT_MAX, "its link of %.2f Mbit/s", 8e-6 * (double)own->rate_bps);
+    if (own->rate_bps > 0 && (double)own->rtt_ns > own_ns)
+        text_append(why, BODY_TEXT_MAX, ", with a round trip of %.1f ms,",
+                    (double)own->rtt_ns / 1e6);
+    text_append(why, BODY_TEXT_MAX, " costs more than it saves of a step of %.1f ms",
+                plan->step_ns / 1e6);
+}
+
 static enum standby_reason explain_lack_of_gain(const struct estimates *estimates,
                                                 const struct plan *plan, uint32_t member,
                                                 char why[BODY_TEXT_MAX])
@@ -55,13 +81,17 @@ static enum standby_reason explain_lack_of_gain(const struct estimates *estimate
         text_format(why, BODY_TEXT_MAX, "a step has too few samples for a further member");
         return STANDBY_SURPLUS;
     }
-    const bool is_mostly_fixed =
-        2 * fixed_ms > step_ms && fixed_ms < step_ms && (job->has_costs || plan->is_local);
+    if (plan->is_local &&
+        quality_judge_rounds(estimates->policy, job, plan->size + 1, 1) == ROUNDS_MANY_MEMBERS) {
+        text_format(why, BODY_TEXT_MAX, "rounds with a further member could raise the loss");
+        return STANDBY_SURPLUS;
+    }
+    const bool is_mostly_fixed = 2 * fixed_ms > step_ms &&
+                                 part_ms < (1 + estimates->policy->member_gain) * step_ms &&
+                                 (job->has_costs || plan->is_local);
 
     if (would_gain_without_links(estimates, plan, member)) {
-        text_format(why, BODY_TEXT_MAX,
-                    "its link of %.2f Mbit/s costs more than it saves of a step of %.1f ms",
-                    8e-6 * (double)times->rate_bps, step_ms);
+        explain_link(estimates, plan, member, why);
         return STANDBY_NETWORK;
     }
     if (is_mostly_fixed) {

@@ -57,6 +57,11 @@ static bool must_follow(const struct estimates *estimates, const struct plan *wi
         return false;
     if (who->wants_state || (decision->calls_main && who->role == ROLE_ACTIVE))
         return true;
+    /* A step has too few parts for it, but it may turn out to be faster than those that have one.
+     */
+    if (who->role == ROLE_ACTIVE && who->times.sample_ns == 0 &&
+        !plan_input_is_stopping(estimates->input))
+        return true;
     if (!plan_find(wished, member))
         return false;
     /* The main member has just handed its work to a member that has turned out no faster. */

@@ -49,7 +49,7 @@ struct plan_member {
     bool is_stopping; /* it must be the only active member, to stop the run */
 
     struct elastic_times times;
-    bool is_stale;      /* its times for computing are too old to count */
+    bool is_stale;      /* its speed and its rate are too old to count */
     bool has_exchanged; /* otherwise its rate is only that of a probe */
     uint32_t exchanges; /* in the running view */
 };

@@ -65,8 +65,8 @@ static inline uint32_t member_set_first(uint64_t set)
  * once.  The statement must not use `break`. */
 #define FOR_EACH_MEMBER(member, set)                                                               \
     for (uint64_t member##_rest = (set); member##_rest != 0; member##_rest &= member##_rest - 1)   \
-        for (uint32_t member##_once = 1, member = member_set_first(member##_rest); member##_once;  \
-             member##_once = 0)
+        for (uint32_t member##_once = 1, (member) = member_set_first(member##_rest);               \
+             member##_once; member##_once = 0)
 
 /* Returns the set of the members that have a share. */
 static inline uint64_t plan_members(const struct plan *plan)

@@ -11,6 +11,7 @@
 #define POLICY_THRESHOLDS(X)                                                                       \
     X(switch_gain, 0.03, "part of a step", "", "")                                                 \
     X(inexact_gain, 0.025, "part of a step", "", "")                                               \
+    X(share_gain, 0.2, "part of a step", "", "")                                                   \
     X(member_gain, 0.1, "part of a step", "", "")                                                  \
     X(main_gain, 0.2, "part of a step", "", "")                                                    \
     X(scale_gain, 0.05, "part of a step", "", "")                                                  \
@@ -22,12 +23,13 @@
     X(fading_tolerance, 0.7, "part of the gain", "", "")                                           \
     X(round_max_steps, 8, "steps", "", "")                                                         \
     X(fast_link_gbit, 2, "Gbit/s", "", "")                                                         \
-    X(short_transfer_ms, 4, "milliseconds", "", "")                                                \
+    X(short_transfer_ms, 3, "milliseconds", "", "")                                                \
     X(long_transfer_ms, 40, "milliseconds", "", "")                                                \
-    X(four_bit_steps, 250, "steps", "", "")                                                        \
-    X(six_bit_steps, 4000, "steps", "", "")                                                        \
+    X(four_bit_steps, 150, "steps", "", "")                                                        \
+    X(six_bit_steps, 2000, "steps", "", "")                                                        \
+    X(round_members_max, 8, "members", "", "")                                                     \
     X(rounds_min, 32, "rounds", "", "")                                                            \
-    X(doubling_round_steps, 100, "steps", "", "")                                                  \
+    X(doubling_round_steps, 64, "steps", "", "")                                                   \
     X(round_min_steps, 4, "steps", "", "")                                                         \
     X(round_min_ms, 100, "milliseconds", "", "")                                                   \
     X(long_round_s, 2, "seconds", "", "")                                                          \

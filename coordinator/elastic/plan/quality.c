@@ -34,12 +34,15 @@ bool quality_allows_gradients(const struct policy *policy, const struct plan_job
     /* Two members exchange their terms directly.  More members also round the total. */
     const double roundings = (double)job->steps_total * (members > 2 ? 2 : 1);
 
-    return roundings <= (codec == CODEC_ROT4 ? policy->four_bit_steps : policy->six_bit_steps);
+    /* SGD does not magnify small values, and with them their rounding errors. */
+    const bool is_coarse = codec == CODEC_ROT4 && job->optimizer != OPTIMIZER_SGD;
+
+    return roundings <= (is_coarse ? policy->four_bit_steps : policy->six_bit_steps);
 }
 
 static bool is_mostly_equalized(const struct plan_job *job)
 {
-    return job->merge != MERGE_MEAN && 2 * job->matrix_parameters >= job->parameters;
+    return job->merge != MERGE_MEAN && 3 * job->matrix_parameters >= 2 * job->parameters;
 }
 
 enum rounds_verdict quality_judge_rounds(const struct policy *policy, const struct plan_job *job,
@@ -57,9 +60,12 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
         return ROUNDS_OPTIMIZER;
     if (may_choose_compression(job) && !is_mostly_equalized(job))
         return ROUNDS_PLAIN_MEAN;
+    if (may_choose_compression(job) && members > policy->round_members_max)
+        return ROUNDS_MANY_MEMBERS;
     if (!job->use_all && members * LOCAL_SHARE_MIN > job->batch)
         return ROUNDS_SMALL_BATCH;
-    if (job->steps_total > 0 && (double)job->steps_total < policy->rounds_min * round_steps)
+    if (job->steps_total > 0 &&
+        (double)job->steps_total < policy->rounds_min * fmax(round_steps, policy->round_min_steps))
         return ROUNDS_TOO_FEW;
     return ROUNDS_ALLOWED;
 }
@@ -81,5 +87,6 @@ double quality_rounds_factor(const struct policy *policy, const struct plan_job 
                              uint32_t members, double round_steps)
 {
     (void)job;
-    return members > 1 ? 1 + round_steps / policy->doubling_round_steps : 1;
+    return 1 + log2(members) * fmax(round_steps - policy->round_max_steps, 0) /
+                   policy->doubling_round_steps;
 }

@@ -22,6 +22,7 @@ enum rounds_verdict {
     ROUNDS_FINE_TUNING,
     ROUNDS_OPTIMIZER,
     ROUNDS_PLAIN_MEAN, /* most of the model would not be equalized, as with embeddings */
+    ROUNDS_MANY_MEMBERS,
     ROUNDS_SMALL_BATCH,
     ROUNDS_TOO_FEW
 };
