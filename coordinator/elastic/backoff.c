@@ -1,17 +1,45 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/elastic/backoff.h>
 
+#include <coordinator/elastic/plan/cost.h>
+
 #include <math.h>
 
-static const double first_wait_ns = 30e9, first_wait_steps = 30, first_wait_snapshots = 20;
+/* About 30 years.  Sums of a few such waits still fit the clock, whatever the policy. */
+static const double never_ns = 1e18;
 
-enum { DOUBLINGS = 5 };
+/* A wait doubles with each repeat.  For a small model with short steps it begins at `shortest_s`,
+ * and ends at `wait_max_s`.  One that must begin at a longer `needed_ns` grows in proportion. */
+static uint64_t wait_ns(const struct policy *policy, double shortest_s, double needed_ns,
+                        uint32_t repeats)
+{
+    const double growth_max = fmax(policy->wait_max_s / shortest_s, 1);
+    const double first_ns = fmax(1e9 * shortest_s, needed_ns);
+
+    return (uint64_t)fmin(first_ns * fmin(exp2(repeats), growth_max), never_ns);
+}
+
+static uint64_t wait_after_miss_ns(const struct roles_config *config, uint32_t repeats)
+{
+    const struct policy *policy = config->policy;
+    /* With a large model the group waits for as long as a snapshot takes, and later writes one. */
+    const double miss_ns =
+        fmax(policy->pause_steps * roles_step_ns_without(config, 0), 2 * roles_snapshot_ns(config));
+
+    return wait_ns(policy, policy->pause_s / policy->lost_time_part,
+                   miss_ns / policy->lost_time_part, repeats);
+}
+
+uint64_t backoff_retry_ns(const struct policy *policy, const struct group_member *who)
+{
+    const double snapshots_ns = policy->retry_snapshots * cost_snapshot_ns(who->model.count);
+
+    return wait_ns(policy, policy->retry_s, snapshots_ns, who->retries);
+}
 
 void backoff_on_miss(const struct roles_config *config, struct group_member *who, enum miss miss)
 {
-    const uint64_t first_ns =
-        (uint64_t)fmax(fmax(first_wait_ns, first_wait_snapshots * roles_snapshot_ns(config)),
-                       first_wait_steps * roles_step_ns_without(config, 0));
+    const uint64_t first_ns = wait_after_miss_ns(config, 0);
     const bool is_main = miss == MISS_SCRIPT && who->is_first;
     struct backoff *backoff = &who->backoff;
 
@@ -25,10 +53,10 @@ void backoff_on_miss(const struct roles_config *config, struct group_member *who
     const bool is_excused = miss == MISS_SCRIPT && (roles_totals(config->table).has_own_data ||
                                                     main_role_is_bound_to(who));
     const bool is_repeat = config->now_ns < backoff->forgotten_ns && !is_excused;
-    const uint32_t doublings = is_repeat ? backoff->repeats : 0;
 
-    backoff->repeats = is_repeat ? doublings + (doublings < DOUBLINGS) : 0;
-    backoff->until_ns = config->now_ns + (is_repeat ? first_ns << doublings : 0);
+    backoff->until_ns =
+        config->now_ns + (is_repeat ? wait_after_miss_ns(config, backoff->repeats) : 0);
+    backoff->repeats = is_repeat ? backoff->repeats + 1 : 0;
     backoff->forgotten_ns = backoff->until_ns + first_ns;
     backoff->probation_ns = first_ns;
     backoff->was_main = is_main;

@@ -5,14 +5,18 @@
 /*
  * How long a member that has cost its group time stays on standby.  A first miss is free, since
  * scripts evaluate and links drop out.  Each further one that follows soon doubles the wait, which
- * starts at ten times the longest pause that a miss can cause.  So one member's misses never cost
- * the others much more than a tenth of their time.
+ * starts at the longest pause that a miss can cause, divided by `lost_time_part`.  So one member's
+ * misses never cost the others much more than that part of their time.
  *
  * With data of its own, a member never waits for what its script did: the loop would end without
  * its samples.  Nor does a main member that keeps its role, since no other does that work.
  */
 
 #include <coordinator/elastic/roles.h>
+
+/* Returns how long a member stays on standby before it is next measured.  That costs its donor a
+ * snapshot. */
+uint64_t backoff_retry_ns(const struct policy *policy, const struct group_member *who);
 
 /* Sets `who->backoff.miss`, unless the miss is free and the member has nothing to recover from. */
 void backoff_on_miss(const struct roles_config *config, struct group_member *who, enum miss miss);

@@ -6,29 +6,21 @@
 
 #include <math.h>
 
-/* The longest pause, of which reports and the change of view take a part. */
-static const double pause_ns = 3e9, pause_steps = 3, reaction_ns = 0.5e9;
-/* Scripts start at different times, and their first steps load and compile. */
-static const double starting_ns = 10e9;
-/* The others may end the loop without a late member's own data, so its script gets longer. */
-static const double own_data_ns = 10e9;
-static const double noticed_ns = 0.5e9; /* no deadline is shorter */
-static const double shown_ns = 5e9, shown_steps = 3;
-static const double uplink_noise_ns = 10e6;
-static const double uplink_memory = 0.97; /* of a delay, from one check to the next */
+enum { CHECK_INTERVAL_NS = 100000000 /* the coordinator's tick */ };
 static const double report_every_ns = REPORT_INTERVAL_NS;
 
-static const double slow_disk_factor = 5, repeat_factor = 10;
-static const double last_rounds = 2; /* for which members are idle at the end of a pass */
+/* An event takes this long to end a view: the next report, the next check, and as long again for
+ * the messages.  No shorter delay can be acted on. */
+static const double reaction_ns = REPORT_INTERVAL_NS + 2 * CHECK_INTERVAL_NS;
 
-static const double excess_margin = 2, sync_stall_factor = 1.2, local_stall_factor = 2.5;
-static const double cost_margin = 2;      /* times what its cost predicts, a task is never late */
-static const double harmless_part = 0.05; /* of the time */
+/* The resolution of a difference of two round trips, since each acknowledgement may wait 5 ms. */
+static const double uplink_noise_ns = 2 * 5e6;
 
-/* Times the usual exchange, and in steps if nothing is known about it. */
-static const double sync_exchange_margin = 2, round_margin = 3, unknown_round_steps = 64;
+/* One round travels while the next is computed. */
+enum { ROUNDS_IN_FLIGHT = 2 };
 
-enum { SETTLED_EXCHANGES = 2, JUDGED_STALLS = 4 /* fewer may be chance */ };
+/* `status` shows only longer delays than these. */
+static const double shown_ns = 5e9, shown_steps = 3;
 
 static uint64_t bit_of(uint32_t rank)
 {
@@ -108,7 +100,7 @@ static double idle_ns_of(const struct roles_config *config, const struct group_m
                                 : config->running->size == 1 && roles_could_take_over(config, who);
     const uint64_t since_ns = who->role >= ROLE_DONOR ? view.installed_ns : view.halted_ns;
 
-    if (since_ns == 0 || silence_ns(config, who) > noticed_ns || !could_work ||
+    if (since_ns == 0 || silence_ns(config, who) > reaction_ns || !could_work ||
         !report->pace.is_waiting || !report->wants_work)
         return 0;
     return fmin((double)report->pace.idle_ns, (double)(config->now_ns - since_ns));
@@ -156,15 +148,19 @@ static uint64_t usual_excess_ns(const struct roles_config *config, uint64_t rank
 static double deadline_ns(const struct roles_config *config, const struct punctual *punctual,
                           uint64_t ranks)
 {
+    const struct policy *policy = config->policy;
     const double again_ns = roles_step_ns_without(config, ranks);
-    const double left_ns =
-        fmax(pause_ns - again_ns, (pause_steps - 1) * again_ns) - punctual->busy_ns;
+    const double pause_ns = fmax(1e9 * policy->pause_s, policy->pause_steps * again_ns);
+
+    if (isinf(again_ns)) /* no other member could take the step */
+        return again_ns;
+    const double left_ns = pause_ns - again_ns - punctual->busy_ns;
     double limit_ns = fmax(left_ns, punctual->busy_ns) - reaction_ns;
 
-    limit_ns = fmax(limit_ns, excess_margin * (double)usual_excess_ns(config, ranks));
+    limit_ns = fmax(limit_ns, policy->late_factor * (double)usual_excess_ns(config, ranks));
     /* A late member needs a snapshot, so a shorter delay is cheaper than its remedy. */
     limit_ns = fmax(limit_ns, roles_snapshot_ns(config));
-    return fmax(limit_ns, punctual->is_starting ? starting_ns : noticed_ns);
+    return fmax(limit_ns, punctual->is_starting ? 1e9 * policy->long_pause_s : reaction_ns);
 }
 
 /* ---------- members ---------- */
@@ -178,7 +174,7 @@ static double usual_local_step_ns(const struct roles_config *config, const struc
     if (who->report.totals.has_own_data)
         return samples_ns(&who->report.times, config->running->batch, config->running->micro_batch);
     for (uint32_t rank = 0; rank < config->running->size; rank++) {
-        const double step_ns = who->report.exchanges < SETTLED_EXCHANGES
+        const double step_ns = who->report.exchanges < ROUNDS_IN_FLIGHT
                                    ? step_ns_of(config, rank, config->running->batch)
                                    : own_step_ns(config, rank);
 
@@ -191,7 +187,7 @@ static double usual_local_step_ns(const struct roles_config *config, const struc
 /* It has fallen silent, or had seemed to have caught up while updates were still on their way. */
 static bool is_cut_off(const struct roles_config *config, const struct group_member *who)
 {
-    return silence_ns(config, who) > noticed_ns ||
+    return silence_ns(config, who) > reaction_ns ||
            (who->was_follower && who->report.pace.lacks_state && who->report.pace.is_waiting);
 }
 
@@ -199,7 +195,7 @@ static bool is_cut_off(const struct roles_config *config, const struct group_mem
  * mode they may also wait through several such times, for the samples that it has leased. */
 static double caused_ns(const struct plan *running, const struct punctual *punctual, double away_ns)
 {
-    const double usual_ns = last_rounds * fmax(running->period_ns, running->exchange_ns);
+    const double usual_ns = ROUNDS_IN_FLIGHT * fmax(running->period_ns, running->exchange_ns);
     const bool has_leases = running->is_local && !punctual->has_own_data;
 
     return fmax(fmin(away_ns, punctual->idle_ns), has_leases ? punctual->idle_ns - usual_ns : 0);
@@ -211,24 +207,28 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
 {
     const struct group_member *who = roles_ranked(config, rank);
     const struct elastic_pace *pace = &who->report.pace;
+    const struct policy *policy = config->policy;
+    const double long_pause_ns = 1e9 * policy->long_pause_s;
     double busy_ns = (double)pace->busy_ns;
 
     if (is_cut_off(config, who))
-        return silence_ns(config, who) > noticed_ns && config->running->is_local
+        return silence_ns(config, who) > reaction_ns && config->running->is_local
                    ? caused_ns(config->running, punctual, silence_ns(config, who) + report_every_ns)
                    : punctual->idle_ns;
     if (pace->is_waiting || who->report.history.position > punctual->position)
         return 0;
-    /* One that the run began with may just be slow, until it has been measured. */
+    /* The others may end the loop without a late member's own data, so its script gets longer.  One
+     * that the run began with may just be slow, until it has been measured. */
     if (punctual->has_own_data &&
-        (busy_ns <= own_data_ns || (who->report.times.sample_ns == 0 && !who->has_followed)))
+        (busy_ns <= long_pause_ns || (who->report.times.sample_ns == 0 && !who->has_followed)))
         return 0;
     if (pace->is_moving_state)
-        busy_ns -= starting_ns + slow_disk_factor * roles_snapshot_ns(config);
-    if (config->running->has_costs && busy_ns <= cost_margin * expected_task_ns(config, rank))
+        busy_ns -= long_pause_ns + policy->doubt_factor * roles_snapshot_ns(config);
+    if (config->running->has_costs &&
+        busy_ns <= policy->late_factor * expected_task_ns(config, rank))
         return 0;
     if (config->running->is_local &&
-        busy_ns <= fmax(local_stall_factor * usual_local_step_ns(config, who), noticed_ns))
+        busy_ns <= fmax(policy->round_late_factor * usual_local_step_ns(config, who), reaction_ns))
         return 0;
     return caused_ns(config->running, punctual, busy_ns);
 }
@@ -241,7 +241,7 @@ static bool check_members(struct deadlines *deadlines, const struct roles_config
     bool is_missed = false;
 
     for (uint32_t rank = 0; rank < config->running->size; rank++)
-        if (delay_ns(config, punctual, rank) > noticed_ns)
+        if (delay_ns(config, punctual, rank) > reaction_ns)
             suspects |= bit_of(rank);
     const double limit_ns = suspects != 0 ? deadline_ns(config, punctual, suspects) : 0;
 
@@ -250,7 +250,7 @@ static bool check_members(struct deadlines *deadlines, const struct roles_config
         const enum miss miss = is_cut_off(config, who) ? MISS_LINK : MISS_SCRIPT;
         /* A member that has never been measured may just be slow. */
         const bool may_blame_samples = miss == MISS_SCRIPT && who->report.times.sample_ns > 0;
-        const double factor = may_blame_samples ? pow(repeat_factor, misses) : 1;
+        const double factor = may_blame_samples ? pow(config->policy->doubt_factor, misses) : 1;
 
         if (!(suspects & bit_of(rank)) || delay_ns(config, punctual, rank) <= factor * limit_ns)
             continue;
@@ -271,11 +271,14 @@ struct slow_link {
     uint32_t rank;
 };
 
-/* Between the two ends of a single slow connection, their paths to the coordinator decide. */
+/* Between the two ends of a single slow connection, their paths to the coordinator decide.  A delay
+ * there is remembered for about as long as a deadline lasts. */
 static void note_uplink_delays(const struct roles_config *config)
 {
+    const double kept_part = exp(-CHECK_INTERVAL_NS / (1e9 * config->policy->pause_s));
+
     for (struct group_member *at = NULL; (at = table_next(config->table, at));)
-        at->uplink_delay_ns = fmax(uplink_memory * at->uplink_delay_ns,
+        at->uplink_delay_ns = fmax(kept_part * at->uplink_delay_ns,
                                    (double)at->report.pace.queue_ns + silence_ns(config, at));
 }
 
@@ -325,6 +328,7 @@ static struct slow_link find_slow_link(const struct roles_config *config, uint64
 static double usual_exchange_ns(const struct roles_config *config)
 {
     const struct plan *running = config->running;
+    const struct policy *policy = config->policy;
     uint64_t wait_ns = 0;
     double overlap_ns = 0; /* for which members may send before they wait */
     bool has_rates = true;
@@ -338,16 +342,17 @@ static double usual_exchange_ns(const struct roles_config *config)
             overlap_ns = own_step_ns(config, rank);
     }
     if (!running->is_local)
-        return sync_exchange_margin *
+        return policy->late_factor *
                (wait_ns > 0 ? overlap_ns + (double)wait_ns : roles_step_ns_without(config, 0));
     if (wait_ns == 0 && !has_rates)
-        return unknown_round_steps * roles_step_ns_without(config, 0);
-    return fmax(round_margin * fmax((double)wait_ns, running->exchange_ns), running->period_ns);
+        return policy->doubt_factor * policy->round_max_steps * roles_step_ns_without(config, 0);
+    return fmax(policy->round_late_factor * fmax((double)wait_ns, running->exchange_ns),
+                running->period_ns);
 }
 
 static bool is_unusual(const struct roles_config *config, struct slow_link link)
 {
-    return link.sending_ns > noticed_ns && link.sending_ns > usual_exchange_ns(config);
+    return link.sending_ns > reaction_ns && link.sending_ns > usual_exchange_ns(config);
 }
 
 /* Either of two members can go on alone, so the home member stays unless it is clearly slower. */
@@ -356,7 +361,7 @@ static uint32_t rank_to_drop(const struct roles_config *config, uint32_t suspect
     const double home_tolerance = 1 + config->policy->main_gain;
     const struct group_member *who = roles_ranked(config, suspect);
 
-    if (config->running->size != 2 || !who->report.is_home || silence_ns(config, who) > noticed_ns)
+    if (config->running->size != 2 || !who->report.is_home || silence_ns(config, who) > reaction_ns)
         return suspect;
     const uint32_t other = 1 - suspect;
     const double home_ns = roles_step_ns_without(config, bit_of(other));
@@ -381,7 +386,7 @@ static bool check_link(const struct roles_config *config, const struct punctual 
                        struct slow_link link)
 {
     /* A wait that is far longer than the sending has a different cause, such as a long sample. */
-    const double idle_ns = fmin(punctual->idle_ns, link.sending_ns + pause_ns);
+    const double idle_ns = fmin(punctual->idle_ns, link.sending_ns + 1e9 * config->policy->pause_s);
 
     if (!is_unusual(config, link) || link.sending_ns <= return_cost_ns(config, link.rank) ||
         fmax(link.sending_ns, idle_ns) <= deadline_ns(config, punctual, bit_of(link.rank)))
@@ -406,7 +411,7 @@ static enum miss present_stall(const struct roles_config *config, uint32_t rank,
     const struct elastic_report *report = &roles_ranked(config, rank)->report;
 
     if (!report->pace.is_waiting && !report->pace.is_moving_state && report->times.sample_ns > 0 &&
-        (double)report->pace.busy_ns > sync_stall_factor * step_ns)
+        (double)report->pace.busy_ns > config->policy->stall_factor * step_ns)
         return MISS_SCRIPT;
     /* The sending time is reported until the next exchange ends, also while members compute. */
     if (!are_all_waiting(config))
@@ -455,7 +460,8 @@ static bool check_stalls(struct deadlines *deadlines, const struct roles_config 
     const double stalled_ns = (double)who->stalls.total_ns;
     const enum miss cause = who->stalls.cause;
 
-    if (who->stalls.count < JUDGED_STALLS || stalled_ns < pause_ns ||
+    if (who->stalls.count < config->policy->stalls_min ||
+        stalled_ns < 1e9 * config->policy->pause_s ||
         stalled_ns < deadline_ns(config, &(struct punctual){0}, bit_of(worst)))
         return false;
     for (uint32_t rank = 0; rank < running->size; rank++)
@@ -468,7 +474,7 @@ static bool check_stalls(struct deadlines *deadlines, const struct roles_config 
 
     for (uint32_t i = 0; i < ELASTIC_MEMBERS_MAX; i++)
         config->table->all[i].stalls = (struct stalls){.count = 0};
-    if (cost <= fmax(gain, harmless_part))
+    if (cost <= fmax(gain, config->policy->lost_time_part))
         return false;
     /* These were several misses.  But the next main member would stall in the same way. */
     if (!who->is_first)

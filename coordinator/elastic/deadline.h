@@ -6,15 +6,17 @@
  * DESIGN: finds the members that an elastic group waits for, and decides when it stops waiting.
  *
  * Going on without a member costs the time in which the others compute the step again.  Waiting for
- * as long as that takes is never worse than twice the best choice, and keeps a pause within three
- * steps.  Short steps get what is left of 3 s.  Every figure comes from the members that are on
- * time, so what delays all of them, such as compiling or an evaluation, moves the deadline too.
+ * as long as that takes is never worse than twice the best choice, and keeps a pause within
+ * `pause_steps`.  Short steps get what is left of `pause_s`.  Every figure comes from the members
+ * that are on time, so what delays all of them, such as compiling or an evaluation, moves the
+ * deadline too.
  *
  * A member is late because of its script, if it is busy while others are idle, or because of its
  * link, if it is the one end that all slow connections have in common.  Stalls that stay within the
  * deadline are added up, and make it late once they cost more than it contributes.  A step that is
- * being repeated after a miss gets ten times as long, since its samples may be the cause.  If
- * the samples have costs, a member also gets twice the time that those of its share predict.
+ * being repeated after a miss gets `doubt_factor` times as long, since its samples may be the
+ * cause.  If the samples have costs, a member also gets `late_factor` times what those of its share
+ * predict.
  */
 
 #include <coordinator/elastic/roles.h>

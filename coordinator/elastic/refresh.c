@@ -3,11 +3,6 @@
 
 #include <math.h>
 
-static const double interval_min_ns = 1e9;
-
-/* The group pauses while a donor writes a snapshot.  That may take a tenth of its time. */
-static const double interval_min_snapshots = 10;
-
 bool refresh_is_running(const struct group_member *who)
 {
     return who->role == ROLE_STANDBY && who->transfer != 0;
@@ -24,8 +19,9 @@ bool refresh_is_wanted(const struct roles_config *config, const struct group_mem
         return history_is_longer(who->refreshed, report->history);
     if (main_role_is_due(config->table, who, config->now_ns))
         return true;
-    const double affordable_ns =
-        fmax(interval_min_ns, interval_min_snapshots * roles_snapshot_ns(config));
+    /* The group pauses for two views, and while a donor writes the snapshot. */
+    const double affordable_ns = fmax(1e9 * config->policy->refresh_min_s,
+                                      roles_snapshot_ns(config) / config->policy->lost_time_part);
     const double interval_ns = fmax((double)report->refresh_ns, affordable_ns);
 
     return (double)(config->now_ns - who->refreshed_ns) >= interval_ns;

@@ -8,14 +8,10 @@
 
 #include <inttypes.h>
 
-static const uint64_t heard_within_ns = 1000000000; /* several reports */
+/* One report may be lost, and the next one late. */
+static const uint64_t heard_within_ns = UINT64_C(3) * REPORT_INTERVAL_NS;
 
-static const uint64_t trial_patience_ns = 30000000000;
-
-enum { RETRY_DOUBLINGS = 4, LOGGED_RANKS = 8 };
-
-/* A retry from standby costs its donor a snapshot, so it waits at least so many times as long. */
-enum { RETRY_SNAPSHOTS = 200 };
+enum { LOGGED_RANKS = 8 };
 
 static struct members *members_of(struct elastic *job)
 {
@@ -86,13 +82,8 @@ static void on_leaving(struct elastic *job, const struct group_member *who)
 
 static void put_off(struct elastic *job, struct group_member *who)
 {
-    const struct roles_config config = {.leader = who};
-    const uint64_t snapshots_ns = (uint64_t)(RETRY_SNAPSHOTS * roles_snapshot_ns(&config));
-    const uint64_t retry_after_ns = (uint64_t)(1e9 * job->policy.retry_s);
-    const uint64_t first_ns = snapshots_ns > retry_after_ns ? snapshots_ns : retry_after_ns;
-
-    who->retry_ns = members_of(job)->now + (first_ns << who->retries);
-    who->retries += who->retries < RETRY_DOUBLINGS;
+    who->retry_ns = members_of(job)->now + backoff_retry_ns(&job->policy, who);
+    who->retries++;
 }
 
 static void on_behind(struct elastic *job, struct group_member *who)
@@ -522,7 +513,7 @@ static void judge_trial(struct elastic *job)
         tried += job->table.all[job->running.ranks[rank].member].report.has_tried ||
                  job->table.all[job->running.ranks[rank].member].report.is_finished;
     if (tried > 0 && job->trial_end_ns == 0)
-        job->trial_end_ns = now + trial_patience_ns;
+        job->trial_end_ns = now + (uint64_t)(1e9 * job->policy.long_pause_s);
     if (tried == 0 || (tried < job->running.size && now < job->trial_end_ns))
         return;
     const struct roles_config config = roles_config(job);

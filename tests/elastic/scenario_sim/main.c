@@ -249,12 +249,12 @@ static uint32_t print_row(const struct scenario *scenario)
         text_format(ratio, sizeof ratio, "%.3f", outcome->time_ns / best->time_ns);
     printf("%-26s ", scenario->name);
     if (!outcome->failure[0]) {
-        printf("%-20s %8.1f%c %8.2f %5u %9u  %-20s %6s %5.2f+%-5.2f ",
+        printf("%-20s %8.1f%c %8.2f %5u %9u %6.1f  %-20s %6s %5.2f+%-5.2f ",
                observed_plan_text(&outcome->final, outcome->round_steps, plan),
                outcome->time_ns / 1e9, outcome->simulated_part < 1 ? '~' : ' ',
                verdict_speed_up(scenario, outcome), (unsigned)outcome->views,
-               (unsigned)outcome->transfers, best ? best->text : "-", ratio, middle_s - start_s,
-               children_cpu_s() - middle_s);
+               (unsigned)outcome->transfers, outcome->pause_ns / 1e9, best ? best->text : "-",
+               ratio, middle_s - start_s, children_cpu_s() - middle_s);
     }
     printf("%s%s\n", verdict_names[verdict.kind], verdict.why);
     return verdict.kind != VERDICT_PASSED;
@@ -264,8 +264,8 @@ static uint32_t print_table(void)
 {
     uint32_t failures = 0;
 
-    printf("%-26s %-20s %8s  %8s %5s %9s  %-20s %6s %s\n", "scenario", "default", "seconds",
-           "speed-up", "views", "transfers", "best fixed", "ratio", "CPU seconds");
+    printf("%-26s %-20s %8s  %8s %5s %9s %6s  %-20s %6s %s\n", "scenario", "default", "seconds",
+           "speed-up", "views", "transfers", "pause", "best fixed", "ratio", "CPU seconds");
     for (const struct scenario *at = scenarios.all; at < scenarios.all + scenarios.count; at++)
         if (selects(at->name, at->is_long == command.takes_long))
             failures += print_row(at);

@@ -91,6 +91,7 @@ void observer_on_exchange(struct observer *observer, const struct observed_plan 
     }
     if (observer->latest.steps < final_part * job->steps)
         outcome->final = *plan;
+    outcome->pause_ns = fmax(outcome->pause_ns, mark.time_ns - observer->latest.time_ns);
     outcome->modes |= 1u << plan->mode;
     outcome->codecs |= 1u << plan->codec;
     outcome->overlaps |= 1u << plan->overlaps;

@@ -28,6 +28,7 @@ struct outcome {
     struct observed_plan forbidden; /* the latest that the quality rules do not allow */
     double forbidden_steps;
     uint32_t modes, codecs, overlaps, worked, stood_by; /* sets of everything that has occurred */
+    double pause_ns;                                    /* the longest time without an exchange */
     uint64_t views, transfers;
     bool is_abandoned;              /* it could not reach the time to beat */
     char failure[SCENARIO_WHY_MAX]; /* "": the simulation has worked */

@@ -14,6 +14,7 @@ enum { LINE_LEN_MAX = 400, LINKS_MAX = 16, COUNT_MAX = 100000000, BATCH_MAX = 40
 
 static const double time_max_ns = 1e14, noise_max = 0.5, spread_max = 2;
 static const double default_noise = 0.03, default_ratio_max = 1.1;
+static const uint64_t default_checkpoint_ns = 60000000000;
 static const char blanks[] = " \t\r";
 
 struct parser {
@@ -348,7 +349,8 @@ static bool parse_job(struct parser *p)
 static bool parse_machine(struct parser *p)
 {
     struct scenario *scenario = p->scenario;
-    struct scenario_machine machine = {.noise = default_noise};
+    struct scenario_machine machine = {.noise = default_noise,
+                                       .checkpoint_ns = default_checkpoint_ns};
     uint32_t count = 1;
     const struct setting table[] = {{"count", read_count, &count},
                                     {"sample", read_time, &machine.sample_ns},
@@ -356,6 +358,7 @@ static bool parse_machine(struct parser *p)
                                     {"optimizer", read_time, &machine.optimizer_ns},
                                     {"first-pass", read_time, &machine.first_pass_ns},
                                     {"start", read_time, &machine.start_ns},
+                                    {"checkpoint-every", read_time, &machine.checkpoint_ns},
                                     {"noise", read_number, &machine.noise},
                                     {"link", read_link, &machine.link},
                                     {"home", NULL, &machine.is_home},
@@ -403,6 +406,7 @@ static bool take_change(struct parser *p, struct scenario_event *event)
         [SET_MEDIUM] = {"medium", read_link, &event->link},
         [SET_SPEED] = {"speed", read_number, &event->speed},
         [PAUSE_SCRIPT] = {"pause", read_time, &event->duration_ns},
+        [DELAY_SAMPLE] = {"long-sample", read_time, &event->duration_ns},
         [CUT_LINK] = {"outage", read_time, &event->duration_ns},
         [KILL_PROCESS] = {"kill", NULL, &flag},
         [RESTART_PROCESS] = {"restart", NULL, &flag},
@@ -415,9 +419,8 @@ static bool take_change(struct parser *p, struct scenario_event *event)
     const uint32_t changes = given & ((2u << RESTART_PROCESS) - 1);
 
     if (__builtin_popcount(changes) != 1)
-        return FAIL(
-            p,
-            "an event needs exactly one of link, medium, speed, pause, outage, kill and restart");
+        return FAIL(p, "an event needs exactly one of link, medium, speed, pause, long-sample, "
+                       "outage, kill and restart");
     event->change = (enum scenario_change)__builtin_ctz(changes);
     return true;
 }
@@ -462,6 +465,7 @@ static bool add_expectation(struct parser *p, const char *word, bool is_never)
                                     [EXPECT_VIEWS] = {"views", read_range, &new.range},
                                     [EXPECT_TRANSFERS] = {"transfers", read_range, &new.range},
                                     [EXPECT_ROUND_STEPS] = {"round-steps", read_range, &new.range},
+                                    [EXPECT_PAUSE] = {"pause-seconds", read_range, &new.range},
                                     [EXPECT_SPEED_UP] = {"speed-up", read_range, &new.range},
                                     {"ratio", read_number, &scenario->ratio_max},
                                     {NULL, NULL, NULL}};

@@ -19,7 +19,7 @@ enum {
 
 struct scenario_machine {
     char name[SCENARIO_NAME_MAX]; /* shared by the machines of one line */
-    uint64_t sample_ns, pass_ns, optimizer_ns, first_pass_ns, start_ns;
+    uint64_t sample_ns, pass_ns, optimizer_ns, first_pass_ns, start_ns, checkpoint_ns;
     double noise;
     bool is_home;
     struct rdt_link_config link;
@@ -39,6 +39,7 @@ struct scenario_event {
         SET_MEDIUM,
         SET_SPEED,
         PAUSE_SCRIPT,
+        DELAY_SAMPLE,
         CUT_LINK,
         KILL_PROCESS,
         RESTART_PROCESS
@@ -64,6 +65,7 @@ struct expectation {
         EXPECT_VIEWS,
         EXPECT_TRANSFERS,
         EXPECT_ROUND_STEPS,
+        EXPECT_PAUSE,
         EXPECT_SPEED_UP
     } subject;
     bool is_never;

@@ -15,7 +15,7 @@
 
 static_assert((int)HUB == (int)SCENARIO_MACHINES_MAX, "the world has room for every scenario");
 
-enum { VIEWS_MAX = 5000, CPU_MAX_S = 900, REFRESH_S = 60 };
+enum { VIEWS_MAX = 5000, CPU_MAX_S = 900 };
 
 static const uint64_t origin_ns = 1000000000; /* of a scenario's times, in the world */
 static const double stall_max_ns = 3600e9;    /* without an exchange; then a run has failed */
@@ -36,6 +36,8 @@ static struct run {
     uint32_t occurrences[SCENARIO_EVENTS_MAX];
     uint64_t samples, view; /* the latest that were observed */
     uint64_t calm_ns;       /* when every pause and outage so far has ended */
+    const struct scenario_event *long_sample_event; /* the latest, or NULL */
+    uint64_t long_sample; /* UINT64_MAX: the next that one of its machines begins */
     bool is_timed;
     struct observer observer;
 } run;
@@ -82,7 +84,7 @@ static void open_script(struct machine *machine, uint64_t instance)
     script->delay_ns = described->first_pass_ns;
     script->participant.is_home = described->is_home;
     script->participant.ends_passes = true;
-    script->participant.refresh_ns = REFRESH_S * second;
+    script->participant.refresh_ns = described->checkpoint_ns;
 }
 
 static void apply_event(const struct scenario_event *event, uint32_t idx)
@@ -107,6 +109,10 @@ static void apply_event(const struct scenario_event *event, uint32_t idx)
     case PAUSE_SCRIPT:
         machine->script.delay_ns = event->duration_ns;
         break;
+    case DELAY_SAMPLE:
+        run.long_sample_event = event;
+        run.long_sample = UINT64_MAX;
+        break;
     case CUT_LINK:
         world_strike(machine, MISHAP_OUTAGE, world.now + event->duration_ns);
         break;
@@ -116,6 +122,22 @@ static void apply_event(const struct scenario_event *event, uint32_t idx)
     case RESTART_PROCESS:
         machine->start_ns = world.now;
         break;
+    }
+}
+
+static void delay_long_sample(struct machine *machine)
+{
+    const struct scenario_event *event = run.long_sample_event;
+    const struct gradwire_task *task = &machine->script.task;
+
+    if (!event || task->kind != GRADWIRE_TASK_COMPUTE ||
+        !machines_have(event->machines, (uint32_t)(machine - world.machines)))
+        return;
+    for (size_t i = 0; i < task->samples_count; i++) {
+        if (run.long_sample == UINT64_MAX)
+            run.long_sample = task->samples[i];
+        if (run.long_sample == task->samples[i])
+            machine->script.ready_ns += event->duration_ns;
     }
 }
 
@@ -175,7 +197,8 @@ static bool needs_whole_run(void)
     for (uint32_t i = 0; i < scenario->expectations_count; i++) {
         const enum subject subject = scenario->expectations[i].subject;
 
-        counts_changes |= subject == EXPECT_VIEWS || subject == EXPECT_TRANSFERS;
+        counts_changes |=
+            subject == EXPECT_VIEWS || subject == EXPECT_TRANSFERS || subject == EXPECT_PAUSE;
     }
     /* With their own data, fast members finish early, so the pace changes. */
     return scenario->job.has_own_data || run.simulation->is_whole || scenario->is_whole ||
@@ -363,8 +386,10 @@ static void set_up_machines(const struct scenario *scenario)
 
 static _Noreturn void simulate(const struct simulation *simulation, struct outcome *outcome)
 {
-    static const struct world_hooks hooks = {
-        .open_script = open_script, .strike = apply_due_events, .after_turn = after_turn};
+    static const struct world_hooks hooks = {.open_script = open_script,
+                                             .strike = apply_due_events,
+                                             .after_script = delay_long_sample,
+                                             .after_turn = after_turn};
     const struct scenario *scenario = simulation->scenario;
 
     setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});

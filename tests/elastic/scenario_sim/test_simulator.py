@@ -35,6 +35,7 @@ class SimulatorTest(unittest.TestCase):
             "at step=50 a speed=0.5": 150,
             "at time=20s a speed=2": 60,
             "at step=10 a pause=5s every=10 times=3": 115,
+            "at step=10 a long-sample=7s": 107,
         }
         for event, expected in events.items():
             with self.subTest(event):
@@ -68,6 +69,7 @@ class SimulatorTest(unittest.TestCase):
             "works=a",
             "never stands-by=a",
             "members=2",
+            "pause-seconds=0.4..0.6",
             "speed-up=1.9..2",
         ]
         missed = [
@@ -80,6 +82,7 @@ class SimulatorTest(unittest.TestCase):
             "views=0",
             "transfers=5..",
             "round-steps=1..",
+            "pause-seconds=..0.39",
             "speed-up=..1.9",
         ]
         self.simulate("\nexpect ".join([PAIR, *met]))

@@ -36,6 +36,8 @@ static struct finding find(const struct scenario *scenario, const struct outcome
         return (struct finding){.number = (double)outcome->transfers};
     case EXPECT_ROUND_STEPS:
         return (struct finding){.number = outcome->round_steps};
+    case EXPECT_PAUSE:
+        return (struct finding){.number = outcome->pause_ns / 1e9};
     case EXPECT_SPEED_UP:
         break;
     }
