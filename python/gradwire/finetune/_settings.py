@@ -52,6 +52,12 @@ class Settings(NamedTuple):
         return math.ceil(self.samples / self.batch)
 
     @property
+    def alpha(self) -> float:
+        """Under Adam, a step's effect on the loss follows this and hardly the rank, so advice on the rank keeps it."""
+        alpha: float = self.lora_options.get("lora_alpha", 2 * self.rank)
+        return alpha
+
+    @property
     def samples_max(self) -> int:
         """The most samples in a forward pass."""
         return self.micro_batch_max or self.batch

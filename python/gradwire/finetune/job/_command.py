@@ -107,6 +107,7 @@ def _coordinator_options(options: FinetuneOptions, settings: Settings, mean_len:
         "steps" if options.steps else "epochs",
         "--finetune-rank",
         str(rank),
+        *(["--finetune-alpha", str(settings.alpha)] if rank else []),
         "--finetune-prefix",
         str(prefix_percent),
     ]

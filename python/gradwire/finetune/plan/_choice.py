@@ -108,7 +108,11 @@ def _elastic_choice(settings: Settings, task: Task) -> Choice:
     has = f"{device.name} has {size_text(device.memory)} free"
     if method:
         return Choice(settings, f"the whole model needs about {size_text(needed)}, and {has}")
-    smaller = "a lower --context or --rank" if settings.rank else "a lower --context, or leave out --full"
+    smaller = "a lower --context"
+    if not settings.rank:
+        smaller += ", or leave out --full"
+    elif settings.rank > 1 and not settings.continues_adapter:
+        smaller += f", or a lower --rank with --alpha {settings.alpha:g}"
     if device.kind != "cpu":
         smaller += "; with CUDA_VISIBLE_DEVICES= the CPU trains instead"
     return Choice(settings, f"{size_text(needed - device.memory)} of memory is missing: the model needs at least "

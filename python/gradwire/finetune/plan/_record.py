@@ -19,7 +19,7 @@ def lasting_name(name: str | os.PathLike[str]) -> str:
 def recorded_settings(options: FinetuneOptions, settings: Settings, sample_count: int) -> dict[str, Any]:
     adapter = {
         "rank": settings.rank,
-        "alpha": settings.lora_options.get("lora_alpha", 2 * settings.rank),
+        "alpha": settings.alpha,
         "targets": settings.lora_options.get("target_modules", "all-linear"),
         **({"experts": experts} if (experts := settings.lora_options.get("target_parameters")) else {}),
         "continues": lasting_name(options.model) if settings.continues_adapter else None,
