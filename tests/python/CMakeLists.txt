@@ -41,7 +41,7 @@ gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT
   COMMAND ${with_torch} tests/python/backend.py)
 # test_elastic_NAME.py becomes python_elastic_NAME.
 file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
-  test_eval*.py test_generation.py
+  test_eval*.py test_generation.py test_run_kind.py
   test_trainer*.py test_lm*.py test_check*.py test_defaults*.py test_machine*.py test_standin*.py test_shipping.py)
 list(REMOVE_ITEM files test_finetune_gpu.py) # it needs the installed package: tools/test finetune
 foreach(file IN LISTS files)

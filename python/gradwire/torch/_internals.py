@@ -231,7 +231,16 @@ def scheduler_parts(scheduler: object) -> list[Any]:
     return list(getattr(scheduler, "_schedulers", []))
 
 
+def scheduler_milestones(scheduler: SequentialLR) -> list[int]:
+    return list(getattr(scheduler, "_milestones", []))
+
+
 # The models of transformers
+
+def is_loaded_by_transformers(parameter: Tensor) -> bool:
+    """Whether `from_pretrained` has read it from a file. A copy loses the mark, and a tied matrix may have it anyway."""
+    return bool(getattr(parameter, "_is_hf_initialized", False))
+
 
 def delta_rule_place(mixer: nn.Module) -> tuple[object, str] | None:
     """Returns the object and the attribute in which a mixer looks up its chunked gated delta rule."""

@@ -9,6 +9,7 @@ from transformers import TrainerCallback
 
 from ..errors import InputError, MismatchError
 from ..torch._common._console import log
+from ..torch.elastic._interface import has_trained_weights
 from ._data import Data
 from ._division import Division
 from ._frozen import reference_state
@@ -44,6 +45,7 @@ class Training(contextlib.ExitStack):
         super().__init__()
         self._trainer, self._options, self._resume_from = trainer, dict(options), resume_from
         self._may_divide = self._options.pop("divide")
+        self._is_pretrained = has_trained_weights(trainer.model)  # before the trainer loads a checkpoint
         self.checkpoint = find_checkpoint(resume_from, trainer.args.output_dir)  # which the trainer is to load
         self.load_optimizer: Callable[[], None] = lambda: None  # from there, with the scheduler
         self._role = Role(trainer)
@@ -104,7 +106,7 @@ class Training(contextlib.ExitStack):
         self._division = Division(trainer, self._data, is_allowed=self._may_divide)
         self.record, start = Record(trainer, self._data, self._division), self._start()
         run = Run(trainer.model, trainer.optimizer, trainer.args.output_dir, data=self._data,
-                  division=self._division, start=start, **self._elastic_options())
+                  division=self._division, start=start, is_pretrained=self._is_pretrained, **self._elastic_options())
         try:
             self._run = self._block.enter_context(run)
         except MismatchError as error:

@@ -19,4 +19,5 @@ class Options(ctypes.Structure):
                 ("tensors", POINTER(TensorSpec)), ("tensors_count", c_size_t), ("uses_files", c_uint32),
                 ("merge", c_int), ("parameters", c_size_t),
                 ("planned_steps", c_uint64), ("run", c_uint64), ("is_home", c_uint32), ("refresh_ms", c_uint32),
-                ("ends_passes", c_uint64), ("hands_in_early", c_uint64), ("is_fine_tuning", c_uint64)]
+                ("ends_passes", c_uint64), ("hands_in_early", c_uint64), ("is_fine_tuning", c_uint64),
+                ("optimizer", c_uint64)]

@@ -21,6 +21,7 @@ from ._description import hash_without_types
 from ._held import set_aside
 from ._loading import copy_into, loaded
 from ._pieces import Piece
+from ._pretrained import has_trained_weights
 from ._run import Elastic
 from ._sampler import Arguments
 from ._script_state import Uncompared
@@ -34,6 +35,7 @@ __all__ = [
     "Piece",
     "Uncompared",
     "copy_into",
+    "has_trained_weights",
     "hash_without_types",
     "loaded",
     "newest_state",
@@ -45,7 +47,7 @@ __all__ = [
 
 
 class ElasticEngine(Elastic):
-    """Elastic for a fine-tuning loop of our own, whose main member need not see the end of every loop."""
+    """Elastic for a training loop of our own, whose main member need not see the end of every loop."""
 
     def __init__(
         self,
@@ -53,6 +55,7 @@ class ElasticEngine(Elastic):
         optimizer: Optimizer,
         *,
         display: Progress | None = None,
+        is_pretrained: bool = True,
         planned_steps: int = 0,
         checkpoint_parent: Path = RUNS,
         writes_copies: bool = False,
@@ -65,6 +68,7 @@ class ElasticEngine(Elastic):
         """`options` are those of Elastic.
 
         display: Replaces the progress lines. It is also called while this member waits.
+        is_pretrained: Whether the model had been trained before the run's first step.
         planned_steps: The steps of all loops together, if they are known.
         checkpoint_parent: Holds the default directory for checkpoints.
         writes_copies: Whether checkpoints get a copy for torch.load.
@@ -74,7 +78,7 @@ class ElasticEngine(Elastic):
         body_changes_state: Whether `state` needs the loop's body for a step that only other members have computed.
         """
         super().__init__(model, optimizer, **options)
-        self._options.is_fine_tuning = True
+        self._starts_pretrained = is_pretrained
         self._options.ends_passes = False
         self._options.planned_steps = planned_steps
         self._progress = display or self._progress
@@ -86,6 +90,9 @@ class ElasticEngine(Elastic):
         if clips_model_only:
             of_model = set(map(id, model.parameters()))
             self._update.is_clipped = lambda parameter: id(parameter) in of_model
+
+    def _is_pretrained(self) -> bool:
+        return self._starts_pretrained
 
     def _resume(self, session: Session) -> None:
         self._prepared = session

@@ -4,11 +4,24 @@
 A script that resumes or joins starts from its first line, with a state from a later loop. `run.epochs` jumps to the
 epoch of that loop. Any other code before it runs again, so the state is restored a second time when the loop begins.
 """
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._serialization import Origin, StateDict, mismatch
 
 Settings = dict[str, int]
+
+
+def steps_of(settings: Settings) -> int:
+    return settings.get("steps") or settings["epochs"] * -(-settings["samples"] // settings["batch"])
+
+
+class RunningEpochs(NamedTuple):
+    """A call of run.epochs that the script is inside."""
+
+    epochs: int
+    epoch: int
+    first_pass: int  # of the call
+    epoch_pass: int  # the first of that epoch
 
 
 class Loops:
@@ -25,6 +38,7 @@ class Loops:
         # For each call of run.epochs, by its first pass and its number among such: the epoch, or None after the
         # last, and the pass at which that began.
         self._epochs: dict[tuple[int, int], tuple[int | None, int]] = {}
+        self._counts: dict[tuple[int, int], int] = {}  # the argument of each of those calls
         self._position: dict[str, Any] = {"pass": 0, "epochs": {}, "is_ending": False}
         self.waits_before: tuple[int, int] | None = None  # the call of run.epochs that is at a barrier
         self._multiples: dict[int, int] = {}  # by the argument of run.every: those that it has reported
@@ -105,18 +119,22 @@ class Loops:
         """The arguments of the loops before `next_pass`, including those that the script has skipped."""
         return self._own_passes()[:self.next_pass]
 
+    def begun_passes(self) -> list[Settings]:
+        """Returns the arguments of those loops and of the running one."""
+        return self._passes[:self.next_pass + 1]
+
     def steps_here(self, steps: int) -> int:
         """Of the run's `steps`, those that it had taken when it came to the script's position."""
         if not (self.behind and self.has_skipped):
             return steps
-        return min(steps, sum(each.get("steps") or each["epochs"] * -(-each["samples"] // each["batch"])
-                              for each in self._passes[:self.next_pass]))
+        return min(steps, sum(map(steps_of, self._passes[:self.next_pass])))
 
     # ---------- run.epochs ----------
 
-    def open_epochs(self) -> tuple[int, int]:
+    def open_epochs(self, count: int = 0) -> tuple[int, int]:
         call = self.next_pass, sum(first == self.next_pass for first, _ in self._epochs)
         self._epochs[call] = 0, self.next_pass
+        self._counts[call] = count
         return call
 
     def enter_epoch(self, call: tuple[int, int], epoch: int) -> int | None:
@@ -140,6 +158,11 @@ class Loops:
 
     def is_in_epochs(self) -> bool:
         return any(epoch is not None for epoch, _ in self._epochs.values())
+
+    def running_epochs(self) -> list[RunningEpochs]:
+        """Returns the outermost call first."""
+        return [RunningEpochs(self._counts[call], epoch, call[0], epoch_pass)
+                for call, (epoch, epoch_pass) in self._epochs.items() if epoch is not None]
 
     def close_epochs(self, call: tuple[int, int]) -> None:
         self._epochs[call] = None, self.next_pass

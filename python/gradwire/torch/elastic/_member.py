@@ -42,7 +42,7 @@ class Pass(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("samples", c_uint64), ("epochs", c_uint32), ("batch", c_uint32),
                 ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64), ("steps", c_uint32),
                 ("number", c_uint32), ("avoids_single_samples", c_uint32), ("reserved", c_uint32),
-                ("costs", POINTER(ctypes.c_float)), ("costs_count", c_size_t)]
+                ("costs", POINTER(ctypes.c_float)), ("costs_count", c_size_t), ("planned_steps", c_uint64)]
 
 
 class Task(ctypes.Structure):

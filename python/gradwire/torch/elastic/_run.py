@@ -31,12 +31,15 @@ from .._update import Update
 from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
 from ._member import MERGES, MODES, ROLES, Kind, Options, Status
+from ._optimizer_kind import most_sensitive_kind
+from ._pretrained import has_frozen_base, has_trained_weights
 from ._replica import Replica
+from ._run_length import planned_steps
 from ._sampler import Arguments, MicroBatch, Sampler, describe_samples
 from ._session import Session
 
 _COUNT_MAX = 1e12
-_GRADIENT_CODECS = (b"rot8", b"rot4")  # the others are for the deltas of local steps
+_GRADIENT_CODECS = (b"rot8", b"rot6", b"rot4")  # the others are for the deltas of local steps
 _NOTE_LEN_MAX = 2000
 _REFRESH_MAX_MS = 2**32 - 1
 
@@ -155,7 +158,7 @@ class Elastic:
 
     @property
     def gradient_bits(self) -> int:
-        """The bits in which each value of a gradient travels in mode "sync": 32 if it is exact, or else 8 or 4."""
+        """The bits in which each value of a gradient travels in mode "sync": 32 if it is exact, or else 8, 6 or 4."""
         return int(self._status().gradient_bits) or 32
 
     @property
@@ -240,6 +243,9 @@ class Elastic:
             elif MODES[options.mode] != "sync" and options.codec not in _GRADIENT_CODECS:
                 log("warning: this optimizer keeps weights of its own, which local steps do not average, so the "
                     "members' models will differ after its eval(); use mode sync")
+        options.optimizer = most_sensitive_kind(self._update.optimizers)
+        if placement.address:  # A checkpoint would make any model look pretrained, so this comes first.
+            options.is_fine_tuning = has_frozen_base(self._model, replica.weights.frozen) or self._is_pretrained()
         self._resume(session)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)
         options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
@@ -249,11 +255,13 @@ class Elastic:
         last = replica.weights.layout.parameter_blocks[-1]
         options.parameters = last.first + last.floats
         options.hands_in_early = options.parameters > 0
-        options.is_fine_tuning |= bool(replica.weights.frozen)
         if placement.address:  # it reads all frozen weights again
             description = describe_member(description, replica.weights, replica.script.objects)
         options.description = description.encode()
         return session
+
+    def _is_pretrained(self) -> bool:
+        return has_trained_weights(self._model)
 
     def _resume(self, session: Session) -> None:
         session.resume(self._options)
@@ -334,7 +342,8 @@ class Elastic:
     def epochs(self, count: int) -> Iterator[int]:
         """Like range(count), but without the epochs that the run has completed, and ending when it is stopped."""
         self._settle()
-        return self._epochs(integer("count", count, 0), self._joined().loops.open_epochs())
+        count = integer("count", count, 0)
+        return self._epochs(count, self._joined().loops.open_epochs(count))
 
     def _epochs(self, count: int, call: tuple[int, int]) -> Iterator[int]:
         session, following = self._joined(), 0
@@ -383,6 +392,8 @@ class Elastic:
         self._settle()
         with self._sampler.explaining():
             settings = self._sampler.open(arguments, has_batch_norm(self._model))
+        if session.is_in_group and not (self._own_data or self._options.planned_steps):
+            settings.planned_steps = planned_steps(session.loops, self._update.schedulers)
         session.loops.forget_reports()
         session.begin_loop()
         session.member.begin(settings)

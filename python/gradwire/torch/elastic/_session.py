@@ -70,7 +70,7 @@ class Session:
             note = "waiting for the coordinator or the other members"
         elif ROLES[status.role] != "active":
             note = ROLES[status.role]
-        elif status.view and status.gradient_bits in (4, 8):
+        elif status.view and status.gradient_bits in (4, 6, 8):
             note = f"{status.members} active, {status.gradient_bits}-bit gradients"
         elif status.view:
             note = f"{status.members} active, mode {MODES[status.mode]}"
