@@ -170,6 +170,10 @@ def version_of(tensor: Tensor) -> int:
     return int(_attribute("noticing changed weights", tensor, "_version"))
 
 
+def has_gradient_hooks(tensor: Tensor) -> bool:
+    return any(getattr(tensor, name, None) for name in ("_backward_hooks", "_post_accumulate_grad_hooks"))
+
+
 def tensors_in(value: Any) -> list[Tensor]:
     """Those inside nested tuples, lists, dicts and the outputs of transformers."""
     return [leaf for leaf in _need("Split", "torch.utils._pytree:tree_leaves")(value) if isinstance(leaf, Tensor)]
@@ -238,7 +242,7 @@ def scheduler_milestones(scheduler: SequentialLR) -> list[int]:
 # The models of transformers
 
 def is_loaded_by_transformers(parameter: Tensor) -> bool:
-    """Whether `from_pretrained` has read it from a file. A copy loses the mark, and a tied matrix may have it anyway."""
+    """Whether `from_pretrained` has read it from a file. A copy loses the mark, and a tied matrix may gain it."""
     return bool(getattr(parameter, "_is_hf_initialized", False))
 
 

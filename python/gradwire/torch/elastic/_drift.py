@@ -1,37 +1,31 @@
 # SPDX-License-Identifier: MIT
 """Finds what a script changes besides the optimizer's step, and so what could come to differ between members."""
-import platform
 from collections.abc import Callable, Sequence
 
-import torch
+import numpy as np
+from numpy.typing import NDArray
 
-from .._common._console import Warnings
 from .._hyperparameters import Hyperparameters
 from .._internals import version_of
+from ._comparison import Comparison
+from ._findings import Findings
 from ._fingerprints import fingerprints, is_checked
+from ._member import Status
 from ._script_state import ScriptState
 from ._weights import Weights
 
 _UNCHECKED = -1.0  # in place of a fingerprint
-
-
-def platform_of(weights: Weights) -> str:
-    """What decides how a member rounds."""
-    device = weights.parameters[0].device
-    if device.type == "cpu":
-        kind = f"{platform.machine()} {torch.backends.cpu.get_cpu_capability()}, {torch.get_num_threads()} threads"
-    else:
-        get_name = getattr(getattr(torch, device.type, None), "get_device_name", None)
-        kind = get_name(device) if get_name else device.type
-    return f"PyTorch {torch.__version__} on {kind}"
+_LAST_STEPS = 2  # of a pass are compared, since the very last may be too short to be divided
 
 
 class Drift:
     """A synchronous step carries notes from its first micro-batch: the hyperparameters, which every member then
     uses, and at some steps the fingerprints of the script's state, which every member compares with its own."""
 
-    def __init__(self, weights: Weights, hyperparameters: Hyperparameters, script: ScriptState, warnings: Warnings,
-                 unshared: Callable[[str, str], None]) -> None:
+    def __init__(self, weights: Weights, hyperparameters: Hyperparameters, script: ScriptState, warnings: Findings,
+                 unshared: Callable[[str, str], None], comparison: Comparison) -> None:
+        self._comparison = comparison
+        self.is_hashed = False  # the library compares the weights in the coming step, and may then align them
         self._weights, self._hyperparameters, self._script = weights, hyperparameters, script
         self._warnings, self._unshared = warnings, unshared
         self.notes_count = len(hyperparameters.names) + len(script.objects)
@@ -69,6 +63,12 @@ class Drift:
         if is_first and (is_checked(step) or self._is_suspicious):
             self._values, self._is_suspicious = fingerprints(self._weights.parameters), False
 
+    def measure_weights(self, step: int, status: Status) -> None:
+        is_due = self.is_hashed or is_checked(step) or 0 < status.steps_total - step <= _LAST_STEPS
+        if is_due and status.members > 1 and not self._comparison.probes:
+            self._comparison.measure(step)
+        self.is_hashed = False
+
     def end_micro_batch(self) -> None:
         if name := self._changed():
             self._edited = name
@@ -79,6 +79,14 @@ class Drift:
     def notes(self, step: int) -> list[float]:
         state = self._script.fingerprints().values() if is_checked(step) else [_UNCHECKED] * len(self._script.objects)
         return [*self._hyperparameters.read(), *state]
+
+    def check_weights(self, step: int, probes: NDArray[np.float32]) -> None:
+        if name := self._comparison.find_drifted(step, probes):
+            self._warnings.once("drift", f"the members' weights have drifted apart: after step {step}, parameter "
+                                f"{name} differs by more than rounding, so the result is not that of a plain loop. "
+                                "The optimizer, its hooks and the script must change weights alike on all members: "
+                                "from the step's .grad and the global generators, and not from a member's own "
+                                'samples, statistics or noise. Otherwise use mode="local", which averages the weights')
 
     def check_state(self, step: int, notes: Sequence[float], may_differ: Callable[[str], bool]) -> None:
         theirs = notes[len(self._hyperparameters.names):]
@@ -122,10 +130,14 @@ class Drift:
     # ---------- after the weights have differed ----------
 
     def explain(self, other_platform: str) -> str:
-        self._is_suspicious, own = True, platform_of(self._weights)
+        self._is_suspicious, own = True, self._comparison.platform()
         if self._edited:
             return f"the cause is that micro-batches change parameter {self._edited}"
+        if self._warnings.is_known("drift"):
+            return "the likely cause is in the script or its optimizer, since rounding does not explain that much"
         if own != other_platform:
             return f"the likely cause is rounding: this member has {own}, and another has {other_platform}"
+        if self._comparison.is_mixed:
+            return "the likely cause is rounding, since the run's members differ in hardware or in PyTorch's settings"
         return (f"both members have {own}, so the likely cause is in the script: it changes the weights on only some "
                 "members, or its optimizer has a generator or other state that is not in its state_dict")

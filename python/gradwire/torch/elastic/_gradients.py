@@ -26,6 +26,9 @@ from ._sums import SumStack
 from ._weights import Weights
 
 _LIMBS = 4  # a float64 travels as so many 16-bit integers, which adding zeros does not change
+_DENSE = 1 << 13  # more than the micro-batches of a step, so that a sum shows whether any gradient was dense
+_OVERFLOW = 0  # this flag is positive if the loss scale was too high
+_PLATFORM = 1  # this one has the code that precedes the probes
 
 
 class Tally(NamedTuple):
@@ -46,10 +49,10 @@ class Tally(NamedTuple):
 class _Extras(NamedTuple):
     """The parts of a vector behind the parameters and buffers."""
 
-    used: NDArray[np.float32]  # positive for each parameter that has a gradient
-    dense: NDArray[np.float32]  # likewise, if that is not sparse
+    grades: NDArray[np.float32]  # of each parameter's gradient: 0 for none, 1 if it is sparse, or else _DENSE
+    probes: NDArray[np.float32]  # of each parameter, from the Comparison of the step's first micro-batch
     tally: NDArray[np.float32]
-    overflow: NDArray[np.float32]  # positive if the loss scale was too high
+    flags: NDArray[np.float32]
     notes: NDArray[np.float32]  # from the step's first micro-batch
     renormed: NDArray[np.float32]  # positive for each row that an embedding with max_norm has rescaled
 
@@ -80,7 +83,7 @@ class Gradients:
         self._rows = [len(module.weight) for module in self._embeddings]
         self._tables: list[Tensor] = []  # of those, before the micro-batch
         self._must_restore = False
-        self._extras = Packing([[count] for count in (len(trainable), len(trainable), len(Tally()), 1, _LIMBS * notes,
+        self._extras = Packing([[count] for count in (len(trainable), len(trainable), len(Tally()), 2, _LIMBS * notes,
                                                       sum(self._rows))])
         weights.lay_out(self._extras.count)
         self._layout, self._parameters = weights.layout, weights.layout.parameters
@@ -160,8 +163,7 @@ class Gradients:
     def _extras_of_leaf(self, gradients: list[Tensor | None], tally: Tally, notes: Sequence[float]) -> Tensor:
         flat = torch.zeros(self._extras.count, dtype=torch.float32, device="cpu")
         extras = self._split_extras(flat)
-        extras.used[:] = [gradient is not None for gradient in gradients]
-        extras.dense[:] = [gradient is not None and not gradient.is_sparse for gradient in gradients]
+        extras.grades[:] = [0 if each is None else 1 if each.is_sparse else _DENSE for each in gradients]
         extras.tally[:] = tally
         if notes:
             extras.notes[:] = np.array(notes, "<f8").view("<u2")
@@ -171,10 +173,14 @@ class Gradients:
         return flat
 
     @torch.no_grad()
-    def add_exactly(self, task: Task, tally: Tally, share: float, may_overflow: bool, notes: Sequence[float]) -> None:
+    def add_exactly(self, task: Task, tally: Tally, share: float, may_overflow: bool, notes: Sequence[float], *,
+                    probes: Sequence[float]) -> None:
         """`share` weights the changes of buffers."""
         terms = self._take(task)
         extras = self._extras_of_leaf(terms, tally, notes)
+        if probes:
+            parts = self._split_extras(extras)
+            parts.flags[_PLATFORM], parts.probes[:] = probes[0], probes[1:]
         if not tally.weight:  # the gradient of a mean over nothing may be NaN
             terms = [None] * len(terms)
         terms = [term if term is None or term.layout == torch.strided else term.to_dense() for term in terms]
@@ -182,7 +188,7 @@ class Gradients:
         overflows = may_overflow and not are_finite((term for term in terms if term is not None), torch.float32)
         if overflows:
             terms = [None] * len(terms)
-            self._split_extras(extras).overflow[:] = 1
+            self._split_extras(extras).flags[_OVERFLOW] = 1
         terms.append(extras)
         vector = self._layout.flat(task.vector) if task.vector else None
         delivered = self.speculation.settle(terms, tally.weight, tally.counts if tally.counted else None,
@@ -208,23 +214,27 @@ class Gradients:
     def notes(self, address: int | None) -> list[float]:
         return list(self._total_extras(address).notes.astype("<u2").view("<f8").tolist())
 
+    def probes(self, address: int | None) -> NDArray[np.float32]:
+        extras = self._total_extras(address)
+        return np.insert(extras.probes, 0, extras.flags[_PLATFORM])
+
     def _renorm(self, flags: Tensor) -> None:
         for module, rows in zip(self._embeddings, flags.split(self._rows), strict=True):
             functional.embedding(rows.nonzero()[:, 0].to(module.weight.device), module.weight,
                                  max_norm=module.max_norm, norm_type=module.norm_type)
 
-    def _set_gradients(self, block: Block, mean: Tensor, used: list[float], dense: list[float]) -> None:
+    def _set_gradients(self, block: Block, mean: Tensor, grades: list[float]) -> None:
         for index, values in zip(block.indices, block.views(mean), strict=True):
-            if used[index] > 0:
+            if grades[index] > 0:
                 parameter = self._parameters[index]
                 gradient = _as_gradient(values, parameter)
-                parameter.grad = gradient if dense[index] else gradient.to_sparse(1)
+                parameter.grad = gradient if grades[index] >= _DENSE else gradient.to_sparse(1)
 
     @torch.no_grad()
     def use_total(self, address: int | None) -> None:
         """The group's total, or without an address this member's own. The library's vector is only read."""
         layout, extras = self._layout, self._total_extras(address)
-        used, dense, divisor = extras.used.tolist(), extras.dense.tolist(), Tally(*extras.tally.tolist()).divisor()
+        grades, divisor = extras.grades.tolist(), Tally(*extras.tally.tolist()).divisor()
         own = [] if address else self._sums.bottom()
         self.clear()
         self._forget()
@@ -238,9 +248,9 @@ class Gradients:
 
         for block in layout.parameter_blocks:
             mean = next_total(block, divisor)
-            if extras.overflow[0] > 0:
+            if extras.flags[_OVERFLOW] > 0:
                 mean.fill_(math.inf)  # so that every member's GradScaler skips the step
-            self._set_gradients(block, mean, used, dense)
+            self._set_gradients(block, mean, grades)
         for group, block in zip(self._weights.buffers, layout.blocks[len(layout.parameter_blocks):-1], strict=True):
             group.add_change(next_total(block, 1))
         if self._embeddings:

@@ -14,16 +14,18 @@ from torch.optim.optimizer import register_optimizer_step_pre_hook
 
 from ...errors import InputError
 from .._common._console import Warnings
-from .._internals import version_of
+from .._internals import has_gradient_hooks, version_of
 from .._update import Update, with_parts
 from ._fingerprints import on_host
 from ._script_state import ScriptState
+from ._spot_checks import CHANGED_GRADIENT, SpotChecks
 from ._weights import Weights, optimized_by
 
 _IGNORED_LABEL = -100
 _WATCHED_MICRO_BATCHES = 8  # later ones are not worth a hook on every parameter, or waiting for a device
 _SAMPLED_MAX = 4096  # elements of a gradient, roughly
 _SAME_FACTOR = 0.02  # the rounding of bfloat16
+_CHANCE_TIES = 2  # so many values of a gradient may have the same size, as with two classes
 
 
 def _has_ignored_labels(batch: Any, on_devices: bool) -> bool:
@@ -82,6 +84,12 @@ class Leftovers:
         self._gradient_hooks = contextlib.ExitStack()
         self._others: weakref.WeakKeyDictionary[Optimizer, int] = weakref.WeakKeyDictionary()  # when each first ran
         self._own_positions: dict[str, Any] | None = None  # of the script's schedulers, within a step
+        self._spot_checks = SpotChecks(weights, warnings)
+        self._may_rescale = False
+        self._limits: dict[int, float] = {}  # a largest value that many have had, by the id of a parameter with hooks
+        self._hooked: list[Tensor] = []  # the parameters that have hooks of the script
+        self._uses_opacus = any(base.__module__.startswith("opacus.")
+                                for optimizer in update.optimizers for base in type(optimizer).__mro__)
         self.is_in_loop = False
         self.note_schedule()
 
@@ -107,6 +115,21 @@ class Leftovers:
         if is_lasting and id(optimizer) not in self._script.parts():
             self._unshared("optimizer", f"a second optimizer, {kind}, trains parameters that are neither shared nor "
                                         f"saved; {cure}, or if it has its own data, give it and its model in state=")
+
+    def check_sharing(self) -> None:
+        """Call it for a step to which other members contribute."""
+        if self._uses_opacus:
+            raise InputError("Opacus rebuilds .grad from this member's own samples, so it would discard the other "
+                             "members' gradients; train alone, or use mode local, in which each takes its own steps")
+
+    def check_accumulation(self) -> None:
+        """Call it after each micro-batch of a step but the first. Opacus keeps those of several passes in a list."""
+        if not self._uses_opacus:
+            return
+        with_gradients = [parameter for parameter in self._weights.parameters if parameter.grad is not None]
+        if with_gradients and not any(isinstance(getattr(each, "grad_sample", None), list) for each in with_gradients):
+            self._warnings.once("gradient", "Opacus rebuilds .grad, and has not kept the gradients of this step's "
+                                "earlier micro-batches, so the step is not that of its batch; leave out micro_batch")
 
     # ---------- schedulers ----------
 
@@ -143,12 +166,13 @@ class Leftovers:
         self._after_backward = {}
         self.is_in_loop, self._own_positions = False, None
         self._gradient_hooks.close()
+        self._spot_checks.finish()
 
     # ---------- micro-batches ----------
 
     def allow_rescaling(self) -> None:
         """Is for a loop that removes its own loss scale from each micro-batch's gradient."""
-        self._watched = _WATCHED_MICRO_BATCHES
+        self._may_rescale = True
 
     def _on_gradient(self, parameter: Tensor) -> None:
         if parameter.grad is not None:
@@ -158,12 +182,25 @@ class Leftovers:
         """What a script does to the gradient of a whole step is right as it is."""
         self.is_in_loop = True
         self._micro_batches += 1
-        if share < 1 and self._watched < _WATCHED_MICRO_BATCHES:
+        if share >= 1 or self._may_rescale:
+            return
+        if self._watched < _WATCHED_MICRO_BATCHES:
             self._watched += 1
+            self._hooked = list(filter(has_gradient_hooks, self._weights.parameters))
             self._after_backward = {}
             for parameter in self._weights.parameters:
                 if parameter.requires_grad and parameter.is_leaf:
                     self._gradient_hooks.enter_context(parameter.register_post_accumulate_grad_hook(self._on_gradient))
+        self._spot_checks.start_micro_batch()
+
+    def _check_hooks(self) -> None:
+        """The script's hooks run before ours, but clipping by value leaves the same limit in each micro-batch."""
+        for parameter in self._hooked:
+            measure = self._after_backward.get(id(parameter))
+            if measure and _CHANCE_TIES < measure.at_largest < measure.nonzero and measure.largest < torch.inf:
+                if self._limits.get(id(parameter)) == measure.largest:
+                    self._warnings.once("gradient", CHANGED_GRADIENT.format(self._weights.name_of(parameter)))
+                self._limits[id(parameter)] = measure.largest
 
     def _check_gradients(self) -> None:
         self._gradient_hooks.close()
@@ -181,16 +218,16 @@ class Leftovers:
             raise InputError(f"the gradient of {name} was clipped or rescaled before run.step(), so for each "
                              "micro-batch by itself. Remove that line: clip= limits the norm of the step's gradient, "
                              "scaler= unscales it, and optimizer.register_step_pre_hook can do anything else to it")
-        self._warnings.once("gradient", f"the gradient of {name} was changed before run.step(), so for each "
-                            "micro-batch by itself. Unless the change is linear, as a mask is, make it in "
-                            "optimizer.register_step_pre_hook, which sees the step's gradient")
+        self._warnings.once("gradient", CHANGED_GRADIENT.format(name))
 
     def check_micro_batch(self, batch: Any, has_count: bool) -> None:
         self.check_schedule()
         if self._script.schedulers or self._script.objects:
             self._check_script_schedulers()
         if self._after_backward:
+            self._check_hooks()
             self._check_gradients()
+        self._spot_checks.end_micro_batch()
         self._gradient_hooks.close()
         is_early = self._micro_batches <= _WATCHED_MICRO_BATCHES
         if not has_count and "labels" not in self._warnings and _has_ignored_labels(batch, is_early):

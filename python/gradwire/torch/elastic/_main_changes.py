@@ -168,9 +168,12 @@ class MainChanges:
             if keys[0] in self._script.objects and change.span.last >= self._posted.get(keys, change).span.last:
                 self._posted[keys] = change
 
-    def receive(self, member: Member) -> None:
-        if data := member.read_bulletin():
-            self._keep_posted(_bulletin.decode(data))
+    def receive(self, data: bytes) -> None:
+        self._keep_posted(_bulletin.decode(data))
+
+    def post_again(self) -> None:
+        """A bulletin of a different kind may have replaced the claims before a member has read them."""
+        self._has_news |= bool(self._record.claims)
 
     def post(self, member: Member, *, is_urgent: bool) -> None:
         if not (self._has_news and (is_urgent or self._post_timer.is_due())):

@@ -2,26 +2,28 @@
 """This member's copy of the training state, and what the library's tasks do to it."""
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import torch
 from torch import Tensor, nn
 
 from ...errors import InputError, NumericError
-from .._common._console import Warnings
 from .._common._randomness import Generators, micro_batch_seed, step_seed
 from .._hyperparameters import Hyperparameters
 from .._staging import wait_for
 from .._update import Update
+from ._comparison import Comparison
 from ._discovery import Discovery
-from ._drift import Drift, platform_of
+from ._drift import Drift
+from ._findings import Findings
 from ._fingerprints import Sampler, is_checked
 from ._gradients import Gradients
 from ._layout import floats_at
 from ._leftovers import Leftovers
+from ._loading import loaded
 from ._main_changes import MainChanges
-from ._member import Kind, Options, Task
+from ._member import Kind, Options, Status, Task
 from ._script_state import ScriptState
 from ._serialization import Origin, StateDict
 from ._state import State
@@ -34,10 +36,12 @@ class Replica:
     def __init__(self, model: nn.Module, update: Update, state: Mapping[str, Any] | None, seed: int,
                  is_in_group: bool) -> None:
         self.update, self._seed, self._is_in_group = update, seed, is_in_group
-        self.warnings = Warnings()
+        self.warnings = Findings()
         self.weights = weights = Weights(model, update.optimizers)
         self.script = ScriptState(state)
-        self.drift = Drift(weights, Hyperparameters(update.optimizers), self.script, self.warnings, self._unshared)
+        self._comparison = Comparison(weights, update.optimizers)
+        self.drift = Drift(weights, Hyperparameters(update.optimizers), self.script, self.warnings, self._unshared,
+                           self._comparison)
         self.leftovers = Leftovers(weights, update, self.script, self.warnings, self._unshared)
         self.discovery = Discovery(model, weights, update, self.script, self.warnings)
         self._gradients = Gradients(model, weights, self.drift.notes_count, self.warnings)
@@ -91,7 +95,12 @@ class Replica:
 
     # ---------- micro-batches ----------
 
-    def start_micro_batch(self, task: Task) -> None:
+    def start_micro_batch(self, task: Task, status: Callable[[], Status]) -> None:
+        if self._is_shared(task) and task.depth == 0 and not task.is_rehearsal:
+            group = status()
+            if group.members > 1:
+                self.leftovers.check_sharing()
+            self.drift.measure_weights(task.step, group)
         self._gradients.start(task)
         self.leftovers.start_micro_batch(task.weight)
         if not self.has_computed:
@@ -106,6 +115,8 @@ class Replica:
             wait_for(self.devices)  # what follows waits for them anyway, and that time belongs to the backward pass
         start = time.perf_counter()
         self.leftovers.check_micro_batch(batch, count is not None)
+        if task.depth and share != 0:
+            self.leftovers.check_accumulation()
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
         is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
         if not (is_finite or is_masked or may_overflow):
@@ -118,7 +129,8 @@ class Replica:
             self._notes = self.drift.notes(task.step) if has_notes else []
         if task.is_synchronous:
             self._gradients.add_exactly(task, tally, task.weight if share is None else share, may_overflow,
-                                        self._notes if task.leaf == 0 else [])
+                                        self._notes if task.leaf == 0 else [],
+                                        probes=self._comparison.probes if task.leaf == 0 else [])
             if not (task.vector or task.more_follow or self._gradients.is_sum_finite()):  # the library checks the rest
                 raise NumericError(f"this member's gradient at step {task.step + 1} has {NOT_FINITE}")
             self.drift.end_micro_batch()
@@ -154,6 +166,7 @@ class Replica:
         self._sampler.release()
         self._gradients.end_loop()
         self.leftovers.end_loop()
+        self._comparison.probes = []
         self.has_computed = False
         self.generators.restore()
         self.drift.forget()
@@ -171,6 +184,11 @@ class Replica:
         if self.has_computed:
             self.drift.check_state(task.step, notes, self.main_changes.explains_difference)
         if self._is_shared(task):
+            if task.vector and not self.has_computed:
+                self.leftovers.check_sharing()
+            if self._comparison.probes:
+                self.drift.check_weights(task.step, self._gradients.probes(task.vector))
+                self._comparison.probes = []
             self.drift.use_hyperparameters(task.step, notes, self.has_computed)
         if task.is_synchronous:
             self._gradients.use_total(task.vector)
@@ -191,7 +209,9 @@ class Replica:
     # ---------- the state ----------
 
     def capture_for_peer(self) -> StateDict:
-        return {"follows_steps": self.drift.follows_steps, "platform": platform_of(self.weights)}
+        return {"follows_steps": self.drift.follows_steps, "platform": self._comparison.platform(),
+                "probes": torch.tensor(list(self._comparison.recent), dtype=torch.float64, device="cpu"),
+                "has_mixed_platforms": self._comparison.is_mixed, "findings": self.warnings.encode().decode()}
 
     def restore(self, state: StateDict, origin: Origin) -> None:
         self.state.restore(state, origin)
@@ -199,4 +219,12 @@ class Replica:
         self.leftovers.note_schedule()
         self.drift.forget()
         self.drift.follows_steps |= state.get("follows_steps", False)
+        if "platform" in state:  # It is from a peer.
+            is_foreign = state["platform"] != self._comparison.platform()
+            self._comparison.is_mixed |= is_foreign or bool(state.get("has_mixed_platforms"))
+            self.warnings.receive(str(state.get("findings")).encode(errors="replace"))
+            # A member whose weights differ may get this state in place of the step that has the probes.
+            for row in loaded(state["probes"]) if self._comparison.probes else ():
+                self.drift.check_weights(int(row[0]), row[1:].float().numpy())
+        self._comparison.probes = []
         self.has_computed = False

@@ -225,6 +225,7 @@ class Elastic:
         replica.weights.leave_uncompared(self._uncompared)
         self._epoch_generators = Generators(replica.devices)
         name = self._name or placement.name
+        replica.warnings.member_name = name or f"{socket.gethostname()}-{os.getpid()}"
         description = describe(self._model, replica.weights, self._update, self._seed)
         checkpoints, options = None, self._options
         owner = name or socket.gethostname() if self._own_data else None
@@ -413,7 +414,10 @@ class Elastic:
                     yield from self._extra_body(session, loop)
                     continue
                 with self._signals:
-                    (session.replica.start_dry_run if session.has_dry_run else session.replica.start_micro_batch)(task)
+                    if session.has_dry_run:
+                        session.replica.start_dry_run(task)
+                    else:
+                        session.replica.start_micro_batch(task, session.status)
                 self._started, self._is_batch_open = time.perf_counter(), True
                 self._batch = self._sampler.fetch()
                 self._fetch_s = time.perf_counter() - self._started
@@ -469,7 +473,7 @@ class Elastic:
         session.advance(is_in_loop=True)
         while task.kind == Kind.COMPUTE and self._sampler.is_empty():
             with self._signals:
-                session.replica.start_micro_batch(task)
+                session.replica.start_micro_batch(task, session.status)
                 self._hand_in_nothing(session)
             session.advance(is_in_loop=True)
         self._is_after_step = task.kind == Kind.STEP and not session.has_dry_run

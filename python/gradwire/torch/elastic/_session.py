@@ -96,6 +96,26 @@ class Session:
             has_skipped = (MODES[status.mode] == "local" or is_passive_main) and not self.loops.behind
         return bool(self.is_in_group and has_skipped and not status.is_stopped and self.missed.find(status.steps))
 
+    # ---------- bulletins ----------
+
+    def _read_bulletin(self) -> None:
+        if not self.is_in_group:
+            return
+        findings, changes, data = self.replica.warnings, self.replica.main_changes, self.member.read_bulletin()
+        if findings.receive(data):
+            if self.is_main():
+                changes.post_again()
+        elif data and changes.is_used:
+            changes.receive(data)
+        if findings.has_unshown and self.is_main():
+            findings.show_received()
+
+    def _post_findings(self) -> None:
+        findings = self.replica.warnings
+        if findings.has_news and self.is_in_group and not self.is_main():
+            findings.has_news = False
+            self.member.post_bulletin(findings.encode())
+
     # ---------- what only the main member changes ----------
 
     def _follows_changes(self) -> bool:
@@ -112,7 +132,7 @@ class Session:
 
     def _take_over(self, status: Status) -> None:
         if status.is_main:
-            self.replica.main_changes.receive(self.member)
+            self._read_bulletin()
             self.replica.main_changes.take_over(status.steps, is_ending=bool(status.is_complete))
 
     def note_changes(self, *, is_between_loops: bool = False) -> None:
@@ -137,7 +157,7 @@ class Session:
             return {}
         if self._follows_changes():
             changes.observe(self.status().steps, is_main=False)
-        changes.receive(self.member)
+        self._read_bulletin()
         return {**changes.capture_record(), **changes.capture_posted()}
 
     def _with_own_changes(self, state: StateDict, steps: int) -> StateDict:
@@ -164,6 +184,8 @@ class Session:
     def close(self) -> None:
         if self.is_open:
             self.status()
+            with contextlib.suppress(Error):  # An error may be the reason for closing.
+                self._read_bulletin()
             self.is_open = False
             self.member.close()
 
@@ -184,6 +206,7 @@ class Session:
         checkpoints = self.checkpoints
         # A home member that cannot write must try and fail, so that a different one is asked.
         is_unwritable_home = checkpoints and checkpoints.has_failed and self._placement.is_home and self.is_in_group
+        self._post_findings()
         self.member.finish(bool(checkpoints and (keeps_result or checkpoints.exists() or is_unwritable_home)))
         self.advance()
         self.note_changes()  # This member may have become the main one.
@@ -356,8 +379,7 @@ class Session:
         step = task.step
         if not self.replica.is_synchronous(task) and self.replica.update.schedulers and self._placement.address:
             step = min(step, (self.status().steps_total or step + 1) - 1)  # a local step's number is an estimate
-        if self.replica.main_changes.is_used:
-            self.replica.main_changes.receive(self.member)
+        self._read_bulletin()
         self.replica.apply(task, step)
         task.seconds = time.perf_counter() - start
         if task.may_round_state:
@@ -390,7 +412,10 @@ class Session:
         log(f"took the group's state at step {status.steps}")
         if status.realignments > self._realignments:
             self._realignments = status.realignments
-            log(f"the weights had differed; {self.replica.drift.explain(str(state.get('platform')))}")
+            cause = self.replica.drift.explain(str(state.get("platform")))
+            log(f"the weights had differed; {cause}")
+            if status.realignments > 1:
+                self.replica.warnings.note_realignments(f"the weights keep differing, and are aligned again; {cause}")
 
     def _use_loaded_state(self, is_in_loop: bool) -> bool:
         """Returns whether an extra body follows. The script then stays behind, so that its changes can be undone."""
@@ -415,19 +440,21 @@ class Session:
                 self.replica.move(task)
             case Kind.HASH:
                 task.hash = weights.hash()
+                self.replica.drift.is_hashed = True
             case Kind.SAVE:
                 self._save()
             case Kind.SAVE_RESULT:
                 assert self.checkpoints
                 self._check_finite()
                 if self._follows_changes():
-                    self.replica.main_changes.receive(self.member)
+                    self._read_bulletin()
                     self.replica.main_changes.take_over(self.status().steps, is_ending=True)
                 task.state_len = self.checkpoints.save_result(self._capture_checkpoint())
             case Kind.LOAD:
                 self._load()
             case Kind.NONE:
                 self._placement.report_failure()
+                self._read_bulletin()
                 self.on_wait()
 
     def _is_local_step(self) -> bool:
@@ -436,6 +463,7 @@ class Session:
         return is_own and MODES[self.status().mode] == "local"
 
     def _next(self) -> None:
+        self._post_findings()
         self._is_torn = True
         try:
             self.member.next()

@@ -45,7 +45,7 @@ class Weights:
         self.compared = self.frozen  # those that all members and a checkpoint must have alike
         self.outside = [parameter for key, parameter in trainable.items() if key not in own]  # of the model
         self.buffers = find_buffers(model)
-        self._tables = [parameter for module in model.modules() if isinstance(module, (nn.Embedding, nn.EmbeddingBag))
+        self.tables = [parameter for module in model.modules() if isinstance(module, (nn.Embedding, nn.EmbeddingBag))
                         for parameter in module.parameters()]
         self._names = {id(parameter): plain_name(name) for name, parameter in model.named_parameters()}
         for index, tensor in enumerate(self.outside):
@@ -60,12 +60,12 @@ class Weights:
         The optimizer's order does not serve, since a group such as the biases spans all layers.
         """
         places = {key: place for place, key in enumerate(self._names)}
-        places |= {id(table): -1 for table in self._tables}
+        places |= {id(table): -1 for table in self.tables}
         return sorted(range(len(self.parameters)), key=lambda index: places[id(self.parameters[index])])
 
     def lay_out(self, extras_count: int) -> None:
         buffers = [(group.count, group.device) for group in self.buffers]
-        self.layout = Layout(self.parameters, buffers, extras_count, self._tables, self._forward_order())
+        self.layout = Layout(self.parameters, buffers, extras_count, self.tables, self._forward_order())
         self.buckets = WeightBuckets(self.layout, self.layout.parameters, self.buffers)
 
     def leave_uncompared(self, tensors: Sequence[Tensor]) -> None:

@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: MIT
+"""Brings a member's warnings about the run's result to the main member, whose output the user reads.
+
+They travel as a bulletin, and with the state for a member that joins later. Both are lines of "TOPIC TEXT".
+"""
+
+from ..._terminal import plain
+from .._common._console import Warnings, log
+
+_MAGIC = b"findings\n"  # A stored state, which is the other kind of bulletin, begins with a length.
+_NOTE_TOPIC = "realigned"
+_TOPICS = ("assigned", "drift", "edited", "gradient", "labels", "state", _NOTE_TOPIC)
+_TEXT_MAX = 1000
+
+
+class Findings(Warnings):
+    def __init__(self) -> None:
+        super().__init__()
+        self.member_name = ""
+        self.has_news = False  # for the other members
+        self._texts: dict[str, str] = {}  # of all members, by topic
+        self._unshown: list[str] = []  # topics of other members
+
+    def _keep(self, topic: str, line: str) -> None:
+        if topic in _TOPICS and topic not in self._texts:
+            self._texts[topic] = f"member {self.member_name} reports: {plain(line)}"[:_TEXT_MAX]
+            self.has_news = True
+
+    def once(self, topic: str, line: str) -> None:
+        super().once(topic, line)
+        self._keep(topic, line)
+
+    def note_realignments(self, line: str) -> None:
+        """Passes on a line that is no warning, since the cause may be harmless."""
+        self._keep(_NOTE_TOPIC, line)
+
+    def is_known(self, topic: str) -> bool:
+        """Returns whether any member has warned of it."""
+        return topic in self._texts
+
+    def encode(self) -> bytes:
+        return _MAGIC + "\n".join(map(" ".join, self._texts.items())).encode(errors="replace")
+
+    def receive(self, data: bytes) -> bool:
+        """Returns False if those are not findings. Unknown topics are dropped."""
+        if not data.startswith(_MAGIC):
+            return False
+        for line in data.removeprefix(_MAGIC).decode(errors="replace").split("\n"):
+            topic, _, text = line.partition(" ")
+            if topic in _TOPICS and topic not in self._texts:
+                self._texts[topic] = plain(text)[:_TEXT_MAX]
+                self._unshown.append(topic)
+        return True
+
+    @property
+    def has_unshown(self) -> bool:
+        return bool(self._unshown)
+
+    def show_received(self) -> None:
+        topics, self._unshown = self._unshown, []
+        for topic in topics:
+            if topic == _NOTE_TOPIC:
+                log(self._texts[topic])
+            else:
+                self.once(topic, self._texts[topic])

@@ -1,0 +1,292 @@
+# SPDX-License-Identifier: MIT
+"""Scripts that defeat the shared gradient are refused or reported on the main member, and right ones are not."""
+
+import contextlib
+import importlib.util
+import io
+import random
+import unittest
+from unittest import mock
+
+import torch
+from children import Child, forked
+from elastic_case import SLOW_FOR_FLOATS, GroupCase, pause_for_newcomer, wait_for
+from gradwire import InputError
+from gradwire.torch import Elastic
+from gradwire.torch.elastic._findings import Findings
+from torch import nn
+from torch.testing import assert_close
+
+torch.set_num_threads(1)
+torch.manual_seed(0)
+torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
+DATA = torch.randn(64, 8)
+BATCH, LATE = 8, 11
+ANY_WARNING = "warning: (?!without GRADWIRE_KEY_FILE)"
+CHANGED, DRIFTED = "warning: .*was changed before run.step", "warning: .*drifted apart"
+
+
+class Script:
+    """A right script. Its subclasses replace a part."""
+
+    width = 16
+
+    def __init__(self):
+        torch.manual_seed(1)
+        self.model = nn.Sequential(nn.Linear(8, self.width), nn.Tanh(), nn.Linear(self.width, 8))
+        self.parameters = list(self.model.parameters())
+        self.optimizer = torch.optim.SGD(self.parameters, 0.01)
+        self.optimizer.register_step_pre_hook(lambda *_: self.before_optimizer())
+        self.steps, self.is_main = 0, True
+
+    def backward(self):
+        (self.model(self.batch) - self.batch).square().mean().backward()
+
+    def before_optimizer(self):
+        pass
+
+    def after_backward(self):
+        pass
+
+    def after_step(self):
+        pass
+
+    def plain(self, steps=14):
+        for step in range(steps):
+            self.steps, self.batch = step, DATA.split(BATCH)[step % BATCH]
+            self.optimizer.zero_grad()
+            self.backward()
+            self.after_backward()
+            self.optimizer.step()
+            self.after_step()
+        return self.model.state_dict()
+
+    def elastic(self, steps=14, micro_batch=2, mode="sync", **options):
+        """Returns what it has printed."""
+        elastic = Elastic(self.model, self.optimizer, mode=mode, checkpoint=False, progress=False, **options)
+        with contextlib.redirect_stderr(io.StringIO()) as log, elastic as self.run:
+            for batch in self.run.batches(DATA, batch=BATCH, micro_batch=micro_batch, steps=steps, shuffle=False):
+                self.steps, self.batch, self.is_main = self.run.steps, batch, self.run.is_main
+                self.optimizer.zero_grad()
+                self.backward()
+                self.after_backward()
+                if self.run.step():
+                    self.after_step()
+        return log.getvalue()
+
+
+def changing(change, when=lambda script: script.steps == LATE):
+    class Changing(Script):
+        def after_backward(self):
+            if when(self):
+                change(self.parameters)
+
+    return Changing
+
+
+def clip(parameters, limit=0.01):
+    nn.utils.clip_grad_norm_(parameters, limit)
+
+
+class RebuildsGradient(Script):
+    def before_optimizer(self):
+        self.optimizer.zero_grad()
+        with torch.enable_grad():
+            self.backward()
+
+
+class Case(GroupCase):
+    def main_log(self, script, platforms=("one", "one"), **options):
+        def member(platform):
+            own = script()
+            own.platform = platform
+            with mock.patch("platform.machine", return_value=platform):
+                return own.elastic(join=address, **options), own.run.is_main
+
+        address = self.coordinator(len(platforms))
+        members = [Child(self, member, platform) for platform in platforms]
+        (log,) = (log for log, is_main in map(Child.result, members) if is_main)
+        return log
+
+
+class Gradients(Case):
+    @forked
+    def test_a_change_in_one_late_step_is_reported(self):
+        def clamp(parameters):
+            for parameter in parameters:
+                parameter.grad.data.clamp_(-0.001, 0.001)
+
+        def assign(parameters):
+            for parameter in parameters:
+                parameter.grad = parameter.grad / parameter.grad.norm()
+
+        for change in (clip, clamp, assign):
+            for mode in ("auto", "sync"):
+                self.assertRegex(changing(change)().elastic(mode=mode), CHANGED)
+        one_layer = changing(lambda parameters: clip(parameters[2:]), lambda script: script.steps >= LATE)
+        self.assertRegex(one_layer().elastic(), "warning: the gradient of 2")
+
+    @forked
+    def test_right_scripts_get_no_warning(self):
+        class Constrains(Script):
+            def backward(self):
+                for parameter in self.parameters:
+                    parameter.data.clamp_(-0.1, 0.1)
+                super().backward()
+                super().backward()
+
+        class ClipsTheStep(Script):
+            def before_optimizer(self):
+                clip(self.parameters)
+
+        measures = changing(lambda parameters: clip(parameters, torch.inf))
+        masks = changing(lambda parameters: [each.grad[0].zero_() for each in parameters])
+        for kind, micro_batch in {Constrains: 2, ClipsTheStep: 2, measures: 2, masks: 2, changing(clip): BATCH}.items():
+            script = kind()
+            self.assertEqual(script.elastic(micro_batch=micro_batch), "")
+            assert_close(script.model.state_dict(), kind().plain())
+
+    def test_the_main_member_reports_what_only_another_does(self):
+        script = changing(clip, lambda script: script.steps >= LATE and not script.is_main)
+        self.assertRegex(self.main_log(script, steps=LATE + 1), "warning: member .* reports: the gradient")
+        self.assertRegex(self.main_log(script, steps=200, mode="local", micro_batch=1), CHANGED)
+        script.width = 6000  # Its gradient is sent during the backward pass.
+        self.assertRegex(self.main_log(script, impair=SLOW_FOR_FLOATS), CHANGED)
+
+    @forked
+    def test_hooks_that_clip_or_step(self):
+        def with_hook(register):
+            script = Script()
+            for parameter in script.parameters:
+                register(parameter)
+            return script.elastic()
+
+        def descend(parameter):
+            parameter.data.sub_(parameter.grad, alpha=0.01)
+            parameter.grad = None
+
+        def fuse_optimizer(parameter):
+            optimizer = torch.optim.SGD([parameter], 0.01)
+            parameter.register_post_accumulate_grad_hook(lambda _: optimizer.step())
+
+        self.assertRegex(with_hook(lambda each: each.register_hook(lambda grad: grad.clamp(-0.1, 0.1))), CHANGED)
+        self.assertEqual(with_hook(lambda each: each.register_hook(lambda grad: grad / 2)), "")
+        self.assertIn("optimizer in a hook", with_hook(lambda each: each.register_post_accumulate_grad_hook(descend)))
+        self.assertRaisesRegex(InputError, "optimizer.step", with_hook, fuse_optimizer)
+
+    @forked
+    def test_sam_is_reported_unless_it_sees_the_whole_step(self):
+        class Sam(Script):
+            def after_backward(self):
+                kept = [parameter.data for parameter in self.parameters]
+                for parameter in self.parameters:
+                    parameter.data = parameter.data + 0.05 * parameter.grad
+                self.optimizer.zero_grad()
+                self.backward()
+                for parameter, values in zip(self.parameters, kept, strict=True):
+                    parameter.data = values
+
+        self.assertIn("as by SAM", Sam().elastic())
+        whole = Sam()
+        self.assertEqual(whole.elastic(micro_batch=BATCH), "")
+        assert_close(whole.model.state_dict(), Sam().plain())
+
+
+class Drift(Case):
+    def test_short_runs_report_it(self):
+        class LocalStatistics(Script):
+            def before_optimizer(self):
+                self.parameters[0].grad /= self.batch.square().mean(0) + 1
+
+        class OwnNoise(Script):
+            def before_optimizer(self):
+                self.parameters[3].grad += random.SystemRandom().gauss()
+
+        class EditsOneValueLate(Script):
+            def after_step(self):
+                if self.steps == LATE:
+                    self.parameters[2].data[3, 5] = self.batch.mean()
+
+        self.assertRegex(self.main_log(RebuildsGradient, steps=2), DRIFTED)
+        self.assertRegex(self.main_log(LocalStatistics, steps=3, mode="auto", codec="rot6"), f"{DRIFTED}.*0.weight")
+        self.assertRegex(self.main_log(OwnNoise, ["one"] * 3), f"{DRIFTED}.*2.bias")
+        self.assertRegex(self.main_log(EditsOneValueLate), f"{DRIFTED}.*2.weight")
+
+    def test_it_is_reported_before_the_weights_are_aligned(self):
+        class Once(RebuildsGradient):
+            def before_optimizer(self):
+                if self.steps == 20:
+                    super().before_optimizer()
+
+        self.assertRegex(self.main_log(Once, steps=50), DRIFTED)
+
+    def test_rounding_on_different_hardware_is_told_apart(self):
+        class Rounds(Script):
+            def before_optimizer(self):
+                for parameter in self.parameters if self.platform == "other" else ():
+                    parameter.grad = parameter.grad.bfloat16().float()
+
+        log = self.main_log(Rounds, ("one", "other"), steps=200)
+        self.assertNotRegex(log, ANY_WARNING)
+        self.assertIn("the likely cause is rounding", log)
+        self.assertRegex(self.main_log(RebuildsGradient, ("one", "other"), steps=5), DRIFTED)
+
+    def test_a_later_main_member_reports_what_was_found_before_it_joined(self):
+        class Leaves(changing(clip)):
+            shared_steps = 0
+
+            def after_step(self):
+                self.shared_steps += self.run.members > 1
+                if self.shared_steps > 2:
+                    raise SystemExit
+                if self.steps > LATE:
+                    pause_for_newcomer("found")
+
+        options = {"steps": 300, "join": self.coordinator(1)}
+        Child(self, lambda: Leaves().elastic(name="first", **options))
+        wait_for("found")
+        self.assertIn("warning: member first reports", Child(self, lambda: Script().elastic(**options)).result())
+
+    def test_fuzzed_findings_print_only_short_plain_lines(self):
+        generator = random.Random(0)
+        words = [b"drift ", b"realigned ", b"other ", b"\n", b"\x1b[2J", b"\xff", b"x" * 2000]
+        for _ in range(200):
+            findings, body = Findings(), b"".join(generator.choices([*words, generator.randbytes(9)], k=8))
+            self.assertFalse(findings.receive(body))
+            self.assertTrue(findings.receive(findings.encode() + body))
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                findings.show_received()
+            lines = log.getvalue().splitlines()
+            self.assertTrue(len(lines) <= 2 and all(line.isprintable() and len(line) < 1100 for line in lines), lines)
+
+
+class Private(Script):
+    def __init__(self):
+        from opacus import GradSampleModule
+        from opacus.optimizers import DPOptimizer
+
+        super().__init__()
+        self.model = GradSampleModule(self.model)
+        self.optimizer = DPOptimizer(self.optimizer, noise_multiplier=0, max_grad_norm=0.1, expected_batch_size=BATCH)
+
+
+@unittest.skipUnless(importlib.util.find_spec("opacus"), "it needs Opacus")
+class Opacus(Case):
+    @classmethod
+    def setUpClass(cls):
+        importlib.import_module("opacus")
+
+    @forked
+    def test_alone_it_is_right_or_reported(self):
+        script = Private()
+        self.assertNotRegex(script.elastic(micro_batch=BATCH), ANY_WARNING)
+        assert_close(script.model.state_dict(), Private().plain())
+        self.assertIn("warning: Opacus rebuilds", Private().elastic())
+
+    def test_a_group_needs_local_steps(self):
+        self.assertRaisesRegex(InputError, "Opacus rebuilds", self.main_log, Private, micro_batch=4)
+        self.assertNotRegex(self.main_log(Private, micro_batch=BATCH, mode="local"), ANY_WARNING)
+
+
+if __name__ == "__main__":
+    unittest.main()
