@@ -11,7 +11,7 @@ _gradwire_command() {
         previous=${COMP_WORDS[COMP_CWORD - 2]}
     fi
     if [ "$COMP_CWORD" -eq 1 ]; then
-        offers='finetune chat eval merge run join status top stop drain clean check --help --version'
+        offers='finetune chat eval merge run join status top explain stop drain clean check --help --version'
     elif [[ $current = -* ]]; then
         case ${COMP_WORDS[1]} in
         finetune) offers='--help --revision --plan --memory --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --ignore-launcher --steps --epochs --merge --full --context --validation --validation-data --fields --system --template --encoding --batch --lr --rank --alpha --targets --seed --mode --micro-batch --frozen-f32 --frozen-bf16 --frozen-nf4 --split' ;;
@@ -22,6 +22,7 @@ _gradwire_command() {
         join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --memory' ;;
         status) offers='--help --json' ;;
         top) offers=--help ;;
+        explain) offers='--help --set --step --thresholds --json' ;;
         stop) offers=--help ;;
         drain) offers=--help ;;
         clean) offers='--help -n --dry-run --results' ;;

@@ -2,7 +2,7 @@
 # Written by tools/cli_reference.py from the parser. Do not edit.
 
 complete -c gradwire -l help
-complete -c gradwire -n __fish_use_subcommand -f -a 'finetune chat eval merge run join status top stop drain clean check --help --version'
+complete -c gradwire -n __fish_use_subcommand -f -a 'finetune chat eval merge run join status top explain stop drain clean check --help --version'
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l revision -r
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l plan
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l memory -r
@@ -87,6 +87,10 @@ complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l doctor
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l tcp
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l memory -r
 complete -c gradwire -n 'contains -- status (commandline -opc)[2]' -l json
+complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l set -r
+complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l step -r
+complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l thresholds
+complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l json
 complete -c gradwire -n 'contains -- clean (commandline -opc)[2]' -s n
 complete -c gradwire -n 'contains -- clean (commandline -opc)[2]' -l dry-run
 complete -c gradwire -n 'contains -- clean (commandline -opc)[2]' -l results

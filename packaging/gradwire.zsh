@@ -3,7 +3,7 @@
 # Written by tools/cli_reference.py from the parser. Do not edit.
 
 if ((CURRENT == 2)); then
-    compadd -- finetune chat eval merge run join status top stop drain clean check --help --version
+    compadd -- finetune chat eval merge run join status top explain stop drain clean check --help --version
     return
 fi
 shift words
@@ -17,6 +17,7 @@ run) _arguments : --help -m '*--nodes=:value:_files' '*--out=:value:_files' '*--
 join) _arguments : --help --yes '*--max-size=:value:_files' '*--wait=:value:_files' '*--address=:value:_files' --stay --doctor --tcp '*--memory=:value:_files' '*:file:_files' ;;
 status) _arguments : --help --json '*:file:_files' ;;
 top) _arguments : --help '*:file:_files' ;;
+explain) _arguments : --help '*--set=:value:_files' '*--step=:value:_files' --thresholds --json '*:file:_files' ;;
 stop) _arguments : --help '*:file:_files' ;;
 drain) _arguments : --help '*:file:_files' ;;
 clean) _arguments : --help -n --dry-run --results '*:file:_files' ;;

@@ -86,6 +86,12 @@ class SessionTest(JoinCase):
         self.assertIn("no machine or member 'pc'", self.operate(2, "drain", "pc"))
         self.assertIn("3 commands are running", self.operate(2, "stop"))
         self.assertIn("is not a run", self.operate(2, "stop", "other"))
+        self.assertIn("run it on the host", self.operate(2, "explain", broken.pid))
+        with mock.patch("os.execv") as execute, mock.patch("sys.argv"):
+            self.operate(0, "explain", "--set", "batch=4", "--json")
+        _, command, directory, *options = execute.call_args.args[1]
+        self.assertEqual([command, *options], ["explain", "--set", "batch=4", "--json"])
+        self.assertEqual(out.resolve(), out.joinpath(directory).resolve().parent)
 
         self.assertIn("ended with exit code 4", self.operate(0, "stop", broken.pid))
         self.assertIsNone(host.poll())

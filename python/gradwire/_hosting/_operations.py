@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Shows, watches, stops and drains the runs that this machine hosts or has joined."""
+"""Shows, watches, explains, stops and drains the runs that this machine hosts or has joined."""
 
 import contextlib
 import json
@@ -145,6 +145,22 @@ def top(which: str | None) -> None:
         _show({**command, "is_running": True})
         time.sleep(_REFRESH_S)
     _show_end(first)
+
+
+def _hosted_group(which: str | None) -> CoordinatorDirectory:
+    found = _running(which)
+    hosts = {path: command for path, command in found.items() if command["has_coordinator"]}
+    command = _only(hosts or found)[1] if found else _ended(which)
+    if not (command["directory"] and _group(command).path.is_dir()):
+        raise InputError("explain needs a run that this machine hosts, and that has begun to train; run it on the host")
+    return _group(command)
+
+
+def explain(which: str | None, options: list[str], *, needs_run: bool) -> None:
+    """Replaces this process by the coordinator's command, which checks the options."""
+    directory = [str(_hosted_group(which).path)] if which or needs_run else []
+    sys.argv = ["gradwire-coordinator", "explain", *directory, *options]
+    coordinator()
 
 
 def stop(which: str | None) -> None:

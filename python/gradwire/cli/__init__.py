@@ -18,6 +18,7 @@ _COMMANDS = {
     "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
     "status": ("gradwire.cli._operate", "show the runs on this machine"),
     "top": ("gradwire.cli._operate", "watch a run in the terminal"),
+    "explain": ("gradwire.cli._operate", "say why each machine of a run works or waits"),
     "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, or leave one that this machine has joined"),
     "drain": ("gradwire.cli._operate", "take a machine out of the run that this one hosts, without losing work"),
     "clean": ("gradwire.cli._clean", "list and remove what old runs have left in this machine's cache"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The arguments of `gradwire status`, `top`, `stop` and `drain`."""
+"""The arguments of `gradwire status`, `top`, `explain`, `stop` and `drain`."""
 
 import argparse
 
@@ -19,6 +19,24 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     if command == "status":
         parser.add_argument("--json", action="store_true", help="print a line of JSON for each command")
+    if command == "explain":
+        parser.add_argument(
+            "--set",
+            action="append",
+            default=[],
+            metavar="KEY=VALUE",
+            help="answer for a different link, batch or threshold; may be repeated",
+        )
+        parser.add_argument("--step", metavar="N", help="explain the decision that held at this step")
+        parser.add_argument("--thresholds", action="store_true", help="list the planner's thresholds")
+        parser.add_argument("--json", action="store_true", help="print JSON")
+
+
+def _explain_options(args: argparse.Namespace) -> list[str]:
+    options = [word for setting in args.set for word in ("--set", setting)]
+    if args.step is not None:
+        options += ["--step", args.step]
+    return options + [f"--{flag}" for flag in ("thresholds", "json") if getattr(args, flag)]
 
 
 def main(args: argparse.Namespace) -> int:
@@ -27,6 +45,8 @@ def main(args: argparse.Namespace) -> int:
             _operations.status(args.which, as_json=args.json)
         case "top":
             _operations.top(args.which)
+        case "explain":
+            _operations.explain(args.which, _explain_options(args), needs_run=not args.thresholds)
         case "stop":
             _operations.stop(args.which)
         case "drain":
