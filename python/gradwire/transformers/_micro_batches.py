@@ -42,7 +42,7 @@ class MicroBatches:
         with contextlib.ExitStack() as hooks:
             for parameter in optimized_by([self._run.optimizer]) if scale != 1 else ():
                 if parameter.requires_grad:
-                    hooks.enter_context(parameter.register_hook(lambda gradient: gradient * scale))
+                    hooks.enter_context(parameter.register_hook(lambda each: None if each is None else each * scale))
             yield
 
     @contextlib.contextmanager
