@@ -19,11 +19,13 @@ torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
 
 
-def train(is_done, sample_s=SAMPLE_S, **options):
+def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, **options):
     """Until `is_done(run, modes)`, where those are the modes of its steps without repetitions."""
     torch.manual_seed(0)
     model, data, modes = nn.Sequential(nn.Linear(320, 320), nn.BatchNorm1d(320)), torch.randn(6000, 320), []
     optimizer = torch.optim.AdamW(model.parameters())
+    for tensor in (model[1].weight, model[1].bias, model[1].running_mean) if is_pretrained else ():
+        nn.init.uniform_(tensor)
     with Elastic(model, optimizer, checkpoint=False, progress=False, **options) as run:
         for batch in run.batches(data, batch=12, micro_batch=2):
             time.sleep(sample_s * len(batch))
@@ -46,12 +48,14 @@ class Auto(GroupCase):
         members = [Child(self, train, lambda run, _: run.steps >= 6, join=address) for _ in range(2)]
         self.assertEqual([member.result()["modes"] for member in members], [["sync"]] * 2)
 
-    def test_a_slow_link_gets_compressed_gradients(self):
+    def test_fine_tuning_on_a_slow_link_gets_compressed_gradients(self):
+        """It is enough that one member has loaded weights."""
         address = self.coordinator(2)
-        members = [Child(self, train, lambda run, _: run.steps >= 3, join=address, impair=SLOW_LINK) for _ in range(2)]
+        members = [Child(self, train, lambda run, _: run.steps >= 3, join=address, impair=SLOW_LINK, is_pretrained=each)
+                   for each in (True, False)]
         first, second = (member.result() for member in members)
         self.assertEqual(first["modes"], ["sync"])
-        self.assertRegex(members[0].log(), "gradients now travel in [48] bits")
+        self.assertRegex(members[0].log(), "gradients now travel in [468] bits")
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
 
     def test_a_slow_link_never_carries_an_exact_gradient(self):
