@@ -159,6 +159,15 @@ START_TEST(link_rate__is_not_lowered_by_the_latency_of_small_exchanges)
 }
 END_TEST
 
+START_TEST(link_rate__stays_within_the_range_of_a_report)
+{
+    struct link_rate rate;
+
+    link_rate_set(&rate, UINT64_C(14368000000000001));
+    ck_assert_uint_lt(rate.bytes_per_s, UINT64_C(1) << 50);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("pace");
@@ -171,6 +180,7 @@ int main(void)
     tcase_add_test(tcase, timing__a_hang_counts_little_and_long_samples_fully);
     tcase_add_test(tcase, link_rate__is_not_lowered_by_waits_for_a_cpu);
     tcase_add_test(tcase, link_rate__is_not_lowered_by_the_latency_of_small_exchanges);
+    tcase_add_test(tcase, link_rate__stays_within_the_range_of_a_report);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

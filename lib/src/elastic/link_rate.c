@@ -9,9 +9,13 @@ enum { LARGE_BYTES = 1 << 18, SMALL_BYTES_MIN = 1 << 13, ROUND_TRIPS_MIN = 5 };
 static const double small_time_min_ns = 50e6;
 static const double waited_part_min = 0.05; /* with overlap, most is sent before the wait begins */
 
+/* The messages to a peer that has left end in no time, and a report must stay valid even then. */
+static const uint64_t bytes_per_s_max = UINT64_C(1) << 40;
+
 void link_rate_set(struct link_rate *rate, uint64_t bytes_per_s)
 {
-    *rate = (struct link_rate){.bytes_per_s = bytes_per_s};
+    *rate = (struct link_rate){.bytes_per_s =
+                                   bytes_per_s < bytes_per_s_max ? bytes_per_s : bytes_per_s_max};
 }
 
 static bool shows_rate(struct link_sample sample)
