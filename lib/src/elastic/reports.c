@@ -4,6 +4,7 @@
 #include "timing.h"
 
 #include <math.h>
+#include <stdlib.h>
 
 static const uint64_t report_every_ns = 250000000;
 
@@ -69,12 +70,24 @@ static uint64_t overdue_ns(const struct participant *p)
                : p->uplink->now - due_ns;
 }
 
-static uint64_t longest_rtt_ns(const struct participant *p)
+static int by_value(const void *left, const void *right)
+{
+    const uint64_t *a = left, *b = right;
+
+    return (*a > *b) - (*a < *b);
+}
+
+/* The lower median, so that one distant member does not make all others seem distant too. */
+static uint64_t typical_rtt_ns(const struct participant *p)
 {
     const struct peers *peers = &p->peering->peers;
     const uint64_t hub_ns = step_conn_stats(p->uplink->ep, p->uplink->conn).rtt_min_ns;
-    uint64_t longest_ns = peers->count == 0 ? hub_ns : 0;
+    uint64_t rtts_ns[ELASTIC_MEMBERS_MAX];
+    size_t count = 0;
 
+    assert(peers->count <= ELASTIC_MEMBERS_MAX);
+    if (peers->count == 0)
+        return hub_ns;
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
         const uint64_t rtt_ns = probe_rtt_ns(p->uplink, peer);
 
@@ -84,10 +97,11 @@ static uint64_t longest_rtt_ns(const struct participant *p)
                                 ? peer->rank == p->view.members[p->view.rank].donor
                                 : peer->rank < p->view.size || p->view.size == 1;
 
-        if (rtt_ns > longest_ns && counts)
-            longest_ns = rtt_ns;
+        if (rtt_ns > 0 && counts)
+            rtts_ns[count++] = rtt_ns;
     }
-    return longest_ns;
+    qsort(rtts_ns, count, sizeof *rtts_ns, by_value);
+    return count > 0 ? rtts_ns[(count - 1) / 2] : 0;
 }
 
 static uint64_t elapsed_ns(uint64_t from_ns, uint64_t to_ns)
@@ -238,7 +252,7 @@ void reports_advance(struct participant *p)
         return;
     now.pace = describe_pace(p);
     now.times.wait_ns = p->wait_ns;
-    now.times.rtt_ns = longest_rtt_ns(p);
+    now.times.rtt_ns = typical_rtt_ns(p);
     wire_elastic_report(&w, &now);
     actions_copy_body(p->uplink->out,
                       uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_REPORT}), body,
