@@ -204,6 +204,8 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_time(c, &report->times.sample_ns);
     wire_time(c, &report->times.leaf_ns);
     wire_bool(c, &report->times.is_leaf_measured);
+    wire_narrow(c, &report->times.leaf_doubt_percent, 1);
+    wire_check(c, report->times.leaf_doubt_percent <= 100);
     wire_time(c, &report->times.excess_ns);
     wire_time(c, &report->times.apply_ns);
     wire_time(c, &report->times.overhead_ns);

@@ -153,6 +153,7 @@ struct elastic_times {
     /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0.  Until
      * then it is 0, or a guess from rehearsals. */
     bool is_leaf_measured;
+    uint32_t leaf_doubt_percent; /* of a micro-batch's time, by which a measured one may be low */
 };
 
 /* What a member's process has computed, and the group has applied. */

@@ -7,8 +7,8 @@
 enum { LEAVES_MIN = 4 };
 
 static const double noticeable_part = 0.05, noticeable_min_ns = 5e8;
-static const double measured_error = 0.1; /* of a fixed cost, as a part of a micro-batch's time */
-static const double narrow_ratio = 1.1;   /* of the ends of a range whose middle is a fair figure */
+static const double error_min = 0.1;    /* of a fixed cost, as a part of a micro-batch's time */
+static const double narrow_ratio = 1.1; /* of the ends of a range whose middle is a fair figure */
 
 static double mean_samples(const struct tally_baseline *own)
 {
@@ -51,10 +51,12 @@ static struct tally_alone vary_fixed_part(const struct tally_baseline *own,
     const bool is_measured = own->times.is_leaf_measured;
     const double prefixes = (double)own->work.leaves * run->prefix_samples;
     const double prefix_part = prefixes / (prefixes + mean_samples(own));
-    const double part = fmax(fixed_ns(own) / fitted_ns(own), prefix_part);
-    const double smallest_part =
-        is_measured ? fmax(part - measured_error, prefix_part) : prefix_part;
-    const double largest_part = is_measured ? fmin(part + measured_error, 1) : 1;
+    /* The member reports the low end of its range. */
+    const double stated_error = own->times.leaf_doubt_percent / 100.0 / 2;
+    const double part = fmin(fmax(fixed_ns(own) / fitted_ns(own) + stated_error, prefix_part), 1);
+    const double error = fmax(stated_error, error_min);
+    const double smallest_part = is_measured ? fmax(part - error, prefix_part) : prefix_part;
+    const double largest_part = is_measured ? fmin(part + error, 1) : 1;
     const double a_ns = alone_ns(own, run, smallest_part), b_ns = alone_ns(own, run, largest_part);
 
     return (struct tally_alone){.likely_ns =
@@ -81,11 +83,13 @@ struct tally_alone tally_alone_estimate(const struct tally_baseline *own,
     alone.least_ns /= slowdown;
     const bool claims_saving =
         alone.likely_ns - run->taken_ns >= tally_alone_noticeable_ns(run->taken_ns);
+    const bool is_precise =
+        own->times.is_leaf_measured && own->times.leaf_doubt_percent / 100.0 <= 2 * error_min;
     const bool is_claim_unsafe = claims_saving && alone.least_ns <= run->taken_ns;
 
     if (slowdown > narrow_ratio)
         alone.doubt = DOUBT_SHARED_MACHINE;
-    else if (is_claim_unsafe || (!own->times.is_leaf_measured && !is_narrow(alone)))
+    else if (is_claim_unsafe || (!is_precise && !is_narrow(alone)))
         alone.doubt = DOUBT_FIXED_COST;
     if (alone.doubt != DOUBT_NONE)
         alone.likely_ns = unknown;

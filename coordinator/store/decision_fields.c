@@ -117,6 +117,7 @@ static const struct decision_field times_fields[] = {
     MEASUREMENT(rtt_ns),
     FIELD(elastic_times, task_cost, DECISION_UINT),
     FIELD(elastic_times, is_leaf_measured, DECISION_BOOL),
+    FIELD(elastic_times, leaf_doubt_percent, DECISION_UINT),
     {.key = NULL},
 };
 

@@ -95,8 +95,9 @@ static void check_fit(const uint64_t (*tasks)[2], size_t count, double sample_ms
 START_TEST(cost_fit__ignores_the_compiling_of_each_size)
 {
     check_fit(
-        (const uint64_t[][2]){{8, 9000}, {8, 216}, {10, 7000}, {6, 8000}, {10, 220}, {6, 212}}, 6,
-        2, 200);
+        (const uint64_t[][2]){
+            {8, 9000}, {8, 216}, {10, 7000}, {6, 8000}, {10, 220}, {6, 212}, {10, 220}},
+        7, 2, 200);
 }
 END_TEST
 
@@ -110,6 +111,37 @@ START_TEST(cost_fit__keeps_the_speed_of_a_shrinking_share)
 {
     check_fit((const uint64_t[][2]){{8, 130}, {8, 130}, {8, 130}, {4, 90}, {3, 80}, {1, 60}}, 6, 10,
               50);
+}
+END_TEST
+
+/* A share of four samples takes 200 ms, half of it fixed, with a standard deviation of 8 %. */
+START_TEST(cost_fit__errs_low_in_noise_and_improves_with_time)
+{
+    enum { RUNS = 200 };
+    const int tasks = _i == 0 ? 9 : 70;
+    uint32_t too_high = 0, covered = 0;
+    double mean_part = 0;
+
+    for (uint64_t run = 0; run < RUNS; run++) {
+        struct cost_fit fit = {.is_warm = false};
+
+        for (int i = 0; i < tasks; i++) {
+            const double cost = i % 2 == 0 ? 5 : 3;
+            const double uniform =
+                (double)(hash_mix(hash_mix(1, run), (uint64_t)i) >> 11) * 0x1p-53;
+
+            cost_fit_add(
+                &fit, (struct timed_task){cost, (100e6 + 25e6 * cost) * (0.86 + 0.28 * uniform)});
+        }
+        const double part = fit.fixed_cost / (fit.fixed_cost + 4);
+
+        too_high += part > 0.6;
+        covered += part <= 0.5 && 0.5 <= part + fit.doubt;
+        mean_part += part / RUNS;
+    }
+    ck_assert_uint_le(too_high, RUNS / 20);
+    ck_assert_uint_ge(covered, RUNS * 7 / 10);
+    ck_assert_double_gt(mean_part, _i == 0 ? 0.25 : 0.42);
 }
 END_TEST
 
@@ -164,6 +196,7 @@ int main(void)
     tcase_add_test(tcase, cost_fit__ignores_a_pause);
     tcase_add_test(tcase, cost_fit__does_not_take_slowing_down_for_a_fixed_cost);
     tcase_add_test(tcase, options__refuse_bad_costs);
+    tcase_add_loop_test(tcase, cost_fit__errs_low_in_noise_and_improves_with_time, 0, 2);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

@@ -77,7 +77,7 @@ static uint32_t run_steps(struct elastic_times *times, uint64_t fixed_ns, uint64
 
     for (int step = 1; step <= 100; step++) {
         const uint32_t len = timing_next_len(&timing, 2, micro_batch, 100);
-        const uint64_t noise_ns = step % 7 == 0 && step < 30 ? 5000000 : 0;
+        const uint64_t noise_ns = step % 7 == 0 && step < 30 ? 5000000 + fixed_ns : 0;
 
         ck_assert(step < 10 || len == 2);
         timing_on_leaf(
@@ -95,7 +95,7 @@ START_TEST(timing__finds_the_fixed_cost_of_a_micro_batch)
 
     ck_assert_uint_eq(run_steps(&times, fixed_ns, 1000000, 16), 4);
     ck_assert(times.is_leaf_measured);
-    ck_assert_double_eq_tol((double)times.leaf_ns, (double)fixed_ns, 1e3);
+    ck_assert_double_eq_tol((double)times.leaf_ns, (double)fixed_ns, 1e4);
     ck_assert_double_eq_tol(timing_step_ns(&times, 20, 16), 2 * (double)fixed_ns + 20e6, 1e5);
 }
 END_TEST

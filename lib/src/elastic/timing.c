@@ -11,9 +11,7 @@ static const uint64_t first_excess_max_ns = 5000000000;
 /* Varying usually costs the time of up to one step, which a short run would not win back. */
 enum { VARIED_RUN_STEPS_MIN = 24, VARIED_STEPS_MAX = 8 };
 
-/* A short task is noisier, and cheap to vary, so it gets several estimates. */
-enum { SHORT_TASK_ESTIMATES = 3 };
-static const double short_task_ns = 1e8;
+static const double doubt_max = 0.15; /* of the fit, at which varying ends */
 
 uint64_t timing_mean_ns(uint64_t mean, uint64_t sample)
 {
@@ -73,6 +71,7 @@ void timing_on_leaf(struct timing *timing, struct elastic_times *times, struct t
                   (uint64_t)(task.taken_ns / (fit->fixed_cost + cost)));
     times->leaf_ns = (uint64_t)(fit->fixed_cost * (double)times->sample_ns);
     times->is_leaf_measured = fit->estimates_count > 0;
+    times->leaf_doubt_percent = (uint32_t)lround(100 * fit->doubt);
 }
 
 void timing_on_step(struct timing *timing, struct elastic_times *times, uint64_t taken_ns)
@@ -95,11 +94,11 @@ static bool has_share_just_shrunk(const struct timing *timing)
 bool timing_next_varies(struct timing *timing, uint64_t steps_total)
 {
     const struct cost_fit *fit = &timing->fit;
-    const uint32_t wanted = fit->tasks[0].taken_ns < short_task_ns ? SHORT_TASK_ESTIMATES : 1;
+    const bool is_known = fit->estimates_count > 0 && fit->doubt <= doubt_max;
     const bool is_affordable =
         steps_total >= VARIED_RUN_STEPS_MIN && timing->varied_steps < VARIED_STEPS_MAX;
-    const bool varies = is_affordable && timing->real_leaves >= WARM_UP_LEAVES &&
-                        fit->estimates_count < wanted && !has_share_just_shrunk(timing);
+    const bool varies = is_affordable && timing->real_leaves >= WARM_UP_LEAVES && !is_known &&
+                        !has_share_just_shrunk(timing);
 
     timing->varied_steps += varies;
     return varies;
