@@ -8,7 +8,7 @@ add_library(coordinator_core STATIC
   elastic/tally.c elastic/tally_alone.c elastic/tally_text.c
   elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c
   elastic/elastic.c elastic/ending.c elastic/furthest.c elastic/identity.c
-  elastic/lost_work.c elastic/roles.c
+  elastic/idling.c elastic/lost_work.c elastic/roles.c
   elastic/slowdown.c elastic/table.c
   elastic/plan/candidates.c elastic/plan/choose.c elastic/plan/cost.c elastic/plan/estimate.c
   elastic/plan/explain.c elastic/plan/followers.c elastic/plan/growth.c elastic/plan/policy.c

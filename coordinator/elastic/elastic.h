@@ -15,6 +15,7 @@
 #include <coordinator/elastic/decision_log.h>
 #include <coordinator/elastic/ending.h>
 #include <coordinator/elastic/identity.h>
+#include <coordinator/elastic/idling.h>
 #include <coordinator/elastic/lost_work.h>
 #include <coordinator/elastic/roles.h>
 #include <coordinator/elastic/slowdown.h>
@@ -58,6 +59,7 @@ struct elastic {
     struct lost_work lost_work;
     struct deadlines deadlines;
     struct slowdown slowdown;
+    struct idling idling;
     struct decision_log decisions;
     struct tally tally;
     bool is_summarized; /* the tally is closed, and has something to say */

@@ -149,6 +149,7 @@ static void describe_group(const struct roles_config *config, struct plan_input 
                                  .running = *running,
                                  .lasted_ns = config->slowdown.lasted_ns,
                                  .lasted_steps = config->slowdown.lasted_steps,
+                                 .idle_ns = config->idle_ns,
                                  .returns = config->returns};
     input->must_be_local =
         config->leader->report.totals.is_local || (running->is_local && !running->ends_rounds);

@@ -24,6 +24,7 @@ struct roles_config {
     bool use_all, forces_rounds;
     bool is_trial; /* the running view began as one */
     struct slowdown slowdown;
+    uint64_t idle_ns; /* see idling.h */
     uint32_t returns; /* from rounds */
     uint64_t view;
     uint64_t now_ns;

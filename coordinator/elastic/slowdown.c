@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/elastic/slowdown.h>
 
+#include <coordinator/elastic/plan/estimate.h>
+
 #include <math.h>
 
 static double slowest_sample_ns(const struct plan_input *input)
@@ -17,13 +19,14 @@ void slowdown_observe(struct slowdown *slowdown, const struct policy *policy,
                       const struct plan_input *input, const struct plan_decision *decision,
                       uint64_t now_ns)
 {
-    const double sample_ns = slowest_sample_ns(input), gain_ns = decision->waiting_gain_ns;
-    const double tolerance = 1 + policy->fading_tolerance;
+    const bool is_measured = estimate_running_exchanges(input) >= policy->measured_exchanges;
+    const double gain_ns = is_measured ? decision->waiting_gain_ns : slowdown->gain_ns;
+    const double sample_ns = slowest_sample_ns(input);
     const uint64_t step = input->job.steps;
     const bool is_new = slowdown->gain_ns <= 0 || step < slowdown->first_step;
     /* Shares are whole micro-batches, so the gain may stay the same while a member recovers. */
-    const bool has_faded =
-        tolerance * gain_ns < slowdown->gain_ns || tolerance * sample_ns < slowdown->sample_ns;
+    const bool has_faded = 2 * gain_ns < slowdown->gain_ns ||
+                           (1 + policy->drift_tolerance) * sample_ns < slowdown->sample_ns;
 
     if (is_new || has_faded)
         *slowdown = (struct slowdown){.first_step = step, .began_ns = now_ns};

@@ -5,7 +5,7 @@
 /*
  * Measures for how long a change of mode has been better, so that the planner can tell a lasting
  * slowdown from a stall.  Members report moving averages, in which a stall shows for many steps
- * after it has ended.  The measurement therefore starts again whenever the gain fades.
+ * after it has ended.  The measurement therefore starts again whenever the gain halves.
  */
 
 #include <coordinator/elastic/plan/choose.h>

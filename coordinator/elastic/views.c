@@ -35,6 +35,7 @@ static struct roles_config roles_config(struct elastic *job)
                                  .policy = &job->policy,
                                  .is_trial = job->began_as_trial,
                                  .slowdown = job->slowdown,
+                                 .idle_ns = job->idling.idle_ns,
                                  .returns = job->returns,
                                  .view = job->view,
                                  .now_ns = now};
@@ -395,8 +396,10 @@ static void begin_installing(struct elastic *job, const struct plan *plan, bool 
     assert(job->phase == ELASTIC_HALTING);
     job->returns += job->running.ends_rounds;
     /* New shares alone do not interrupt the observation of a slowdown. */
-    if (!candidates_are_alike(plan, &job->running))
+    if (!candidates_are_alike(plan, &job->running)) {
         job->slowdown = (struct slowdown){.gain_ns = 0};
+        job->idling = (struct idling){.idle_ns = 0};
+    }
     job->began_as_trial = is_trial;
     job->running = *plan;
     job->is_trial = is_trial;
@@ -575,8 +578,9 @@ static void review(struct elastic *job)
     roles_choose(&config, &roles);
     roles_advise(&config, &roles.input);
     note_decision(job, &roles.input, &roles.decision, false);
+    slowdown_observe(&job->slowdown, &job->policy, &roles.input, &roles.decision, now);
     if (is_measured(job, job->policy.measured_exchanges))
-        slowdown_observe(&job->slowdown, &job->policy, &roles.input, &roles.decision, now);
+        idling_observe(&job->idling, &config, roles.input.job.steps);
     if (roles.needs_view)
         views_want(job, is_outdated(job, config.leader) ? CHANGE_NOW : CHANGE_PLANNED);
 }

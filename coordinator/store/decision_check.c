@@ -117,6 +117,8 @@ static bool check_plan(const struct plan_input *input, const struct plan *plan, 
                                ? codec_is_dense(plan->codec)
                                : plan->codec == CODEC_F32 || codec_is_rotated(plan->codec);
 
+    if (!is_within(plan->straggling_ns, 0, time_limit_ns))
+        return refuse(place, "straggling_ns is negative or too large", why);
     if (!is_within(plan->period_ns, 0, time_limit_ns) || !is_within(plan->scale, 0, UINT32_MAX))
         return refuse(place, "period_ns or scale is negative or too large", why);
     if (!fits_mode || (plan->is_local ? plan->overlaps : plan->ends_rounds))

@@ -88,7 +88,9 @@ static void evaluate_steps(const struct estimates *estimates, struct plan *plan)
     estimate_steps(estimates, plan, &steps);
     plan->exchange_ns = steps.exchange_ns;
     plan->round_steps = 0;
-    plan->score_ns = plan->step_ns = steps.step_ns;
+    plan->step_ns = steps.step_ns;
+    /* Only rounds are known to avoid this.  A single member would still make its own pauses. */
+    plan->score_ns = plan->step_ns + estimates->straggling_ns;
 }
 
 /* ---------- rounds ---------- */
@@ -204,6 +206,18 @@ static void evaluate_rounds(const struct estimates *estimates, struct plan *plan
 
 /* ---------- any plan ---------- */
 
+/* Returns the idle time that is due to neither the exchange nor unequal shares. */
+static double unexplained_idle_ns(const struct estimates *estimates)
+{
+    struct step_plan steps;
+    double busy_ns = 0;
+
+    estimate_steps(estimates, &estimates->input->running, &steps);
+    for (const struct planner_node *node = steps.ranks; node < steps.ranks + steps.size; node++)
+        busy_ns += (node->leaves * node->leaf_ns + node->apply_ns) / steps.size;
+    return fmax(busy_ns + (double)estimates->input->idle_ns - steps.step_ns, 0);
+}
+
 /* The member that starts last waits least, which is what the network adds to a synchronous step.
  * The longest wait is the time of a round's exchange. */
 void cost_calibrate(struct estimates *estimates)
@@ -214,6 +228,7 @@ void cost_calibrate(struct estimates *estimates)
 
     estimates->correction = 1;
     estimates->overhead_ns = 0;
+    estimates->straggling_ns = running->is_local && running->size > 1 ? running->straggling_ns : 0;
     if (running->size < 2 || !estimate_is_running_measured(estimates))
         return;
     FOR_EACH_MEMBER (member, plan_members(running)) {
@@ -234,6 +249,7 @@ void cost_calibrate(struct estimates *estimates)
         estimates->overhead_ns = fmax(steps.compute_ns + least_ns - steps.step_ns, 0);
     else if (least_ns > 0)
         estimates->correction = least_ns / steps.exchange_ns;
+    estimates->straggling_ns = unexplained_idle_ns(estimates);
 }
 
 void cost_evaluate(const struct estimates *estimates, struct plan *plan)
@@ -242,6 +258,7 @@ void cost_evaluate(const struct estimates *estimates, struct plan *plan)
         evaluate_rounds(estimates, plan);
     else
         evaluate_steps(estimates, plan);
+    plan->straggling_ns = estimates->straggling_ns;
     plan->score_ns *= 1 + estimates->policy->inexact_gain * cost_inexactness(plan);
 }
 

@@ -17,8 +17,9 @@ struct estimates {
     struct elastic_times times[ELASTIC_MEMBERS_MAX];
 
     /* The running plan's exchanges show these, and cost_calibrate sets them. */
-    double correction;  /* the measured over the estimated time of an exchange */
-    double overhead_ns; /* of a step, if the exchange overlaps with computing */
+    double correction;    /* the measured over the estimated time of an exchange */
+    double overhead_ns;   /* of a step, if the exchange overlaps with computing */
+    double straggling_ns; /* as in struct plan */
 };
 
 void estimates_init(struct estimates *estimates, const struct policy *policy,

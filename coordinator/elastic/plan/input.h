@@ -79,6 +79,8 @@ struct plan_input {
     bool must_be_local;  /* members may have local steps, which only a last round can merge */
     bool is_trial;       /* the running members have computed a step, but exchanged nothing */
 
+    uint64_t idle_ns; /* the mean of the running members in a synchronous step; 0: unknown */
+
     /* For so long, a change of mode has been better without its gain fading. */
     uint64_t lasted_ns, lasted_steps;
     uint32_t returns; /* from rounds to synchronous steps, so far */

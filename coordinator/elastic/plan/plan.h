@@ -24,6 +24,9 @@ struct plan {
     uint32_t round_steps_max; /* of the run, after which members wait for the exchange; 0: none */
     double scale;             /* of local shares: about their sum over the batch, and at least 1 */
 
+    /* What synchronous steps were last seen to lose by waiting for whichever member is slowest. */
+    double straggling_ns;
+
     /* These estimates are set by cost.h.  Those of the running plan are not part of the input. */
     double step_ns;     /* for the samples of one batch */
     double exchange_ns; /* of a step or a round, including what computing hides */

@@ -20,7 +20,6 @@
     X(measured_exchanges, 4, "exchanges", "", "")                                                  \
     X(lasting_s, 2, "seconds", "", "")                                                             \
     X(lasting_steps, 8, "steps", "", "")                                                           \
-    X(fading_tolerance, 0.7, "part of the gain", "", "")                                           \
     X(round_max_steps, 8, "steps", "", "")                                                         \
     X(fast_link_gbit, 2, "Gbit/s", "", "")                                                         \
     X(short_transfer_ms, 3, "milliseconds", "", "")                                                \
