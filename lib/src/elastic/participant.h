@@ -115,6 +115,9 @@ struct participant {
     size_t backlog_len;
     enum codec_kind announced_codec; /* of gradients, as last logged for the user */
     uint64_t gave_way_ns; /* when it last found that its caller holds up the group; 0: never */
+    /* The position at which its caller last held up the group, and for how long it was then busy.
+     */
+    uint64_t stall_position, stall_ns;
     struct elastic_report reported;
     uint64_t report_ns, deadline_ns;
     uint64_t seen; /* by participant_take_change */

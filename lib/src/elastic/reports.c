@@ -39,10 +39,20 @@ static double usual_task_ns(const struct caller *caller)
                                                                    : patience_steps * task_ns;
 }
 
+/* If the others have got no further without this member, the step itself is long.  With the same
+ * limit, the members would pass it on for ever. */
+static double stall_limit_ns(const struct participant *p)
+{
+    const bool is_repeated = p->stall_position == p->log.end.position;
+    const double limit_ns = fmax(patience_ns, usual_task_ns(&p->caller));
+
+    return is_repeated ? fmax(limit_ns, 2 * (double)p->stall_ns) : limit_ns;
+}
+
 static bool is_stalled(struct participant *p)
 {
     const struct caller *caller = &p->caller;
-    const double limit_ns = fmax(patience_ns, usual_task_ns(caller));
+    const double limit_ns = stall_limit_ns(p);
     uint64_t since_ns = 0;
     const struct contribution *other = exchange_waiting(&p->exchange, &since_ns);
     const bool owes_buckets = exchange_lacks_buckets(&p->exchange);
@@ -54,8 +64,15 @@ static bool is_stalled(struct participant *p)
 
     if (caller->is_finished)
         return other && other->content != CONTENT_DELTA;
-    if (is_far_behind || (is_needed && !caller->is_waiting && p->uplink->now > caller->busy_ns &&
-                          (double)(p->uplink->now - caller->busy_ns) > limit_ns))
+    const bool is_busy = !caller->is_waiting && p->uplink->now > caller->busy_ns;
+    const uint64_t busy_ns = is_busy ? p->uplink->now - caller->busy_ns : 0;
+    const bool is_late = is_needed && (double)busy_ns > limit_ns;
+
+    if (is_late) {
+        p->stall_position = p->log.end.position;
+        p->stall_ns = busy_ns;
+    }
+    if (is_far_behind || is_late)
         p->gave_way_ns = p->uplink->now;
     return p->gave_way_ns > caller->busy_ns && (!caller->is_waiting || is_far_behind);
 }
