@@ -37,6 +37,17 @@ uint64_t backoff_retry_ns(const struct policy *policy, const struct group_member
     return wait_ns(policy, policy->retry_s, snapshots_ns, who->retries);
 }
 
+/* A follower that was merely too slow has held up no step, so long steps do not delay its retry. */
+static uint64_t wait_after_repeat_ns(const struct roles_config *config,
+                                     const struct group_member *who, enum miss miss)
+{
+    const uint64_t full_ns = wait_after_miss_ns(config, who->backoff.repeats);
+    const uint64_t retry_ns = backoff_retry_ns(config->policy, who);
+    const bool has_only_rehearsed = miss == MISS_GAIN && who->role == ROLE_FOLLOWER;
+
+    return has_only_rehearsed && retry_ns < full_ns ? retry_ns : full_ns;
+}
+
 void backoff_on_miss(const struct roles_config *config, struct group_member *who, enum miss miss)
 {
     const uint64_t first_ns = wait_after_miss_ns(config, 0);
@@ -54,8 +65,7 @@ void backoff_on_miss(const struct roles_config *config, struct group_member *who
                                                     main_role_is_bound_to(who));
     const bool is_repeat = config->now_ns < backoff->forgotten_ns && !is_excused;
 
-    backoff->until_ns =
-        config->now_ns + (is_repeat ? wait_after_miss_ns(config, backoff->repeats) : 0);
+    backoff->until_ns = config->now_ns + (is_repeat ? wait_after_repeat_ns(config, who, miss) : 0);
     backoff->repeats = is_repeat ? backoff->repeats + 1 : 0;
     backoff->forgotten_ns = backoff->until_ns + first_ns;
     backoff->probation_ns = first_ns;
