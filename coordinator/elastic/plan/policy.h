@@ -35,15 +35,15 @@
     X(catch_up_speed, 4, "times the group's pace", "", "")                                         \
     X(review_s, 1, "seconds", "", "")                                                              \
     X(retry_s, 60, "seconds", "laptop-stays-slow", "laptop-is-plugged-in")                         \
-    X(retry_snapshots, 200, "snapshots", "large-model-retries", "large-model-retries")             \
-    X(wait_max_s, 960, "seconds", "busy-for-hours", "busy-for-hours")                              \
+    X(retry_snapshots, 200, "snapshots", "large-model-waits", "large-model-retries")               \
+    X(wait_max_s, 960, "seconds", "busy-for-long", "busy-for-long")                                \
     X(pause_s, 3, "seconds", "loader-hiccups", "script-hangs")                                     \
     X(pause_steps, 3, "steps", "long-step-hiccups", "long-step-hangs")                             \
     X(long_pause_s, 10, "seconds", "slow-first-pass", "first-pass-hangs")                          \
     X(late_factor, 2, "times the usual", "shared-storage-stalls", "hang-after-stalls")             \
     X(round_late_factor, 3, "times the usual", "slow-rounds", "link-fails-in-rounds")              \
     X(doubt_factor, 10, "times the guess", "one-huge-sample", "sample-swaps-small-cards")          \
-    X(stall_factor, 1.2, "times a step", "stalls-often", "stalls-often")                           \
+    X(stall_factor, 1.2, "times a step", "uneven-shares", "stalls-often")                          \
     X(stalls_min, 4, "stalls", "brief-backup", "stalls-often")                                     \
     X(lost_time_part, 0.1, "part of the time", "hangs-twice", "keeps-hanging")                     \
     X(refresh_min_s, 1, "seconds", "eager-checkpoints", "eager-checkpoints")
