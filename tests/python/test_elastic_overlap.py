@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Gradients that are sent during the backward pass, exactly or compressed, against plain PyTorch."""
 import random
+import time
 import unittest
 from unittest import mock
 
@@ -45,11 +46,12 @@ def plain(body, batch, steps):
 
 
 def wait_for_overlap(run, batch=2):
-    """Takes steps without gradients until the coordinator has measured the link."""
+    """Takes steps without gradients until the coordinator has measured the link, and found that overlapping pays."""
     may_hand_in = False
     while not may_hand_in:
         for _ in run.batches(torch.arange(batch), batch=batch, micro_batch=1):
             may_hand_in = run._session.member.task.may_hand_in
+            time.sleep(0.05)
             run.step()
 
 
