@@ -213,6 +213,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_time(c, &report->times.merge_ns);
     wire_time(c, &report->times.wait_ns);
     wire_time(c, &report->times.rate_bps);
+    wire_time(c, &report->times.lone_rate_bytes_per_s);
     wire_time(c, &report->times.rtt_ns);
     if (report->totals.has_costs)
         wire_u64(c, &report->times.task_cost);

@@ -148,6 +148,7 @@ struct elastic_times {
     uint64_t merge_ns;    /* CPU time that a round adds to its local steps */
     uint64_t wait_ns;     /* of an exchange, once all members have started it */
     uint64_t rate_bps;    /* bytes a second */
+    uint64_t lone_rate_bytes_per_s; /* by a probe while no other member was sending */
     uint64_t rtt_ns;
     uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
     /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0.  Until

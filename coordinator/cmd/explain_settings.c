@@ -71,6 +71,8 @@ static bool set_link(struct plan_input *input, uint64_t members, bool is_delay, 
             member->times.rtt_ns = link.delay_ns > 0 ? 2 * link.delay_ns : 1; /* 0 is unknown */
         } else {
             member->times.rate_bps = link.rate_bps / 8;
+            member->times.lone_rate_bytes_per_s = 0;
+            member->is_stale = false;
             member->has_exchanged = true;
         }
         if (member->obstacle == OBSTACLE_LATE_LINK)
@@ -219,7 +221,7 @@ void explain_plan_new_run(struct logged_decision *entry)
 {
     struct plan_input *input = &entry->input;
 
-    input->running = (struct plan){.size = 0};
+    input->running = (struct plan){.shares_medium = input->running.shares_medium};
     input->must_be_local = input->is_trial = false;
     input->job.steps = input->lasted_ns = input->lasted_steps = input->returns = 0;
     for (uint32_t i = 0; i < ELASTIC_MEMBERS_MAX; i++) {

@@ -162,7 +162,7 @@ static void describe_group(const struct roles_config *config, struct plan_input 
     }
     FOR_EACH_MEMBER (member, plan_members(running))
         if (input->members[member].role != ROLE_ACTIVE)
-            input->running = (struct plan){.size = 0};
+            input->running = (struct plan){.shares_medium = running->shares_medium};
     input->is_trial =
         config->is_trial && input->running.size > 0 && estimate_running_exchanges(input) == 0;
 }

@@ -28,7 +28,7 @@ static const struct story {
                {"four bits are hidden", ELASTIC_AUTO, 2, 2800, 2800, false, CODEC_ROT4, 1.65},
                {"four bits are not hidden", ELASTIC_AUTO, 2, STALLING_MS, STALLING_MS, false,
                 CODEC_ROT4, 1.35},
-               {"four members", ELASTIC_AUTO, 4, 900, 900, false, CODEC_ROT4, 3},
+               {"four members", ELASTIC_AUTO, 4, 1200, 1200, false, CODEC_ROT4, 3},
                {"a newcomer", ELASTIC_AUTO, 2, 2400, 2400, true, CODEC_ROT4, 1.65},
                {"a third member", ELASTIC_AUTO, 3, 1600, 1600, true, CODEC_ROT4, 2.3},
                {"the link slows down", ELASTIC_AUTO, 2, 5, 2400, false, CODEC_ROT4, 1.65},

@@ -278,6 +278,7 @@ static void prefer_trying(const struct estimates *estimates, struct search searc
     }
     if ((probed & ~chosen) == 0 || estimates->input->running.size < 2)
         return;
+    hopeful.medium_bytes_per_s *= 1 + estimates->policy->probe_error;
     const struct plan hoped = search_pool(&hopeful, search).best;
 
     if ((plan_members(&hoped) & ~chosen) == 0 ||

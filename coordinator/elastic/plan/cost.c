@@ -16,16 +16,30 @@ enum {
     PASS_END_EXCHANGES = 2 /* the one in flight and the last, which no steps overlap */
 };
 
+/* A group returns to more bits only if the link could carry somewhat more than those. */
+static double planned_len(const struct estimates *estimates, const struct plan *plan)
+{
+    const struct plan *running = &estimates->input->running;
+    const bool is_comparable =
+        running->size > 1 && running->is_local == plan->is_local && !running->serves_follower;
+    const bool has_more_bits =
+        is_comparable && codec_bits(plan->codec) > codec_bits(running->codec);
+    const double reserve = has_more_bits ? estimates->policy->drift_tolerance : 0;
+
+    return (1 + reserve) * estimate_update_len(estimates->job, plan->codec);
+}
+
 /* ---------- synchronous steps ---------- */
 
 struct planner_problem cost_step_problem(const struct estimates *estimates, const struct plan *plan)
 {
     const struct plan_job *job = estimates->job;
     struct planner_problem problem = {.leaves = elastic_leaves(job->batch, job->micro_batch),
-                                      .vector_bytes = estimate_update_len(job, plan->codec),
+                                      .vector_bytes = planned_len(estimates, plan),
                                       .schedule = ROUTE_SCHEDULES,
                                       .correction = fmax(estimates->correction, 1),
                                       .overhead_ns = estimates->overhead_ns,
+                                      .medium_bps = estimates->medium_bytes_per_s,
                                       .is_encoded = plan_compresses_gradients(plan),
                                       .overlaps = plan->overlaps};
 
@@ -155,8 +169,10 @@ double cost_round_steps_max(const struct plan_job *job, const struct plan *plan)
 /* Each member sends all but its own part of a delta, and then its part of the total to all. */
 static double round_exchange_ns(const struct estimates *estimates, const struct plan *plan)
 {
-    const double len =
-        2.0 * (plan->size - 1) / plan->size * estimate_update_len(estimates->job, plan->codec);
+    const double len = 2.0 * (plan->size - 1) / plan->size * planned_len(estimates, plan);
+    const double medium_ns = estimates->medium_bytes_per_s > 0
+                                 ? 1e9 * plan->size * len / estimates->medium_bytes_per_s
+                                 : 0;
     double slowest_ns = 0;
 
     if (plan->size == 1)
@@ -164,7 +180,8 @@ static double round_exchange_ns(const struct estimates *estimates, const struct 
     FOR_EACH_MEMBER (member, plan_members(plan)) {
         const double rtt_ns = (double)estimates->times[member].rtt_ns;
 
-        slowest_ns = fmax(slowest_ns, estimate_transfer_ns(estimates, member, len) + rtt_ns);
+        slowest_ns = fmax(slowest_ns,
+                          fmax(estimate_transfer_ns(estimates, member, len), medium_ns) + rtt_ns);
     }
     const double correction =
         estimates->input->running.is_local ? estimates->correction : fmax(estimates->correction, 1);
@@ -199,7 +216,10 @@ static void evaluate_rounds(const struct estimates *estimates, struct plan *plan
     const double pass_end_ns =
         PASS_END_EXCHANGES * plan->exchange_ns / steps_between_pass_ends(estimates);
 
-    plan->step_ns = fmax(busy_ns, plan->exchange_ns / plan->round_steps) + pass_end_ns;
+    /* Members merge and offer only between two steps, which adds about one to the exchange. */
+    const double linked_ns = (plan->exchange_ns + batch_ns) / cost_round_steps_max(job, plan);
+
+    plan->step_ns = fmax(busy_ns, linked_ns) + pass_end_ns;
     plan->score_ns = plan->step_ns * large_batch_factor(plan) *
                      quality_rounds_factor(estimates->policy, job, plan->size, plan->round_steps);
 }
@@ -258,6 +278,7 @@ void cost_evaluate(const struct estimates *estimates, struct plan *plan)
         evaluate_rounds(estimates, plan);
     else
         evaluate_steps(estimates, plan);
+    plan->shares_medium = estimates->medium_bytes_per_s > 0;
     plan->straggling_ns = estimates->straggling_ns;
     plan->score_ns *= 1 + estimates->policy->inexact_gain * cost_inexactness(plan);
 }

@@ -93,6 +93,39 @@ static void share_longest_overlap(struct estimates *estimates)
     }
 }
 
+/* A member that sends alone is N times as fast as among N on a shared medium, and no faster on a
+ * switch.  The geometric mean divides the two cases. */
+static void find_shared_medium(struct estimates *estimates)
+{
+    const struct plan *running = &estimates->input->running;
+    double lone_rate = 0, own_rate = 0, total_rate = 0;
+
+    FOR_EACH_MEMBER (member, estimates->present) {
+        const struct elastic_times *times = &estimates->input->members[member].times;
+        const double rate = plan_find(running, member) ? (double)times->rate_bps : 0;
+
+        total_rate += rate;
+        if ((double)times->lone_rate_bytes_per_s > lone_rate) {
+            lone_rate = (double)times->lone_rate_bytes_per_s;
+            own_rate = rate;
+        }
+    }
+    const bool is_shared =
+        running->size > 2
+            ? lone_rate > sqrt(running->size) * fmax(own_rate, total_rate / running->size)
+            : running->shares_medium;
+
+    if (!is_shared || lone_rate == 0)
+        return;
+    estimates->medium_bytes_per_s = fmax(lone_rate, total_rate);
+    /* Each link would then be as fast as if only two members were sending. */
+    FOR_EACH_MEMBER (member, plan_members(running)) {
+        uint64_t *rate = &estimates->times[member].rate_bps;
+
+        *rate = (uint64_t)fmax((double)*rate, (double)*rate * running->size / 2);
+    }
+}
+
 void estimates_init(struct estimates *estimates, const struct policy *policy,
                     const struct plan_input *input)
 {
@@ -122,6 +155,7 @@ void estimates_init(struct estimates *estimates, const struct policy *policy,
     }
     if (input->job.has_costs && input->job.batch > 0)
         share_longest_overlap(estimates);
+    find_shared_medium(estimates);
 }
 
 struct estimates estimates_without_links(const struct estimates *estimates)
@@ -129,7 +163,7 @@ struct estimates estimates_without_links(const struct estimates *estimates)
     struct estimates ideal = *estimates;
 
     ideal.correction = 1;
-    ideal.overhead_ns = 0;
+    ideal.overhead_ns = ideal.medium_bytes_per_s = 0;
     FOR_EACH_MEMBER (member, ideal.present) {
         ideal.times[member].rate_bps = UINT64_MAX;
         ideal.times[member].rtt_ns = 0;
@@ -183,6 +217,9 @@ double estimate_exact_transfer_ns(const struct estimates *estimates, uint64_t me
     FOR_EACH_MEMBER (member, members)
         if (estimates->input->members[member].times.rate_bps > 0)
             longest_ns = fmax(longest_ns, estimate_transfer_ns(estimates, member, len));
+    if (estimates->medium_bytes_per_s > 0)
+        longest_ns =
+            fmax(longest_ns, 1e9 * member_set_count(members) * len / estimates->medium_bytes_per_s);
     return longest_ns;
 }
 

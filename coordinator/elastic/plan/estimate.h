@@ -16,6 +16,8 @@ struct estimates {
     /* A member that has not been measured is taken to be like the others. */
     struct elastic_times times[ELASTIC_MEMBERS_MAX];
 
+    double medium_bytes_per_s; /* that all members can send together; 0: there is no such limit */
+
     /* The running plan's exchanges show these, and cost_calibrate sets them. */
     double correction;    /* the measured over the estimated time of an exchange */
     double overhead_ns;   /* of a step, if the exchange overlaps with computing */

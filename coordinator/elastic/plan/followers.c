@@ -17,7 +17,10 @@ bool followers_is_ready(const struct estimates *estimates, uint32_t member)
     const double backlog_len =
         ((double)who->backlog - 1) * estimate_update_len(estimates->job, running->codec);
 
-    if (running->is_local || who->times.rate_bps == 0)
+    if (running->is_local) /* one round may be in flight, and one may have just ended */
+        return who->is_ready &&
+               ((double)who->backlog - 2) * running->period_ns <= 2.0 * REPORT_INTERVAL_NS;
+    if (who->times.rate_bps == 0)
         return who->is_ready;
     return who->is_ready &&
            estimate_transfer_ns(estimates, member, backlog_len) <= 2.0 * REPORT_INTERVAL_NS;

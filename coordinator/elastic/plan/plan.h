@@ -24,6 +24,8 @@ struct plan {
     uint32_t round_steps_max; /* of the run, after which members wait for the exchange; 0: none */
     double scale;             /* of local shares: about their sum over the batch, and at least 1 */
 
+    /* A plan passes these two findings on to later ones, which could not make them. */
+    bool shares_medium; /* the members take turns on one medium, as on Wi-Fi */
     /* What synchronous steps were last seen to lose by waiting for whichever member is slowest. */
     double straggling_ns;
 

@@ -24,7 +24,7 @@
     X(fast_link_gbit, 2, "Gbit/s", "", "")                                                         \
     X(short_transfer_ms, 3, "milliseconds", "", "")                                                \
     X(long_transfer_ms, 40, "milliseconds", "", "")                                                \
-    X(four_bit_steps, 150, "steps", "", "")                                                        \
+    X(four_bit_samples, 1200, "samples", "", "")                                                   \
     X(six_bit_steps, 2000, "steps", "", "")                                                        \
     X(round_members_max, 8, "members", "", "")                                                     \
     X(rounds_min, 32, "rounds", "", "")                                                            \

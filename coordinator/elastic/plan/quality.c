@@ -35,9 +35,9 @@ bool quality_allows_gradients(const struct policy *policy, const struct plan_job
     const double roundings = (double)job->steps_total * (members > 2 ? 2 : 1);
 
     /* SGD does not magnify small values, and with them their rounding errors. */
-    const bool is_coarse = codec == CODEC_ROT4 && job->optimizer != OPTIMIZER_SGD;
-
-    return roundings <= (is_coarse ? policy->four_bit_steps : policy->six_bit_steps);
+    if (codec == CODEC_ROT4 && job->optimizer != OPTIMIZER_SGD)
+        return roundings * job->batch <= policy->four_bit_samples;
+    return roundings <= policy->six_bit_steps;
 }
 
 static bool is_mostly_equalized(const struct plan_job *job)

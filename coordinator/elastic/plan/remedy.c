@@ -227,9 +227,9 @@ void remedy_append(const struct policy *policy, const struct plan_input *input,
     struct trial trial;
 
     assert(plan->batch > 0);
+    estimates_init(&estimates, policy, &restarted);
     restarted.running = (struct plan){.size = 0};
     restarted.must_be_local = false;
-    estimates_init(&estimates, policy, &restarted);
     FOR_EACH_MEMBER (other, estimates.present)
         if (remedy_applies(input, other))
             question.pool |= member_set_of(other);

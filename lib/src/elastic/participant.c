@@ -275,6 +275,19 @@ static void start_probe(struct participant *p)
         probe_start(&p->probe, listed->donor, p->model.count * sizeof(float));
 }
 
+static void announce_rounds(struct participant *p)
+{
+    if (p->model.mode != ELASTIC_AUTO || p->view.size < 2 || p->view.batch == 0 ||
+        p->view.is_local == p->has_announced_rounds)
+        return;
+    p->has_announced_rounds = p->view.is_local;
+    actions_event(p->uplink->out, EVENT_NOTE, "%s",
+                  p->view.is_local
+                      ? "members now take their own steps and merge their weights in rounds, which "
+                        "is faster here but changes the result; mode sync would keep it exact"
+                      : "members share the gradient of every step again");
+}
+
 static void announce_codec(struct participant *p)
 {
     const enum codec_kind codec = p->view.gradient_codec;
@@ -349,6 +362,7 @@ static const char *on_view(struct participant *p, const struct input *input)
                        &p->round_buckets, &p->log))
         return "not enough memory";
     p->phase = VIEW_INSTALLED;
+    announce_rounds(p);
     announce_codec(p);
     return NULL;
 }
@@ -606,6 +620,19 @@ static void trim_log(struct participant *p)
     update_log_trim(&p->log, needed < reports_unapplied(p) ? needed : reports_unapplied(p));
 }
 
+/* All members of a trial probe at once.  On a slow link, rank 0 then probes again alone, which
+ * shows whether they share one medium, as on Wi-Fi.  Two members have no smaller group to choose.
+ */
+static bool must_probe_alone(const struct participant *p)
+{
+    const double slow_gradient_s = 0.04;
+    const double gradient_s =
+        (double)(p->model.count * sizeof(float)) / (double)p->rate.bytes_per_s;
+
+    return p->view.is_trial && p->view.rank == 0 && p->view.size > 2 &&
+           gradient_s > slow_gradient_s;
+}
+
 static void advance_probe(struct participant *p)
 {
     const uint64_t probed_bps = probe_advance(&p->probe, p->peering);
@@ -615,6 +642,10 @@ static void advance_probe(struct participant *p)
     if (p->must_probe || p->rate.bytes_per_s == 0) {
         p->upload_bps = probed_bps;
         link_rate_set(&p->rate, probed_bps);
+        if (must_probe_alone(p))
+            probe_start(&p->probe, 1, p->view.size * p->model.count * sizeof(float));
+    } else if (must_probe_alone(p)) {
+        link_rate_set(&p->lone_rate, probed_bps);
     }
     p->must_probe = false;
 }

@@ -102,9 +102,10 @@ struct participant {
     /* What a follower owes before it counts as caught up; both start again with each transfer. */
     uint32_t rehearsals;
     bool must_probe;
-    uint64_t upload_bps;    /* by that probe; 0: not measured */
-    bool has_other_traffic; /* the view began with a trial, or a transfer to an active member */
-    uint64_t active_ns;     /* since when it has been active in every view */
+    struct link_rate lone_rate; /* see advance_probe */
+    uint64_t upload_bps;        /* by that probe; 0: not measured */
+    bool has_other_traffic;     /* the view began with a trial, or a transfer to an active member */
+    uint64_t active_ns;         /* since when it has been active in every view */
     uint32_t exchanges;
     uint32_t realignments;
     uint64_t opened; /* exchanges up to and including the latest that opened a pass */
@@ -113,6 +114,7 @@ struct participant {
     /* The bytes that were unacknowledged when its backward pass ended; SIZE_MAX: none went early.
      */
     size_t backlog_len;
+    bool has_announced_rounds;
     enum codec_kind announced_codec; /* of gradients, as last logged for the user */
     uint64_t gave_way_ns; /* when it last found that its caller holds up the group; 0: never */
     /* The position at which its caller last held up the group, and for how long it was then busy.

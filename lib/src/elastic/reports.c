@@ -262,6 +262,7 @@ void reports_advance(struct participant *p)
     memcpy(now.repeated, p->caller.repeated, sizeof now.repeated);
     now.totals.is_local = p->is_local;
     now.times.rate_bps = p->rate.bytes_per_s;
+    now.times.lone_rate_bytes_per_s = p->lone_rate.bytes_per_s;
     if (p->caller.step_ns > 0)
         meter_add_step(&p->uplink->meter, p->caller.step_ns);
     p->caller.step_ns = 0;
