@@ -239,10 +239,10 @@ class Together(GroupCase):
             before, small_updates = 1, 0
             with Elastic(model, optimizer, mode="local", codec="f32", checkpoint=False, join=join) as run:
                 while small_updates < 3 * unit and before < 1.9:
-                    for _ in run.batches(torch.arange(12), batch=4):
+                    for batch in run.batches(torch.arange(12), batch=4):
                         for each in model:
                             each.grad = torch.full_like(each, -is_mover)
-                        time.sleep(0.005)
+                        time.sleep(0.005 * len(batch))  # or a larger share would make its member look faster
                         run.step(count=1 if is_mover else 7)
                     narrow, wide = (each[0].item() for each in weights(model))
                     self.assertAlmostEqual(narrow, wide, delta=0.501 * unit)
