@@ -306,12 +306,26 @@ static void require_short_pauses(void)
                     allowed_pause_ns() + last_rounds_ns());
 }
 
+/* A member with its own data stays while its slow link meets every deadline.  The others then wait
+ * for what an exchange takes beyond a round, which has two steps in so short a run. */
+static uint64_t kept_link_ns(void)
+{
+    enum { ROUND_STEPS = 2 };
+    const uint64_t round_ns = ROUND_STEPS * story.step_ns;
+    const bool is_kept = has_own_data && story.misses == 0 &&
+                         machine_at(BAD)->script.computed >= world.plan.passes[0].samples;
+
+    if (!is_kept || story.exchange_ns <= round_ns)
+        return 0;
+    return story.steps / ROUND_STEPS * (story.exchange_ns - round_ns);
+}
+
 /* The group finds out by so many pauses.  Apart from those it keeps its speed. */
 static void complete_at_pace(uint32_t pauses)
 {
     complete();
     require_short_pauses();
-    require_speed(pauses * allowed_pause_ns() +
+    require_speed(pauses * allowed_pause_ns() + kept_link_ns() +
                   (story.longest_end_pause_ns > 0 ? last_rounds_ns() : 0));
 }
 
