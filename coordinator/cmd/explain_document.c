@@ -245,7 +245,7 @@ static const char *verdict_text(enum rounds_verdict verdict)
     case ROUNDS_NOT_WANTED:
         return "the run has named mode sync, or a codec for gradients";
     case ROUNDS_FINE_TUNING:
-        return "they raise the loss of fine-tuning";
+        return "they raise the loss of fine-tuning, and would move a Trainer's checkpoints";
     case ROUNDS_OPTIMIZER:
         return "they may raise the loss with this optimizer";
     case ROUNDS_PLAIN_MEAN:

@@ -3,6 +3,29 @@
 
 #include <math.h>
 
+/* A view's first exchange includes the wait for its start. */
+void idling_on_report(struct group_member *who, const struct elastic_report *before,
+                      const struct policy *policy)
+{
+    const struct elastic_report *report = &who->report;
+    const struct elastic_work *counted = &who->idle_counted;
+    const bool is_settled = report->installed == before->installed && before->exchanges > 0;
+
+    if (is_settled && report->work.exchanges <= counted->exchanges)
+        return;
+    if (is_settled && report->work.held_ns >= counted->held_ns) {
+        const double steps = (double)(report->work.exchanges - counted->exchanges);
+        const double idle_ns = (double)(report->work.held_ns - counted->held_ns) / steps;
+        const double earlier_steps =
+            who->idle_ns > 0 ? fmin(before->exchanges, policy->lasting_steps) : 0;
+
+        who->idle_ns += (idle_ns - who->idle_ns) * steps / (steps + earlier_steps);
+    } else {
+        who->idle_ns = 0;
+    }
+    who->idle_counted = report->work;
+}
+
 static bool has_window_ended(const struct idling *idling, const struct roles_config *config,
                              uint64_t step)
 {

@@ -20,6 +20,10 @@ struct idling {
     uint64_t idle_ns; /* the result; 0 until two windows have ended */
 };
 
+/* Updates `who->idle_ns`, the mean of the member's latest steps in its view, or 0 if unknown. */
+void idling_on_report(struct group_member *who, const struct elastic_report *before,
+                      const struct policy *policy);
+
 /* Call it regularly while all members of the running plan are at work. */
 void idling_observe(struct idling *idling, const struct roles_config *config, uint64_t step);
 

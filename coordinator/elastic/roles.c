@@ -100,6 +100,7 @@ static struct plan_member describe_member(const struct roles_config *config,
         .is_main = who->is_first,
         .stays_main = main_role_is_bound_to(who),
         .times = report->times,
+        .idle_ns = (uint64_t)fmin(who->idle_ns, (double)INT64_MAX),
         .is_stale = who->role == ROLE_STANDBY && report->times.sample_ns > 0 &&
                     report->times.sample_ns == who->stale_sample_ns,
         .has_exchanged = report->work.exchanges > 0,

@@ -61,7 +61,9 @@ struct group_member {
     char standby_reason[BODY_TEXT_MAX]; /* why the plan cannot use it; "" if it is only late */
     struct backoff backoff;
     struct stalls stalls;
-    double uplink_delay_ns; /* the longest of its recent reports */
+    double idle_ns;                   /* see idling.h */
+    struct elastic_work idle_counted; /* up to which that has been measured */
+    double uplink_delay_ns;           /* the longest of its recent reports */
 
     uint64_t awaited_until_ns; /* see main_role.h; 0: it is not awaited */
     uint64_t awaited_samples;  /* of the run, when that time was last extended */

@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/elastic/backoff.h>
 #include <coordinator/elastic/plan/candidates.h>
+#include <coordinator/elastic/plan/cost.h>
 #include <coordinator/elastic/refresh.h>
 
 #include <inttypes.h>
@@ -111,6 +112,16 @@ static bool fits_view(const struct elastic *job, const struct elastic_totals *to
            totals->has_costs == job->running.has_costs;
 }
 
+/* A run that turns out longer may allow rounds, in which a member is worth a share after all. */
+static bool has_length_doubled(const struct elastic_totals *before,
+                               const struct elastic_totals *now)
+{
+    const bool is_power_of_two = (now->passes & (now->passes - 1)) == 0;
+
+    return before->steps_total > 0 && now->steps_total > before->steps_total && now->passes > 1 &&
+           is_power_of_two;
+}
+
 void views_take_report(struct elastic *job, struct group_member *who,
                        const struct elastic_report *report)
 {
@@ -128,6 +139,9 @@ void views_take_report(struct elastic *job, struct group_member *who,
     who->has_report = true;
     who->reported_ns = members_of(job)->now;
     note_stall(job, who, before.is_stalled);
+    idling_on_report(who, &before, &job->policy);
+    if (who->role == ROLE_ACTIVE && has_length_doubled(&before.totals, &report->totals))
+        backoff_on_loss(&job->table);
     who->member->plan.rate_bps = report->times.rate_bps;
 }
 
@@ -394,7 +408,7 @@ static struct elastic_view new_view(const struct roles_config *config, const str
 static void begin_installing(struct elastic *job, const struct plan *plan, bool is_trial)
 {
     assert(job->phase == ELASTIC_HALTING);
-    job->returns += job->running.ends_rounds;
+    job->returns += job->running.ends_rounds && job->running.size > 1;
     /* New shares alone do not interrupt the observation of a slowdown. */
     if (!candidates_are_alike(plan, &job->running)) {
         job->slowdown = (struct slowdown){.gain_ns = 0};
@@ -430,6 +444,21 @@ static void note_lack_of_gain(const struct roles_config *config, struct group_me
     backoff_on_miss(config, who, MISS_GAIN);
 }
 
+/* A follower has been sent exact totals until its link turned out slow.  Once those outweigh two
+ * snapshots, it catches up sooner from a new one. */
+static void drop_long_backlogs(const struct roles_config *config, const struct plan *plan)
+{
+    const uint64_t totals_max = 2 * COST_STATE_FLOATS;
+    const uint64_t position = config->leader->report.history.position;
+
+    if (config->running->is_local || config->running->codec != CODEC_F32 || !plan->serves_follower)
+        return;
+    for (struct group_member *at = NULL; (at = table_next(config->table, at));)
+        if (at->role == ROLE_FOLLOWER && position > at->refreshed.position + totals_max &&
+            position > at->report.history.position + totals_max)
+            at->transfer = 0;
+}
+
 void views_install(struct elastic *job)
 {
     const struct roles_config config = roles_config(job);
@@ -447,6 +476,7 @@ void views_install(struct elastic *job)
     view.awaits_main = roles.main.is_awaited;
     announce_going_back(job, &config, plan, notice);
     job->view = ++members_of(job)->view;
+    drop_long_backlogs(&config, plan);
     log_view(job, plan);
     note_decision(job, &roles.input, &roles.decision, true);
     for (; view.count < view.size; view.count++)

@@ -179,6 +179,7 @@ static const struct decision_field member_fields[] = {
     FIELD(plan_member, is_needed, DECISION_BOOL),
     FIELD(plan_member, is_stopping, DECISION_BOOL),
     FIELD(plan_member, times, DECISION_OBJECT, .parts = times_fields),
+    FIELD(plan_member, idle_ns, DECISION_UINT),
     FIELD(plan_member, is_stale, DECISION_BOOL),
     FIELD(plan_member, has_exchanged, DECISION_BOOL),
     FIELD(plan_member, exchanges, DECISION_UINT),

@@ -71,7 +71,7 @@ static void search_steps(const struct estimates *estimates, struct search search
     const enum codec_kind plain =
         codec_is_rotated(job->codec) ? (enum codec_kind)job->codec : CODEC_F32;
     const uint32_t most = (uint32_t)fmin(member_set_count(search.pool), plan_job_parts(job));
-    /* Local steps are exact for a single member, so it has no reason to end its rounds. */
+    /* Local steps are exact for a single member, so it can go on alone at once. */
     const bool stays_local_alone =
         search.modes == SEARCH_ALLOWED && estimates->input->must_be_local;
 
@@ -180,6 +180,13 @@ static struct ranking search_pool(const struct estimates *estimates, struct sear
     struct ranking ranking = {.best.size = 0};
 
     search.uses_all |= !has_speeds;
+    /* A step of one part cannot try further members, so a run that may use rounds begins with them.
+     */
+    if (!has_speeds && search.modes == SEARCH_ALLOWED && plan_job_parts(estimates->job) == 1) {
+        search_rounds(estimates, search, &ranking);
+        if (ranking.best.size > 1)
+            return ranking;
+    }
     if (search.modes != SEARCH_ROUNDS)
         search_steps(estimates, search, &ranking);
     if (search.modes == SEARCH_ALLOWED && has_speeds)
@@ -293,6 +300,23 @@ static void prefer_trying(const struct estimates *estimates, struct search searc
         prefer(ranking, &tried, 0);
 }
 
+/* A trial's figures are rough, so all its members stay if measuring them costs the run little. */
+static void prefer_measuring(const struct estimates *estimates, struct search search,
+                             struct ranking *ranking)
+{
+    const struct policy *policy = estimates->policy;
+
+    search.pool &= estimates->active;
+    search.uses_all = true;
+    if (!estimates->input->is_trial || (search.pool & ~plan_members(&ranking->best)) == 0)
+        return;
+    const struct plan all = search_pool(estimates, search).best;
+    const double run_ns = estimate_steps_left(estimates->job) * ranking->best.step_ns;
+
+    if (policy->measured_exchanges * all.exchange_ns <= policy->trial_part * run_ns)
+        prefer(ranking, &all, (double)INFINITY);
+}
+
 struct ranking candidates_search(const struct estimates *estimates, struct search search)
 {
     const struct plan_job *job = estimates->job;
@@ -313,5 +337,6 @@ struct ranking candidates_search(const struct estimates *estimates, struct searc
         prefer_trying(estimates, search, &ranking);
     prefer_active(estimates, search, &ranking);
     prefer_main(estimates, search, &ranking);
+    prefer_measuring(estimates, search, &ranking);
     return ranking;
 }

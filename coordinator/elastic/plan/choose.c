@@ -10,6 +10,7 @@
 #include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/plan/cost.h>
 #include <coordinator/elastic/plan/followers.h>
+#include <coordinator/elastic/plan/quality.h>
 
 #include <math.h>
 
@@ -56,7 +57,7 @@ static double margin_for(const struct estimates *estimates, const struct plan *f
     if (to->is_local != from->is_local || plan_members(to) != plan_members(from))
         return policy->switch_gain;
     if (to->codec == from->codec && to->overlaps == from->overlaps)
-        return fmax(policy->switch_gain, policy->share_gain / sqrt(exchanges));
+        return policy->switch_gain + policy->share_gain / sqrt(exchanges);
     return cost_inexactness(to) < cost_inexactness(from) ? 0 : policy->switch_gain;
 }
 
@@ -180,7 +181,7 @@ static void hold_back_without_evidence(struct choice *choice)
                           (estimates->input->is_trial && is_link_slow);
     enum plan_reason reason = REASON_FASTER;
 
-    if (must_last)
+    if (must_last && !(running->is_local && is_obvious && is_link_slow))
         reason = await_lasting(choice, running->score_ns - next->score_ns);
     else if ((drops_members || begins_rounds) && !is_known)
         reason = REASON_UNMEASURED;
@@ -210,6 +211,43 @@ static void call_main(struct choice *choice, uint32_t main)
     decision->calls_main = true;
 }
 
+/* A member whose link is too slow for synchronous steps could not follow them either.  That holds
+ * too if it is to take over from a single member, whose rounds cost no loss. */
+static bool needs_rounds_for_follower(const struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan *wished = &choice->wished;
+    uint64_t awaited = 0;
+
+    FOR_EACH_MEMBER (member, plan_members(wished) & ~choice->ready.pool)
+        if (estimates->input->members[member].role == ROLE_FOLLOWER)
+            awaited |= member_set_of(member);
+    if (!is_transfer_long(estimates, awaited))
+        return false;
+    if (wished->is_local)
+        return true;
+    const double total_ns = estimate_transfer_ns(estimates, member_set_first(awaited),
+                                                 estimate_update_len(estimates->job, CODEC_ROT8));
+
+    return wished->size == 1 && choice->running.size == 1 &&
+           member_set_count(choice->ready.pool) == 1 && total_ns > choice->running.step_ns &&
+           quality_judge_rounds(estimates->policy, estimates->job, 1, 1) == ROUNDS_ALLOWED;
+}
+
+/* Rounds cost a single member no loss, but its script sees the run advance only at their ends. */
+static void end_rounds_alone(struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan_job *job = estimates->job;
+    struct plan *plan = &choice->decision->winner;
+    const bool may_choose = job->mode == ELASTIC_AUTO && job->merge != MERGE_EQUALIZE &&
+                            !job->has_own_data && !job->forces_rounds;
+
+    if (may_choose && plan->is_local && plan->size == 1 && !plan->serves_follower &&
+        candidates_are_alike(plan, &choice->running))
+        plan->ends_rounds = estimate_is_running_measured(estimates) && !choice->running.ends_rounds;
+}
+
 static void propose(struct choice *choice)
 {
     const struct estimates *estimates = &choice->estimates;
@@ -219,10 +257,7 @@ static void propose(struct choice *choice)
     struct search search = choice->ready;
 
     choice->wished = ranking.best;
-    const uint64_t awaited = plan_members(&choice->wished) & ~search.pool;
-
-    /* A member whose link is too slow for synchronous steps could not follow them either. */
-    if (choice->wished.is_local && is_transfer_long(estimates, awaited))
+    if (needs_rounds_for_follower(choice))
         search.modes = SEARCH_ROUNDS;
     else if (input->running.ends_rounds && !input->must_be_local)
         search.modes = SEARCH_STEPS;
@@ -239,6 +274,7 @@ static void propose(struct choice *choice)
             call_main(choice, member);
     followers_assign_roles(estimates, &choice->wished, decision);
     followers_serve(estimates, &choice->wished, decision);
+    end_rounds_alone(choice);
 }
 
 /* ---------- the decision ---------- */

@@ -8,7 +8,7 @@
 /* The CPU time for encoding and decoding a value, as `codec-bench` measures it. */
 static const double gradient_codec_ns_per_float = 4.5, delta_codec_ns_per_float = 2;
 
-static const double state_bytes_per_float = 12; /* a weight and Adam's two moments */
+static const double state_bytes_per_float = COST_STATE_FLOATS * sizeof(float);
 static const double disk_bytes_per_s = 100e6;
 
 enum {
@@ -238,6 +238,36 @@ static double unexplained_idle_ns(const struct estimates *estimates)
     return fmax(busy_ns + (double)estimates->input->idle_ns - steps.step_ns, 0);
 }
 
+/* Returns the time that the running steps have really taken, or infinity if that is unknown. */
+static double observed_step_ns(const struct estimates *estimates, const struct step_plan *steps)
+{
+    double sum_ns = 0;
+
+    for (const struct planner_node *node = steps->ranks; node < steps->ranks + steps->size;
+         node++) {
+        const uint64_t idle_ns = estimates->input->members[node->id].idle_ns;
+
+        if (idle_ns == 0)
+            return (double)INFINITY;
+        sum_ns += node->leaves * node->leaf_ns + node->apply_ns + (double)idle_ns;
+    }
+    return sum_ns / steps->size;
+}
+
+/* A wait shows only the end of an overlapped exchange.  A long one may be due to a lost last
+ * packet, which fewer bytes would not cure.  A short one says nothing about the link, but short
+ * steps do. */
+static void calibrate_overlap(struct estimates *estimates, const struct step_plan *steps,
+                              double wait_ns)
+{
+    const double observed_ns =
+        fmax(observed_step_ns(estimates, steps), steps->compute_ns + wait_ns);
+
+    estimates->overhead_ns = fmax(steps->compute_ns + wait_ns - steps->step_ns, 0);
+    if (observed_ns < steps->step_ns)
+        estimates->correction = 1 - (steps->step_ns - observed_ns) / steps->exchange_ns;
+}
+
 /* The member that starts last waits least, which is what the network adds to a synchronous step.
  * The longest wait is the time of a round's exchange. */
 void cost_calibrate(struct estimates *estimates)
@@ -263,10 +293,8 @@ void cost_calibrate(struct estimates *estimates)
         return;
     }
     estimate_steps(estimates, running, &steps);
-    /* A wait shows only the end of an overlapped exchange.  So a short one says nothing about the
-     * link, and a long one may be due to a lost last packet, which fewer bytes would not cure. */
     if (running->overlaps)
-        estimates->overhead_ns = fmax(steps.compute_ns + least_ns - steps.step_ns, 0);
+        calibrate_overlap(estimates, &steps, least_ns);
     else if (least_ns > 0)
         estimates->correction = least_ns / steps.exchange_ns;
     estimates->straggling_ns = unexplained_idle_ns(estimates);

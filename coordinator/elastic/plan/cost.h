@@ -7,6 +7,8 @@
 #include <coordinator/elastic/plan/estimate.h>
 #include <coordinator/job/planner.h>
 
+enum { COST_STATE_FLOATS = 3 /* for each weight: itself and Adam's two moments */ };
+
 /* Fits the estimates to the exchanges that the running plan has measured, if any. */
 void cost_calibrate(struct estimates *estimates);
 

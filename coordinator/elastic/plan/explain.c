@@ -45,15 +45,14 @@ static void explain_link(const struct estimates *estimates, const struct plan *p
     const double others_ns = estimate_exact_transfer_ns(estimates, plan_members(plan));
     const double bits = 8 * estimate_update_len(estimates->job, CODEC_F32);
 
-    if (own->rate_bps == 0)
-        text_format(why, BODY_TEXT_MAX, "its link, with a round trip of %.1f ms,",
-                    (double)own->rtt_ns / 1e6);
+    if (own_ns == 0 && others_ns == 0)
+        text_format(why, BODY_TEXT_MAX, "its link");
     else if (others_ns > 2 * own_ns)
         text_format(why, BODY_TEXT_MAX, "a working member's link of %.2f Mbit/s",
                     1e3 * bits / others_ns);
     else
         text_format(why, BODY_TEXT_MAX, "its link of %.2f Mbit/s", 8e-6 * (double)own->rate_bps);
-    if (own->rate_bps > 0 && (double)own->rtt_ns > own_ns)
+    if ((double)own->rtt_ns > own_ns + others_ns)
         text_append(why, BODY_TEXT_MAX, ", with a round trip of %.1f ms,",
                     (double)own->rtt_ns / 1e6);
     text_append(why, BODY_TEXT_MAX, " costs more than it saves of a step of %.1f ms",

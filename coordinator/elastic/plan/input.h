@@ -49,6 +49,7 @@ struct plan_member {
     bool is_stopping; /* it must be the only active member, to stop the run */
 
     struct elastic_times times;
+    uint64_t idle_ns;   /* in each of its latest steps; 0: unknown */
     bool is_stale;      /* its speed and its rate are too old to count */
     bool has_exchanged; /* otherwise its rate is only that of a probe */
     uint32_t exchanges; /* in the running view */
@@ -79,7 +80,7 @@ struct plan_input {
     bool must_be_local;  /* members may have local steps, which only a last round can merge */
     bool is_trial;       /* the running members have computed a step, but exchanged nothing */
 
-    uint64_t idle_ns; /* the mean of the running members in a synchronous step; 0: unknown */
+    uint64_t idle_ns; /* the lasting mean of the running members in a step; 0: unknown */
 
     /* For so long, a change of mode has been better without its gain fading. */
     uint64_t lasted_ns, lasted_steps;

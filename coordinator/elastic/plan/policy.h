@@ -11,11 +11,12 @@
 #define POLICY_THRESHOLDS(X)                                                                       \
     X(switch_gain, 0.03, "part of a step", "", "")                                                 \
     X(inexact_gain, 0.025, "part of a step", "", "")                                               \
-    X(share_gain, 0.2, "part of a step", "", "")                                                   \
+    X(share_gain, 0.15, "part of a step", "", "")                                                  \
     X(member_gain, 0.1, "part of a step", "", "")                                                  \
     X(main_gain, 0.2, "part of a step", "", "")                                                    \
     X(scale_gain, 0.05, "part of a step", "", "")                                                  \
     X(drift_tolerance, 0.3, "part of the value", "", "")                                           \
+    X(trial_part, 0.01, "part of the run", "", "")                                                 \
     X(probe_error, 0.5, "part of the rate", "", "")                                                \
     X(measured_exchanges, 4, "exchanges", "", "")                                                  \
     X(lasting_s, 2, "seconds", "", "")                                                             \

@@ -105,8 +105,11 @@ class Training(contextlib.ExitStack):
         self._data = Data(trainer, loader, is_own=bool(self._options.get("own_data")))
         self._division = Division(trainer, self._data, is_allowed=self._may_divide)
         self.record, start = Record(trainer, self._data, self._division), self._start()
+        # Rounds would move a checkpoint to a later step, and so change a name on which the script may rely.
+        saves_by_steps = trainer.args.save_strategy == "steps" and trainer.args.save_steps < self._data.total_steps
+        avoids_rounds = self._is_pretrained or saves_by_steps
         run = Run(trainer.model, trainer.optimizer, trainer.args.output_dir, data=self._data,
-                  division=self._division, start=start, is_pretrained=self._is_pretrained, **self._elastic_options())
+                  division=self._division, start=start, is_pretrained=avoids_rounds, **self._elastic_options())
         try:
             self._run = self._block.enter_context(run)
         except MismatchError as error:
