@@ -295,6 +295,11 @@ static void after_turn(struct machine *machine)
         return;
     }
     require(!script->has_failed, script->trainer.failure.text);
+    /* A late member may be on standby only between two exchanges. */
+    if (script->participant.view_number != 0 &&
+        elastic_view_is_standby(&script->participant.view) &&
+        run.observer.latest.steps < run.scenario->job.steps)
+        outcome->stood_by |= 1u << (machine - world.machines);
     if (script->trainer.progress.samples > run.samples)
         observe_exchange(script);
     run.is_timed = script_has_left_loops(script);
