@@ -191,11 +191,24 @@ static bool is_cut_off(const struct roles_config *config, const struct group_mem
            (who->was_follower && who->report.pace.lacks_state && who->report.pace.is_waiting);
 }
 
+/* Returns the measured time of an exchange in this view, or 0 before the first. */
+static double measured_wait_ns(const struct roles_config *config)
+{
+    double wait_ns = 0;
+
+    for (uint32_t rank = 0; rank < config->running->size; rank++)
+        wait_ns = fmax(wait_ns, (double)roles_ranked(config, rank)->report.times.wait_ns);
+    return wait_ns;
+}
+
 /* How much of the others' idle time is due to a member that has been away for so long.  In local
  * mode they may also wait through several such times, for the samples that it has leased. */
-static double caused_ns(const struct plan *running, const struct punctual *punctual, double away_ns)
+static double caused_ns(const struct roles_config *config, const struct punctual *punctual,
+                        double away_ns)
 {
-    const double usual_ns = ROUNDS_IN_FLIGHT * fmax(running->period_ns, running->exchange_ns);
+    const struct plan *running = config->running;
+    const double exchange_ns = fmax(running->exchange_ns, measured_wait_ns(config));
+    const double usual_ns = ROUNDS_IN_FLIGHT * fmax(running->period_ns, exchange_ns);
     const bool has_leases = running->is_local && !punctual->has_own_data;
 
     return fmax(fmin(away_ns, punctual->idle_ns), has_leases ? punctual->idle_ns - usual_ns : 0);
@@ -213,7 +226,7 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
 
     if (is_cut_off(config, who))
         return silence_ns(config, who) > reaction_ns && config->running->is_local
-                   ? caused_ns(config->running, punctual, silence_ns(config, who) + report_every_ns)
+                   ? caused_ns(config, punctual, silence_ns(config, who) + report_every_ns)
                    : punctual->idle_ns;
     if (pace->is_waiting || who->report.history.position > punctual->position)
         return 0;
@@ -230,7 +243,7 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
     if (config->running->is_local &&
         busy_ns <= fmax(policy->round_late_factor * usual_local_step_ns(config, who), reaction_ns))
         return 0;
-    return caused_ns(config->running, punctual, busy_ns);
+    return caused_ns(config, punctual, busy_ns);
 }
 
 static bool check_members(struct deadlines *deadlines, const struct roles_config *config,
@@ -329,24 +342,23 @@ static double usual_exchange_ns(const struct roles_config *config)
 {
     const struct plan *running = config->running;
     const struct policy *policy = config->policy;
-    uint64_t wait_ns = 0;
+    const double wait_ns = measured_wait_ns(config);
     double overlap_ns = 0; /* for which members may send before they wait */
     bool has_rates = true;
 
     for (uint32_t rank = 0; rank < running->size; rank++) {
         const struct elastic_times *times = &roles_ranked(config, rank)->report.times;
 
-        wait_ns = times->wait_ns > wait_ns ? times->wait_ns : wait_ns;
         has_rates &= times->rate_bps > 0;
         if (running->overlaps && own_step_ns(config, rank) > overlap_ns)
             overlap_ns = own_step_ns(config, rank);
     }
     if (!running->is_local)
         return policy->late_factor *
-               (wait_ns > 0 ? overlap_ns + (double)wait_ns : roles_step_ns_without(config, 0));
+               (wait_ns > 0 ? overlap_ns + wait_ns : roles_step_ns_without(config, 0));
     if (wait_ns == 0 && !has_rates)
         return policy->doubt_factor * policy->round_max_steps * roles_step_ns_without(config, 0);
-    return fmax(policy->round_late_factor * fmax((double)wait_ns, running->exchange_ns),
+    return fmax(policy->round_late_factor * fmax(wait_ns, running->exchange_ns),
                 running->period_ns);
 }
 
