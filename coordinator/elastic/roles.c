@@ -112,6 +112,9 @@ static struct plan_member describe_member(const struct roles_config *config,
     if (is_follower && !config->use_all && run.position > report->history.position &&
         roles_is_any_working(config->table))
         member.backlog = run.position - report->history.position;
+    /* The exchange that ended the view must not undo the decision to give it a share. */
+    if (config->is_halted && member.backlog > 0)
+        member.backlog--;
     return member;
 }
 

@@ -22,7 +22,8 @@ struct roles_config {
     const struct group_member *leader;
     const struct plan *running;
     bool use_all, forces_rounds;
-    bool is_trial; /* the running view began as one */
+    bool is_halted; /* the running view has just been ended */
+    bool is_trial;  /* the running view began as one */
     struct slowdown slowdown;
     uint64_t idle_ns; /* see idling.h */
     uint32_t returns; /* from rounds */

@@ -34,6 +34,7 @@ static struct roles_config roles_config(struct elastic *job)
                                  .use_all = job->use_all,
                                  .forces_rounds = job->forces_rounds,
                                  .policy = &job->policy,
+                                 .is_halted = job->phase == ELASTIC_HALTING,
                                  .is_trial = job->began_as_trial,
                                  .slowdown = job->slowdown,
                                  .idle_ns = job->idling.idle_ns,

@@ -119,11 +119,11 @@ START_TEST(period__grows_with_the_square_root_of_the_cost_of_a_merge)
 {
     reset(2, 16);
     install();
-    table.all[1].report.times.merge_ns = 40 * MS;
+    table.all[1].report.times.merge_ns = 160 * MS;
     measure_wait(1);
     ck_assert(review());
     install();
-    assert_period_ms(sqrt(64 * 40.2 * 80));
+    assert_period_ms(sqrt(48 * 160.2 * 80));
 }
 END_TEST
 

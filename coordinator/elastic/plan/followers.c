@@ -144,7 +144,7 @@ static void lengthen_rounds(const struct estimates *estimates, uint64_t follower
         period_ns = fmax(period_ns, 1e9 * estimates->policy->long_round_s);
     }
     period_ns = fmax(period_ns, speed * fmin(transfer_ns, period_ns));
-    plan->round_steps_max = 0;
+    plan->round_steps_max = (uint32_t)fmin(2.0 * plan->round_steps_max, UINT32_MAX);
     plan->period_ns = round_shares_settle_period(estimates, period_ns);
     plan->serves_follower = true;
 }

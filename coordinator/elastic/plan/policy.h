@@ -29,7 +29,7 @@
     X(six_bit_steps, 2000, "steps", "", "")                                                        \
     X(round_members_max, 8, "members", "", "")                                                     \
     X(rounds_min, 32, "rounds", "", "")                                                            \
-    X(doubling_round_steps, 64, "steps", "", "")                                                   \
+    X(doubling_round_steps, 48, "steps", "", "")                                                   \
     X(round_min_steps, 4, "steps", "", "")                                                         \
     X(round_min_ms, 100, "milliseconds", "", "")                                                   \
     X(long_round_s, 2, "seconds", "", "")                                                          \

@@ -119,8 +119,10 @@ static double choose_period_ns(const struct estimates *estimates, const struct p
     const struct policy *policy = estimates->policy;
     const double step_ns = cost_local_step_ns(estimates, plan);
     const double merge_steps = cost_merge_ns(estimates, plan) / step_ns;
-    const double steps =
-        fmax(policy->round_min_steps, sqrt(merge_steps * policy->doubling_round_steps));
+    /* Up to `round_max_steps`, longer rounds cost no loss, so they may make a merge negligible. */
+    const double harmless_steps = fmin(merge_steps / policy->switch_gain, policy->round_max_steps);
+    const double balanced_steps = sqrt(merge_steps * policy->doubling_round_steps);
+    const double steps = fmax(policy->round_min_steps, fmax(harmless_steps, balanced_steps));
     double period_ns = steps * step_ns;
 
     /* Equalizing works on the delta of a round, so its rounds stay short without a peer too. */

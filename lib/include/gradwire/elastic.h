@@ -47,8 +47,8 @@ enum gradwire_mode {
 
 /* How local mode merges the members' weight deltas.  To equalize, each member evens out the
  * singular values of its own delta of each matrix in `tensors` before they are averaged, which gets
- * more out of each sample.  It takes at most about 4 % of a round, and fades out in rounds of 16 to
- * 32 steps. */
+ * more out of each sample.  In mode LOCAL it takes at most about 4 % of a round.  It fades out in
+ * rounds of 16 to 32 steps. */
 enum gradwire_merge {
     GRADWIRE_MERGE_AUTO = 0,    /* EQUALIZE while there are several members; otherwise MEAN */
     GRADWIRE_MERGE_MEAN = 1,    /* the plain weighted mean */

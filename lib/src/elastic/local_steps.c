@@ -417,6 +417,8 @@ static bool plan_offer(struct trainer *t, struct merge *merge, uint64_t availabl
     merge->weight = unsent_weight(t);
     merge->takes = buckets_due(t, available);
     t->rounds.rule.equalizer.strip = 0;
+    /* Mode auto takes rounds for harmless, which they are only with equalizing. */
+    t->rounds.rule.is_required = p->model.mode == ELASTIC_AUTO;
     t->rounds.rule.damping = equalizes ? damping_of_offer(t) : 0;
     return !equalizes || rounds_plan_rule(&t->rounds, effective_members(&p->view), round_ns);
 }

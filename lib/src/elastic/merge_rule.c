@@ -69,6 +69,8 @@ bool merge_rule_plan(struct merge_rule *rule, const struct buckets *buckets, uin
     while (strip >= EQUALIZE_STRIP_MIN &&
            total_flops(buckets, strip) * rule->ns_per_flop > round_share * round_ns)
         strip /= 2;
+    if (rule->is_required && strip < EQUALIZE_STRIP_MIN)
+        strip = EQUALIZE_STRIP_MIN;
     equalizer->strip = 0;
     if (strip < EQUALIZE_STRIP_MIN || blend == 0 || total_flops(buckets, strip) == 0)
         return true;

@@ -19,6 +19,7 @@
 
 /* Starts zeroed, which is the plain mean. */
 struct merge_rule {
+    bool is_required;           /* the smallest strips are used even if they take much of a round */
     struct equalizer equalizer; /* its `strip` is 0 for the plain mean */
     float damping;              /* the part of each matrix's delta that is dropped */
     double ns_per_flop;         /* 0: not measured */
