@@ -17,6 +17,7 @@ struct observed_plan {
     enum codec_kind codec;
     bool overlaps;
     uint32_t members;
+    uint32_t batch;                /* in rounds, the sum of the shares */
     uint32_t working, standing_by; /* sets of machines */
 };
 

@@ -462,6 +462,7 @@ static bool add_expectation(struct parser *p, const char *word, bool is_never)
                                     [EXPECT_WORKS] = {"works", read_machines, &new.value},
                                     [EXPECT_STANDS_BY] = {"stands-by", read_machines, &new.value},
                                     [EXPECT_MEMBERS] = {"members", read_range, &new.range},
+                                    [EXPECT_BATCH] = {"batch", read_range, &new.range},
                                     [EXPECT_VIEWS] = {"views", read_range, &new.range},
                                     [EXPECT_TRANSFERS] = {"transfers", read_range, &new.range},
                                     [EXPECT_ROUND_STEPS] = {"round-steps", read_range, &new.range},

@@ -62,6 +62,7 @@ struct expectation {
         EXPECT_STANDS_BY,
         /* The rest have a range, and no `never`. */
         EXPECT_MEMBERS,
+        EXPECT_BATCH,
         EXPECT_VIEWS,
         EXPECT_TRANSFERS,
         EXPECT_ROUND_STEPS,

@@ -249,8 +249,11 @@ static struct observed_plan plan_of(const struct elastic_view *view)
                                  .codec = view->is_local ? (enum codec_kind)view->codec
                                                          : view->gradient_codec,
                                  .overlaps = view->overlaps,
-                                 .members = view->size};
+                                 .members = view->size,
+                                 .batch = view->is_local ? 0 : view->batch};
 
+    for (uint32_t rank = 0; view->is_local && rank < view->size; rank++)
+        plan.batch += view->members[rank].share;
     for (uint32_t idx = 0; idx < HUB; idx++) {
         const struct participant *p = &world.machines[idx].script.participant;
 

@@ -79,6 +79,7 @@ class SimulatorTest(unittest.TestCase):
             "never works=a",
             "stands-by=a",
             "members=3..",
+            "batch=..1",
             "views=0",
             "transfers=5..",
             "round-steps=1..",

@@ -30,6 +30,8 @@ static struct finding find(const struct scenario *scenario, const struct outcome
         return (struct finding){value, outcome->stood_by & ~final->working, outcome->stood_by, 0};
     case EXPECT_MEMBERS:
         return (struct finding){.number = final->members};
+    case EXPECT_BATCH:
+        return (struct finding){.number = final->batch};
     case EXPECT_VIEWS:
         return (struct finding){.number = (double)outcome->views};
     case EXPECT_TRANSFERS:
