@@ -9,35 +9,38 @@
 /* X(name, default, unit, scenario that fails at a quarter, scenario that fails at four times).
  * The scenarios are in tests/elastic/scenarios. */
 #define POLICY_THRESHOLDS(X)                                                                       \
-    X(switch_gain, 0.03, "part of a step", "", "")                                                 \
-    X(inexact_gain, 0.025, "part of a step", "", "")                                               \
-    X(share_gain, 0.15, "part of a step", "", "")                                                  \
-    X(member_gain, 0.1, "part of a step", "", "")                                                  \
-    X(main_gain, 0.2, "part of a step", "", "")                                                    \
-    X(scale_gain, 0.05, "part of a step", "", "")                                                  \
-    X(drift_tolerance, 0.3, "part of the value", "", "")                                           \
-    X(trial_part, 0.01, "part of the run", "", "")                                                 \
-    X(probe_error, 0.5, "part of the rate", "", "")                                                \
-    X(measured_exchanges, 4, "exchanges", "", "")                                                  \
-    X(lasting_s, 2, "seconds", "", "")                                                             \
-    X(lasting_steps, 8, "steps", "", "")                                                           \
-    X(round_max_steps, 8, "steps", "", "")                                                         \
-    X(fast_link_gbit, 2, "Gbit/s", "", "")                                                         \
-    X(short_transfer_ms, 3, "milliseconds", "", "")                                                \
-    X(long_transfer_ms, 40, "milliseconds", "", "")                                                \
-    X(four_bit_samples, 1200, "samples", "", "")                                                   \
-    X(six_bit_steps, 2000, "steps", "", "")                                                        \
-    X(round_members_max, 8, "members", "", "")                                                     \
-    X(rounds_min, 32, "rounds", "", "")                                                            \
-    X(doubling_round_steps, 48, "steps", "", "")                                                   \
-    X(round_min_steps, 4, "steps", "", "")                                                         \
-    X(round_min_ms, 100, "milliseconds", "", "")                                                   \
-    X(long_round_s, 2, "seconds", "", "")                                                          \
-    X(catch_up_speed, 4, "times the group's pace", "", "")                                         \
-    X(review_s, 1, "seconds", "", "")                                                              \
-    X(retry_s, 60, "seconds", "laptop-stays-slow", "laptop-is-plugged-in")                         \
-    X(retry_snapshots, 200, "snapshots", "large-model-waits", "large-model-retries")               \
-    X(wait_max_s, 960, "seconds", "busy-for-long", "busy-for-long")                                \
+    /* The gain that a change must promise. */                                                     \
+    X(switch_gain, 0.03, "part of a step", "speeds-wander", "gpu-and-three-laptops")               \
+    X(inexact_gain, 0.025, "part of a step", "exact-is-nearly-as-fast", "two-cities")              \
+    X(share_gain, 0.15, "part of a step", "noisy-chats", "short-and-unequal")                      \
+    X(member_gain, 0.1, "part of a step", "equal-spares", "fourth-machine-returns")                \
+    X(main_gain, 0.2, "part of a step", "host-is-a-bit-slower", "host-is-much-slower")             \
+    X(scale_gain, 0.05, "part of a step", "larger-batch-gains-nothing", "larger-batch-pays")       \
+    X(drift_tolerance, 0.3, "part of the value", "noisy-rounds", "download-ends")                  \
+    /* The evidence that a change needs. */                                                        \
+    X(trial_part, 0.01, "part of the run", "link-is-busy-at-first", "probe-is-right")              \
+    X(probe_error, 0.5, "part of the rate", "probe-is-low", "probe-is-right")                      \
+    X(measured_exchanges, 4, "exchanges", "slow-warm-up", "friend-is-too-slow")                    \
+    X(lasting_s, 2, "seconds", "brief-slowdown", "quick-experiment")                               \
+    X(lasting_steps, 8, "steps", "few-slow-steps", "few-long-steps")                               \
+    X(review_s, 1, "seconds", "background-bursts", "laptop-heats-up")                              \
+    /* Which links count as fast or slow. */                                                       \
+    X(fast_link_gbit, 2, "Gbit/s", "gigabit-is-the-limit", "fast-link-stays-exact")                \
+    X(short_transfer_ms, 3, "milliseconds", "small-model-stays-exact", "gigabit-is-the-limit")     \
+    X(long_transfer_ms, 40, "milliseconds", "few-slow-steps", "short-run-on-broadband")            \
+    /* The limits that protect the loss. */                                                        \
+    X(four_bit_samples, 1200, "samples", "four-bits-suffice", "six-bits-suffice")                  \
+    X(six_bit_steps, 2000, "steps", "six-bits-suffice", "eight-bits-needed")                       \
+    X(round_max_steps, 8, "steps", "quick-steps-overseas", "quick-steps-overseas")                 \
+    X(round_members_max, 8, "members", "nine-regions", "nine-regions")                             \
+    X(rounds_min, 32, "rounds", "too-short-for-rounds", "few-long-steps")                          \
+    X(doubling_round_steps, 48, "steps", "long-rounds-pay", "long-rounds-do-not-pay")              \
+    /* The length of rounds, and catching up. */                                                   \
+    X(round_min_steps, 4, "steps", "too-short-for-rounds", "few-long-steps")                       \
+    X(round_min_ms, 100, "milliseconds", "", "quick-local-steps")                                  \
+    X(long_round_s, 2, "seconds", "local-slow-link", "alone-in-rounds")                            \
+    X(catch_up_speed, 4, "times the group's pace", "third-joins-rounds", "joiner-keeps-exact")     \
+    /* When a member is late. */                                                                   \
     X(pause_s, 3, "seconds", "loader-hiccups", "script-hangs")                                     \
     X(pause_steps, 3, "steps", "long-step-hiccups", "long-step-hangs")                             \
     X(long_pause_s, 10, "seconds", "slow-first-pass", "first-pass-hangs")                          \
@@ -47,6 +50,10 @@
     X(stall_factor, 1.2, "times a step", "uneven-shares", "stalls-often")                          \
     X(stalls_min, 4, "stalls", "brief-backup", "stalls-often")                                     \
     X(lost_time_part, 0.1, "part of the time", "hangs-twice", "keeps-hanging")                     \
+    /* When a member on standby is tried again or refreshed. */                                    \
+    X(retry_s, 60, "seconds", "laptop-stays-slow", "laptop-is-plugged-in")                         \
+    X(retry_snapshots, 200, "snapshots", "large-model-waits", "large-model-retries")               \
+    X(wait_max_s, 960, "seconds", "busy-for-long", "busy-for-long")                                \
     X(refresh_min_s, 1, "seconds", "eager-checkpoints", "eager-checkpoints")
 
 #define POLICY_FIELD(name, ...) double name;
