@@ -245,7 +245,7 @@ static const char *verdict_text(enum rounds_verdict verdict)
     case ROUNDS_NOT_WANTED:
         return "the run has named mode sync, or a codec for gradients";
     case ROUNDS_FINE_TUNING:
-        return "they raise the loss of fine-tuning, and would move a Trainer's checkpoints";
+        return "the run is fine-tuning, or its script acts on single steps, which rounds skip";
     case ROUNDS_OPTIMIZER:
         return "they may raise the loss with this optimizer";
     case ROUNDS_PLAIN_MEAN:

@@ -19,7 +19,7 @@ torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
 
 
-def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, **options):
+def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, micro_batch=2, **options):
     """Until `is_done(run, modes)`, where those are the modes of its steps without repetitions."""
     torch.manual_seed(0)
     model, data, modes = nn.Sequential(nn.Linear(320, 320), nn.BatchNorm1d(320)), torch.randn(6000, 320), []
@@ -27,7 +27,7 @@ def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, **options):
     for tensor in (model[1].weight, model[1].bias, model[1].running_mean) if is_pretrained else ():
         nn.init.uniform_(tensor)
     with Elastic(model, optimizer, checkpoint=False, progress=False, **options) as run:
-        for batch in run.batches(data, batch=12, micro_batch=2):
+        for batch in run.batches(data, batch=12, micro_batch=micro_batch):
             time.sleep(sample_s * len(batch))
             model(batch).pow(3).mean().backward()
             if run.step() and modes[-1:] != [run.mode]:
@@ -57,6 +57,14 @@ class Auto(GroupCase):
         self.assertEqual(first["modes"], ["sync"])
         self.assertRegex(members[0].log(), "gradients now travel in [468] bits")
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
+
+    def test_a_new_model_gets_rounds_unless_the_script_has_state(self):
+        for state, mode in ((None, "local"), ({"counters": {}}, "sync")):
+            address = self.coordinator(2, use_all=False)
+            members = [Child(self, train, lambda run, _: run.steps >= 3, micro_batch=12, join=address, state=state)
+                       for _ in range(2)]
+            self.assertEqual({each for member in members for each in member.result()["modes"]}, {mode})
+            self.assertEqual("about 6 samples instead of 12" in members[0].log(), mode == "local")
 
     def test_a_slow_link_never_carries_an_exact_gradient(self):
         address = self.coordinator(2)

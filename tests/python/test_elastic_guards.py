@@ -8,6 +8,7 @@ import random
 import unittest
 from unittest import mock
 
+import standin
 import torch
 from children import Child, forked
 from elastic_case import SLOW_FOR_FLOATS, GroupCase, pause_for_newcomer, wait_for
@@ -30,10 +31,11 @@ class Script:
     """A right script. Its subclasses replace a part."""
 
     width = 16
+    device = "cpu"
 
     def __init__(self):
         torch.manual_seed(1)
-        self.model = nn.Sequential(nn.Linear(8, self.width), nn.Tanh(), nn.Linear(self.width, 8))
+        self.model = nn.Sequential(nn.Linear(8, self.width), nn.Tanh(), nn.Linear(self.width, 8)).to(self.device)
         self.parameters = list(self.model.parameters())
         self.optimizer = torch.optim.SGD(self.parameters, 0.01)
         self.optimizer.register_step_pre_hook(lambda *_: self.before_optimizer())
@@ -66,7 +68,7 @@ class Script:
         elastic = Elastic(self.model, self.optimizer, mode=mode, checkpoint=False, progress=False, **options)
         with contextlib.redirect_stderr(io.StringIO()) as log, elastic as self.run:
             for batch in self.run.batches(DATA, batch=BATCH, micro_batch=micro_batch, steps=steps, shuffle=False):
-                self.steps, self.batch, self.is_main = self.run.steps, batch, self.run.is_main
+                self.steps, self.batch, self.is_main = self.run.steps, batch.to(self.device), self.run.is_main
                 self.optimizer.zero_grad()
                 self.backward()
                 self.after_backward()
@@ -175,6 +177,17 @@ class Gradients(Case):
         self.assertRaisesRegex(InputError, "optimizer.step", with_hook, fuse_optimizer)
 
     @forked
+    def test_the_equal_gradients_of_an_absolute_error_are_no_clipping(self):
+        class Absolute(Script):
+            def backward(self):
+                (self.model(self.batch) - self.batch - 1).abs().mean().backward()
+
+        script = Absolute()
+        for parameter in script.parameters:
+            parameter.register_hook(lambda _: None)  # as by a logger
+        self.assertEqual(script.elastic(micro_batch=4), "")
+
+    @forked
     def test_sam_is_reported_unless_it_sees_the_whole_step(self):
         class Sam(Script):
             def after_backward(self):
@@ -190,6 +203,26 @@ class Gradients(Case):
         whole = Sam()
         self.assertEqual(whole.elastic(micro_batch=BATCH), "")
         assert_close(whole.model.state_dict(), Sam().plain())
+
+
+class Device(Case):
+    def on_device(self, script):
+        return type("OnDevice", (script,), {"device": standin.DEVICE})
+
+    def test_late_clipping_and_drift_are_reported(self):
+        self.assertNotRegex(self.main_log(self.on_device(Script)), ANY_WARNING)
+        self.assertRegex(self.main_log(self.on_device(changing(clip))), CHANGED)
+        self.assertRegex(self.main_log(self.on_device(RebuildsGradient), steps=3), DRIFTED)
+
+    @forked
+    def test_watching_seldom_downloads(self):
+        class Counts(Script):
+            def after_step(self):
+                downloaded.append(standin.downloaded_len())
+
+        downloaded = []
+        self.on_device(Counts)().elastic(steps=32, mode="auto")
+        self.assertLessEqual(len(set(downloaded[17:])), 2)
 
 
 class Drift(Case):
@@ -260,32 +293,71 @@ class Drift(Case):
             self.assertTrue(len(lines) <= 2 and all(line.isprintable() and len(line) < 1100 for line in lines), lines)
 
 
-class Private(Script):
-    def __init__(self):
-        from opacus import GradSampleModule
-        from opacus.optimizers import DPOptimizer
+class PerSampleOptimizer(torch.optim.SGD):
+    """Like Opacus's, it ignores .grad, and uses what its hooks have kept of the backward pass."""
 
-        super().__init__()
-        self.model = GradSampleModule(self.model)
-        self.optimizer = DPOptimizer(self.optimizer, noise_multiplier=0, max_grad_norm=0.1, expected_batch_size=BATCH)
+    def __init__(self, parameters, noise_multiplier=0, generator=None):
+        super().__init__(parameters, 0.01)
+        self.parameters, self.noise_multiplier, self.generator = parameters, noise_multiplier, generator
+        for parameter in parameters:
+            parameter.register_hook(lambda gradient, own=parameter: setattr(own, "grad_sample", gradient[None].clone()))
+
+    def step(self):
+        for parameter in self.parameters:
+            parameter.grad = parameter.grad_sample.clamp(-0.1, 0.1).mean(0)
+        super().step()
 
 
-@unittest.skipUnless(importlib.util.find_spec("opacus"), "it needs Opacus")
-class Opacus(Case):
+class LikeOpacus(Case):
+    """These run without Opacus, on a class that claims to be from there."""
+
+    def private(self, module="opacus.optimizers", **options):
+        script = Script()
+        kind = type("DPOptimizer", (PerSampleOptimizer,), {"__module__": module})
+        script.optimizer = kind(script.parameters, **options)
+        return script
+
+    @forked
+    def test_alone_it_is_right_or_reported(self):
+        script = self.private()
+        self.assertNotRegex(script.elastic(micro_batch=BATCH), ANY_WARNING)
+        assert_close(script.model.state_dict(), self.private().plain())
+        self.assertIn("warning: Opacus rebuilds", self.private().elastic())
+
+    @forked
+    def test_predictable_noise_is_reported(self):
+        self.assertRegex(self.private(noise_multiplier=1).elastic(micro_batch=BATCH), "warning: .*predictabl")
+        script = self.private(noise_multiplier=1, generator=torch.Generator())
+        self.assertNotRegex(script.elastic(micro_batch=BATCH), ANY_WARNING)
+
+    def test_a_group_needs_local_steps_and_its_own_accounting(self):
+        def noisy():
+            return self.private(noise_multiplier=1, generator=torch.Generator())
+
+        self.assertRaisesRegex(InputError, "Opacus rebuilds", self.main_log, self.private, micro_batch=4)
+        self.assertNotRegex(self.main_log(self.private, micro_batch=BATCH, mode="local"), ANY_WARNING)
+        self.assertRegex(self.main_log(noisy, micro_batch=BATCH, mode="local"), "warning: .*accountant")
+
+    def test_such_an_optimizer_of_an_unknown_library_is_reported(self):
+        log = self.main_log(lambda: LikeOpacus.private(self, "other"), steps=3, micro_batch=4, mode="auto")
+        self.assertRegex(log, DRIFTED)
+
+
+@unittest.skipUnless(importlib.util.find_spec("opacus"), "it needs Opacus; run .ci/full opacus")
+class Opacus(LikeOpacus):
     @classmethod
     def setUpClass(cls):
         importlib.import_module("opacus")
 
-    @forked
-    def test_alone_it_is_right_or_reported(self):
-        script = Private()
-        self.assertNotRegex(script.elastic(micro_batch=BATCH), ANY_WARNING)
-        assert_close(script.model.state_dict(), Private().plain())
-        self.assertIn("warning: Opacus rebuilds", Private().elastic())
+    def private(self, **options):
+        from opacus import GradSampleModule
+        from opacus.optimizers import DPOptimizer
 
-    def test_a_group_needs_local_steps(self):
-        self.assertRaisesRegex(InputError, "Opacus rebuilds", self.main_log, Private, micro_batch=4)
-        self.assertNotRegex(self.main_log(Private, micro_batch=BATCH, mode="local"), ANY_WARNING)
+        script = Script()
+        script.model = GradSampleModule(script.model)
+        options = {"noise_multiplier": 0, "max_grad_norm": 0.1, "expected_batch_size": BATCH, **options}
+        script.optimizer = DPOptimizer(script.optimizer, **options)
+        return script
 
 
 if __name__ == "__main__":

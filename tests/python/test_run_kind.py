@@ -3,7 +3,9 @@
 
 import copy
 import functools
+import runpy
 import unittest
+from pathlib import Path
 from unittest import mock
 
 import torch
@@ -13,7 +15,9 @@ from children import forked
 from elastic_case import GroupCase
 from gradwire.torch import Elastic
 from gradwire.torch._lm._adapter import default_lora
+from gradwire.torch.elastic._loops import Loops
 from gradwire.torch.elastic._member import Member
+from gradwire.torch.elastic._run_length import planned_steps
 from gradwire.torch.elastic._session import Session
 from gradwire.transformers import make_elastic
 from peft import get_peft_model
@@ -37,9 +41,9 @@ def options_of(start):
     return join.call_args.args[0]
 
 
-def script_options(model, optimizer=None, checkpoint=False):
+def script_options(model, optimizer=None, checkpoint=False, **options):
     optimizer = optimizer or optim.SGD(model.parameters(), 0.1)
-    return options_of(Elastic(model, optimizer, join=NEVER_DIALLED, checkpoint=checkpoint).__enter__)
+    return options_of(Elastic(model, optimizer, join=NEVER_DIALLED, checkpoint=checkpoint, **options).__enter__)
 
 
 def llama(width=16):
@@ -153,6 +157,60 @@ class FineTuning(GroupCase):
         self.assertEqual(judge(get_peft_model(llama(), default_lora(2, None))), (True, ADAPTIVE))
 
 
+class Rounds(GroupCase):
+    """The option is_fine_tuning keeps mode auto from rounds, as test_elastic_auto.py shows."""
+
+    @forked
+    def test_state_and_optimizers_that_follow_the_steps_get_none(self):
+        def avoids_rounds(make_options, kind=optim.SGD):
+            optimizer = kind(model.parameters(), 0.1)
+            return script_options(model, optimizer, **make_options(optimizer)).is_fine_tuning
+
+        def with_hook(optimizer):
+            optimizer.register_step_post_hook(print)
+            return {}
+
+        model = nn.Linear(2, 2)
+        one_cycle = functools.partial(lr_scheduler.OneCycleLR, max_lr=1, total_steps=200)
+        self.assertTrue(avoids_rounds(lambda _: {"state": {"ema": optim.swa_utils.AveragedModel(model)}}))
+        self.assertTrue(avoids_rounds(lambda _: {"state": {"counters": {"steps": 0}}}))
+        self.assertTrue(avoids_rounds(lambda each: {"state": {"schedule": one_cycle(each)}}))
+        self.assertTrue(avoids_rounds(with_hook))
+        self.assertTrue(avoids_rounds(lambda _: {}, optim.ASGD))
+        self.assertFalse(avoids_rounds(lambda each: {"state": {"schedule": lr_scheduler.StepLR(each, 1)}}))
+        self.assertFalse(avoids_rounds(lambda each: {"scheduler": one_cycle(each), "scaler": torch.GradScaler("cpu")}))
+
+    @forked
+    def test_a_script_that_awaits_an_exact_step_gets_none(self):
+        exact = ["job.steps % 9", "(job.steps + 1) % 9", "9 == job.steps", "job.steps in marks", "n = job.steps; n % 9"]
+        others = ["job.every(9)", "job.steps >= 9", "'%d' % job.steps", "args.steps % 9", "rate(job.steps)"]
+        model = nn.Linear(2, 2)
+        for index, line in enumerate(exact + others):
+            Path(f"{index}.py").write_text(f"with elastic as job:\n    {line}\n")
+            elastic = Elastic(model, optim.SGD(model.parameters()), join=NEVER_DIALLED, checkpoint=False)
+            options = options_of(functools.partial(runpy.run_path, f"{index}.py", {"elastic": elastic}))
+            self.assertEqual(options.is_fine_tuning, line in exact, line)
+
+    @forked
+    def test_a_new_model_gets_none_if_its_trainer_saves_or_acts_by_steps(self):
+        class Averages(transformers.TrainerCallback):
+            def on_step_end(self, *_, **__):
+                pass
+
+        def avoids_rounds(callbacks=None, **settings):
+            arguments = TrainingArguments("out", max_steps=200, use_cpu=True, disable_tqdm=True, **settings)
+            data = [{"input_ids": [1, 2, 3], "labels": [1, 2, 3]}] * 16
+            trainer = Trainer(llama(), arguments, train_dataset=data, eval_dataset=data, callbacks=callbacks)
+            return options_of(make_elastic(trainer, join=NEVER_DIALLED, divide=False).train).is_fine_tuning
+
+        self.assertTrue(avoids_rounds(save_steps=50))
+        self.assertTrue(avoids_rounds(save_steps=0.25))
+        self.assertFalse(avoids_rounds(save_steps=200))
+        self.assertFalse(avoids_rounds(save_steps=50, save_strategy="epoch"))
+        self.assertTrue(avoids_rounds(save_strategy="best", eval_strategy="steps", metric_for_best_model="loss"))
+        self.assertTrue(avoids_rounds([Averages]))
+
+
 class Length(GroupCase):
     def plans(self, loops, schedule=lambda _: None):
         """Returns the planned steps of each loop, and the steps taken. An epoch of the data has three."""
@@ -161,7 +219,7 @@ class Length(GroupCase):
         elastic = Elastic(model, optimizer, scheduler=schedule(optimizer), join=self.coordinator(1), checkpoint=False)
         with mock.patch.object(Member, "begin", autospec=True, side_effect=Member.begin) as begin, elastic as run:
             for arguments in loops(run):
-                for _ in run.batches(torch.ones(5), batch=2, **arguments):
+                for _ in run.batches(torch.ones(5), **{"batch": 2, **arguments}):
                     run.step()
                 self.assertEqual(run._status().steps_total, run.steps)
         return [call.args[1].planned_steps for call in begin.call_args_list], run.steps
@@ -175,6 +233,19 @@ class Length(GroupCase):
 
         self.assertEqual(self.plans(lambda run: ({} for _ in run.epochs(2) for _ in run.epochs(2))), ([12] * 4, 12))
         self.assertEqual(self.plans(after_a_warm_up), ([0, 7, 11, 11, 11], 11))
+
+    @forked
+    def test_epochs_with_dropped_or_given_batches(self):
+        given = {"batch": None, "batch_sampler": [[0], [1, 2, 3, 4]], "micro_batch": 1}
+        self.assertEqual(self.plans(lambda run: ({"drop_last": True} for _ in run.epochs(2))), ([4, 4], 4))
+        self.assertEqual(self.plans(lambda run: (given for _ in run.epochs(2))), ([4, 4], 4))
+        self.assertEqual(self.plans(lambda _: [given]), ([0], 2))
+
+    def test_a_resumed_loop_may_be_older_than_the_argument_steps(self):
+        loops, saved = Loops(), {"samples": 5, "batch": 2, "epochs": 1, "data_hash": 1}
+        loops.restore({"passes": [saved]}, Path("checkpoint"), 1)
+        loops.check_pass({**saved, "steps": 0}, 1)
+        self.assertEqual(planned_steps(loops, []), 0)
 
     @forked
     def test_a_schedule_counts_if_epochs_would_fill_it(self):

@@ -174,6 +174,10 @@ def has_gradient_hooks(tensor: Tensor) -> bool:
     return any(getattr(tensor, name, None) for name in ("_backward_hooks", "_post_accumulate_grad_hooks"))
 
 
+def has_step_hooks(optimizer: object) -> bool:
+    return any(getattr(optimizer, name, None) for name in ("_optimizer_step_pre_hooks", "_optimizer_step_post_hooks"))
+
+
 def tensors_in(value: Any) -> list[Tensor]:
     """Those inside nested tuples, lists, dicts and the outputs of transformers."""
     return [leaf for leaf in _need("Split", "torch.utils._pytree:tree_leaves")(value) if isinstance(leaf, Tensor)]

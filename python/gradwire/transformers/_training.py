@@ -20,6 +20,20 @@ from ._role import Role
 from ._run import Run, Start
 
 _STEPPED_BY_METRIC = ("ReduceLROnPlateau", "GreedyLR")
+_STEP_EVENTS = ("on_step_begin", "on_pre_optimizer_step", "on_optimizer_step", "on_step_end")
+
+
+def _saves_by_steps(arguments: Any, total_steps: int) -> bool:
+    """Rounds would move such a checkpoint to a later step, and so change a name on which the script may rely."""
+    if arguments.save_strategy == "best":
+        return bool(arguments.eval_strategy == "steps")
+    return bool(arguments.save_strategy == "steps" and arguments.save_steps < total_steps)
+
+
+def _follows_steps(callback: object) -> bool:
+    """A round sends the events of all its steps at once, which would mislead a callback such as a moving average."""
+    modules = [getattr(getattr(callback, event, None), "__module__", None) for event in _STEP_EVENTS]
+    return not all(str(module).startswith(("transformers.", "gradwire.")) for module in modules)
 
 
 class _FirstCallback(TrainerCallback):
@@ -105,11 +119,10 @@ class Training(contextlib.ExitStack):
         self._data = Data(trainer, loader, is_own=bool(self._options.get("own_data")))
         self._division = Division(trainer, self._data, is_allowed=self._may_divide)
         self.record, start = Record(trainer, self._data, self._division), self._start()
-        # Rounds would move a checkpoint to a later step, and so change a name on which the script may rely.
-        saves_by_steps = trainer.args.save_strategy == "steps" and trainer.args.save_steps < self._data.total_steps
-        avoids_rounds = self._is_pretrained or saves_by_steps
+        avoids_rounds = (self._is_pretrained or _saves_by_steps(trainer.args, self._data.total_steps)
+                         or any(map(_follows_steps, trainer.callback_handler.callbacks)))
         run = Run(trainer.model, trainer.optimizer, trainer.args.output_dir, data=self._data,
-                  division=self._division, start=start, is_pretrained=avoids_rounds, **self._elastic_options())
+                  division=self._division, start=start, avoids_rounds=avoids_rounds, **self._elastic_options())
         try:
             self._run = self._block.enter_context(run)
         except MismatchError as error:

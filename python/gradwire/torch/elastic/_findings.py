@@ -9,7 +9,7 @@ from .._common._console import Warnings, log
 
 _MAGIC = b"findings\n"  # A stored state, which is the other kind of bulletin, begins with a length.
 _NOTE_TOPIC = "realigned"
-_TOPICS = ("assigned", "drift", "edited", "gradient", "labels", "state", _NOTE_TOPIC)
+_TOPICS = ("accountant", "assigned", "drift", "edited", "gradient", "labels", "noise", "state", _NOTE_TOPIC)
 _TEXT_MAX = 1000
 
 

@@ -87,7 +87,8 @@ class Leftovers:
         self._spot_checks = SpotChecks(weights, warnings)
         self._may_rescale = False
         self._limits: dict[int, float] = {}  # a largest value that many have had, by the id of a parameter with hooks
-        self._hooked: list[Tensor] = []  # the parameters that have hooks of the script
+        # These matrices have hooks of the script. A bias has equal gradients by itself, as under an absolute error.
+        self._hooked: list[Tensor] = []
         self._uses_opacus = any(base.__module__.startswith("opacus.")
                                 for optimizer in update.optimizers for base in type(optimizer).__mro__)
         self.is_in_loop = False
@@ -121,6 +122,20 @@ class Leftovers:
         if self._uses_opacus:
             raise InputError("Opacus rebuilds .grad from this member's own samples, so it would discard the other "
                              "members' gradients; train alone, or use mode local, in which each takes its own steps")
+
+    def check_privacy(self, count_members: Callable[[], int]) -> None:
+        """Warns where the noise of Opacus protects less than its accountant says."""
+        for optimizer in self._update.optimizers if self._uses_opacus else ():
+            if not getattr(optimizer, "noise_multiplier", 0):
+                continue
+            if getattr(optimizer, "generator", None) is None:
+                self._warnings.once("noise", "Opacus draws its noise from the global generator, which Elastic seeds "
+                                    "predictably, so the result is not private; give make_private a noise_generator "
+                                    "with a secret seed, or use PrivacyEngine(secure_mode=True)")
+            if count_members() > 1:
+                self._warnings.once("accountant", "Opacus's accountant knows neither the other members' steps nor the "
+                                    "size of this member's share, so its epsilon does not hold for the group's "
+                                    "model; train alone, or account for those yourself")
 
     def check_accumulation(self) -> None:
         """Call it after each micro-batch of a step but the first. Opacus keeps those of several passes in a list."""
@@ -186,7 +201,7 @@ class Leftovers:
             return
         if self._watched < _WATCHED_MICRO_BATCHES:
             self._watched += 1
-            self._hooked = list(filter(has_gradient_hooks, self._weights.parameters))
+            self._hooked = [each for each in self._weights.parameters if each.dim() > 1 and has_gradient_hooks(each)]
             self._after_backward = {}
             for parameter in self._weights.parameters:
                 if parameter.requires_grad and parameter.is_leaf:

@@ -101,6 +101,7 @@ class Replica:
             if group.members > 1:
                 self.leftovers.check_sharing()
             self.drift.measure_weights(task.step, group)
+        self.leftovers.check_privacy(lambda: status().members)
         self._gradients.start(task)
         self.leftovers.start_micro_batch(task.weight)
         if not self.has_computed:

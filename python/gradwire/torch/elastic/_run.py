@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The user's interface, and its loops."""
 import contextlib
+import inspect
 import math
 import numbers
 import os
@@ -8,6 +9,7 @@ import socket
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from types import FrameType
 from typing import Any, NamedTuple, Self
 
 import torch
@@ -37,6 +39,7 @@ from ._replica import Replica
 from ._run_length import planned_steps
 from ._sampler import Arguments, MicroBatch, Sampler, describe_samples
 from ._session import Session
+from ._shared_steps import awaits_exact_steps, needs_shared_steps
 
 _COUNT_MAX = 1e12
 _GRADIENT_CODECS = (b"rot8", b"rot6", b"rot4")  # the others are for the deltas of local steps
@@ -128,6 +131,7 @@ class Elastic:
         self._workers = 0  # that load ahead in this loop
         self._is_batch_open = False  # likewise, but it outlasts a loop that an exception ends
         self._must_stop = False  # once that has been handed in
+        self._has_noted_shares = False  # that are smaller than a micro-batch
         self._gives_counts = False  # in this loop, so numbers of samples must not be added to them
 
     # ---------- what a script can ask ----------
@@ -201,7 +205,7 @@ class Elastic:
         self._cleanup = contextlib.ExitStack()
         with self._cleanup as cleanup:
             placement = Placement(self._join)
-            session = self._prepare(placement)
+            session = self._prepare(placement, getattr(inspect.currentframe(), "f_back", None))
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
             session.replica.leftovers.install(cleanup)
@@ -220,7 +224,7 @@ class Elastic:
             self._cleanup = cleanup.pop_all()
         return self
 
-    def _prepare(self, placement: Placement) -> Session:
+    def _prepare(self, placement: Placement, caller: FrameType | None) -> Session:
         replica = Replica(self._model, self._update, self._state, self._seed, placement.address is not None)
         replica.weights.leave_uncompared(self._uncompared)
         self._epoch_generators = Generators(replica.devices)
@@ -246,7 +250,9 @@ class Elastic:
                     "members' models will differ after its eval(); use mode sync")
         options.optimizer = most_sensitive_kind(self._update.optimizers)
         if placement.address:  # A checkpoint would make any model look pretrained, so this comes first.
-            options.is_fine_tuning = has_frozen_base(self._model, replica.weights.frozen) or self._is_pretrained()
+            options.is_fine_tuning = (has_frozen_base(self._model, replica.weights.frozen)
+                                      or needs_shared_steps(self._update, replica.script.objects.values())
+                                      or self._avoids_rounds(caller))
         self._resume(session)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)
         options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
@@ -261,8 +267,8 @@ class Elastic:
         options.description = description.encode()
         return session
 
-    def _is_pretrained(self) -> bool:
-        return has_trained_weights(self._model)
+    def _avoids_rounds(self, caller: FrameType | None) -> bool:
+        return has_trained_weights(self._model) or bool(caller and awaits_exact_steps(caller))
 
     def _resume(self, session: Session) -> None:
         session.resume(self._options)
@@ -400,9 +406,20 @@ class Elastic:
         session.member.begin(settings)
         self._loop = loop = object()
         self._gives_counts, self._workers = False, arguments.num_workers
-        return self._micro_batches(session, loop)
+        return self._micro_batches(session, loop, arguments)
 
-    def _micro_batches(self, session: Session, loop: object) -> Iterator[Any]:
+    def _note_small_shares(self, session: Session, arguments: Arguments) -> None:
+        """Call it in a local step. A synchronous one never divides a micro-batch, on which a script may rely."""
+        batch, is_auto = arguments.batch, MODES[self._options.mode] == "auto"
+        if self._has_noted_shares or not (is_auto and session.is_in_group and batch and arguments.costs is None):
+            return
+        asked, share = min(arguments.micro_batch or batch, batch), -(-batch // max(self.members, 1))
+        if share < asked:
+            self._has_noted_shares = True
+            log(f"in rounds, a forward pass has about {share} samples instead of {asked}; if batch norm or a "
+                f'contrastive loss needs all {asked}, pass mode="sync"')
+
+    def _micro_batches(self, session: Session, loop: object, arguments: Arguments) -> Iterator[Any]:
         task = session.member.task
         self._check_current(loop)
         with self._sampler.explaining():
@@ -418,6 +435,8 @@ class Elastic:
                         session.replica.start_dry_run(task)
                     else:
                         session.replica.start_micro_batch(task, session.status)
+                if not task.is_synchronous:
+                    self._note_small_shares(session, arguments)
                 self._started, self._is_batch_open = time.perf_counter(), True
                 self._batch = self._sampler.fetch()
                 self._fetch_s = time.perf_counter() - self._started

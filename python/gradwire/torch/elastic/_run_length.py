@@ -31,7 +31,7 @@ def _stated_length(scheduler: object) -> object:
 def _scheduled_steps(loops: Loops, schedulers: Sequence[object]) -> int:
     """A trial may use only the start of its schedule, so that counts only if loops of one epoch would fill it."""
     current = loops.begun_passes()[-1]
-    if current["steps"] or current["epochs"] > 1:
+    if current.get("steps") or current["epochs"] > 1:
         return 0
     lengths = [length for length in map(_stated_length, schedulers) if isinstance(length, int) and length > 0]
     return max((length for length in lengths if length % steps_of(current) == 0), default=0)
