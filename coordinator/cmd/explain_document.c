@@ -82,9 +82,9 @@ static void describe_plan(const struct plan_input *input, const struct plan *pla
     append_time(text, plan->step_ns);
     text_append(text, SENTENCE_MAX, " a step");
     if (plan->score_ns > 1.005 * plan->step_ns) {
-        text_append(text, SENTENCE_MAX, " (");
+        text_append(text, SENTENCE_MAX, " (scored as ");
         append_time(text, plan->score_ns);
-        text_append(text, SENTENCE_MAX, " with its cost in loss)");
+        text_append(text, SENTENCE_MAX, ")");
     }
 }
 
@@ -160,7 +160,7 @@ static void describe_work(const struct logged_decision *entry, uint32_t member,
         why = "it is being measured";
     else if (entry->decision.reason != REASON_BEST &&
              !plan_reason_needs_view(entry->decision.reason))
-        why = "the running plan stays";
+        why = "no other plan is clearly better";
     else
         why = "it is in the best plan";
     text_format(text, SENTENCE_MAX, "works on %.0f%% of the samples: %s",

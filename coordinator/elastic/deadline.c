@@ -224,6 +224,10 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
     const double long_pause_ns = 1e9 * policy->long_pause_s;
     double busy_ns = (double)pace->busy_ns;
 
+    /* The rounds that were in flight when a follower got its share still have to reach it. */
+    if (is_cut_off(config, who) && config->running->is_local &&
+        silence_ns(config, who) <= reaction_ns)
+        return punctual->idle_ns - ROUNDS_IN_FLIGHT * config->running->exchange_ns;
     if (is_cut_off(config, who))
         return silence_ns(config, who) > reaction_ns && config->running->is_local
                    ? caused_ns(config, punctual, silence_ns(config, who) + report_every_ns)

@@ -163,6 +163,7 @@ static void describe_group(const struct roles_config *config, struct plan_input 
         *member = describe_member(config, at);
         member->is_stopping = at == stopper;
         member->is_needed = at == needed;
+        input->has_called_main |= at->is_called;
     }
     FOR_EACH_MEMBER (member, plan_members(running))
         if (input->members[member].role != ROLE_ACTIVE)
@@ -236,6 +237,19 @@ double roles_snapshot_ns(const struct roles_config *config)
     return cost_snapshot_ns(config->leader->model.count);
 }
 
+/* The group is halted meanwhile, so only the first few members that stand by at once get a remedy.
+ * A plan that calls the main member is too slow to compare with. */
+static bool is_remedy_worth_seeking(const struct roles *roles, uint32_t member)
+{
+    enum { REMEDIES_MAX = 8 };
+    uint32_t earlier = 0;
+
+    for (uint32_t other = 0; other < member; other++)
+        earlier += roles->decision.roles[other] == ROLE_STANDBY &&
+                   roles->input.members[other].role != ROLE_STANDBY;
+    return earlier < REMEDIES_MAX && !roles->decision.calls_main;
+}
+
 /* The search for a remedy takes many plans, so its text is kept while the member stays on standby.
  */
 void roles_explain(const struct roles_config *config, const struct roles *roles,
@@ -249,7 +263,9 @@ void roles_explain(const struct roles_config *config, const struct roles *roles,
     if (has_remedy && who->role == ROLE_STANDBY && who->standby_reason[0]) {
         memcpy(why, who->standby_reason, BODY_TEXT_MAX);
     } else if (has_remedy) {
-        remedy_append(config->policy, &roles->input, plan, member, &config->table->finetune, why);
+        if (is_remedy_worth_seeking(roles, member))
+            remedy_append(config->policy, &roles->input, plan, member, &config->table->finetune,
+                          why);
         memcpy(who->standby_reason, why, BODY_TEXT_MAX);
     }
     if (who == roles->main.who && roles->main.is_awaited)

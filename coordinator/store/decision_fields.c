@@ -216,6 +216,7 @@ static const struct decision_field input_fields[] = {
     FIELD(plan_input, members, DECISION_ARRAY, .parts = &member_element),
     FIELD(plan_input, running, DECISION_OBJECT, .parts = plan_fields),
     FIELD(plan_input, must_be_local, DECISION_BOOL),
+    FIELD(plan_input, has_called_main, DECISION_BOOL),
     FIELD(plan_input, is_trial, DECISION_BOOL),
     FIELD(plan_input, idle_ns, DECISION_UINT),
     FIELD(plan_input, lasted_ns, DECISION_UINT),

@@ -13,6 +13,13 @@ bool candidates_are_alike(const struct plan *a, const struct plan *b)
     return plan_members(a) == plan_members(b) && a->is_local == b->is_local && a->codec == b->codec;
 }
 
+/* A large group gains little from one member even if nothing limits it.  There, half of the
+ * member's speed counts as enough. */
+bool candidates_is_worth_a_member(const struct estimates *estimates, uint32_t size, double speed_up)
+{
+    return speed_up - 1 >= fmin(estimates->policy->switch_gain, 0.5 / size);
+}
+
 /* A fast link keeps exact gradients, however long its members wait for each other. */
 static bool suits_link(const struct estimates *estimates, uint64_t members, enum codec_kind codec)
 {

@@ -52,12 +52,13 @@ static double margin_for(const struct estimates *estimates, const struct plan *f
                          const struct plan *to)
 {
     const struct policy *policy = estimates->policy;
-    const double exchanges = fmax(estimate_running_exchanges(estimates->input), 1);
+    const double reviews_per_step = fmin(from->step_ns / (1e9 * policy->review_s), 1);
+    const double reviews = fmax(reviews_per_step * estimate_running_exchanges(estimates->input), 1);
 
     if (to->is_local != from->is_local || plan_members(to) != plan_members(from))
         return policy->switch_gain;
     if (to->codec == from->codec && to->overlaps == from->overlaps)
-        return policy->switch_gain + policy->share_gain / sqrt(exchanges);
+        return policy->switch_gain + policy->share_gain / sqrt(reviews);
     return cost_inexactness(to) < cost_inexactness(from) ? 0 : policy->switch_gain;
 }
 
@@ -131,6 +132,17 @@ static enum plan_reason await_lasting(struct choice *choice, double gain_ns)
     return has_lasted(&choice->estimates) ? REASON_FASTER : REASON_MAY_BE_STALL;
 }
 
+/* Returns the followers that would get a share once they have caught up. */
+static uint64_t find_awaited(const struct choice *choice)
+{
+    uint64_t awaited = 0;
+
+    FOR_EACH_MEMBER (member, plan_members(&choice->wished) & ~choice->ready.pool)
+        if (choice->estimates.input->members[member].role == ROLE_FOLLOWER)
+            awaited |= member_set_of(member);
+    return awaited;
+}
+
 /* The proposal has synchronous steps, but only a last round can lead to those. */
 static void propose_last_round(struct choice *choice)
 {
@@ -141,16 +153,19 @@ static void propose_last_round(struct choice *choice)
     const uint64_t members = member_set_count(active) > 1 ? active : plan_members(&steps);
 
     propose_instead(choice, (struct search){members, SEARCH_ROUNDS, true});
-    const bool is_allowed = candidates_is_allowed(estimates, rounds);
+    const bool omits_members = estimates->job->use_all && steps.size > rounds->size;
+    const bool is_allowed = candidates_is_allowed(estimates, rounds) && !omits_members;
     enum plan_reason reason = is_allowed ? judge_gain(estimates, rounds, &steps) : REASON_FASTER;
 
-    if (reason == REASON_FASTER && (is_allowed || choice->running.size != 1))
+    if (reason == REASON_FASTER && is_allowed)
         reason = await_lasting(choice, rounds->score_ns - steps.score_ns);
-    if (reason != REASON_FASTER)
+    if (reason != REASON_FASTER) {
         choice->delay = reason;
-    else
-        rounds->ends_rounds =
-            choice->ready.pool == choice->willing.pool && !estimates->input->running.ends_rounds;
+        return;
+    }
+    const bool awaits_follower = is_allowed && find_awaited(choice) != 0;
+
+    rounds->ends_rounds = !awaits_follower && !estimates->input->running.ends_rounds;
 }
 
 /* Further steps would say nothing about a member that has no share, and a stall hardly changes the
@@ -161,8 +176,8 @@ static void hold_back_without_evidence(struct choice *choice)
     const struct plan *running = &choice->running, *next = &choice->decision->winner;
     const uint64_t members = plan_members(running);
 
-    if (running->ends_rounds || (plan_members(next) & ~members) != 0 ||
-        (members & ~choice->ready.pool) != 0)
+    if (running->ends_rounds || estimates->input->has_called_main ||
+        (plan_members(next) & ~members) != 0 || (members & ~choice->ready.pool) != 0)
         return;
     if (running->is_local && !running->serves_follower &&
         !candidates_is_allowed(estimates, running))
@@ -217,11 +232,8 @@ static bool needs_rounds_for_follower(const struct choice *choice)
 {
     const struct estimates *estimates = &choice->estimates;
     const struct plan *wished = &choice->wished;
-    uint64_t awaited = 0;
+    const uint64_t awaited = find_awaited(choice);
 
-    FOR_EACH_MEMBER (member, plan_members(wished) & ~choice->ready.pool)
-        if (estimates->input->members[member].role == ROLE_FOLLOWER)
-            awaited |= member_set_of(member);
     if (!is_transfer_long(estimates, awaited))
         return false;
     if (wished->is_local)
@@ -287,7 +299,12 @@ static bool have_same_rounds(const struct plan *a, const struct plan *b)
         if (!other || other->count != a->ranks[rank].count)
             return false;
     }
-    return a->period_ns == b->period_ns && a->round_steps_max == b->round_steps_max;
+    /* A limit that grows with the run matters only once the rounds reach it. */
+    const bool is_limit_idle = a->round_steps < a->round_steps_max &&
+                               a->round_steps_max < b->round_steps_max && !b->serves_follower;
+
+    return a->period_ns == b->period_ns &&
+           (a->round_steps_max == b->round_steps_max || is_limit_idle);
 }
 
 static bool must_change_members(const struct choice *choice)

@@ -254,16 +254,19 @@ static double observed_step_ns(const struct estimates *estimates, const struct s
     return sum_ns / steps->size;
 }
 
-/* A wait shows only the end of an overlapped exchange.  A long one may be due to a lost last
- * packet, which fewer bytes would not cure.  A short one says nothing about the link, but short
- * steps do. */
-static void calibrate_overlap(struct estimates *estimates, const struct step_plan *steps,
-                              double wait_ns)
+/* A short wait says nothing about the link, since overlap or a member's early start can hide it,
+ * but short steps do.  With overlap, a long wait may be due to a lost last packet, which fewer
+ * bytes would not cure. */
+static void calibrate_steps(struct estimates *estimates, const struct step_plan *steps,
+                            double wait_ns)
 {
     const double observed_ns =
         fmax(observed_step_ns(estimates, steps), steps->compute_ns + wait_ns);
 
-    estimates->overhead_ns = fmax(steps->compute_ns + wait_ns - steps->step_ns, 0);
+    if (estimates->input->running.overlaps)
+        estimates->overhead_ns = fmax(steps->compute_ns + wait_ns - steps->step_ns, 0);
+    else
+        estimates->correction = fmax(wait_ns / steps->exchange_ns, 1);
     if (observed_ns < steps->step_ns)
         estimates->correction = 1 - (steps->step_ns - observed_ns) / steps->exchange_ns;
 }
@@ -293,10 +296,7 @@ void cost_calibrate(struct estimates *estimates)
         return;
     }
     estimate_steps(estimates, running, &steps);
-    if (running->overlaps)
-        calibrate_overlap(estimates, &steps, least_ns);
-    else if (least_ns > 0)
-        estimates->correction = least_ns / steps.exchange_ns;
+    calibrate_steps(estimates, &steps, least_ns);
     estimates->straggling_ns = unexplained_idle_ns(estimates);
 }
 

@@ -32,7 +32,7 @@ static bool would_gain_without_links(const struct estimates *estimates, const st
     search.pool |= member_set_of(member);
     const double with_ns = candidates_search(&ideal, search).best.score_ns;
 
-    return (1 + estimates->policy->switch_gain) * with_ns < without_ns;
+    return candidates_is_worth_a_member(estimates, plan->size, without_ns / with_ns);
 }
 
 /* Names what limits an exchange: the round trip, or the lowest measured rate. */
@@ -45,7 +45,7 @@ static void explain_link(const struct estimates *estimates, const struct plan *p
     const double others_ns = estimate_exact_transfer_ns(estimates, plan_members(plan));
     const double bits = 8 * estimate_update_len(estimates->job, CODEC_F32);
 
-    if (own_ns == 0 && others_ns == 0)
+    if (own_ns == 0)
         text_format(why, BODY_TEXT_MAX, "its link");
     else if (others_ns > 2 * own_ns)
         text_format(why, BODY_TEXT_MAX, "a working member's link of %.2f Mbit/s",

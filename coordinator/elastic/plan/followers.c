@@ -48,6 +48,48 @@ static bool is_worth_recalling(const struct estimates *estimates, const struct p
     return steps_left * (plan->score_ns - wished->score_ns) > cost_snapshot_ns(count);
 }
 
+/* A follower receives each total, so even those of a single member are compressed.  One slow
+ * follower must not make the others' rounds arbitrarily long. */
+static void lengthen_rounds(const struct estimates *estimates, uint64_t followers,
+                            struct plan *plan)
+{
+    const double speed = estimates->policy->catch_up_speed;
+    const enum codec_kind codec = round_shares_log_codec(estimates->job);
+    const double total_len = estimate_update_len(estimates->job, codec);
+    double period_ns = fmax(plan->period_ns, speed * plan->exchange_ns), transfer_ns = 0;
+
+    FOR_EACH_MEMBER (follower, followers)
+        transfer_ns = fmax(transfer_ns, estimate_transfer_ns(estimates, follower, total_len));
+    if (plan->size == 1) {
+        plan->codec = codec;
+        period_ns = fmax(period_ns, 1e9 * estimates->policy->long_round_s);
+    }
+    period_ns = fmax(period_ns, speed * fmin(transfer_ns, 2 * period_ns));
+    plan->round_steps_max = (uint32_t)fmin(2.0 * plan->round_steps_max, UINT32_MAX);
+    plan->period_ns = round_shares_settle_period(estimates, period_ns);
+    plan->serves_follower = true;
+}
+
+/* Whether one total takes its link longer than the longest round that the others would make for it.
+ */
+static bool would_fall_behind(const struct estimates *estimates, const struct plan *plan,
+                              uint32_t member)
+{
+    const struct plan_member *who = &estimates->input->members[member];
+    const double total_len =
+        estimate_update_len(estimates->job, round_shares_log_codec(estimates->job));
+    const bool is_rate_current = who->times.rate_bps > 0 && !who->is_stale &&
+                                 !(who->role == ROLE_STANDBY && who->wants_state);
+    struct plan served = *plan;
+
+    if (!plan->is_local || plan->size == 1 || plan->batch == 0 || !is_rate_current || who->is_ready)
+        return false;
+    if (!served.serves_follower)
+        lengthen_rounds(estimates, member_set_of(member), &served);
+    cost_evaluate(estimates, &served);
+    return estimate_transfer_ns(estimates, member, total_len) > served.round_steps * served.step_ns;
+}
+
 static bool must_follow(const struct estimates *estimates, const struct plan *wished,
                         const struct plan_decision *decision, uint32_t member)
 {
@@ -56,7 +98,7 @@ static bool must_follow(const struct estimates *estimates, const struct plan *wi
     /* When the work is done, or the members that did it are leaving, all others get the state. */
     if (have_all_ended(estimates->input, plan_members(&decision->winner)))
         return who->obstacle != OBSTACLE_LEAVING;
-    if (who->obstacle != OBSTACLE_NONE)
+    if (who->obstacle != OBSTACLE_NONE || would_fall_behind(estimates, &decision->winner, member))
         return false;
     if (who->wants_state || (decision->calls_main && who->role == ROLE_ACTIVE))
         return true;
@@ -125,28 +167,6 @@ static void lower_bits(const struct estimates *estimates, uint32_t follower, str
         if (plan->schedule != ROUTE_DIRECT)
             plan->schedule = ROUTE_MESH;
     }
-}
-
-/* A follower receives each total, so even those of a single member are compressed.  One slow
- * follower must not make the others' rounds arbitrarily long. */
-static void lengthen_rounds(const struct estimates *estimates, uint64_t followers,
-                            struct plan *plan)
-{
-    const double speed = estimates->policy->catch_up_speed;
-    const enum codec_kind codec = round_shares_log_codec(estimates->job);
-    const double total_len = estimate_update_len(estimates->job, codec);
-    double period_ns = fmax(plan->period_ns, speed * plan->exchange_ns), transfer_ns = 0;
-
-    FOR_EACH_MEMBER (follower, followers)
-        transfer_ns = fmax(transfer_ns, estimate_transfer_ns(estimates, follower, total_len));
-    if (plan->size == 1) {
-        plan->codec = codec;
-        period_ns = fmax(period_ns, 1e9 * estimates->policy->long_round_s);
-    }
-    period_ns = fmax(period_ns, speed * fmin(transfer_ns, period_ns));
-    plan->round_steps_max = (uint32_t)fmin(2.0 * plan->round_steps_max, UINT32_MAX);
-    plan->period_ns = round_shares_settle_period(estimates, period_ns);
-    plan->serves_follower = true;
 }
 
 void followers_serve(const struct estimates *estimates, const struct plan *wished,

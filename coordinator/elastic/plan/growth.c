@@ -4,8 +4,6 @@
 #include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/plan/cost.h>
 
-#include <math.h>
-
 /* Returns the member of median speed; of two, the faster. */
 static uint32_t find_typical(const struct estimates *estimates, uint64_t members)
 {
@@ -26,8 +24,6 @@ static uint32_t find_typical(const struct estimates *estimates, uint64_t members
     return typical;
 }
 
-/* A large group gains little from one member even if nothing limits it.  There, half of the
- * member's speed counts as enough. */
 static bool pays(const struct estimates *estimates, uint32_t newcomer)
 {
     const struct plan *running = &estimates->input->running;
@@ -38,7 +34,7 @@ static bool pays(const struct estimates *estimates, uint32_t newcomer)
     search.pool |= member_set_of(newcomer);
     const double after_ns = candidates_search(estimates, search).best.score_ns;
 
-    return before_ns / after_ns - 1 >= fmin(estimates->policy->switch_gain, 0.5 / running->size);
+    return candidates_is_worth_a_member(estimates, running->size, before_ns / after_ns);
 }
 
 enum growth_limit growth_limit(const struct policy *policy, const struct plan_input *input)

@@ -76,9 +76,10 @@ struct plan_job {
 struct plan_input {
     struct plan_job job;
     struct plan_member members[ELASTIC_MEMBERS_MAX];
-    struct plan running; /* size 0: there is none, or one of its members has gone */
-    bool must_be_local;  /* members may have local steps, which only a last round can merge */
-    bool is_trial;       /* the running members have computed a step, but exchanged nothing */
+    struct plan running;  /* size 0: there is none, or one of its members has gone */
+    bool must_be_local;   /* members may have local steps, which only a last round can merge */
+    bool has_called_main; /* it has a running share only because it was needed */
+    bool is_trial;        /* the running members have computed a step, but exchanged nothing */
 
     uint64_t idle_ns; /* the lasting mean of the running members in a step; 0: unknown */
 

@@ -37,7 +37,6 @@
     X(doubling_round_steps, 48, "steps", "long-rounds-pay", "long-rounds-do-not-pay")              \
     /* The length of rounds, and catching up. */                                                   \
     X(round_min_steps, 4, "steps", "too-short-for-rounds", "few-long-steps")                       \
-    X(round_min_ms, 100, "milliseconds", "", "quick-local-steps")                                  \
     X(long_round_s, 2, "seconds", "local-slow-link", "alone-in-rounds")                            \
     X(catch_up_speed, 4, "times the group's pace", "third-joins-rounds", "joiner-keeps-exact")     \
     /* When a member is late. */                                                                   \

@@ -7,8 +7,9 @@
 #include <math.h>
 
 enum {
-    SCALES_PER_DOUBLING = 8,  /* that are tried */
-    EXACT_ALONE_MAX = 1 << 22 /* floats; this limits the memory for a single member's deltas */
+    PERIOD_MIN_NS = 100000000, /* idle members also begin a round in each period */
+    SCALES_PER_DOUBLING = 8,   /* that are tried */
+    EXACT_ALONE_MAX = 1 << 22  /* floats; this limits the memory for a single member's deltas */
 };
 
 struct plan round_shares_list(const struct estimates *estimates, uint64_t members)
@@ -21,7 +22,7 @@ struct plan round_shares_list(const struct estimates *estimates, uint64_t member
         plan.ranks[plan.size++].member = plan.ranks[0].member;
         plan.ranks[rank].member = member;
     }
-    plan.period_ns = 1e6 * estimates->policy->round_min_ms;
+    plan.period_ns = PERIOD_MIN_NS;
     return plan;
 }
 
@@ -131,7 +132,7 @@ static double choose_period_ns(const struct estimates *estimates, const struct p
     if (plan->size > 1)
         period_ns = fmin(period_ns, cost_round_steps_max(estimates->job, plan) *
                                         cost_local_batch_ns(estimates, plan));
-    return fmax(period_ns, 1e6 * policy->round_min_ms);
+    return fmax(period_ns, PERIOD_MIN_NS);
 }
 
 struct plan round_shares_choose(const struct estimates *estimates, uint64_t members,

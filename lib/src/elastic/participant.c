@@ -284,7 +284,7 @@ static void announce_rounds(struct participant *p)
     actions_event(p->uplink->out, EVENT_NOTE, "%s",
                   p->view.is_local
                       ? "members now take their own steps and merge their weights in rounds, which "
-                        "is faster here but changes the result; mode sync would keep it exact"
+                        "changes the result and can raise the loss; mode sync would keep it exact"
                       : "members share the gradient of every step again");
 }
 
