@@ -174,6 +174,7 @@ class Rounds(GroupCase):
         one_cycle = functools.partial(lr_scheduler.OneCycleLR, max_lr=1, total_steps=200)
         self.assertTrue(avoids_rounds(lambda _: {"state": {"ema": optim.swa_utils.AveragedModel(model)}}))
         self.assertTrue(avoids_rounds(lambda _: {"state": {"counters": {"steps": 0}}}))
+        self.assertFalse(avoids_rounds(lambda _: {"state": {"best": {"loss": 9.0}, "other": {"best_epoch": 0}}}))
         self.assertTrue(avoids_rounds(lambda each: {"state": {"schedule": one_cycle(each)}}))
         self.assertTrue(avoids_rounds(with_hook))
         self.assertTrue(avoids_rounds(lambda _: {}, optim.ASGD))

@@ -251,7 +251,7 @@ class Elastic:
         options.optimizer = most_sensitive_kind(self._update.optimizers)
         if placement.address:  # A checkpoint would make any model look pretrained, so this comes first.
             options.is_fine_tuning = (has_frozen_base(self._model, replica.weights.frozen)
-                                      or needs_shared_steps(self._update, replica.script.objects.values())
+                                      or needs_shared_steps(self._update, replica.script.objects)
                                       or self._avoids_rounds(caller))
         self._resume(session)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)

@@ -7,7 +7,7 @@ In rounds each member takes its own number of steps, from its own gradients. A w
 import ast
 import linecache
 import warnings
-from collections.abc import Iterable
+from collections.abc import Mapping
 from types import FrameType
 
 from torch.optim import ASGD, Optimizer
@@ -29,9 +29,15 @@ def _steps_one_cycle_itself(update: Update) -> bool:
     return not update.schedulers and any("max_lr" in group for group in groups)
 
 
-def needs_shared_steps(update: Update, state: Iterable[object]) -> bool:
-    """A scheduler in `state` is for epochs. Anything else there may follow the steps, as a moving average does."""
-    if not all(isinstance(each, LRScheduler | Uncompared) for each in state):
+def _may_follow_steps(name: str, value: object) -> bool:
+    """Schedulers and best results change with epochs or evaluations. Anything else may be a counter or an average."""
+    if isinstance(value, LRScheduler | Uncompared) or "best" in name.lower():
+        return False
+    return not (isinstance(value, dict) and value and all("best" in str(key).lower() for key in value))
+
+
+def needs_shared_steps(update: Update, state: Mapping[str, object]) -> bool:
+    if any(_may_follow_steps(name, value) for name, value in state.items()):
         return True
     if any(has_step_hooks(optimizer) or _copies_weights(optimizer) for optimizer in update.optimizers):
         return True
@@ -73,4 +79,6 @@ def awaits_exact_steps(frame: FrameType) -> bool:
     counters = {"run.steps", *(f"{ast.unparse(run)}.steps" for run in runs)}
     copies = [node for node in nodes if isinstance(node, ast.Assign) and _has_any(node.value, counters)]
     counters |= {ast.unparse(target) for node in copies for target in node.targets}
-    return any(_has_any(operand, counters) for node in nodes for operand in _exact_operands(node))
+    asserted = {part for node in nodes if isinstance(node, ast.Assert) for part in ast.walk(node)}
+    tests = [node for node in nodes if node not in asserted]
+    return any(_has_any(operand, counters) for node in tests for operand in _exact_operands(node))
