@@ -71,16 +71,16 @@ struct elastic_model {
     enum elastic_merge merge;
     uint64_t parameters; /* floats at the start of a gradient that may be compressed */
     bool hands_in_early; /* the callers can send a gradient during its backward pass */
-    enum elastic_optimizer optimizer;
     char description[ELASTIC_DESCRIPTION_MAX];
 
     /* Hints for the planner, in which members may differ. */
+    enum elastic_optimizer optimizer;
     bool is_fine_tuning;
     uint64_t matrix_parameters; /* floats of the tensors that the merge rule can equalize */
 };
 
 /* The hints are the last so many bytes of the message. */
-enum { ELASTIC_MODEL_HINTS_LEN = 9 };
+enum { ELASTIC_MODEL_HINTS_LEN = 10 };
 
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 

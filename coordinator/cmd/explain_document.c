@@ -301,9 +301,9 @@ static void add_bits_rule(json_t *rules, const struct logged_decision *entry, ui
         text_format(why, sizeof why, "the script has marked no values as compressible");
     } else {
         text_format(why, sizeof why,
-                    "they may raise the loss of %s with %" PRIu32 " members, an %s optimizer and ",
-                    job->is_fine_tuning ? "fine-tuning" : "training", members,
-                    decision_optimizer_name(job->optimizer));
+                    "they may raise the loss of a run with %" PRIu32
+                    " members, an %s optimizer and ",
+                    members, decision_optimizer_name(job->optimizer));
         if (job->steps_total > 0)
             text_append(why, sizeof why, "%" PRIu64 " steps", job->steps_total);
         else

@@ -88,6 +88,10 @@ static struct plan_member describe_member(const struct roles_config *config,
     const struct elastic_report *report = &who->report;
     const struct history run = config->leader->report.history;
     const bool is_follower = who->role == ROLE_FOLLOWER;
+    /* A snapshot that is on its way covers the updates before it. */
+    const uint64_t position = who->refreshed.position > report->history.position
+                                  ? who->refreshed.position
+                                  : report->history.position;
     struct plan_member member = {
         .is_present = true,
         .role = who->role,
@@ -109,13 +113,21 @@ static struct plan_member describe_member(const struct roles_config *config,
     memcpy(member.name, who->member->name, sizeof member.name);
     if (who->backoff.until_ns > config->now_ns)
         member.obstacle_ns = who->backoff.until_ns - config->now_ns;
-    if (is_follower && !config->use_all && run.position > report->history.position &&
+    if (is_follower && !config->use_all && run.position > position &&
         roles_is_any_working(config->table))
-        member.backlog = run.position - report->history.position;
+        member.backlog = run.position - position;
     /* The exchange that ended the view must not undo the decision to give it a share. */
     if (config->is_halted && member.backlog > 0)
         member.backlog--;
     return member;
+}
+
+static enum elastic_optimizer agreed_optimizer(const struct roles_config *config)
+{
+    for (const struct group_member *at = NULL; (at = table_next(config->table, at));)
+        if (at->model.optimizer != config->leader->model.optimizer)
+            return OPTIMIZER_UNKNOWN;
+    return config->leader->model.optimizer;
 }
 
 static struct plan_job describe_job(const struct roles_config *config)
@@ -129,7 +141,7 @@ static struct plan_job describe_job(const struct roles_config *config)
                              .mode = model->mode,
                              .codec = model->codec,
                              .merge = model->merge,
-                             .optimizer = model->optimizer,
+                             .optimizer = agreed_optimizer(config),
                              .hands_in_early = model->hands_in_early,
                              .is_fine_tuning = config->table->is_fine_tuning,
                              .batch = totals.batch,

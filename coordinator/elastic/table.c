@@ -198,9 +198,6 @@ bool model_differs(const struct elastic_model *own, const struct elastic_model *
     } else if (own->hands_in_early != run->hands_in_early) {
         text_format(why, BODY_TEXT_MAX, "its hands_in_early is %d, but the run's is %d",
                     own->hands_in_early, run->hands_in_early);
-    } else if (own->optimizer != run->optimizer) {
-        text_format(why, BODY_TEXT_MAX, "its kind of optimizer is %s, but the run's is %s",
-                    elastic_optimizer_name(own->optimizer), elastic_optimizer_name(run->optimizer));
     }
     return why[0] != '\0';
 }

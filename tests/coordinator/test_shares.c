@@ -222,8 +222,8 @@ START_TEST(mode__returns_to_sync_by_the_length_of_the_measured_codec)
     }
     install();
     running.codec = _i == 0 ? CODEC_INT8 : CODEC_INT4;
-    set_costs(0, 40 * MS, 0);
-    measure_wait(1); /* a gradient then takes 4 or 8 ms, of a step of 320 ms */
+    set_costs(0, 12 * MS, 0);
+    measure_wait(1); /* a gradient then takes 4 or 8 ms, of a step of 96 ms */
     review();
     ck_assert(roles.decision.winner.ends_rounds == (_i == 0));
 }
@@ -386,6 +386,16 @@ START_TEST(gradients__of_fine_tuning_never_give_way_to_rounds)
     table.all[0].report.totals.steps_total = 9000;
     install();
     ck_assert_int_eq(running.is_local, _i == 1);
+}
+END_TEST
+
+START_TEST(gradients__keep_eight_bits_if_members_differ_in_their_optimizer)
+{
+    plan_compressible_adapter((struct adapter_run){2, 30, 2700, 20});
+    ck_assert_uint_lt(codec_bits(running.codec), 8);
+    table.all[1].model.optimizer = OPTIMIZER_ORTHOGONAL;
+    install();
+    ck_assert_int_eq(running.codec, CODEC_ROT8);
 }
 END_TEST
 
@@ -653,6 +663,7 @@ int main(void)
     tcase_add_loop_test(tcase, gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas, 0,
                         2);
     tcase_add_loop_test(tcase, gradients__of_fine_tuning_never_give_way_to_rounds, 0, 2);
+    tcase_add_test(tcase, gradients__keep_eight_bits_if_members_differ_in_their_optimizer);
     tcase_add_test(tcase, follower__is_not_taken_for_faster_by_a_noisy_fixed_cost);
     tcase_add_test(tcase, follower__that_turns_out_equal_gives_the_work_back_to_the_home_member);
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);

@@ -94,7 +94,7 @@ def says_why_each_machine_works_or_waits():
         "desk-41 works on 100%",
         "laptop-7 waits: its link of 10.00 Mbit/s",
         "computes 10.00 samples/s",
-        "the loss of fine-tuning.",
+        "the run is fine-tuning",
         "fewer than 8 bits are not allowed",
         "agrees with 1 of 1",
     ):

@@ -47,7 +47,8 @@ struct choice {
 /* ---------- the rule for switching ---------- */
 
 /* New shares for the same members chase the noise in their speeds, so their margin starts high and
- * falls as the view ages.  More bits need no margin, since fewer needed one to be chosen. */
+ * falls as the view ages.  Exact steps and more bits need no margin, since giving them up needed
+ * one. */
 static double margin_for(const struct estimates *estimates, const struct plan *from,
                          const struct plan *to)
 {
@@ -55,6 +56,8 @@ static double margin_for(const struct estimates *estimates, const struct plan *f
     const double reviews_per_step = fmin(from->step_ns / (1e9 * policy->review_s), 1);
     const double reviews = fmax(reviews_per_step * estimate_running_exchanges(estimates->input), 1);
 
+    if (from->is_local && !to->is_local && cost_inexactness(to) == 0)
+        return 0;
     if (to->is_local != from->is_local || plan_members(to) != plan_members(from))
         return policy->switch_gain;
     if (to->codec == from->codec && to->overlaps == from->overlaps)

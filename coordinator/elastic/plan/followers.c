@@ -84,6 +84,12 @@ static bool would_fall_behind(const struct estimates *estimates, const struct pl
 
     if (!plan->is_local || plan->size == 1 || plan->batch == 0 || !is_rate_current || who->is_ready)
         return false;
+    /* A first probe can be far too low, so a follower must also lack more bytes than a snapshot
+     * has. */
+    if (who->role == ROLE_FOLLOWER &&
+        (double)who->backlog * total_len <=
+            COST_STATE_FLOATS * estimate_update_len(estimates->job, CODEC_F32))
+        return false;
     if (!served.serves_follower)
         lengthen_rounds(estimates, member_set_of(member), &served);
     cost_evaluate(estimates, &served);

@@ -133,7 +133,7 @@ struct gradwire_elastic_options {
      * gradients, so mode auto takes none if it may compress.  It holds for the run if any member
      * sets it. */
     uint64_t is_fine_tuning;
-    uint64_t optimizer; /* optional: an enum gradwire_optimizer.  All members must agree */
+    uint64_t optimizer; /* optional: an enum gradwire_optimizer; unknown if members differ */
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
