@@ -19,11 +19,11 @@ WARM_UP_STEPS = 20
 class Replicas:
     """All members' copies of one tensor. Only a trainable tensor with two or more dimensions is subject to the rule."""
 
-    def __init__(self, name: str, copies: list[Tensor], run: Run) -> None:
-        first, speeds = copies[0], torch.tensor(run.group.speeds)
+    def __init__(self, name: str, copies: list[Tensor], group: Group, rule: Rule) -> None:
+        first, speeds = copies[0], torch.tensor(group.speeds)
         is_matrix = first.requires_grad and first.dim() > 1
-        is_skipped = run.rule.skips_embeddings and name.endswith("embedding")
-        self.rule, self.bits = run.rule if is_matrix and not is_skipped else Rule(), run.group.bits
+        is_skipped = rule.skips_embeddings and name.endswith("embedding")
+        self.rule, self.bits = rule if is_matrix and not is_skipped else Rule(), group.bits
         self.shares = (speeds / speeds.sum()).view(-1, 1, 1)
         self.weights = torch.stack(copies).detach().view(len(copies), len(first), -1)  # (members, rows, columns)
         for tensor, weights in zip(copies, self.weights, strict=True):
@@ -59,11 +59,11 @@ class Replicas:
         self.offers = None
 
 
-def replicate(models: list[nn.Module], run: Run) -> list[Replicas]:
+def replicate(models: list[nn.Module], group: Group, rule: Rule) -> list[Replicas]:
     states = [model.state_dict(keep_vars=True) for model in models]
     buffers = [name for name, buffer in models[0].named_buffers() if buffer.is_floating_point()]
     names = [name for name, tensor in states[0].items() if tensor.requires_grad] + buffers
-    return [Replicas(name, [state[name] for state in states], run) for name in names]
+    return [Replicas(name, [state[name] for state in states], group, rule) for name in names]
 
 
 def phases(tensors: list[Replicas], group: Group) -> list[int]:
@@ -71,6 +71,26 @@ def phases(tensors: list[Replicas], group: Group) -> list[int]:
     sizes = torch.tensor([tensor.agreed.numel() for tensor in tensors])
     buckets = (sizes.cumsum(0) - sizes // 2 - 1) * group.buckets // sizes.sum()
     return (buckets * group.period // group.buckets).tolist()
+
+
+class Rounds:
+    """Merges the weights of the members' models. After the last step, all have the agreed weights."""
+
+    def __init__(self, models: list[nn.Module], group: Group, rule: Rule) -> None:
+        assert 0 < group.delay <= group.period
+        tensors = replicate(models, group, rule)
+        self.group, self.schedule = group, list(zip(tensors, phases(tensors, group), strict=True))
+
+    def after_step(self, step: int, is_last: bool) -> None:
+        for tensor, phase in self.schedule:
+            since_offer = (step + 1 - phase) % self.group.period
+            if since_offer == self.group.delay % self.group.period or is_last:
+                tensor.settle()
+            if since_offer == 0 or is_last:
+                tensor.offer()
+            if is_last:
+                tensor.settle()
+                tensor.weights.copy_(tensor.agreed)
 
 
 def make_optimizer(models: list[nn.Module], training: Training) -> torch.optim.Optimizer:
@@ -89,13 +109,12 @@ def rate_at(step: int, run: Run) -> float:
 def simulate(run: Run) -> float:
     """Returns the validation loss of the weights that the members agree on at the end."""
     training, group = run.training, run.group
-    assert 0 < group.delay <= group.period
     assert training.batch % sum(group.speeds) == 0
     torch.manual_seed(run.seed)
     task = TASKS[training.task](training.steps * training.batch)
     models = [copy.deepcopy(task.model) for _ in group.speeds]
-    tensors, optimizer = replicate(models, run), make_optimizer(models, training)
-    schedule, used = list(zip(tensors, phases(tensors, group), strict=True)), 0
+    rounds, optimizer = Rounds(models, group, run.rule), make_optimizer(models, training)
+    used = 0
     for step in range(training.steps):
         optimizer.param_groups[0]["lr"] = rate_at(step, run)
         optimizer.zero_grad()
@@ -104,15 +123,6 @@ def simulate(run: Run) -> float:
             task.train[used : used + share].loss(model).backward()
             used += share
         optimizer.step()
-        for tensor, phase in schedule:
-            since_offer = (step + 1 - phase) % group.period
-            is_last = step + 1 == training.steps
-            if since_offer == group.delay % group.period or is_last:
-                tensor.settle()
-            if since_offer == 0 or is_last:
-                tensor.offer()
-    for tensor in tensors:
-        tensor.settle()
-        tensor.weights.copy_(tensor.agreed)
+        rounds.after_step(step, is_last=step + 1 == training.steps)
     with torch.no_grad():
         return task.held_out.loss(models[0].eval()).item()
