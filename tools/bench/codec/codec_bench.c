@@ -80,6 +80,7 @@ int main(void)
         buffers->values[i] = (float)(erand48(seed) - 0.5);
     puts("| Codec | Encode | Decode | Both | Squared error |\n|---|---|---|---|---|");
     measure(buffers, CODEC_ROT8, "rot8");
+    measure(buffers, CODEC_ROT6, "rot6");
     measure(buffers, CODEC_ROT4, "rot4");
     free(buffers);
     return 0;

@@ -18,14 +18,14 @@ from torch.nn.utils import parameters_to_vector, vector_to_parameters
 HELP = """sides:
   alone                one machine with a plain loop
   auto, sync, local    Elastic in that mode
-  rot4, rot8           Elastic with that codec
+  rot4, rot6, rot8     Elastic with that codec
   fp16, bf16           DDP with that compression hook
   powersgd:RANK        DDP with PowerSGD; powersgd-bf16:RANK sends its factors in 16 bits
   streaming:STEPS      torchft's Streaming DiLoCo, which exchanges each half of the weights once in so many steps
   diloco:STEPS         torchft's DiLoCo
 """
 ELASTIC: dict[str, dict[str, Any]] = {"auto": {}, "sync": {"mode": "sync"}, "local": {"mode": "local"},
-                                      "rot4": {"codec": "rot4"}, "rot8": {"codec": "rot8"}}
+                                      "rot4": {"codec": "rot4"}, "rot6": {"codec": "rot6"}, "rot8": {"codec": "rot8"}}
 POWERSGD, TORCHFT = "powersgd-bf16:1", "streaming:20"  # the peers' settings in both studies
 _HALF_HOOKS = {"fp16": default_hooks.fp16_compress_hook, "bf16": default_hooks.bf16_compress_hook}
 _CLIP = 1.0
