@@ -32,6 +32,7 @@ class Script:
 
     width = 16
     device = "cpu"
+    calls_zero_grad = True
 
     def __init__(self):
         torch.manual_seed(1)
@@ -69,7 +70,8 @@ class Script:
         with contextlib.redirect_stderr(io.StringIO()) as log, elastic as self.run:
             for batch in self.run.batches(DATA, batch=BATCH, micro_batch=micro_batch, steps=steps, shuffle=False):
                 self.steps, self.batch, self.is_main = self.run.steps, batch.to(self.device), self.run.is_main
-                self.optimizer.zero_grad()
+                if self.calls_zero_grad:
+                    self.optimizer.zero_grad()
                 self.backward()
                 self.after_backward()
                 if self.run.step():
@@ -296,15 +298,30 @@ class Drift(Case):
 class PerSampleOptimizer(torch.optim.SGD):
     """Like Opacus's, it ignores .grad, and uses what its hooks have kept of the backward pass."""
 
+    expected_batch_size = BATCH
+
     def __init__(self, parameters, noise_multiplier=0, generator=None):
         super().__init__(parameters, 0.01)
         self.parameters, self.noise_multiplier, self.generator = parameters, noise_multiplier, generator
         for parameter in parameters:
-            parameter.register_hook(lambda gradient, own=parameter: setattr(own, "grad_sample", gradient[None].clone()))
+            parameter.grad_sample = None
+            parameter.register_hook(lambda gradient, own=parameter: self.keep(own, gradient[None].clone()))
+
+    @staticmethod
+    def passes(parameter):
+        return parameter.grad_sample if isinstance(parameter.grad_sample, list) else [parameter.grad_sample]
+
+    def keep(self, parameter, sample):
+        parameter.grad_sample = sample if parameter.grad_sample is None else [*self.passes(parameter), sample]
+
+    def zero_grad(self):
+        super().zero_grad(set_to_none=False)
+        for parameter in self.parameters:
+            parameter.grad_sample = None
 
     def step(self):
         for parameter in self.parameters:
-            parameter.grad = parameter.grad_sample.clamp(-0.1, 0.1).mean(0)
+            parameter.grad = torch.cat(self.passes(parameter)).clamp(-0.1, 0.1).mean(0)
         super().step()
 
 
@@ -325,22 +342,43 @@ class LikeOpacus(Case):
         self.assertIn("warning: Opacus rebuilds", self.private().elastic())
 
     @forked
+    def test_the_script_needs_no_zero_grad(self):
+        whole, divided = self.private(), self.private()
+        whole.calls_zero_grad = divided.calls_zero_grad = False
+        self.assertNotRegex(whole.elastic(micro_batch=BATCH), ANY_WARNING)
+        assert_close(whole.model.state_dict(), self.private().plain())
+        self.assertRegex(divided.elastic(), "warning: Opacus .*too small")
+
+    @forked
+    def test_a_dropped_gradient_is_not_in_the_next_step(self):
+        script = self.private()
+        with Elastic(script.model, script.optimizer, checkpoint=False, progress=False) as run:
+            for is_dropped in (True, False):
+                for script.batch in run.batches(DATA, batch=BATCH, steps=2, shuffle=False):
+                    if is_dropped:
+                        script.model(script.batch).sum().backward()
+                        break
+                    script.backward()
+                    run.step()
+        assert_close(script.model.state_dict(), self.private().plain(steps=2))
+
+    @forked
     def test_predictable_noise_is_reported(self):
         self.assertRegex(self.private(noise_multiplier=1).elastic(micro_batch=BATCH), "warning: .*predictabl")
         script = self.private(noise_multiplier=1, generator=torch.Generator())
         self.assertNotRegex(script.elastic(micro_batch=BATCH), ANY_WARNING)
 
-    def test_a_group_needs_local_steps_and_its_own_accounting(self):
-        def noisy():
-            return self.private(noise_multiplier=1, generator=torch.Generator())
-
+    def test_a_group_is_refused_or_reported(self):
         self.assertRaisesRegex(InputError, "Opacus rebuilds", self.main_log, self.private, micro_batch=4)
-        self.assertNotRegex(self.main_log(self.private, micro_batch=BATCH, mode="local"), ANY_WARNING)
-        self.assertRegex(self.main_log(noisy, micro_batch=BATCH, mode="local"), "warning: .*accountant")
+        self.assertRegex(self.main_log(self.private, micro_batch=BATCH, mode="local"), "warning: .*raises the loss")
+
+    def test_the_only_active_member_of_a_group_warns_too(self):
+        log = self.main_log(self.private, platforms=["one"], micro_batch=BATCH, mode="auto")
+        self.assertRegex(log, "warning: .*epsilon does not hold")
 
     def test_such_an_optimizer_of_an_unknown_library_is_reported(self):
         log = self.main_log(lambda: LikeOpacus.private(self, "other"), steps=3, micro_batch=4, mode="auto")
-        self.assertRegex(log, DRIFTED)
+        self.assertRegex(log, f"{DRIFTED}.*train alone")
 
 
 @unittest.skipUnless(importlib.util.find_spec("opacus"), "it needs Opacus; run .ci/full opacus")

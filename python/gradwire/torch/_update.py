@@ -123,6 +123,13 @@ class Update:
         if self.schedulers and self.scheduled < step:
             self._schedule_without_step(step)
 
+    def call_own_zero_grad(self) -> None:
+        """Lets optimizers drop what they keep besides `.grad`. Set that to None first, since it may be borrowed."""
+        for optimizer in self.optimizers:
+            zero_grad = getattr(optimizer, "zero_grad", None)
+            if zero_grad and getattr(zero_grad, "__func__", None) is not Optimizer.zero_grad:
+                zero_grad()
+
     def _with_gradients(self) -> list[Optimizer]:
         """A GradScaler refuses the others."""
         return [optimizer for optimizer in self.optimizers

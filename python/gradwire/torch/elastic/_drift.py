@@ -86,7 +86,7 @@ class Drift:
                                 f"{name} differs by more than rounding, so the result is not that of a plain loop. "
                                 "The optimizer, its hooks and the script must change weights alike on all members: "
                                 "from the step's .grad and the global generators, and not from a member's own "
-                                'samples, statistics or noise. Otherwise use mode="local", which averages the weights')
+                                "samples, statistics or noise. If that is not possible, train alone")
 
     def check_state(self, step: int, notes: Sequence[float], may_differ: Callable[[str], bool]) -> None:
         theirs = notes[len(self._hyperparameters.names):]

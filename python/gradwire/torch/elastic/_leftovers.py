@@ -117,13 +117,21 @@ class Leftovers:
             self._unshared("optimizer", f"a second optimizer, {kind}, trains parameters that are neither shared nor "
                                         f"saved; {cure}, or if it has its own data, give it and its model in state=")
 
+    def check_joining(self) -> None:
+        """Call it before joining a group. Members may take turns, so that none ever sees a second active one."""
+        if self._uses_opacus:
+            self._warnings.once("accountant", "Opacus goes wrong with other members, even if only one is active. Its "
+                                "accountant misses their steps, so its epsilon does not hold, and the members' weights "
+                                "can differ. In mode local it also divides a member's share by the whole expected "
+                                "batch, which raises the loss. Train alone")
+
     def check_sharing(self) -> None:
         """Call it for a step to which other members contribute."""
         if self._uses_opacus:
             raise InputError("Opacus rebuilds .grad from this member's own samples, so it would discard the other "
-                             "members' gradients; train alone, or use mode local, in which each takes its own steps")
+                             "members' gradients; train alone")
 
-    def check_privacy(self, count_members: Callable[[], int]) -> None:
+    def check_noise(self) -> None:
         """Warns where the noise of Opacus protects less than its accountant says."""
         for optimizer in self._update.optimizers if self._uses_opacus else ():
             if not getattr(optimizer, "noise_multiplier", 0):
@@ -132,17 +140,23 @@ class Leftovers:
                 self._warnings.once("noise", "Opacus draws its noise from the global generator, which Elastic seeds "
                                     "predictably, so the result is not private; give make_private a noise_generator "
                                     "with a secret seed, or use PrivacyEngine(secure_mode=True)")
-            if count_members() > 1:
-                self._warnings.once("accountant", "Opacus's accountant knows neither the other members' steps nor the "
-                                    "size of this member's share, so its epsilon does not hold for the group's "
-                                    "model; train alone, or account for those yourself")
+
+    def _check_expected_batch(self, samples: int) -> None:
+        for optimizer in self._update.optimizers:
+            expected = getattr(optimizer, "expected_batch_size", None) or 0
+            if samples < expected and getattr(optimizer, "loss_reduction", "mean") == "mean":
+                self._warnings.once("gradient", f"Opacus takes each micro-batch of {samples} samples for a batch of "
+                                    f"{expected}, so the step's gradient is too small; leave out micro_batch")
 
     def check_accumulation(self) -> None:
         """Call it after each micro-batch of a step but the first. Opacus keeps those of several passes in a list."""
         if not self._uses_opacus:
             return
         with_gradients = [parameter for parameter in self._weights.parameters if parameter.grad is not None]
-        if with_gradients and not any(isinstance(getattr(each, "grad_sample", None), list) for each in with_gradients):
+        kept = [passes for each in with_gradients if isinstance(passes := getattr(each, "grad_sample", None), list)]
+        if kept:
+            self._check_expected_batch(max(map(len, kept[0])))
+        elif with_gradients:
             self._warnings.once("gradient", "Opacus rebuilds .grad, and has not kept the gradients of this step's "
                                 "earlier micro-batches, so the step is not that of its batch; leave out micro_batch")
 

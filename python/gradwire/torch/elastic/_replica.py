@@ -54,6 +54,7 @@ class Replica:
         self.generators = Generators(self.devices)
         self.factor: float = 1  # of each gradient that has a count
         self.has_computed = False  # a micro-batch of the next step
+        self._needs_zero_grad = False  # a micro-batch has begun since the last call
         self._notes: list[float] = []  # of that step's first micro-batch, if this member computed it
         self._sampler = Sampler(weights.parameters)
         self._sample: list[Tensor] = []  # of the parameters, when the script got control within the loop
@@ -95,13 +96,21 @@ class Replica:
 
     # ---------- micro-batches ----------
 
+    def _zero_grad(self) -> None:
+        self._gradients.clear()
+        self._needs_zero_grad = False
+        self.update.call_own_zero_grad()
+
     def start_micro_batch(self, task: Task, status: Callable[[], Status]) -> None:
         if self._is_shared(task) and task.depth == 0 and not task.is_rehearsal:
             group = status()
             if group.members > 1:
                 self.leftovers.check_sharing()
             self.drift.measure_weights(task.step, group)
-        self.leftovers.check_privacy(lambda: status().members)
+        self.leftovers.check_noise()
+        if task.depth == 0 and self._needs_zero_grad:  # No step has followed, as after a rehearsal.
+            self._zero_grad()
+        self._needs_zero_grad = True
         self._gradients.start(task)
         self.leftovers.start_micro_batch(task.weight)
         if not self.has_computed:
@@ -145,6 +154,7 @@ class Replica:
         self.start_dropped_micro_batch(task.step, restores_buffers=self.is_synchronous(task))
 
     def start_dropped_micro_batch(self, step: int, *, restores_buffers: bool) -> None:
+        self._needs_zero_grad = True
         self._gradients.start_forward(is_synchronous=restores_buffers)
         self.leftovers.start_micro_batch(1)
         self.generators.seed(micro_batch_seed(step, self._seed))
@@ -156,6 +166,8 @@ class Replica:
     def undo_micro_batch(self) -> None:
         self._gradients.undo_forward()
         self._gradients.clear()
+        if self._needs_zero_grad:
+            self._zero_grad()
 
     def end_loop(self) -> None:
         self.undo_micro_batch()
@@ -198,7 +210,7 @@ class Replica:
             self._gradients.use_mean()
         before_update = time.perf_counter()
         self.update.apply(self.weights.parameters, step)
-        self._gradients.clear()
+        self._zero_grad()
         after_update = time.perf_counter()
         self.leftovers.note_schedule()
         if self._is_shared(task):

@@ -209,6 +209,8 @@ class Elastic:
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
             session.replica.leftovers.install(cleanup)
+            if session.is_in_group:
+                session.replica.leftovers.check_joining()
             cleanup.callback(self._epoch_generators.restore)
             cleanup.callback(session.replica.generators.restore)
             cleanup.callback(placement.close)

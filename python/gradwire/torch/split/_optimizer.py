@@ -134,3 +134,5 @@ class Part:
             self._update.apply(self._parameters, number)
         for parameter in self._parameters:
             parameter.grad = None
+        if self._update:
+            self._update.call_own_zero_grad()
