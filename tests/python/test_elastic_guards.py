@@ -14,7 +14,9 @@ from children import Child, forked
 from elastic_case import SLOW_FOR_FLOATS, GroupCase, pause_for_newcomer, wait_for
 from gradwire import InputError
 from gradwire.torch import Elastic
+from gradwire.torch._update import Update
 from gradwire.torch.elastic._findings import Findings
+from gradwire.torch.elastic._replica import Replica
 from torch import nn
 from torch.testing import assert_close
 
@@ -371,6 +373,13 @@ class LikeOpacus(Case):
     def test_a_group_is_refused_or_reported(self):
         self.assertRaisesRegex(InputError, "Opacus rebuilds", self.main_log, self.private, micro_batch=4)
         self.assertRegex(self.main_log(self.private, micro_batch=BATCH, mode="local"), "warning: .*raises the loss")
+
+    @forked
+    def test_a_dry_run_for_the_step_of_another_member_is_refused(self):
+        script = self.private()
+        replica = Replica(script.model, Update(script.optimizer, None, None, None), None, seed=0, is_in_group=True)
+        step = mock.Mock(step=3, is_synchronous=True)
+        self.assertRaisesRegex(InputError, "Opacus rebuilds.*train alone$", replica.start_dry_run, step)
 
     def test_the_only_active_member_of_a_group_warns_too(self):
         log = self.main_log(self.private, platforms=["one"], micro_batch=BATCH, mode="auto")

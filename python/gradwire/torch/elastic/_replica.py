@@ -151,6 +151,8 @@ class Replica:
 
     def start_dry_run(self, task: Task) -> None:
         """Of the loop's body, for a step that only other members have computed."""
+        if self._is_shared(task) and task.vector:
+            self.leftovers.check_sharing()
         self.start_dropped_micro_batch(task.step, restores_buffers=self.is_synchronous(task))
 
     def start_dropped_micro_batch(self, step: int, *, restores_buffers: bool) -> None:
