@@ -54,6 +54,7 @@ void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model)
     wire_narrow(c, &model->optimizer, 1);
     wire_bool(c, &model->is_fine_tuning);
     wire_u64(c, &model->matrix_parameters);
+    wire_bool(c, &model->has_one_output);
     wire_check(c, model->matrix_parameters <= model->count);
     wire_check(c, model->optimizer < ELASTIC_OPTIMIZERS);
     wire_check(c, model->parameters <= model->count);
@@ -138,7 +139,7 @@ static void wire_batch(struct wire_cursor *c, uint32_t *batch, uint32_t *micro_b
 static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
 {
     bool *const flags[] = {&totals->is_local, &totals->has_own_data, &totals->is_in_pass,
-                           &totals->has_costs};
+                           &totals->has_costs, &totals->has_batch_norm};
 
     wire_u64(c, &totals->applied);
     wire_batch(c, &totals->batch, &totals->micro_batch);

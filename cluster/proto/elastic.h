@@ -77,10 +77,11 @@ struct elastic_model {
     enum elastic_optimizer optimizer;
     bool is_fine_tuning;
     uint64_t matrix_parameters; /* floats of the tensors that the merge rule can equalize */
+    bool has_one_output;        /* its last matrix has one row, as in a regression */
 };
 
 /* The hints are the last so many bytes of the message. */
-enum { ELASTIC_MODEL_HINTS_LEN = 10 };
+enum { ELASTIC_MODEL_HINTS_LEN = 11 };
 
 void wire_elastic_model(struct wire_cursor *c, struct elastic_model *model);
 
@@ -128,7 +129,7 @@ struct elastic_totals {
     struct loss loss;
     bool is_in_pass; /* that one is still open */
     bool is_local;   /* in a report: at the end of its history, however much has been applied */
-    bool has_own_data, has_costs;
+    bool has_own_data, has_costs, has_batch_norm;
 };
 
 enum { ELASTIC_ROUNDS_MIN = 16 };

@@ -34,6 +34,12 @@ uint64_t backoff_retry_ns(const struct policy *policy, const struct group_member
 {
     const double snapshots_ns = policy->retry_snapshots * cost_snapshot_ns(who->model.count);
 
+    /* A member that was slow in its first few steps may just have been compiling. */
+    if (who->retries == 0 && who->role == ROLE_ACTIVE &&
+        who->member->plan.standby == STANDBY_SLOW &&
+        (double)who->report.work.exchanges <= policy->lasting_steps)
+        return wait_ns(policy, policy->long_pause_s,
+                       cost_snapshot_ns(who->model.count) / policy->lost_time_part, 0);
     return wait_ns(policy, policy->retry_s, snapshots_ns, who->retries);
 }
 

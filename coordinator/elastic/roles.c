@@ -149,6 +149,8 @@ static struct plan_job describe_job(const struct roles_config *config)
                              .steps = totals.steps,
                              .steps_total = totals.steps_total,
                              .passes = totals.passes,
+                             .has_one_output = model->has_one_output,
+                             .has_batch_norm = totals.has_batch_norm,
                              .has_costs = totals.has_costs,
                              .has_own_data = totals.has_own_data,
                              .use_all = config->use_all,

@@ -63,7 +63,8 @@ static void append_range(const struct tally *tally, char out[BODY_TEXT_MAX])
     else if (most_saved_ns <= -noticeable_ns)
         append_duration(out, ", so the group lost at least ", -most_saved_ns);
     else if (most_saved_ns < noticeable_ns)
-        text_append(out, BODY_TEXT_MAX, ", so the group saved little or no time");
+        text_append(out, BODY_TEXT_MAX, ", so the group saved little or no time%s",
+                    least_saved_ns <= -noticeable_ns ? ", or lost some" : "");
     else
         text_append(out, BODY_TEXT_MAX, ", so a saving is not certain");
 }

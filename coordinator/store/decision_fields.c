@@ -201,6 +201,8 @@ static const struct decision_field job_fields[] = {
     FIELD(plan_job, steps, DECISION_UINT),
     FIELD(plan_job, steps_total, DECISION_UINT),
     FIELD(plan_job, passes, DECISION_UINT),
+    FIELD(plan_job, has_one_output, DECISION_BOOL),
+    FIELD(plan_job, has_batch_norm, DECISION_BOOL),
     FIELD(plan_job, has_costs, DECISION_BOOL),
     FIELD(plan_job, has_own_data, DECISION_BOOL),
     FIELD(plan_job, use_all, DECISION_BOOL),

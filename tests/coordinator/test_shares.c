@@ -399,6 +399,17 @@ START_TEST(gradients__keep_eight_bits_if_members_differ_in_their_optimizer)
 }
 END_TEST
 
+START_TEST(rounds__of_a_model_with_one_output_are_the_shortest)
+{
+    plan_compressible_adapter((struct adapter_run){2, 9000, 2700, 3});
+    ck_assert_uint_eq(running.round_steps_max, 8);
+    table.all[0].model.has_one_output = true;
+    measure_wait(3000);
+    install();
+    ck_assert_uint_eq(running.round_steps_max, 4);
+}
+END_TEST
+
 START_TEST(gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas)
 {
     plan_compressible_adapter((struct adapter_run){2, 30, 2700, 50});
@@ -664,6 +675,7 @@ int main(void)
                         2);
     tcase_add_loop_test(tcase, gradients__of_fine_tuning_never_give_way_to_rounds, 0, 2);
     tcase_add_test(tcase, gradients__keep_eight_bits_if_members_differ_in_their_optimizer);
+    tcase_add_test(tcase, rounds__of_a_model_with_one_output_are_the_shortest);
     tcase_add_test(tcase, follower__is_not_taken_for_faster_by_a_noisy_fixed_cost);
     tcase_add_test(tcase, follower__that_turns_out_equal_gives_the_work_back_to_the_home_member);
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);

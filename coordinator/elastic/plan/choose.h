@@ -10,7 +10,8 @@
 /* X(constant, name in the log, whether the group needs a new view, meaning). */
 #define PLAN_REASONS(X)                                                                            \
     X(REASON_NO_PLAN, "no-plan", true, "no plan was running, or one of its members had gone")      \
-    X(REASON_NEW_PASS, "new-pass", true, "the script began a loop with a different batch")         \
+    X(REASON_NEW_PASS, "new-pass", true,                                                           \
+      "the script began its first loop, or one with a different batch")                            \
     X(REASON_MEMBERS, "members", true,                                                             \
       "a member has to start or stop working, whatever its speed")                                 \
     X(REASON_QUALITY, "quality", true,                                                             \

@@ -76,7 +76,7 @@ static enum standby_reason explain_lack_of_gain(const struct estimates *estimate
         return STANDBY_SURPLUS;
     }
     if (plan->is_local && job->mode == ELASTIC_AUTO &&
-        (plan->size + 1) * LOCAL_SHARE_MIN > job->batch) {
+        (plan->size + 1) * quality_share_min(estimates->policy, job) > job->batch) {
         text_format(why, BODY_TEXT_MAX, "a step has too few samples for a further member");
         return STANDBY_SURPLUS;
     }

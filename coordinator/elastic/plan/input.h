@@ -62,12 +62,12 @@ struct plan_job {
     uint32_t codec;
     enum elastic_merge merge;
     enum elastic_optimizer optimizer;
-    bool hands_in_early, is_fine_tuning;
+    bool hands_in_early, is_fine_tuning, has_one_output;
 
     uint32_t batch, micro_batch; /* 0: no pass has begun */
     uint64_t steps, steps_total;
     uint32_t passes;
-    bool has_costs, has_own_data;
+    bool has_costs, has_own_data, has_batch_norm;
 
     bool use_all;       /* the coordinator's --use-all-nodes */
     bool forces_rounds; /* in mode auto, so that simulators can compare the default with rounds */

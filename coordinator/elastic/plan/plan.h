@@ -9,8 +9,6 @@
 
 static_assert(ELASTIC_MEMBERS_MAX <= 64, "a set of members has 64 bits");
 
-enum { LOCAL_SHARE_MIN = 2 /* samples, which batch norm needs */ };
-
 struct plan {
     uint32_t batch, micro_batch; /* 0: no pass has begun, so the members have no shares */
     bool has_costs;

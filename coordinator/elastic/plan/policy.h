@@ -32,13 +32,14 @@
     X(four_bit_samples, 1200, "samples", "four-bits-suffice", "six-bits-suffice")                  \
     X(six_bit_steps, 2000, "steps", "six-bits-suffice", "eight-bits-needed")                       \
     X(round_max_steps, 8, "steps", "quick-steps-overseas", "quick-steps-overseas")                 \
+    X(norm_share_min, 8, "samples", "small-batch-norm", "batch-norm")                              \
     X(round_members_max, 8, "members", "nine-regions", "nine-regions")                             \
     X(rounds_min, 32, "rounds", "too-short-for-rounds", "few-long-steps")                          \
     X(doubling_round_steps, 48, "steps", "long-rounds-pay", "long-rounds-do-not-pay")              \
     /* The length of rounds, and catching up. */                                                   \
     X(round_min_steps, 4, "steps", "too-short-for-rounds", "few-long-steps")                       \
     X(long_round_s, 2, "seconds", "local-slow-link", "alone-in-rounds")                            \
-    X(catch_up_speed, 4, "times the group's pace", "third-joins-rounds", "joiner-keeps-exact")     \
+    X(catch_up_speed, 4, "times the group's pace", "joins-rounds-by-phone", "joiner-keeps-exact")  \
     /* When a member is late. */                                                                   \
     X(pause_s, 3, "seconds", "loader-hiccups", "script-hangs")                                     \
     X(pause_steps, 3, "steps", "long-step-hiccups", "long-step-hangs")                             \

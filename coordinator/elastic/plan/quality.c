@@ -60,9 +60,11 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
         return ROUNDS_OPTIMIZER;
     if (may_choose_compression(job) && !is_mostly_equalized(job))
         return ROUNDS_PLAIN_MEAN;
-    if (may_choose_compression(job) && members > policy->round_members_max)
+    const double members_max = policy->round_members_max / (job->has_one_output ? 2 : 1);
+
+    if (may_choose_compression(job) && members > members_max)
         return ROUNDS_MANY_MEMBERS;
-    if (!job->use_all && members * LOCAL_SHARE_MIN > job->batch)
+    if (!job->use_all && members * quality_share_min(policy, job) > job->batch)
         return ROUNDS_SMALL_BATCH;
     if (job->steps_total > 0 &&
         (double)job->steps_total < policy->rounds_min * fmax(round_steps, policy->round_min_steps))
@@ -70,12 +72,23 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
     return ROUNDS_ALLOWED;
 }
 
+/* Batch norm cannot work on one sample, and its statistics are poor on a few. */
+double quality_share_min(const struct policy *policy, const struct plan_job *job)
+{
+    const bool is_guarded = job->has_batch_norm && job->mode == ELASTIC_AUTO;
+
+    return fmax(is_guarded ? fmin(policy->norm_share_min, job->micro_batch) : 0, 2);
+}
+
 uint32_t quality_round_steps_max(const struct policy *policy, const struct plan_job *job,
                                  uint32_t members)
 {
     if (job->mode != ELASTIC_AUTO || job->has_own_data || members == 1)
         return 0;
-    double steps = may_choose_compression(job) ? policy->round_max_steps : UINT32_MAX;
+    /* Regressions bear only the shortest rounds. */
+    const double harmless_steps =
+        job->has_one_output ? policy->round_min_steps : policy->round_max_steps;
+    double steps = may_choose_compression(job) ? harmless_steps : UINT32_MAX;
 
     if (job->steps_total > 0)
         steps = fmin(steps,

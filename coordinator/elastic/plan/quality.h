@@ -31,6 +31,9 @@ enum rounds_verdict {
 enum rounds_verdict quality_judge_rounds(const struct policy *policy, const struct plan_job *job,
                                          uint32_t members, double round_steps);
 
+/* Returns the fewest samples of a local step. */
+double quality_share_min(const struct policy *policy, const struct plan_job *job);
+
 /* Returns the most steps of the run that mode auto puts into a round, or 0 for no limit. */
 uint32_t quality_round_steps_max(const struct policy *policy, const struct plan_job *job,
                                  uint32_t members);

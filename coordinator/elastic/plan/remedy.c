@@ -175,7 +175,11 @@ static void name_arguments(const struct question *question, const struct trial *
         text_append(out, BODY_TEXT_MAX, " mode=%s", elastic_mode_name(trial->job.mode));
     if (trial->job.batch != before->batch)
         text_append(out, BODY_TEXT_MAX, " batch=%" PRIu32, trial->job.batch);
-    if (trial->job.micro_batch < before->micro_batch)
+    /* A script may have left `micro_batch` out, and it would then grow with the batch. */
+    const bool must_keep =
+        before->micro_batch == before->batch && trial->job.micro_batch < trial->job.batch;
+
+    if (trial->job.micro_batch < before->micro_batch || must_keep)
         text_append(out, BODY_TEXT_MAX, " micro_batch=%" PRIu32, trial->job.micro_batch);
     if (trial->parameter_divisor > 1)
         text_append(out, BODY_TEXT_MAX, "%s 1/%" PRIu32 " of the trainable values",
@@ -187,10 +191,16 @@ static void append_trial(const struct question *question, const struct trial *tr
 {
     char words[BODY_TEXT_MAX] = "", clause[BODY_TEXT_MAX];
 
+    const bool has_fewer_steps =
+        !question->finetune->is_used && trial->job.batch > question->estimates->job->batch;
+    const char *caveat = has_fewer_steps ? ", in fewer steps" : "";
+
+    if (trial->begins_rounds)
+        caveat = ", at some cost in loss";
     (question->finetune->is_used ? name_options : name_arguments)(question, trial, words);
     text_format(clause, sizeof clause, "%s%s (%.1fx%s%s)",
                 is_first ? "; it would get work with" : " or", words, trial->gain,
-                is_first ? " as fast" : "", trial->begins_rounds ? ", at some cost in loss" : "");
+                is_first ? " as fast" : "", caveat);
     const size_t reserved_len =
         question->estimates->input->members[question->member].stays_main ? MAIN_NOTE_LEN : 0;
 

@@ -46,7 +46,8 @@ double round_shares_settle_period(const struct estimates *estimates, double peri
 static void find_exact_shares(const struct estimates *estimates, const struct plan *plan,
                               double exact[ELASTIC_MEMBERS_MAX])
 {
-    double total_speed = 0;
+    const double least = quality_share_min(estimates->policy, estimates->job);
+    double total_speed = 0, surplus = 0;
 
     for (uint32_t rank = 0; rank < plan->size; rank++)
         total_speed += 1 / estimate_batch_ns(estimates, plan->ranks[rank].member);
@@ -54,8 +55,16 @@ static void find_exact_shares(const struct estimates *estimates, const struct pl
         const double speed = 1 / estimate_batch_ns(estimates, plan->ranks[rank].member);
         const double samples = plan->scale * plan->batch * speed / total_speed;
 
-        exact[rank] = fmin(fmax(samples, LOCAL_SHARE_MIN), plan->batch);
+        exact[rank] = fmin(fmax(samples, least), plan->batch);
+        surplus += exact[rank] - least;
     }
+    /* Mode auto keeps the batch, so the other members make up for shares that were raised. */
+    const double spare = fmax(plan->batch - plan->size * least, 0);
+
+    if (estimates->job->mode != ELASTIC_AUTO || surplus <= spare)
+        return;
+    for (uint32_t rank = 0; rank < plan->size; rank++)
+        exact[rank] = least + (exact[rank] - least) * spare / surplus;
 }
 
 static void set_scale(const struct estimates *estimates, struct plan *plan, double scale)

@@ -29,6 +29,16 @@ static uint64_t blend(uint64_t mean, uint64_t sample)
     return mean == 0 ? sample : (3 * mean + sample) / 4;
 }
 
+static bool has_one_output(const struct buckets *buckets, uint64_t parameters)
+{
+    size_t last_rows = 0;
+
+    for (size_t i = 0; i < buckets->tensors_count; i++)
+        if (buckets->tensors[i].columns > 1 && buckets->tensors[i].first < parameters)
+            last_rows = buckets->tensors[i].rows;
+    return last_rows == 1;
+}
+
 static uint64_t count_matrix_floats(const struct buckets *buckets)
 {
     uint64_t floats = 0;
@@ -46,6 +56,8 @@ void participant_init(struct participant *participant, const struct elastic_mode
     participant->model.buckets_hash =
         hash_mix(participant->buckets.hash, participant->round_buckets.hash);
     participant->model.matrix_parameters = count_matrix_floats(&participant->round_buckets);
+    participant->model.has_one_output =
+        has_one_output(&participant->round_buckets, model->parameters);
     participant->instance = instance;
     participant->log.large_len = LARGE_BUCKETS * participant->buckets.usual_len;
     participant->log.usual_snapshot_len = USUAL_STATE_VECTORS * model->count * sizeof(float);
@@ -291,13 +303,15 @@ static void announce_rounds(struct participant *p)
 static void announce_codec(struct participant *p)
 {
     const enum codec_kind codec = p->view.gradient_codec;
-    const bool sends_gradients = !p->view.is_local && p->view.count > 1 && p->view.batch > 0;
+    const bool sends_gradients = !p->view.is_local && p->view.batch > 0;
 
     if (!sends_gradients || codec == p->announced_codec || p->model.codec != STRATEGY_CODEC_AUTO)
         return;
     p->announced_codec = codec;
     if (codec == CODEC_F32) {
-        actions_event(p->uplink->out, EVENT_NOTE, "gradients now travel exactly, as float32");
+        actions_event(p->uplink->out, EVENT_NOTE, "%s",
+                      p->view.count > 1 ? "gradients now travel exactly, as float32"
+                                        : "one member now works alone, with exact gradients");
         return;
     }
     actions_event(p->uplink->out, EVENT_NOTE,

@@ -412,7 +412,8 @@ struct elastic_totals progress_totals(const struct progress *progress)
                                    .loss = progress->loss,
                                    .is_local = progress->is_local,
                                    .has_own_data = settings->has_own_data,
-                                   .has_costs = settings->has_costs};
+                                   .has_costs = settings->has_costs,
+                                   .has_batch_norm = settings->avoids_single_samples};
 }
 
 /* ---------- layout ---------- */

@@ -33,6 +33,7 @@ struct plan_job observer_job(const struct scenario *scenario)
                              .passes = 1,
                              .has_costs = job->cost_spread > 0,
                              .has_own_data = job->has_own_data,
+                             .has_batch_norm = job->has_batch_norm,
                              .use_all = job->use_all};
 }
 

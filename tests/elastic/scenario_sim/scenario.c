@@ -333,6 +333,7 @@ static bool parse_job(struct parser *p)
                                     {"fine-tuning", NULL, &job->is_fine_tuning},
                                     {"overlap", NULL, &job->overlaps},
                                     {"no-matrices", NULL, &job->has_no_matrices},
+                                    {"batch-norm", NULL, &job->has_batch_norm},
                                     {"own-data", NULL, &job->has_own_data},
                                     {"use-all", NULL, &job->use_all},
                                     {NULL, NULL, NULL}};

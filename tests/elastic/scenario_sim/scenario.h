@@ -30,7 +30,8 @@ struct scenario_job {
     uint32_t steps, loops;           /* the steps of the whole run are a multiple of its loops */
     double cost_spread;              /* 0: the samples have no costs */
     uint32_t optimizer, mode, codec; /* as in struct elastic_model */
-    bool is_planned, is_fine_tuning, overlaps, has_own_data, has_no_matrices, use_all;
+    bool is_planned, is_fine_tuning, overlaps, has_own_data, has_no_matrices, has_batch_norm,
+        use_all;
 };
 
 struct scenario_event {

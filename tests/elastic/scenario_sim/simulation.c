@@ -357,6 +357,7 @@ static void set_up_job(const struct scenario_job *job, const struct fixed_plan *
                     .batch = job->batch,
                     .micro_batch = job->micro_batch,
                     .steps = job->has_own_data ? loop_steps : 0,
+                    .avoids_single_samples = job->has_batch_norm,
                     .has_own_data = job->has_own_data}},
         .costs = {job->cost_spread > 0 ? draw_costs(job, samples) : NULL},
         .planned_steps = job->is_planned ? job->steps : 0,

@@ -28,6 +28,7 @@ STUDY = [
     "mlp/adam,fit/adam,regression/adam,unscaled/adam 600 rounds:8:int4 2,4,8 0,1,2",
     "gpt/adam,cnn/sgd 600 rounds:8:int4 2,4 0,1,2",
     "gpt/adam,cnn/sgd 600 rounds:8:int4 8 0",
+    "regression/adam,unscaled/adam 600 rounds:4:int4 2,8 0,1,2",
     "words/adam,unscaled-wide/adam 600 rounds:8:int4 4 0",
     "gpt/adam,cnn/sgd,mlp/adam,fit/adam,regression/adam,unscaled/adam 600 rounds:16,rounds:32 4 0",
     "mlp/adam,regression/adam,fit/adam 600 rounds:4,rounds:4:mean,rounds:4:late 4 0",
