@@ -70,6 +70,8 @@ def checked_side(text: str) -> str:
 
 def _elastic(job: Job, side: str) -> Iterator[Pass]:
     shared = nn.ParameterList(job.trained)  # As in finetune, members do not compare the frozen weights.
+    base = torch.zeros(4 * sum(tensor.numel() for tensor in job.trained), dtype=torch.bfloat16)
+    shared.append(nn.Parameter(base, requires_grad=False))  # By this stand-in, auto knows that the run fine-tunes.
     division: dict[str, Any] = {"micro_batch": 1, "costs": job.costs}
     if side == "local" and not job.is_timed:
         # A CPU's short passes have a large fixed cost, for which this mode would enlarge the batch. With one
