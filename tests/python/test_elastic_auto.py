@@ -19,7 +19,7 @@ torch.set_num_threads(1)
 torch.optim.SGD([torch.zeros(1)]).step()  # loads, once for all members, what optimizers import on first use
 
 
-def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, micro_batch=2, **options):
+def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, batch=12, micro_batch=2, **options):
     """Until `is_done(run, modes)`, where those are the modes of its steps without repetitions."""
     torch.manual_seed(0)
     model, data, modes = nn.Sequential(nn.Linear(320, 320), nn.BatchNorm1d(320)), torch.randn(6000, 320), []
@@ -27,9 +27,9 @@ def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, micro_batch=2, **opti
     for tensor in (model[1].weight, model[1].bias, model[1].running_mean) if is_pretrained else ():
         nn.init.uniform_(tensor)
     with Elastic(model, optimizer, checkpoint=False, progress=False, **options) as run:
-        for batch in run.batches(data, batch=12, micro_batch=micro_batch):
-            time.sleep(sample_s * len(batch))
-            model(batch).pow(3).mean().backward()
+        for rows in run.batches(data, batch=batch, micro_batch=micro_batch):
+            time.sleep(sample_s * len(rows))
+            model(rows).pow(3).mean().backward()
             if run.step() and modes[-1:] != [run.mode]:
                 modes.append(run.mode)
             if is_done(run, modes):
@@ -61,10 +61,10 @@ class Auto(GroupCase):
     def test_a_new_model_gets_rounds_unless_the_script_has_state(self):
         for state, mode in ((None, "local"), ({"counters": {}}, "sync")):
             address = self.coordinator(2, use_all=False)
-            members = [Child(self, train, lambda run, _: run.steps >= 3, micro_batch=12, join=address, state=state)
-                       for _ in range(2)]
+            members = [Child(self, train, lambda run, _: run.steps >= 3, batch=16, micro_batch=16, join=address,
+                             state=state) for _ in range(2)]
             self.assertEqual({each for member in members for each in member.result()["modes"]}, {mode})
-            self.assertEqual("about 6 samples instead of 12" in members[0].log(), mode == "local")
+            self.assertEqual("about 8 samples instead of 16" in members[0].log(), mode == "local")
 
     def test_a_slow_link_never_carries_an_exact_gradient(self):
         address = self.coordinator(2)
