@@ -29,7 +29,7 @@
     X(short_transfer_ms, 3, "milliseconds", "small-model-stays-exact", "gigabit-is-the-limit")     \
     X(long_transfer_ms, 40, "milliseconds", "few-slow-steps", "short-run-on-broadband")            \
     /* The limits that protect the loss. */                                                        \
-    X(four_bit_samples, 1200, "samples", "four-bits-suffice", "six-bits-suffice")                  \
+    X(four_bit_samples, 2000, "samples", "four-bits-suffice", "too-long-for-four-bits")            \
     X(six_bit_steps, 2000, "steps", "six-bits-suffice", "eight-bits-needed")                       \
     X(round_max_steps, 8, "steps", "quick-steps-overseas", "quick-steps-overseas")                 \
     X(norm_share_min, 8, "samples", "small-batch-norm", "batch-norm")                              \

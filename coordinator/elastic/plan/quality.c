@@ -3,6 +3,10 @@
 
 #include <math.h>
 
+/* In the measured runs, a step on a smaller batch lost about as much to four bits as one on this.
+ */
+enum { COUNTED_BATCH_MIN = 16 };
+
 const enum codec_kind quality_codecs[QUALITY_CODECS] = {CODEC_F32, CODEC_ROT8, CODEC_ROT6,
                                                         CODEC_ROT4};
 
@@ -36,7 +40,7 @@ bool quality_allows_gradients(const struct policy *policy, const struct plan_job
 
     /* SGD does not magnify small values, and with them their rounding errors. */
     if (codec == CODEC_ROT4 && job->optimizer != OPTIMIZER_SGD)
-        return roundings * job->batch <= policy->four_bit_samples;
+        return roundings * fmax(job->batch, COUNTED_BATCH_MIN) <= policy->four_bit_samples;
     return roundings <= policy->six_bit_steps;
 }
 

@@ -39,8 +39,8 @@ STUDY = [
     "gpt/adam,mlp/adam 600 rounds:32 2 0",
     "gpt/adam,mlp/adam 150,300,450 f32 1 0",
     # These two tasks were first run after the rules had been fixed.
-    "lstm/adam 75 rot4 2 0,1,2",
-    "autoencoder/adam 37 rot4 2 0,1,2",
+    "lstm/adam 125 rot4 2 0,1,2",
+    "autoencoder/adam 62 rot4 2 0,1,2",
     "lstm/adam,autoencoder/adam 1000 rot6,rounds:8:int4 4 0,1,2",
     "lstm/sgd,autoencoder/sgd 1000 rot4 4 0,1,2",
     "autoencoder/muon 1000 rot8 4 0,1,2",
