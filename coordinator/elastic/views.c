@@ -312,11 +312,12 @@ static void log_view(struct elastic *job, const struct plan *plan)
                   "view=%" PRIu64 " step=%" PRIu64 " nodes=%" PRIu32 " mode=%s%s%s", job->view,
                   job->life.step, plan->size, plan->is_local ? "local" : "sync", text,
                   plan->size > LOGGED_RANKS ? ",..." : "");
-    if (plan->is_local && !job->running.is_local && plan->batch > 0)
+    if (plan->is_local && !job->running.is_local && plan->batch > 0) {
         actions_event(
             members_of(job)->out, EVENT_DECISION,
             "mode=local reason=\"a step takes %.1f ms in rounds, and an exchange %.1f ms\"",
             plan->step_ns / 1e6, plan->exchange_ns / 1e6);
+    }
     if (plan->is_local < job->running.is_local)
         actions_event(members_of(job)->out, EVENT_DECISION, "mode=sync reason=\"%s\"",
                       plan_reason_text(REASON_ROUNDS_END));

@@ -31,7 +31,8 @@ static const struct story {
     unsigned traits;
     enum tally_doubt doubt;
 } stories[] = {
-    {"equal members", "m1 computed 164 of 328 samples (50%) in 41 s", NOTHING, 1, 0, NO_COSTS, DOUBT_NONE},
+    {"equal members", "m1 computed 164 of 328 samples (50%) in 41 s", NOTHING, 1, 0, NO_COSTS,
+     DOUBT_NONE},
     {"a shared prefix", "saved about", NOTHING, 1, 8, STATES_PREFIX, DOUBT_NONE},
     {"uneven samples", "saved about", NOTHING, 3, 0, UNEVEN, DOUBT_NONE},
     {"a newcomer", "it joined at step 2", ARRIVAL, 1, 0, 0, DOUBT_NONE},
