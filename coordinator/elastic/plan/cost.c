@@ -118,16 +118,20 @@ static double sum_of_shares(const struct plan *plan)
     return sum;
 }
 
+static double share_step_ns(const struct estimates *estimates, const struct share *share)
+{
+    const struct elastic_times *times = &estimates->times[share->member];
+
+    return elastic_compute_ns(times, share->count, estimates->job->micro_batch) +
+           (double)times->apply_ns;
+}
+
 double cost_local_step_ns(const struct estimates *estimates, const struct plan *plan)
 {
     double samples_per_ns = 0;
 
-    for (const struct share *share = plan->ranks; share < plan->ranks + plan->size; share++) {
-        const struct elastic_times *times = &estimates->times[share->member];
-        const double compute_ns = elastic_compute_ns(times, share->count, plan->micro_batch);
-
-        samples_per_ns += share->count / (compute_ns + (double)times->apply_ns);
-    }
+    for (const struct share *share = plan->ranks; share < plan->ranks + plan->size; share++)
+        samples_per_ns += share->count / share_step_ns(estimates, share);
     return sum_of_shares(plan) / samples_per_ns;
 }
 
@@ -201,6 +205,25 @@ static double steps_between_pass_ends(const struct estimates *estimates)
     return fmax(estimate_steps_left(job), 1);
 }
 
+/* Returns the time for a batch if each member waits once it has done its part of the longest round.
+ * Members merge and offer only between two steps, which adds the slowest step to the exchange. */
+static double limited_batch_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    const struct share *end = plan->ranks + plan->size;
+    const double own_steps_max =
+        cost_round_steps_max(estimates->job, plan) * plan->batch / sum_of_shares(plan);
+    double slowest_ns = 0, samples = 0;
+
+    for (const struct share *share = plan->ranks; share < end; share++)
+        if (share_step_ns(estimates, share) > slowest_ns)
+            slowest_ns = share_step_ns(estimates, share);
+    const double round_ns = plan->exchange_ns + slowest_ns;
+
+    for (const struct share *share = plan->ranks; share < end; share++)
+        samples += share->count * fmin(round_ns / share_step_ns(estimates, share), own_steps_max);
+    return round_ns * plan->batch / samples;
+}
+
 /* A round lasts for its period or its exchange, whichever is longer.  The members keep stepping
  * meanwhile, unless the round already has the most steps that it may have. */
 static void evaluate_rounds(const struct estimates *estimates, struct plan *plan)
@@ -216,10 +239,7 @@ static void evaluate_rounds(const struct estimates *estimates, struct plan *plan
     const double pass_end_ns =
         PASS_END_EXCHANGES * plan->exchange_ns / steps_between_pass_ends(estimates);
 
-    /* Members merge and offer only between two steps, which adds about one to the exchange. */
-    const double linked_ns = (plan->exchange_ns + batch_ns) / cost_round_steps_max(job, plan);
-
-    plan->step_ns = fmax(busy_ns, linked_ns) + pass_end_ns;
+    plan->step_ns = fmax(busy_ns, limited_batch_ns(estimates, plan)) + pass_end_ns;
     plan->score_ns = plan->step_ns * large_batch_factor(plan) *
                      quality_rounds_factor(estimates->policy, job, plan->size, plan->round_steps);
 }
