@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "participant.h"
 
+#include "notices.h"
 #include "reports.h"
 
 #include <cluster/member/job.h>
@@ -287,42 +288,6 @@ static void start_probe(struct participant *p)
         probe_start(&p->probe, listed->donor, p->model.count * sizeof(float));
 }
 
-static void announce_rounds(struct participant *p)
-{
-    if (p->model.mode != ELASTIC_AUTO || p->view.size < 2 || p->view.batch == 0 ||
-        p->view.is_local == p->has_announced_rounds)
-        return;
-    p->has_announced_rounds = p->view.is_local;
-    actions_event(p->uplink->out, EVENT_NOTE, "%s",
-                  p->view.is_local
-                      ? "members now take their own steps and merge their weights in rounds, which "
-                        "changes the result and can raise the loss; mode sync would keep it exact"
-                      : "members share the gradient of every step again");
-}
-
-static void announce_codec(struct participant *p)
-{
-    const enum codec_kind codec = p->view.gradient_codec;
-    const bool sends_gradients = !p->view.is_local && p->view.batch > 0;
-
-    if (!sends_gradients || codec == p->announced_codec || p->model.codec != STRATEGY_CODEC_AUTO)
-        return;
-    p->announced_codec = codec;
-    if (codec == CODEC_F32) {
-        actions_event(p->uplink->out, EVENT_NOTE, "%s",
-                      p->view.count > 1 ? "gradients now travel exactly, as float32"
-                                        : "one member now works alone, with exact gradients");
-        return;
-    }
-    actions_event(p->uplink->out, EVENT_NOTE,
-                  "gradients now travel in %" PRIu32
-                  " bits, %.2f MB instead of %.2f MB, %s; mode sync would keep them exact",
-                  codec_bits(codec), (double)buckets_len(&p->fine_buckets, codec) / 1e6,
-                  (double)buckets_len(&p->fine_buckets, CODEC_F32) / 1e6,
-                  p->view.count > p->view.size ? "while a member catches up"
-                                               : "because the link is too slow for more");
-}
-
 static const char *on_view(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
@@ -376,8 +341,7 @@ static const char *on_view(struct participant *p, const struct input *input)
                        &p->round_buckets, &p->log))
         return "not enough memory";
     p->phase = VIEW_INSTALLED;
-    announce_rounds(p);
-    announce_codec(p);
+    notices_on_view(p);
     return NULL;
 }
 

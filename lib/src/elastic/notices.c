@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#include "notices.h"
+
+#include <inttypes.h>
+
+static void announce_rounds(struct participant *p)
+{
+    if (p->model.mode != ELASTIC_AUTO || p->view.size < 2 || p->view.batch == 0 ||
+        p->view.is_local == p->has_announced_rounds)
+        return;
+    p->has_announced_rounds = p->view.is_local;
+    actions_event(p->uplink->out, EVENT_NOTE, "%s",
+                  p->view.is_local
+                      ? "members now take their own steps and merge their weights in rounds, which "
+                        "changes the result and can raise the loss; mode sync would keep it exact"
+                      : "members share the gradient of every step again");
+}
+
+static void announce_codec(struct participant *p)
+{
+    const enum codec_kind codec = p->view.gradient_codec;
+    const bool sends_gradients = !p->view.is_local && p->view.batch > 0;
+
+    if (!sends_gradients || codec == p->announced_codec || p->model.codec != STRATEGY_CODEC_AUTO)
+        return;
+    p->announced_codec = codec;
+    if (codec == CODEC_F32) {
+        actions_event(p->uplink->out, EVENT_NOTE, "%s",
+                      p->view.count > 1 ? "gradients now travel exactly, as float32"
+                                        : "one member now works alone, with exact gradients");
+        return;
+    }
+    actions_event(p->uplink->out, EVENT_NOTE,
+                  "gradients now travel in %" PRIu32
+                  " bits, %.2f MB instead of %.2f MB, %s; mode sync would keep them exact",
+                  codec_bits(codec), (double)buckets_len(&p->fine_buckets, codec) / 1e6,
+                  (double)buckets_len(&p->fine_buckets, CODEC_F32) / 1e6,
+                  p->view.count > p->view.size ? "while a member catches up"
+                                               : "because the link is too slow for more");
+}
+
+void notices_on_view(struct participant *p)
+{
+    announce_rounds(p);
+    announce_codec(p);
+}
