@@ -40,8 +40,11 @@ static bool is_ready(const struct roles_config *config, const struct group_membe
 {
     const struct history own = who->report.history, run = config->leader->report.history;
     const bool is_held_up = roles_is_any_working(config->table); /* by a member that is not ready */
-    /* A follower may have the state before it has shown that it can keep the pace. */
-    const bool must_prove = who->role == ROLE_FOLLOWER && is_held_up;
+    /* A follower may have the state before it has shown that it can keep the pace.  So may a member
+     * on standby whose script hangs, and has not loaded it. */
+    const bool has_not_loaded =
+        who->role == ROLE_STANDBY && who->report.totals.applied < own.position;
+    const bool must_prove = (who->role == ROLE_FOLLOWER || has_not_loaded) && is_held_up;
 
     if (config->use_all || who->role == ROLE_ACTIVE || (history_equal(own, run) && !must_prove))
         return true;

@@ -47,6 +47,7 @@ gradwire_script_test(NAME sim_costs COMMAND sim_costs 1 10 LABELS sim TIMEOUT 30
 gradwire_script_test(NAME sim_endings COMMAND sim_endings 1 ${seeds} LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_faulty COMMAND sim_faulty 1 ${seeds} LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_home COMMAND sim_home 1 30 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_home_hung_on_standby COMMAND sim_home 149 1 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_remote COMMAND sim_remote 1 20 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_links COMMAND sim_links 0 13 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_pace COMMAND sim_pace 1 ${pace_seeds} LABELS sim long TIMEOUT 600)
