@@ -33,10 +33,13 @@ static void reset(uint32_t count, uint32_t batch)
                       .mode = ELASTIC_LOCAL,
                       .codec = STRATEGY_CODEC_AUTO,
                       .optimizer = OPTIMIZER_ADAPTIVE},
-            .report = {
-                .history = {.position = 9},
-                .totals = {.batch = batch, .micro_batch = batch, .steps_total = 1000, .samples = 1},
-                .times = {.sample_ns = 10 * MS, .rate_bps = 125000000}}};
+            .report = {.history = {.position = 9},
+                       .totals = {.applied = 9,
+                                  .batch = batch,
+                                  .micro_batch = batch,
+                                  .steps_total = 1000,
+                                  .samples = 1},
+                       .times = {.sample_ns = 10 * MS, .rate_bps = 125000000}}};
     }
 }
 
