@@ -3,8 +3,9 @@
  * Uses all-reduce while that is nearly as fast as the nodes can compute, and otherwise `local` with
  * overlap.  It returns when the link has recovered, or when one node alone would be faster.
  */
+#include <coordinator/strategy/auto.h>
+
 #include <cluster/util/text.h>
-#include <coordinator/strategy/strategy.h>
 
 #include <math.h>
 
@@ -38,16 +39,16 @@ static double all_reduce_ns(const struct strategy_context *context)
 }
 
 /* At least one exchange of each epoch is not overlapped. */
-static bool local_pays(const struct strategy_context *context)
+double auto_expected_step_ns(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
     const double steps = (double)schedule_epoch_steps(&context->schedule);
     const double int8_ns =
         fmax(context->last.wait_ns / 4, now->rate_bps > 0 ? bytes_ns(context) : 0);
     const double local_ns = now->shared_ns + (segment_ns + now->rtt_ns + int8_ns) / steps;
+    const bool pays = worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
 
-    return steps >= EPOCH_STEPS_MIN &&
-           worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
+    return steps >= EPOCH_STEPS_MIN && pays ? local_ns : 0;
 }
 
 static void explain_sync(const struct strategy_context *context, struct decision *out)
@@ -76,7 +77,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
         text_format(out->reason, sizeof out->reason, "%s", context->auto_state.reason);
         return;
     }
-    if (!is_local && context->now.newcomer_wait_ns <= 0 && !local_pays(context)) {
+    if (!is_local && context->now.newcomer_wait_ns <= 0 && auto_expected_step_ns(context) <= 0) {
         explain_sync(context, out);
         return;
     }
