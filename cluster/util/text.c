@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { PATH_BYTES = 4096 };
+
 __attribute__((format(printf, 3, 0))) static void write_at(char *out, size_t cap,
                                                            const char *format, va_list args)
 {
@@ -41,16 +43,16 @@ void text_append(char *out, size_t cap, const char *format, ...)
     va_end(args);
 }
 
-void text_append_word(char *out, size_t cap, const char *word)
+static void append_quoted(char *out, size_t cap, const char *word)
 {
     static const char plain[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789@%+=:,./-_";
 
-    if (strspn(word, plain) == strlen(word)) {
-        text_append(out, cap, " %s", word);
+    if (word[0] && strspn(word, plain) == strlen(word)) {
+        text_append(out, cap, "%s", word);
         return;
     }
-    text_append(out, cap, " '");
+    text_append(out, cap, "'");
     for (; *word; word++) {
         if (*word == '\'')
             text_append(out, cap, "'\\''");
@@ -58,6 +60,34 @@ void text_append_word(char *out, size_t cap, const char *word)
             text_append(out, cap, "%c", *word);
     }
     text_append(out, cap, "'");
+}
+
+void text_append_word(char *out, size_t cap, const char *word)
+{
+    text_append(out, cap, " ");
+    append_quoted(out, cap, word);
+}
+
+void text_append_path(char *out, size_t cap, const char *path)
+{
+    char operand[PATH_BYTES];
+
+    text_format(operand, sizeof operand, "%s%s", path[0] == '-' ? "./" : "", path);
+    text_append_word(out, cap, operand);
+}
+
+void text_append_option(char *out, size_t cap, const char *name, const char *value)
+{
+    if (!value)
+        return;
+    text_append_word(out, cap, name);
+    text_append_word(out, cap, value);
+}
+
+void text_append_setting(char *out, size_t cap, const char *key, const char *value)
+{
+    text_append(out, cap, " --set %s=", key);
+    append_quoted(out, cap, value);
 }
 
 const char *text_number(double value, int digits, char out[TEXT_NUMBER_MAX])

@@ -20,6 +20,15 @@ __attribute__((format(printf, 3, 4))) void text_append(char *out, size_t cap, co
 /* Appends a space and one word of a command, quoted for the shell if necessary. */
 void text_append_word(char *out, size_t cap, const char *word);
 
+/* Likewise for a path as an operand, which must not look like an option. */
+void text_append_path(char *out, size_t cap, const char *path);
+
+/* Likewise for an option and its value.  Appends nothing if the value is NULL. */
+void text_append_option(char *out, size_t cap, const char *name, const char *value);
+
+/* Likewise for --set KEY=VALUE. */
+void text_append_setting(char *out, size_t cap, const char *key, const char *value);
+
 /* A number of a JSON document: null for what JSON has no word for. */
 enum { TEXT_NUMBER_MAX = 40 };
 const char *text_number(double value, int digits, char out[TEXT_NUMBER_MAX]);

@@ -312,7 +312,7 @@ static void report(const struct init *init)
     char command[2 * PATH_MAX] = "";
     text_append_word(command, sizeof command, init->args->program);
     text_append_word(command, sizeof command, "train");
-    text_append_word(command, sizeof command, init->out);
+    text_append_path(command, sizeof command, init->out);
     printf("wrote %s; train it with:\n %s --standalone 0\n", init->out, command);
 }
 

@@ -106,10 +106,14 @@ static int describe_columns(struct config *config, const struct nn_image_table *
                profile.columns[table->column].name);
         if (!config_columns(train)[0])
             guess_answer(train, &profile, table->column);
-        if (profile.count > 2)
-            printf("other columns are not features; to train on them instead of the images, use "
-                   "--set 'data.columns.drop=%s'\n",
-                   train->image_column);
+        if (profile.count > 2) {
+            char option[CONFIG_WHY_MAX] = "";
+
+            text_append_setting(option, sizeof option, "data.columns.drop", train->image_column);
+            printf(
+                "other columns are not features; to train on them instead of the images, use%s\n",
+                option);
+        }
     }
     nn_profile_close(&profile);
     return err;

@@ -18,14 +18,10 @@ static void append_node_command(char line[COMMAND_MAX], const struct remote_conf
     text_format(program, sizeof program, "%.*sgradwire-node",
                 slash ? (int)(slash + 1 - config->program) : 0, config->program);
     text_append_word(line, COMMAND_MAX, program);
-    text_append_word(line, COMMAND_MAX, "--join");
-    text_append_word(line, COMMAND_MAX, addr);
+    text_append_option(line, COMMAND_MAX, "--join", addr);
     if (config->tcp)
         text_append_word(line, COMMAND_MAX, "--tcp");
-    if (config->token_file) {
-        text_append_word(line, COMMAND_MAX, "--token-file");
-        text_append_word(line, COMMAND_MAX, config->token_file);
-    }
+    text_append_option(line, COMMAND_MAX, "--token-file", config->token_file);
     if (config->dataset)
         text_append(line, COMMAND_MAX, " --offer %s=PATH", config->dataset);
 }
