@@ -10,8 +10,10 @@
 #include <nn/parallel.h>
 #include <train/loading.h>
 #include <train/optimizers.h>
+#include <train/staleness.h>
 
 #include <assert.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -117,6 +119,45 @@ static void warn_of_layers(struct setup *setup)
                     input.channels, input.height);
         datasets_note(setup, text);
     }
+}
+
+/* Replaces the whole section, because Adam refuses the keys of other optimizers and needs its own
+ * default rate. */
+static void append_adam_setting(const struct config_train *train, char *out, size_t cap)
+{
+    char section[256] = "{\"name\":\"adam\"";
+
+    if (strcmp(train->schedule, "constant") != 0)
+        text_append(section, sizeof section, ",\"schedule\":\"%s\"", train->schedule);
+    if (strcmp(train->schedule, "step") == 0)
+        text_append(section, sizeof section, ",\"step_epochs\":%u,\"step_factor\":%g",
+                    train->step_epochs, train->step_factor);
+    if (train->warmup > 0)
+        text_append(section, sizeof section, ",\"warmup\":%" PRIu64, (uint64_t)train->warmup);
+    if (train->weight_decay > 0)
+        text_append(section, sizeof section, ",\"weight_decay\":%g", train->weight_decay);
+    if (train->clip > 0)
+        text_append(section, sizeof section, ",\"clip\":%g", train->clip);
+    text_append(section, sizeof section, "}");
+    text_append_setting(out, cap, "train.optimizer", section);
+}
+
+/* Servers can only lower the rate of an optimizer that has no momentum; see train/staleness.c. */
+static void warn_of_stale_gradients(struct setup *setup, const struct nn_optim *optim)
+{
+    const struct config_train *train = &setup->config.train;
+    const bool has_servers = strategy_traits(setup->strategy.kind)->exchange == EXCHANGE_SERVERS;
+    char text[sizeof setup->notes.lines[0].text];
+
+    if (!has_servers || setup->strategy.workers == 1 || staleness_can_look_ahead(optim))
+        return;
+    text_format(text, sizeof text,
+                "warning: train.strategy %s can end several points of accuracy below sync, because "
+                "parameter servers must lower the rate of an optimizer without momentum; to regain "
+                "most of that, start a new run with",
+                train->strategy);
+    append_adam_setting(train, text, sizeof text);
+    datasets_note(setup, text);
 }
 
 static void warn_of_corrected_loss(struct setup *setup, const struct checkpoint_state *saved)
@@ -262,9 +303,11 @@ int setup_model(struct setup *setup, const char *path, const char *const *sets, 
     if (config_read(&setup->config, path, sets, sets_count, needed, setup->why) < 0) {
         if (is_data_name(path)) {
             text_format(setup->why, sizeof setup->why,
-                        "%s: expected a JSON configuration, not data; write one with "
-                        "gradwire-coordinator init DATA -o run.json",
-                        path);
+                        "%s: expected a JSON configuration, not data; write one with:", path);
+            text_append_word(setup->why, sizeof setup->why, program_invocation_name);
+            text_append_word(setup->why, sizeof setup->why, "init");
+            text_append_path(setup->why, sizeof setup->why, path);
+            text_append_option(setup->why, sizeof setup->why, "-o", "run.json");
         }
         return EXIT_USAGE;
     }
@@ -323,6 +366,7 @@ int setup_open(struct setup *setup, const char *path, const char *const *sets, s
     setup->optim = strategy_only_averages(&setup->strategy)
                        ? optimizer_outer(&setup->strategy, setup->config.train.outer_momentum)
                        : inner;
+    warn_of_stale_gradients(setup, &inner);
     setup->inner_vectors = nn_optim_vectors(&inner);
     setup->stop = stop_of(&setup->config.train);
     return 0;
