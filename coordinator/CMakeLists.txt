@@ -44,6 +44,7 @@ pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
 add_library(coordinator_store STATIC store/npz_writer.c store/product_dir.c store/tile_journal.c
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
   store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
+  store/cache_directory.c store/run_index.c store/stored_run.c
   store/group_files.c store/group_work.c store/matrix_file.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options PkgConfig::ZIP m)
@@ -68,6 +69,7 @@ target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_li
   PRIVATE gradwire_options Threads::Threads m)
 
 add_library(coordinator_run STATIC
+  launch/command_line.c run/rerun.c run/run_match.c
   launch/args.c launch/dismiss.c launch/launcher.c launch/remote.c launch/standalone.c
   driver/driver.c driver/in_process.c driver/join_command.c driver/monitor.c driver/progress.c
   setup/assessment.c setup/class_weights.c setup/datasets.c setup/image_loading.c setup/setup.c setup/template.c

@@ -49,6 +49,7 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"--out", .text = &args->out},
         {"-o", .text = &args->out},
         {"--replay", .text = &args->replay},
+        {"--resume", .given = &args->resumes_out},
         {"--check", .given = &args->check},
         {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->has_wait},
         {.name = NULL},
@@ -94,6 +95,10 @@ static int check(const struct args *args, char why[COMMAND_WHY_MAX])
         return command_misused("--standalone and --nodes", " cannot be used together", why);
     if (command_shares(command, "--out") && args->out && !args->out[0])
         return command_misused("--out \"\"", ": expected a directory name", why);
+    if (args->resumes_out && !args->out)
+        return command_misused("--resume", " needs --out DIR", why);
+    if (args->resumes_out && args->replay)
+        return command_misused("--resume and --replay", " cannot be used together", why);
     if (is_standalone && args->standalone == 0 && args->token_file)
         return command_misused("--token-file needs nodes",
                                ": --standalone 0 does not use the network", why);

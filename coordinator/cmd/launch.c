@@ -6,10 +6,11 @@
 #include <coordinator/cmd/train.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/job/lifecycle.h>
+#include <coordinator/launch/command_line.h>
 #include <coordinator/launch/dismiss.h>
 #include <coordinator/launch/launcher.h>
 #include <coordinator/launch/standalone.h>
-#include <coordinator/run/resume.h>
 #include <coordinator/store/summary.h>
 
 #include <errno.h>
@@ -84,108 +85,13 @@ static void name_directory(const char *config_path, const char *job, char dir[PA
     text_format(dir, PATH_MAX, "runs/%.*s%s%s", len, name, job[0] ? "-" : "", job);
 }
 
-static int read_config(struct config *config, const char *path, const struct args *args, char *why)
+static void say_how_to_resume(const struct args *args)
 {
-    const char *sets[ARGS_SETS_MAX + 1];
-    char nodes[WORD_MAX];
+    char line[COMMAND_LINE_MAX] =
+        "to resume under the launcher, requeue the job or run on every rank:";
 
-    memcpy(sets, args->sets, sizeof args->sets);
-    text_format(nodes, sizeof nodes, "cluster.nodes=%u", args->nodes);
-    sets[args->sets_count] = nodes;
-    return config_read(config, path, sets, args->sets_count + 1, "data.", why);
-}
-
-/* Appends the line of `text` that holds byte `at`, without its indent and comma. */
-static void append_line(char *why, const char *text, size_t at)
-{
-    while (at > 0 && text[at - 1] != '\n')
-        at--;
-    at += strspn(text + at, " ");
-    text_append(why, CONFIG_WHY_MAX, "%.*s", (int)strcspn(text + at, ",\n"), text + at);
-}
-
-static int compare_texts(const char *wanted, const char *saved, const char *dir, char *why)
-{
-    size_t at = 0;
-
-    if (!wanted || !saved) {
-        text_format(why, CONFIG_WHY_MAX, "not enough memory for the configuration");
-        return -1;
-    }
-    while (wanted[at] && wanted[at] == saved[at])
-        at++;
-    if (wanted[at] == saved[at])
-        return 0;
-    text_format(why, CONFIG_WHY_MAX, "%s: holds a run with a different configuration (", dir);
-    append_line(why, saved, at);
-    text_append(why, CONFIG_WHY_MAX, ", now ");
-    append_line(why, wanted, at);
-    text_append(why, CONFIG_WHY_MAX, "); undo the change or choose a different --out");
-    return -1;
-}
-
-static int compare_configs(struct config *wanted, const struct config *saved, const char *dir,
-                           char *why)
-{
-    char init[PATH_MAX];
-
-    /* Starting a run resolves these two. */
-    if (wanted->data.scale <= 0)
-        wanted->data.scale = saved->data.scale;
-    if (realpath(wanted->train.init, init))
-        text_format(wanted->train.init, sizeof wanted->train.init, "%s", init);
-    /* The default depends on the version that began the run. */
-    if (!wanted->has_checkpoint_every_s)
-        wanted->train.checkpoint_every_s = saved->train.checkpoint_every_s;
-
-    char *wanted_text = config_print(wanted), *saved_text = config_print(saved);
-    const int err = compare_texts(wanted_text, saved_text, dir, why);
-
-    free(wanted_text);
-    free(saved_text);
-    return err;
-}
-
-/* Other overrides must match the saved run.  That includes relative paths, which `resume` would
- * look up in the run directory instead of beside RUN.json. */
-static bool applies_to_resume(const char *set)
-{
-    const struct args one = {.sets = {set}, .sets_count = 1};
-    char why[CONFIG_WHY_MAX];
-
-    if (strncmp(set, "data.", strlen("data.")) == 0 && !strstr(set, "=/"))
-        return false;
-    return resume_check(&one, why, sizeof why) == 0;
-}
-
-/* Turns `train` arguments into `resume` arguments if the directory holds this very run. */
-static int resume_if_started(struct args *args, char why[CONFIG_WHY_MAX])
-{
-    const struct args train = *args;
-    struct config wanted, saved;
-    char path[PATH_MAX];
-    int err;
-
-    text_format(path, sizeof path, "%s/config.json", train.out);
-    if (access(path, F_OK) < 0)
-        return 0;
-    args->resumes = true;
-    args->first = train.out;
-    args->out = NULL;
-    args->sets_count = 0;
-    for (size_t i = 0; i < train.sets_count; i++) {
-        if (applies_to_resume(train.sets[i]))
-            args->sets[args->sets_count++] = train.sets[i];
-    }
-    if (read_config(&wanted, train.first, &train, why) < 0)
-        return -1;
-    err = read_config(&saved, path, args, why);
-    if (err == 0) {
-        err = compare_configs(&wanted, &saved, train.out, why);
-        config_free(&saved);
-    }
-    config_free(&wanted);
-    return err;
+    command_line_append_launch(args, line, sizeof line);
+    puts(line);
 }
 
 static int lead(struct args args, const struct launcher *launcher)
@@ -198,18 +104,18 @@ static int lead(struct args args, const struct launcher *launcher)
     text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->host : "",
                 launcher->port);
     args.out = args.out ? args.out : dir;
+    args.resumes_out = true;
     args.listen = listen;
     args.has_nodes = true;
     args.nodes = launcher->size;
 
     const bool was_finished = run_is_finished(args.out, &steps);
-    const int code = resume_if_started(&args, why) < 0 ? EXIT_USAGE : train_or_resume(&args, why);
+    const int code = train_or_resume(&args, why);
 
     if (code != EXIT_DONE && why[0])
         command_fail(code, why); /* before the wait for the nodes */
     if (code == EXIT_STOPPED && !args.json)
-        puts(
-            "to resume under the launcher, requeue the job or launch with this directory as --out");
+        say_how_to_resume(&args);
     fflush(stdout);
     if (was_finished || code == EXIT_USAGE)
         dismiss_nodes(&args, DISMISS_WAIT_S);

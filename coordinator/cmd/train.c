@@ -3,6 +3,7 @@
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
+#include <coordinator/run/rerun.h>
 #include <coordinator/run/resume.h>
 #include <coordinator/run/training.h>
 #include <coordinator/serve/dashboard/dashboard.h>
@@ -13,18 +14,18 @@
 #include <unistd.h>
 
 /* The dashboard opens first, so that a bad --http leaves the run directory untouched. */
-static int run_session(const struct args *args, struct remote_config *config,
-                       struct standalone *nodes, char why[COMMAND_WHY_MAX])
+static int run_session(struct rerun *rerun, struct remote_config *config, struct standalone *nodes,
+                       char why[COMMAND_WHY_MAX])
 {
     struct dashboard dashboard = {.board = NULL};
     struct http *http = NULL;
     struct session session;
-    int code = dashboard_listen(&dashboard, &http, args, why, COMMAND_WHY_MAX);
+    int code = dashboard_listen(&dashboard, &http, rerun->typed, why, COMMAND_WHY_MAX);
 
     if (code != 0)
         return code;
     why[0] = '\0'; /* a session prints its own errors */
-    code = args->resumes ? resume_open(&session, args) : session_open(&session, args);
+    code = rerun_open(rerun, &session);
     if (code == 0)
         code = session_monitor(&session);
     if (code != 0) {
@@ -39,8 +40,9 @@ static int run_session(const struct args *args, struct remote_config *config,
     return code;
 }
 
-static int train(const struct args *args, char why[COMMAND_WHY_MAX])
+static int train(struct rerun *rerun, char why[COMMAND_WHY_MAX])
 {
+    const struct args *args = rerun->typed;
     struct standalone nodes;
     struct remote_config config = {.has_token = false};
 
@@ -50,7 +52,7 @@ static int train(const struct args *args, char why[COMMAND_WHY_MAX])
     if (code == 0)
         code = remote_config(&config, args, why, COMMAND_WHY_MAX);
     if (code == 0)
-        code = run_session(args, &config, &nodes, why);
+        code = run_session(rerun, &config, &nodes, why);
     code = remote_config_fini(&config, code, why, COMMAND_WHY_MAX);
     standalone_end(&nodes);
     return code;
@@ -58,15 +60,20 @@ static int train(const struct args *args, char why[COMMAND_WHY_MAX])
 
 int train_or_resume(struct args *args, char why[COMMAND_WHY_MAX])
 {
+    struct rerun rerun;
     uint64_t steps;
 
     if (args->http_token_file && !args->http)
         return command_misused("--http-token-file", " needs --http ADDR:PORT", why);
     if (args->resumes && resume_check(args, why, COMMAND_WHY_MAX) < 0)
         return EXIT_USAGE;
-    if (!args->resumes || !run_is_finished(args->first, &steps))
-        return train(args, why);
-    if (resume_check_values(args, why) < 0)
+    const int code = rerun_plan(&rerun, args);
+
+    if (code != 0)
+        return command_fail(code, rerun.message);
+    if (!rerun.args.resumes || !run_is_finished(rerun.args.first, &steps))
+        return train(&rerun, why);
+    if (resume_check_values(&rerun.args, why) < 0)
         return EXIT_USAGE;
     if (args->json) {
         struct json_writer json;
@@ -113,9 +120,12 @@ const struct command train_command = {
     .name = "train",
     .summary = "  train RUN.json       train a model\n",
     .operands = {1, 1, "RUN.json"},
-    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out --replay",
+    .shared = CLUSTER_OPTIONS " " HTTP_OPTIONS " --set --json --out --resume --replay",
     .help = "train options:\n"
-            "  --out DIR            run directory (default runs/NAME-TIME)\n"
+            "  --out DIR            run directory (default runs/NAME-TIME); after a crash,\n"
+            "                       the same command continues the run\n"
+            "  --resume             with --out: also continue a run that was stopped, and do\n"
+            "                       nothing if it has finished\n"
             "  --replay DIR         repeat the decisions and update order of the run in DIR\n",
     .runs_job = true,
     .run = train_or_resume,

@@ -15,7 +15,10 @@ enum where { WHERE_LISTEN, WHERE_STANDALONE };
 struct args {
     const char *program; /* as it was called */
     const struct command *command;
-    bool resumes; /* the run in the directory `first` */
+    bool resumes;        /* the run in the directory `first` */
+    bool is_rerun;       /* it resumes, although the command was `train` or `launch` */
+    bool may_start_anew; /* a new run follows if that one cannot be opened */
+    bool resumes_out;    /* --resume */
     const char *operands[ARGS_OPERANDS_MAX];
     size_t operands_count;
     const char *first;  /* RUN.json, MODEL, DIR_A, A.npy or DIR */
@@ -41,6 +44,9 @@ struct args {
     uint32_t wait_s;
     const char *http, *http_token_file;
 };
+
+/* The number of nodes by --nodes or --standalone; 0: the configuration decides. */
+uint32_t args_nodes(const struct args *args);
 
 /* For each process that computes on this machine: as the user says, or its share of the cores. */
 uint32_t args_threads(const struct args *args);

@@ -19,6 +19,8 @@ static int bad(struct session *session, const char *this, const char *that)
     char why[RUNDIR_WHY_MAX];
 
     text_format(why, sizeof why, "%s: %s%s", session->args->first, this, that);
+    if (session->args->is_rerun && !session->args->may_start_anew)
+        text_append(why, sizeof why, "; for a new run, choose a different --out");
     return session_give_up(session, EXIT_USAGE, why);
 }
 
@@ -93,14 +95,16 @@ static bool fits(struct session *session, uint64_t step, char why[CHECKPOINT_WHY
     return false;
 }
 
-/* Remote nodes outlive a coordinator that was killed, which leaves no model behind. */
-static bool nodes_may_hold_state(const struct session *session)
+/* Remote nodes outlive a coordinator that was killed, which leaves no model behind.  Local nodes do
+ * not, but a repeated `train` may start again from step 0. */
+static bool may_lack_checkpoint(const struct session *session)
 {
+    const struct args *args = session->args;
     char path[PATH_BYTES];
 
     text_format(path, sizeof path, "%s/model.safetensors", session->dir.path);
-    return session->args->where != WHERE_STANDALONE && access(path, F_OK) < 0 &&
-           rundir_began_with(&session->dir, " run config=");
+    return (args->where != WHERE_STANDALONE || args->is_rerun) && access(path, F_OK) < 0 &&
+           rundir_began_with(session->dir.stable_path, " run config=");
 }
 
 /* The newest that can be gone on from; those that cannot are named. */
@@ -119,7 +123,7 @@ static int choose(struct session *session)
     }
     free(steps);
     session->has_saved = i < count;
-    if (session->has_saved || (count == 0 && nodes_may_hold_state(session)))
+    if (session->has_saved || (count == 0 && may_lack_checkpoint(session)))
         return 0;
     return bad(session, count > 0 ? "no valid checkpoint" : "no checkpoint", " to resume from");
 }
@@ -176,7 +180,7 @@ static int check_identity(struct session *session)
     struct event identity;
 
     session_identity(session, &identity);
-    if (rundir_began_with(&session->dir, identity.text))
+    if (rundir_began_with(session->dir.stable_path, identity.text))
         return 0;
     return bad(session, "config.json or the data has changed since the run started", "");
 }

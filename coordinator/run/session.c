@@ -4,6 +4,7 @@
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <coordinator/federated/federation.h>
+#include <coordinator/launch/command_line.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/setup/template.h>
 #include <coordinator/setup/tuning.h>
@@ -13,6 +14,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,7 +22,17 @@
 
 int session_give_up(struct session *session, int code, const char *why)
 {
-    fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    if (session->args->may_start_anew) {
+        char warning[RUNDIR_WHY_MAX];
+
+        text_format(warning, sizeof warning,
+                    "warning: starting a new run from step 0, because the unfinished run cannot be "
+                    "resumed: %s",
+                    why);
+        progress_say(&session->progress, warning);
+    } else {
+        fprintf(stderr, "gradwire-coordinator: %s\n", why);
+    }
     session_close(session);
     return code;
 }
@@ -31,15 +43,13 @@ int session_setup(struct session *session, const char *path)
     const struct args *args = session->args;
     struct setup *setup = &session->setup;
     const char *sets[ARGS_SETS_MAX + 1];
-    uint32_t nodes = args->has_nodes ? args->nodes : 0;
+    const uint32_t nodes = args_nodes(args);
     char text[64];
     size_t count = 0;
     int code;
 
     for (size_t i = 0; i < args->sets_count; i++)
         sets[count++] = args->sets[i];
-    if (args->where == WHERE_STANDALONE)
-        nodes = args->standalone;
     text_format(text, sizeof text, "cluster.nodes=%u", nodes);
     if (nodes > 0)
         sets[count++] = text;
@@ -193,24 +203,12 @@ static int write_config(struct session *session)
 
 void session_append_resume(const struct session *session, char *out, size_t cap)
 {
-    const struct args *args = session->args;
-    const char *path = session->dir.path;
-    char dir[RUNDIR_PATH_MAX + 2];
+    struct args args = *session->args;
 
-    text_append_word(out, cap, args->program);
-    text_append_word(out, cap, "resume");
-    text_format(dir, sizeof dir, "%s%s", path[0] == '-' ? "./" : "", path); /* no option */
-    text_append_word(out, cap, dir);
-    if (args->where == WHERE_STANDALONE)
-        text_append(out, cap, " --standalone %u", args->standalone);
-    if (args->listen) {
-        text_append_word(out, cap, "--listen");
-        text_append_word(out, cap, args->listen);
-    }
-    if (args->token_file) {
-        text_append_word(out, cap, "--token-file");
-        text_append_word(out, cap, args->token_file);
-    }
+    /* Nodes that still run look for the coordinator at that port. */
+    if (session->chosen_address[0])
+        args.listen = session->chosen_address;
+    command_line_append_resume(&args, session->dir.path, out, cap);
 }
 
 static int refuse_init(struct session *session, const char *text)
@@ -257,23 +255,25 @@ int session_load_init(struct session *session)
     return 0;
 }
 
-/* A directory is taken: what is to be done depends on the run that it holds. */
+/* A directory is taken.  If its run has finished, this says how to train further. */
 static void say_what_is_there(struct session *session)
 {
     struct rundir *dir = &session->dir;
+    char model[PATH_MAX];
     uint64_t steps;
 
-    if (run_is_finished(dir->path, &steps)) {
-        text_format(dir->why, sizeof dir->why,
-                    "%s: this run finished after %" PRIu64
-                    " steps; remove it or choose a different --out. To train further, start a new "
-                    "run with --set train.init=%s/model.safetensors%s",
-                    dir->path, steps, dir->path,
-                    session->setup.config.train.new_head ? " --set train.new_head=false" : "");
-    } else if (dir->resumable) {
-        text_append(dir->why, sizeof dir->why, "; or resume with:");
-        session_append_resume(session, dir->why, sizeof dir->why);
-    }
+    /* A relative train.init would be looked up beside the configuration. */
+    if (!run_is_finished(dir->path, &steps) || !realpath(dir->path, model))
+        return;
+    text_append(model, sizeof model, "/model.safetensors");
+    text_format(dir->why, sizeof dir->why,
+                "%s: this run finished after %" PRIu64
+                " steps; remove it or choose a different --out. To train further, start a new "
+                "run with",
+                dir->path, steps);
+    text_append_setting(dir->why, sizeof dir->why, "train.init", model);
+    if (session->setup.config.train.new_head)
+        text_append_setting(dir->why, sizeof dir->why, "train.new_head", "false");
 }
 
 void session_identity(const struct session *session, struct event *out)

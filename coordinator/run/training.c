@@ -345,7 +345,13 @@ static int start(struct training *training, struct remote_config *config, struct
                                        .step = step,
                                        .run = run_task};
     session->dir.logs = nodes->count;
-    return driver_open(&training->driver, why, RUNDIR_WHY_MAX);
+    code = driver_open(&training->driver, why, RUNDIR_WHY_MAX);
+    if (code == 0 && session->args->listen && config->bind.port == 0) {
+        const struct rdt_addr local = host_local(training->driver.host);
+
+        rdt_addr_format(&local, session->chosen_address);
+    }
+    return code;
 }
 
 int training_run(struct session *session, struct remote_config *config, struct standalone *nodes)

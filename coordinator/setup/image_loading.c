@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/driver/progress.h>
+#include <coordinator/store/cache_directory.h>
 #include <train/loading.h>
 
 #include <inttypes.h>
@@ -37,8 +38,7 @@ static const char *variable(const char *name)
 
 int image_loading_init(bool json, char why[CONFIG_WHY_MAX])
 {
-    const char *own = variable("GRADWIRE_CACHE"), *mib = variable("GRADWIRE_CACHE_MIB");
-    const char *shared = variable("XDG_CACHE_HOME"), *home = variable("HOME");
+    const char *mib = variable("GRADWIRE_CACHE_MIB");
 
     progress_init(&process.output, json, 0, 0);
     if (mib && (strspn(mib, "0123456789") != strlen(mib) || strlen(mib) > CACHE_MIB_DIGITS)) {
@@ -47,14 +47,8 @@ int image_loading_init(bool json, char why[CONFIG_WHY_MAX])
         return -1;
     }
     process.cache_bytes_max = (uint64_t)(mib ? strtoull(mib, NULL, 10) : CACHE_MIB) << 20;
-    if (process.cache_bytes_max == 0 || (own && strcmp(own, "off") == 0))
-        return 0;
-    if (own)
-        snprintf(process.cache, sizeof process.cache, "%s/images", own);
-    else if (shared && shared[0] == '/')
-        snprintf(process.cache, sizeof process.cache, "%s/gradwire/images", shared);
-    else if (home)
-        snprintf(process.cache, sizeof process.cache, "%s/.cache/gradwire/images", home);
+    if (process.cache_bytes_max > 0)
+        cache_directory("images", process.cache);
     return 0;
 }
 

@@ -21,6 +21,8 @@
 
 enum { FILE_MAX = RUNDIR_PATH_MAX + 64, NAME_BYTES = 256 };
 
+static const char stamp_format[] = "%Y%m%d-%H%M%S";
+
 /* By the bits of `made`. */
 static const char *const files[] = {"run.jsonl",          "events.log",   "config.json",
                                     "nodes.csv",          "summary.json", "model.safetensors",
@@ -58,22 +60,30 @@ static void fail(struct rundir *dir, const char *what, const char *path)
         explain(dir, what, path, dir->why);
 }
 
-static void name_directory(struct rundir *dir, const char *config_path)
+/* The file's name without its directory and extension. */
+static void name_of(const char *config_path, char out[NAME_BYTES])
 {
     const char *slash = strrchr(config_path, '/');
     const char *name = slash ? slash + 1 : config_path;
     const char *dot = strrchr(name, '.');
     int len = dot && dot > name ? (int)(dot - name) : (int)strlen(name);
+
+    text_format(out, NAME_BYTES, "%.*s", len, name);
+}
+
+static void name_directory(struct rundir *dir, const char *config_path)
+{
     time_t now = time(NULL);
     struct tm tm;
-    char stamp[32];
+    char name[NAME_BYTES], stamp[32];
 
+    name_of(config_path, name);
     localtime_r(&now, &tm);
-    strftime(stamp, sizeof stamp, "%Y%m%d-%H%M%S", &tm);
-    text_format(dir->path, sizeof dir->path, "runs/%.*s-%s", len, name, stamp);
+    strftime(stamp, sizeof stamp, stamp_format, &tm);
+    text_format(dir->path, sizeof dir->path, RUNDIR_PARENT "/%s-%s", name, stamp);
     /* Two runs within a second get two directories. */
     for (int i = 2; access(dir->path, F_OK) == 0 && i < 1000; i++)
-        text_format(dir->path, sizeof dir->path, "runs/%.*s-%s-%d", len, name, stamp, i);
+        text_format(dir->path, sizeof dir->path, RUNDIR_PARENT "/%s-%s-%d", name, stamp, i);
 }
 
 static int make_directories(struct rundir *dir)
@@ -144,10 +154,7 @@ static void remove_logs(DIR *entries)
 static int check_free(struct rundir *dir)
 {
     DIR *entries = opendir(dir->path);
-    const uint32_t run = bit_of("run.jsonl") | bit_of("config.json");
     char first[NAME_BYTES] = "", name[NAME_BYTES]; /* of what a run would write, by name */
-    uint32_t found = 0;
-    bool has_checkpoint = false;
 
     if (!entries) {
         if (errno == ENOTDIR)
@@ -169,8 +176,6 @@ static int check_free(struct rundir *dir)
             continue;
         if (replaces_logs && (is_node_log(entry) || strcmp(entry, "events.log") == 0))
             continue;
-        found |= bit_of(entry);
-        has_checkpoint |= is_checkpoint(entry) && !temporary;
         if (!first[0] || strcmp(entry, first) < 0)
             text_format(first, sizeof first, "%s", entry);
     }
@@ -181,7 +186,6 @@ static int check_free(struct rundir *dir)
         return 0;
     text_format(dir->why, sizeof dir->why,
                 "%s: already contains %s; remove it or choose a different --out", dir->path, first);
-    dir->resumable = has_checkpoint && (found & run) == run;
     return RUNDIR_TAKEN;
 }
 
@@ -309,6 +313,21 @@ int rundir_open(struct rundir *dir, const char *path, const char *config_path)
     return err;
 }
 
+bool rundir_is_default_name(const char *entry, const char *config_path)
+{
+    char name[NAME_BYTES];
+    struct tm tm = {0};
+
+    name_of(config_path, name);
+    const size_t len = strlen(name);
+
+    if (strncmp(entry, name, len) != 0 || entry[len] != '-')
+        return false;
+    const char *counter = strptime(entry + len + 1, stamp_format, &tm);
+
+    return counter && strspn(counter, "-0123456789") == strlen(counter);
+}
+
 int rundir_make(const char *path)
 {
     struct rundir dir = {.path = ""};
@@ -366,12 +385,11 @@ struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max)
     return log;
 }
 
-bool rundir_began_with(const struct rundir *dir, const char *text)
+bool rundir_began_with(const char *path, const char *text)
 {
     char head[4096];
 
-    return text_file_read(dir->stable_path, "events.log", head, sizeof head) >= 0 &&
-           strstr(head, text);
+    return text_file_read(path, "events.log", head, sizeof head) >= 0 && strstr(head, text);
 }
 
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash)

@@ -14,6 +14,8 @@
 #include <nn/nn.h>
 #include <stdio.h>
 
+#define RUNDIR_PARENT "runs" /* holds the default directories */
+
 enum { RUNDIR_PATH_MAX = 1024, RUNDIR_WHY_MAX = 2 * RUNDIR_PATH_MAX + 512 };
 enum { RUNDIR_FAILED = -1, RUNDIR_TAKEN = -2, RUNDIR_BUSY = -3 };
 
@@ -38,9 +40,8 @@ struct rundir {
     struct rundir_log checked; /* by the last rundir_fits or rundir_cut */
     bool made_dir;             /* by this process, as the files of these bits ... */
     uint32_t made;
-    uint32_t logs;  /* ... and n1.log and so on, of so many local nodes */
-    bool failed;    /* run.jsonl has lost lines for good; see `why` */
-    bool resumable; /* taken, and by a run that can go on */
+    uint32_t logs; /* ... and n1.log and so on, of so many local nodes */
+    bool failed;   /* run.jsonl has lost lines for good; see `why` */
     char why[RUNDIR_WHY_MAX];
     char warning[192]; /* from opening, for the caller to log; "": none */
 };
@@ -50,6 +51,9 @@ struct rundir {
  * of anybody's is lost; only what rundir_abandon left is replaced.  Negative: `why` is one line,
  * and the disk is as it was. */
 int rundir_open(struct rundir *dir, const char *path, const char *config_path);
+
+/* Whether `entry` of RUNDIR_PARENT is a NAME-TIME of this configuration file. */
+bool rundir_is_default_name(const char *entry, const char *config_path);
 
 /* Only creates `path` and its parents, if they are missing.  Negative: with errno. */
 int rundir_make(const char *path);
@@ -67,7 +71,7 @@ int rundir_fits(struct rundir *dir, uint64_t steps, const char *hash);
 struct rundir_log rundir_read_log(struct rundir *dir, uint64_t steps_max);
 
 /* Whether one of the first lines of events.log contains this text. */
-bool rundir_began_with(const struct rundir *dir, const char *text);
+bool rundir_began_with(const char *path, const char *text);
 
 /* Cuts run.jsonl back to these lines. */
 int rundir_cut(struct rundir *dir, uint64_t steps, const char *hash);

@@ -57,6 +57,14 @@ def section(x: Data, y: Data | None, classes: bool, prefix: str) -> Json:
     return {"images": samples, f"{answer}s": as_file(y, Path(f"{prefix}y.npy"))}
 
 
+def moved_files(data: Json, directory: Path) -> list[str]:
+    """Returns the arguments that make a stored run read those files of `data` that are in `directory`."""
+    paths = {f"data.{part}.{key}": data[part].get(key)
+             for part in ("train", "test") if isinstance(data.get(part), dict) for key in _PATH_KEYS}
+    return [word for key, path in paths.items() if str(path).startswith(f"{directory}/")
+            for word in ("--set", f"{key}={path}")]
+
+
 def without_files(data: Json) -> Json:
     """A `data` section that still says how to read samples, but names none of this machine's files."""
     train = {key: "unavailable" if key in _PATH_KEYS else value for key, value in data["train"].items()}

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: MIT
 """Rewords the coordinator's messages for a caller who passed arguments and arrays, not flags and files."""
+import itertools
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from ._native import program
 
@@ -11,10 +12,13 @@ _ARGUMENTS = {"--standalone": "nodes", "--nodes": "Nodes.count", "--listen": "No
 _FILES = {"train-x.npy": "x", "train-y.npy": "y", "test-x.npy": "test[0]", "test-y.npy": "test[1]", "x.npy": "x",
           "y.npy": "y", "init.safetensors": "the model's weights", "model.safetensors": "the model's weights",
           "config.json": "the configuration"}
+_WORD = r"(?:'[^']*'|\\'|[^\s'])+"  # as the coordinator quotes it for a shell
 _PHRASES = (
     (r"^gradwire-coordinator: | \(see gradwire-coordinator --help\)", ""),
     (r"--standalone 0\b", "nodes=0"),
-    (r"--set train\.init=(.*)", r'init="\1"'),
+    (r"--set train\.optimizer='(.*)'", r"optimizer=\1, lr=0.001"),
+    (r" --set train\.new_head=false", ", new_head=False"),
+    (r"give --out a new directory", "pass a new directory as out"),
     (r"--set data\.csv\.(\w+)=(\w+)", r'data={"csv": {"\1": "\2"}}'),
     (r"^--set (.*?: (?=cluster\.))?", ""),
 )
@@ -25,15 +29,28 @@ def _frame(match: re.Match[str]) -> str:
     return ("test" if match["test"] else "x") + (f", row {int(match['line']) - 2}" if match["line"] else "")
 
 
+def resume_call(directory: str, arguments: Sequence[str]) -> str:
+    """Returns the Python call that resumes a run on the nodes that these command-line arguments describe."""
+    options = dict(itertools.pairwise(arguments))
+    count = options.get("--standalone") or options.get("--nodes", "0")
+    texts = {"listen": "--listen", "token_file": "--token-file", "impair": "--impair"}
+    fields = [f"{name}={options[option]!r}" for name, option in texts.items() if option in options]
+    if "--threads" in options:
+        fields.append(f"threads={options['--threads']}")
+    nodes = f"gradwire.Nodes({count}, {', '.join(fields)})" if fields else count
+    return f"model.resume({directory!r})" if nodes == "0" else f"model.resume({directory!r}, nodes={nodes})"
+
+
 def reword(text: str, scratch: Iterable[object]) -> str:
     """`scratch` names the directories that hold this package's temporary files."""
+    resume = rf"'?{re.escape(str(program('coordinator')))}'? resume ({_WORD})((?: {_WORD})*)"
+    text = re.sub(resume, lambda match: resume_call(shlex.split(match[1])[0], shlex.split(match[2])), text)
     for directory in scratch:
         prefix = re.escape(f"{directory}/")
         text = re.sub(rf"{prefix}config\.json(:\d+)*: ", "", text)
         text = re.sub(rf"({prefix})?\b(?:train-|(?P<test>test-))?x-frame\.csv(:(?P<line>\d+):\d+)?", _frame, text)
         text = re.sub(rf"{prefix}([\w-]+\.\w+)", lambda match: _FILES.get(match[1], match[0]), text)
-    resume = rf"'?{re.escape(str(program('coordinator')))}'? resume ((?:'[^']*'|\\'|[^\s'])+).*"
-    text = re.sub(resume, lambda match: f"model.resume({shlex.split(match[1])[0]!r})", text)
+    text = re.sub(rf"--set train\.init=({_WORD})", lambda match: f"init={shlex.split(match[1])[0]!r}", text)
     for pattern, replacement in _PHRASES:
         text = re.sub(pattern, replacement, text, flags=re.MULTILINE)
     return re.sub(r"(?<![^\s(])--[a-z-]+(?![\w/])", lambda match: _ARGUMENTS.get(match[0], match[0]), text)

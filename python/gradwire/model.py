@@ -133,6 +133,8 @@ class Model:
                 self._adopt(directory, summary)
             else:
                 shutil.rmtree(directory if out is None else inputs, ignore_errors=True)
+                if summary:  # the coordinator has continued a run that had crashed
+                    self._adopt(directory, summary)
 
         try:
             classes = _data.has_classes(self._model["loss"], y) if classes is None else classes
@@ -150,7 +152,9 @@ class Model:
             if frame is not None:
                 data = _tables.completed(data, frame, self._data if self._columns or is_robust else {})
             config = {"model": self._model, "data": data, "train": train, "cluster": cluster or {}}
-            return Run(["train", write_config(inputs, config), "--out", directory], nodes, directory, on_end)
+            # A crashed run has its own copy of the arrays. The coordinator compares the samples.
+            moved = [] if is_new else _data.moved_files(data, inputs)
+            return Run(["train", write_config(inputs, config), "--out", directory, *moved], nodes, directory, on_end)
         except BaseException:
             on_end(None)
             raise

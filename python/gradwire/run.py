@@ -14,7 +14,7 @@ from ._coordinator import SCRATCH, FilePath, Json, failure
 from ._coordinator_process import Coordinator
 from ._keys import key_path
 from ._impair import warn_of_fractions
-from ._messages import reword
+from ._messages import resume_call, reword
 from .errors import InputError
 
 Progress = Callable[[Json], object]
@@ -72,7 +72,7 @@ class Run:
 
     def __iter__(self) -> Iterator[Json]:
         for event in self._coordinator.events():
-            if event.get("note", "").startswith("warning"):
+            if event.get("note", "").startswith(("warning", "continuing the unfinished run")):
                 warnings.warn(reword(event["note"].removeprefix("warning: "), self._scratch), stacklevel=2)
             yield event
 
@@ -108,14 +108,21 @@ class Run:
                     progress(event)
         except BaseException as error:
             self._halt()
-            if self._summary and self._summary.get("checkpoint"):
-                error.add_note(f"The run has a checkpoint; continue with model.resume({str(self.directory)!r}).")
+            self._add_resume_note(error)
             raise
         self._halt()
         code = self._coordinator.wait()
         if code in (0, _STOPPED) or (self._coordinator.is_stopping and code == -signal.SIGTERM):
             return self._summary or {"outcome": "stopped", "steps": 0, "losses": []}
-        raise failure(code, self._coordinator.error_text, self._scratch)
+        run_error = failure(code, self._coordinator.error_text, self._scratch)
+        self._add_resume_note(run_error)
+        raise run_error
+
+    def _add_resume_note(self, error: BaseException) -> None:
+        was_killed = self._coordinator.wait() < 0
+        if (self._summary or {}).get("checkpoint") or (was_killed and any(self.directory.glob("ckpt-*[0-9]"))):
+            call = resume_call(str(self.directory), self._nodes.arguments())
+            error.add_note(f"The run has a checkpoint; continue with {call}.")
 
     def stop(self) -> Json:
         """Ends the run after the current step, with a checkpoint, and returns the summary."""

@@ -151,20 +151,14 @@ START_TEST(rundir__never_writes_over_anything)
 }
 END_TEST
 
-START_TEST(rundir__says_what_can_be_resumed)
+START_TEST(rundir__recognizes_default_names)
 {
-    char path[128];
-    struct rundir dir;
-
-    make_scratch();
-    snprintf(path, sizeof path, "%s/a", scratch);
-    ck_assert_int_eq(mkdir(path, 0777), 0);
-    put_file(path, "run.jsonl", "");
-    put_file(path, "config.json", "{}");
-    put_file(path, "ckpt-000001", "");
-    ck_assert_int_eq(rundir_open(&dir, path, "x.json"), RUNDIR_TAKEN);
-    ck_assert(dir.resumable);
-    remove_scratch();
+    ck_assert(rundir_is_default_name("job-20240229-235959", "some/job.json"));
+    ck_assert(rundir_is_default_name("job-20240229-235959-12", "job"));
+    ck_assert(!rundir_is_default_name("job", "job.json"));
+    ck_assert(!rundir_is_default_name("job-4711", "job.json"));
+    ck_assert(!rundir_is_default_name("job-2-20240229-235959", "job.json"));
+    ck_assert(!rundir_is_default_name("job-20240229-235959.backup", "job.json"));
 }
 END_TEST
 
@@ -275,7 +269,7 @@ int main(void)
     tcase_add_test(tcase, rundir__the_table_of_nodes_waits_for_no_disk);
     tcase_add_test(tcase, rundir__lines_and_files);
     tcase_add_test(tcase, rundir__never_writes_over_anything);
-    tcase_add_test(tcase, rundir__says_what_can_be_resumed);
+    tcase_add_test(tcase, rundir__recognizes_default_names);
     tcase_add_test(tcase, rundir__goes_on_behind_the_steps_that_are_kept);
     tcase_add_test(tcase, rundir__discarded_it_was_never_there);
     tcase_add_test(tcase, summary__one_line_or_many);

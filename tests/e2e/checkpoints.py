@@ -31,9 +31,11 @@ def says_how_to_go_on(run, out):
     path = run.args[run.args.index("--out") + 1] if "--out" in run.args else run.args[2]
     newest = sorted((run.log.parent / path).glob("ckpt-*"))[-1].name
     words = [COORDINATOR, "resume", f"./{path}" if path.startswith("-") else path]
-    for option in ("--standalone", "--listen", "--token-file"):
+    for option in ("--standalone", "--listen", "--nodes", "--token-file", "--threads", "--impair"):
         if option in run.args:
             words += [option, run.args[run.args.index(option) + 1]]
+    if run.args[1] == "resume":
+        words += [word for pair in zip(run.args, run.args[1:]) if pair[0] == "--set" for word in pair]
     command = shlex.join(words)
     check(out.endswith(f"\ncheckpoint {path}/{newest}; resume with: {command}\n"), out)
     return command

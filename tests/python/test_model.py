@@ -167,6 +167,27 @@ class ModelTest(unittest.TestCase):
         self.assertEqual(classifier().resume(out)["weights_xxh3"], expected)
         self.assertEqual(gradwire.Model.load(out).resume()["weights_xxh3"], expected)
 
+    def test_the_same_call_continues_a_crashed_run(self):
+        out, model = self.dir / "it's mine", classifier()
+        expected = classifier().fit(X, Y, out=out, checkpoint_every=3)["weights_xxh3"]
+        (out / "model.safetensors").unlink()
+        (out / "summary.json").unlink()
+        with self.assertRaisesRegex(gradwire.Error, "the data has changed"):
+            model.fit(-X, Y, out=out, checkpoint_every=3)
+        with self.assertWarnsRegex(UserWarning, "continuing the unfinished run"):
+            model.fit(X, Y, out=out, checkpoint_every=3)
+        self.assertEqual(model.weights_xxh3, expected)
+
+    def test_the_printed_resume_call_keeps_the_nodes(self):
+        out, model = self.dir / "it's mine", mock.Mock()
+        nodes = gradwire.Nodes(2, listen="127.0.0.1:0", threads=1, token_file="a 'key'")
+        classifier().fit(X, Y, out=out, checkpoint_every=3)
+        (out / "summary.json").unlink()
+        with self.assertRaises(gradwire.Error) as caught:
+            classifier().fit(X, Y, out=out, checkpoint_every=3, nodes=nodes)
+        eval(str(caught.exception).split("resume with: ")[1], {"model": model, "gradwire": gradwire})
+        model.resume.assert_called_once_with(str(out), nodes=nodes)
+
     def test_errors_name_arguments_not_flags_or_temporary_files(self):
         model, out = classifier(), self.dir / "my run"
         model.fit(X, Y, out=out, checkpoint_every=3)
