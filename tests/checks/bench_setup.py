@@ -14,8 +14,38 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "tools/bench/common"))
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/train"))
 import records  # noqa: E402
+import slow_results  # noqa: E402
 import tables  # noqa: E402
 from churn_timeline import Timeline  # noqa: E402
+from slow_cases import Cell, Setting  # noqa: E402
+
+
+class TimeToAccuracy(unittest.TestCase):
+    def setUp(self):
+        """One node ends at a mean of 88 %, so the goal is 87.5 %."""
+        self.path = Path(self.enterContext(tempfile.TemporaryDirectory())) / "results.jsonl"
+        self.results = slow_results.Results(self.path)
+        for run, accuracy in zip(self.results.goal_runs("lenet"), (0.87, 0.88, 0.89), strict=True):
+            self.results.add(run, {"accuracy": [0.5, accuracy]})
+
+    def test_further_epochs_count_and_survive_a_restart(self):
+        cell = Cell("auto", "lenet", 4, "100")
+        for run, accuracy in zip(self.results.runs(cell), (0.88, 0.87, 0.87), strict=True):
+            self.results.add(run, {"accuracy": [0.5, accuracy], "seconds": [1, 2]})
+        self.assertFalse(self.results.outcome(cell).is_reached)
+        for run, seconds in zip(self.results.runs(cell)[3:], (3, 4, 8), strict=True):
+            self.results.add(run, {"accuracy": [0.5, 0.87, 0.876], "seconds": [1, 2, seconds]})
+        outcome = slow_results.Results(self.path).outcome(cell)
+        self.assertEqual((outcome.is_reached, outcome.epochs, outcome.seconds), (True, 3, 5))
+        self.assertEqual(len(self.results.runs(cell)), 6)
+
+    def test_a_peer_gets_its_fastest_setting_that_reaches_the_goal(self):
+        """Two epochs have 2 x 232 steps of 10 ms, and 2 x 8 exchanges of 1 s."""
+        cell = Cell("post-local", "lenet", 4, "100")
+        for run in self.results.runs(cell):
+            accuracy = 0.88 if run.setting == Setting(64, 0.004, 8) else 0.87
+            self.results.add(run, {"accuracy": [0.5, accuracy], "each_s": 1 if run.kind == "exchange" else 0.01})
+        self.assertAlmostEqual(self.results.outcome(cell).seconds, 20.64)
 
 
 class Churn(unittest.TestCase):

@@ -15,7 +15,7 @@ import torch
 from torch import distributed, nn
 
 CLONE_NEWNET = 0x40000000
-SIMPLE_LAYERS = {"relu": nn.ReLU, "tanh": nn.Tanh, "batch_norm": nn.LazyBatchNorm2d}
+SIMPLE_LAYERS = {"relu": nn.ReLU, "tanh": nn.Tanh, "sigmoid": nn.Sigmoid, "batch_norm": nn.LazyBatchNorm2d}
 
 
 class Residual(nn.Sequential):

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from records import ROOT, Record
 
-EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "fashion-cnn.json"}
+EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "fashion-cnn.json",
+            "mlp-200x3": "mlp-200x3.json"}
 BATCH, LEAF = 256, 32
 # With glibc's default thresholds, PyTorch maps and unmaps its large tensors in every step.
 TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", "MALLOC_TRIM_THRESHOLD_": str(1 << 30),

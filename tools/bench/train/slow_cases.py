@@ -1,73 +1,98 @@
 # SPDX-License-Identifier: MIT
-"""The runs of the slow-link benchmark. Each trains a shipped example with a few keys of `train` replaced."""
-from dataclasses import dataclass, field
-from typing import Any
+"""The networks, sides and settings that slow-links compares."""
 
-TARGET_ACCURACY = 0.88
-AUTO = {"strategy": "auto"}
+from typing import NamedTuple
+
+import training
+from records import Record
+
+SIDES = {"sync": "`sync`", "auto": "`auto`", "ddp": "DDP", "post-local": "Post-local SGD"}
+SEEDS = (1, 2, 3)
+TRAIN_SAMPLES, TEST_SAMPLES = 60000, 10000
+TOLERANCE = 0.005  # The goal is this far below one node's final accuracy.
+PEER_EPOCH_FACTOR = 4  # PyTorch may take this many times one node's epochs.
 
 
-@dataclass(frozen=True)
-class Run:
+class Setting(NamedTuple):
+    """How PyTorch trains."""
+
+    batch: int  # For DDP this is the total, and for post-local SGD each rank's.
+    lr: float
+    averages: int = 0  # How often post-local SGD averages in an epoch; 0 for DDP.
+
+    def period(self, ranks: int) -> int:
+        return round(TRAIN_SAMPLES / (self.batch * ranks * self.averages))
+
+    def epoch_steps(self, ranks: int) -> int:
+        """The batch is adjusted slightly, so that an epoch has whole steps and whole periods."""
+        return self.period(ranks) * self.averages if self.averages else round(TRAIN_SAMPLES / self.batch)
+
+
+class Network(NamedTuple):
     title: str
-    link: str = ""  # a profile of tools/netem; "": loopback
-    nodes: int = 2
-    train: dict[str, Any] = field(default_factory=dict)
-    model: str = "lenet"
-    cpu_limit: int = 100
-    torch: str = ""  # a method of slow_torch.py; "": Gradwire
-    cap_s: int = 0  # stop after this long; 0: train all epochs
-    seeds: int = 3
+    epochs: tuple[int, ...]  # The first is one node's. If `auto` misses the goal, it starts again with the next.
+    leaves: int  # A batch has this many, so `sync` can use no more nodes.
+    ddp: tuple[Setting, ...]
+    post_local: tuple[Setting, ...]
 
 
-def batch(size: int, lr: float) -> dict[str, Any]:
-    return {"batch": size, "optimizer": {"name": "adam", "lr": lr}}
-
-
-def strategy(title: str, **train: Any) -> Run:
-    return Run(f"Gradwire {title}", "wan", train=train, cap_s=15, seeds=1)
-
-
-def ddp(title: str, method: str) -> Run:
-    return Run(f"PyTorch {title}", "wan", train=batch(1024, 0.008), torch=method, cap_s=40, seeds=1)
-
-
-GROUPS = {
-    "speedup": {
-        "lenet-one": Run("Gradwire, one node", nodes=1),
-        "lenet-wan": Run("Gradwire auto", "wan", train=AUTO),
-        "limited-one": Run("Gradwire, one node", "wan", 1, {"epochs": 1}, cpu_limit=30),
-        "limited-wan": Run("Gradwire auto", "wan", 4, AUTO, cpu_limit=30),
-    },
-    "wifi": {  # with baselines of its own, so that it can be measured alone
-        "lenet-wifi-one": Run("Gradwire, one node", nodes=1),
-        "lenet-wifi": Run("Gradwire auto", "wifi", train=AUTO),
-        "lenet-wifi-shared": Run("Gradwire auto", "wifi-shared", train=AUTO),
-        "mlp-one": Run("Gradwire, one node", nodes=1, model="mlp"),
-        "mlp-wifi": Run("Gradwire auto", "wifi", train=AUTO, model="mlp"),
-        "mlp-wifi-shared": Run("Gradwire auto", "wifi-shared", train=AUTO, model="mlp"),
-    },
-    "strategies": {
-        "sync": strategy("sync"),
-        "sync-int8": strategy("sync, int8, large batch", codec="int8", workers=2, **batch(1024, 0.008)),
-        "local": strategy("local", strategy="local", workers=2, sync_every=50, inner_state="keep", overlap=True,
-                          codec="int8", **batch(256, 0.003)),
-        "ssp": strategy("ssp", strategy="ssp", codec="int8", **batch(256, 0.003)),
-        "async": strategy("async", strategy="async", codec="int8", **batch(256, 0.003)),
-    },
-    "pytorch": {
-        "ddp": ddp("DDP", "plain"),
-        "ddp-fp16": ddp("DDP, fp16 hook", "fp16"),
-        "ddp-powersgd": ddp("DDP, PowerSGD hook", "powersgd"),
-        "post-local": Run("PyTorch post-local SGD", "wan", train=batch(256, 0.003) | {"sync_every": 120},
-                          torch="local", cap_s=30),
-    },
-    "codecs": {"f32": Run("f32")} | {
-        name: Run(name, train={"codec": name, "workers": 2}, seeds=seeds)
-        for name, seeds in (("bf16", 1), ("f16", 1), ("int8", 3), ("topk", 3))},
+NETWORKS = {
+    "mlp-200x3": Network("3 x 200", (6, 8, 12), 4, (Setting(1024, 0.4),), (Setting(128, 0.3, 1),)),
+    "lenet": Network(
+        "LeNet-5",
+        (2, 3, 4),
+        2,
+        (Setting(512, 0.005), Setting(1024, 0.008)),
+        (Setting(64, 0.004, 8), Setting(64, 0.004, 2)),
+    ),
 }
-RUNS = {name: run for group in GROUPS.values() for name, run in group.items()}
 
-# The run on one node with which each cluster's time is compared.
-BASELINES = {"lenet-wifi": "lenet-wifi-one", "lenet-wifi-shared": "lenet-wifi-one", "lenet-wan": "lenet-one",
-             "mlp-wifi": "mlp-one", "mlp-wifi-shared": "mlp-one", "limited-wan": "limited-one"}
+
+class Cell(NamedTuple):
+    """One figure of the table."""
+
+    side: str
+    network: str
+    nodes: int = 1
+    link: str = ""  # A rate in Mbit/s or a profile of tools/netem. One node has no link.
+
+
+class Run(NamedTuple):
+    """One measurement, which several cells may share. Its kind decides what its record holds.
+
+    goal        Gradwire's "accuracy" after each epoch on one node
+    sync, auto  "accuracy" and "seconds" after each epoch
+    curve       PyTorch's mean "accuracy" after each epoch, until that reaches `goal`
+    step        "each_s", the time of a step of PyTorch, with DDP if there are several nodes
+    exchange    "each_s", the time in which post-local SGD averages the weights
+    """
+
+    kind: str
+    network: str
+    nodes: int = 1
+    link: str = ""
+    epochs: int = 0
+    seeds: tuple[int, ...] = (1,)
+    setting: Setting | None = None
+    goal: float = 0
+    overrides: tuple[str, ...] = ()
+
+    @property
+    def is_timed(self) -> bool:
+        return self.kind not in ("goal", "curve")
+
+    @property
+    def name(self) -> str:
+        return " ".join(f"{key}={value}" for key, value in self._asdict().items() if value)
+
+
+def read_config(network: str) -> Record:
+    """Returns the shipped example, with the files of Fashion-MNIST."""
+    config, fashion = training.read_example(network), training.read_example("lenet")["data"]
+    config["data"] |= {part: fashion[part] for part in ("train", "test")}
+    return config
+
+
+def example_setting(network: str) -> Setting:
+    train = read_config(network)["train"]
+    return Setting(train["batch"], train["optimizer"]["lr"])

@@ -1,110 +1,163 @@
 # SPDX-License-Identifier: MIT
-"""Train a config with one of PyTorch's methods for slow links, and print its test accuracy over time as JSON."""
-import argparse
-import copy
+"""PyTorch's runs of slow-links. The ranks are forked, because importing PyTorch takes longer than most runs."""
+
+import functools
+import itertools
 import json
-import sys
-import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable
+from multiprocessing.synchronize import Barrier
 from pathlib import Path
-from typing import Any
+from statistics import fmean
 
+import launch
+import namespaces
+import network
 import torch
-from torch.distributed.algorithms.ddp_comm_hooks import default_hooks, powerSGD_hook
-from torch.distributed.algorithms.model_averaging import utils as averaging
+import torch_train
+from elastic_clock import Clock
+from records import Record
+from slow_cases import TEST_SAMPLES, TRAIN_SAMPLES, Run, Setting, example_setting, read_config
+from torch import distributed, nn
+from torch.distributed.algorithms.ddp_comm_hooks.default_hooks import fp16_compress_hook
+from torch.distributed.algorithms.model_averaging.averagers import PeriodicModelAverager
+from torch.distributed.algorithms.model_averaging.utils import average_parameters
+from torch.distributed.optim import PostLocalSGDOptimizer
 
-sys.dont_write_bytecode = True
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
-import torch_train  # noqa: E402
-
-TRAIN_SAMPLES, TEST_SAMPLES = 60000, 10000
+WARMUP = 2  # DDP rebuilds its buckets in the second step.
+TIMED_S, TIMED_MIN = 1.5, 2  # A step or an exchange is repeated for about that long, and at least that often.
+TEST_BATCH = 250
 
 
-def whole_set(config: dict[str, Any], name: str, count: int) -> dict[str, Any]:
-    """A config that makes torch_train.Job load every sample of this set."""
-    return config | {"data": config["data"] | {"train": config["data"][name], "train_limit": count},
-                     "train": config["train"] | {"batch": 1}}
+@functools.cache
+def samples(name: str, part: str) -> tuple[torch.Tensor, torch.Tensor]:
+    """Returns the images and labels of "train" or "test", normalized for this network."""
+    config = read_config(name)
+    config["data"] |= {"train": config["data"][part], "train_limit": TRAIN_SAMPLES if part == "train" else TEST_SAMPLES}
+    config["train"]["batch"] = 1
+    job = torch_train.Job(config, 0)
+    return job.images, job.labels
 
 
-class TimedJob(torch_train.Job):
-    def __init__(self, config: dict[str, Any], method: str, cap_s: float) -> None:
-        super().__init__(whole_set(config, "train", TRAIN_SAMPLES), 0)
-        for layer in self.model.modules():  # as Gradwire initializes LeNet-5
-            if isinstance(layer, torch.nn.Linear | torch.nn.Conv2d):
-                torch.nn.init.xavier_uniform_(layer.weight)
+class Replica:
+    """One rank's model. The seed gives all ranks the same weights and the same order of samples."""
+
+    def __init__(self, name: str, setting: Setting, seed: int) -> None:
+        self._name, self._setting = name, setting
+        self._rank, self._ranks = distributed.get_rank(), distributed.get_world_size()
+        self._random = torch.Generator().manual_seed(seed)
+        config = read_config(name)
+        self.model = torch_train.build_model(config["model"]["layers"])
+        for layer in self.model.modules():
+            if isinstance(layer, nn.Linear | nn.Conv2d):  # Gradwire initializes both networks in this way.
+                nn.init.xavier_uniform_(layer.weight, generator=self._random)
                 assert layer.bias is not None
-                torch.nn.init.zeros_(layer.bias)
-        self.settings, self.method, self.cap_s = config["train"], method, cap_s
-        self.snapshots: list[tuple[float, dict[str, torch.Tensor]]] = []
+                nn.init.zeros_(layer.bias)
+        self._optimizer = torch_train.build_optimizer(self.model, config["train"]["optimizer"] | {"lr": setting.lr})
+        if setting.averages:
+            # The averager's warm-up only moves each average to the end of its period, and so one to the epoch's end.
+            period = setting.period(self._ranks)
+            self._optimizer = PostLocalSGDOptimizer(self._optimizer, PeriodicModelAverager(period, period - 1))
 
-    def steps(self, rank: int, ranks: int) -> Iterator[bool]:
-        """Yields after each step whether it ended an epoch."""
-        # Without warm-up, post-local SGD never reduces gradients, so it can skip DDP's overhead.
-        model = self.model.module if self.method == "local" else self.model
-        for _ in range(self.settings["epochs"]):
-            batches = torch.randperm(TRAIN_SAMPLES).split(self.settings["batch"])  # the same on all ranks
-            for step, batch in enumerate(batches, 1):
-                ids = batch[rank::ranks]
-                self.optimizer.zero_grad()
-                torch.nn.functional.cross_entropy(model(self.images[ids]), self.labels[ids]).backward()
-                self.optimizer.step()
-                if self.method == "local" and (step % self.settings["sync_every"] == 0 or step == len(batches)):
-                    self.average(model)
-                yield step == len(batches)
+    def next_epoch(self) -> tuple[torch.Tensor, ...]:
+        order = torch.randperm(TRAIN_SAMPLES, generator=self._random)
+        return order[self._rank :: self._ranks].tensor_split(self._setting.epoch_steps(self._ranks))
 
-    @staticmethod
-    def average(model: torch.nn.Module) -> None:
-        """Averaging replaces tensors by contiguous ones; the fused optimizer needs the original layout."""
-        copies = [torch.nn.Parameter(parameter.detach().clone(), requires_grad=False)
-                  for parameter in model.parameters()]
-        assert torch.distributed.group.WORLD is not None
-        averaging.average_parameters(iter(copies), torch.distributed.group.WORLD)
-        for parameter, mean in zip(model.parameters(), copies, strict=True):
-            parameter.data.copy_(mean)
+    def step(self, ids: torch.Tensor) -> None:
+        images, labels = samples(self._name, "train")
+        self._optimizer.zero_grad(set_to_none=True)
+        nn.functional.cross_entropy(self.model(images.index_select(0, ids)), labels[ids]).backward()
+        self._optimizer.step()
+        if (
+            self._setting.averages
+        ):  # Averaging makes the weights contiguous, but the fused optimizer needs their layout.
+            self.model.to(memory_format=torch.channels_last)
 
-    def train(self, rank: int, ranks: int) -> None:
-        if self.method == "fp16":
-            self.model.register_comm_hook(None, default_hooks.fp16_compress_hook)
-        elif self.method == "powersgd":
-            state = powerSGD_hook.PowerSGDState(None, matrix_approximation_rank=4, start_powerSGD_iter=10)
-            self.model.register_comm_hook(state, powerSGD_hook.powerSGD_hook)
-        start = time.perf_counter()
-        for ends_epoch in self.steps(rank, ranks):
-            seconds = time.perf_counter() - start
-            if rank == 0 and (ends_epoch or seconds >= self.cap_s):
-                self.snapshots.append((seconds, copy.deepcopy(self.model.module.state_dict())))
-                if seconds >= self.cap_s:
-                    return
+    @torch.no_grad()
+    def accuracy(self) -> float:
+        """Every rank tests a part of the samples, so all must call this, with equal weights."""
+        images, labels = (tensor.tensor_split(self._ranks)[self._rank] for tensor in samples(self._name, "test"))
+        guesses = torch.cat([self.model(batch).argmax(1) for batch in images.split(TEST_BATCH)])
+        correct = (guesses == labels).sum()
+        distributed.all_reduce(correct)
+        return int(correct) / TEST_SAMPLES
 
 
-def accuracy(test: torch_train.Job, weights: dict[str, torch.Tensor]) -> float:
-    test.model.load_state_dict(weights)
-    with torch.no_grad():
-        guesses = torch.cat([test.model(images).argmax(1) for images in test.images.split(250)])
-    return int((guesses == test.labels).sum()) / TEST_SAMPLES
+def train_to_goal(run: Run, setting: Setting) -> Record:
+    replicas = [Replica(run.network, setting, seed) for seed in run.seeds]
+    by_seed = []
+    for _ in range(run.epochs):
+        for replica in replicas:
+            for ids in replica.next_epoch():
+                replica.step(ids)
+        by_seed.append([replica.accuracy() for replica in replicas])
+        if fmean(by_seed[-1]) >= run.goal:
+            break
+    return {"accuracy": list(map(fmean, by_seed)), "by_seed": by_seed}
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("config", type=Path)
-    parser.add_argument("method", choices=("plain", "fp16", "powersgd", "local"))
-    parser.add_argument("cap_s", type=float, help="stop after this many seconds")
-    parser.add_argument("namespaces", nargs="+", help="paths of network namespaces")
-    args = parser.parse_args()
-    config = json.loads(args.config.read_text())
+def time_calls(call: Callable[[], None], speed: float) -> Record:
+    for _ in range(WARMUP):
+        start = time.time()
+        call()
+    slowest_s = torch.tensor(time.time() - start)
+    distributed.all_reduce(slowest_s, distributed.ReduceOp.MAX)
+    count = max(TIMED_MIN, round(TIMED_S / float(slowest_s)))
+    distributed.barrier()
+    start = time.time()
+    for _ in range(count):
+        call()
+    end = time.time()
+    return {"each_s": (end - start) / count * speed, "count": count, "window": (start, end)}
+
+
+def time_steps(replica: Replica, speed: float) -> Record:
+    batches = itertools.cycle(replica.next_epoch())
+    replica.step(next(batches))  # The first step's page faults would be stretched too.
+    if distributed.get_world_size() > 1:
+        ddp = nn.parallel.DistributedDataParallel(replica.model, init_sync=False, gradient_as_bucket_view=True)
+        clock = Clock(speed, sleeps=True)
+
+        def send_when_due(_: object, bucket: distributed.GradBucket) -> torch.futures.Future[torch.Tensor]:
+            with clock.charging(0):  # This stretches the thread's CPU time since the last call.
+                pass
+            return fp16_compress_hook(ddp.process_group, bucket)
+
+        ddp.register_comm_hook(None, send_when_due)
+        replica.model = ddp
+    return time_calls(lambda: replica.step(next(batches)), speed)
+
+
+def time_exchanges(replica: Replica, speed: float) -> Record:
+    world = distributed.group.WORLD
+    assert world is not None
+    return time_calls(lambda: average_parameters(replica.model.parameters(), world), speed)
+
+
+def run_rank(rank: int, run: Run, net: network.Network, speed: float, directory: Path, finished: Barrier) -> None:
+    machine = rank if run.is_timed else 0  # On one machine, the ranks need no time of the emulator.
+    namespaces.become_machine(net.state["nodes"][machine], directory / f"rank-{rank}.log")
+    distributed.init_process_group("gloo", (directory / "store").as_uri(), rank=rank, world_size=run.nodes)
+    setting = run.setting or example_setting(run.network)
+    if run.kind == "curve":
+        record = train_to_goal(run, setting)
+    else:
+        timer = time_steps if run.kind == "step" else time_exchanges
+        record = timer(Replica(run.network, setting, run.seeds[0]), speed)
+    if rank == 0:
+        (directory / "result.json").write_text(json.dumps(record))
+    finished.wait()  # Exiting earlier would reset connections that still have data to send.
+
+
+def measure(run: Run, net: network.Network, percent: int, directory: Path) -> Record:
     torch_train.configure()
-    torch.manual_seed(config["train"]["seed"])
-    job = TimedJob(config, args.method, args.cap_s)
-    shared = (job, args.namespaces, args.config.resolve().with_name("store"))
-    # The other ranks are daemons that wait until this process, rank 0, exits.
-    for rank in range(1, len(args.namespaces)):
-        torch.multiprocessing.get_context("fork").Process(
-            target=torch_train.run_rank, args=(rank, *shared, threading.Event()), daemon=True).start()
-    torch_train.run_rank(0, *shared, threading.Barrier(1))
-    test = torch_train.Job(whole_set(config, "test", TEST_SAMPLES), 0)
-    print(json.dumps({"curve": [(round(seconds, 3), accuracy(test, weights)) for seconds, weights in job.snapshots]}))
-
-
-if __name__ == "__main__":
-    main()
+    for part in ("train", "test"):
+        samples(run.network, part)  # The ranks inherit them.
+    launch.use_bbr(net, directory)
+    finished = torch.multiprocessing.get_context("fork").Barrier(run.nodes)
+    arguments = (run, net, percent / 100, directory, finished)
+    try:
+        torch.multiprocessing.start_processes(run_rank, arguments, run.nodes, daemon=True, start_method="fork")
+    except (torch.multiprocessing.ProcessRaisedException, torch.multiprocessing.ProcessExitedException) as error:
+        raise launch.RunFailed(str(error)) from error
+    return json.loads((directory / "result.json").read_text()) | {"torch": torch.__version__}
