@@ -91,6 +91,21 @@ static struct host_client client_of(struct driver *driver)
     return (struct host_client){driver, step, deadline, run, on_event, on_record, on_turn};
 }
 
+static void warn_of_open_port(const struct driver *driver)
+{
+    enum { PROGRAM_MAX = 128 }; /* a longer path would not fit the event */
+    char program[PROGRAM_MAX + 1] = "";
+    struct event event;
+
+    text_append_word(program, sizeof program, driver->config->program);
+    event_format(&event, EVENT_WARNING_TEXT,
+                 "without --token-file, any host that reaches this port can join "
+                 "and receive the data and weights, and traffic can be read and altered; "
+                 "make a key with:%s keygen FILE",
+                 strlen(program) < PROGRAM_MAX ? program : " gradwire-coordinator");
+    driver->on_event(driver->context, &event);
+}
+
 int driver_open(struct driver *driver, char *why, size_t cap)
 {
     const struct host_client client = client_of(driver);
@@ -107,13 +122,8 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     rdt_addr_format(&local, addr);
     event_format(&event, EVENT_LISTENING, "address=%s", addr);
     driver->on_event(driver->context, &event);
-    if (!driver->config->has_token && !rdt_addr_is_loopback(&local)) {
-        event_format(&event, EVENT_WARNING_TEXT,
-                     "without --token-file, any host that reaches this port can join "
-                     "and receive the data and weights, and traffic can be read and altered; "
-                     "make a key with 'gradwire-coordinator keygen FILE'");
-        driver->on_event(driver->context, &event);
-    }
+    if (!driver->config->has_token && !rdt_addr_is_loopback(&local))
+        warn_of_open_port(driver);
     if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);
