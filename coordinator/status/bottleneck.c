@@ -9,6 +9,7 @@
 static const double share_min = 0.25; /* of the time, for a cause to be named */
 static const double silent_s = 5, low_memory_bytes = 64e6;
 static const double slow_node_factor = 1.5, slow_link_factor = 3, far_s = 2e-3;
+static const double bulk_share = 0.1; /* of the bytes that a node sends to its peers */
 static const float lossy_share = 0.02F, lossy_packets_min = 5;
 
 /* A figure of a node for which more is worse; NAN: unknown. */
@@ -172,6 +173,19 @@ static void add_link(struct bad_links *bad, uint32_t from, const struct link_met
     bad->rtt_s = fmax(bad->rtt_s, (double)link->rtt_min_s);
 }
 
+/* Whether its link to the coordinator carries more than reports, such as samples or relayed sums.
+ */
+static bool depends_on_uplink(const struct status_node *node)
+{
+    double peer_bytes_per_s = 0;
+
+    for (uint32_t i = 0; i < node->metrics.links_count; i++)
+        if (node->metrics.links[i].id != 0)
+            peer_bytes_per_s += (double)node->metrics.links[i].goodput;
+    return node->metrics.relayed_id != 0 ||
+           (double)node->downlink.goodput >= bulk_share * peer_bytes_per_s;
+}
+
 static struct bad_links links_that(const struct status_model *model, link_test *fails, double limit)
 {
     struct bad_links bad = {.count = 0};
@@ -181,10 +195,13 @@ static struct bad_links links_that(const struct status_model *model, link_test *
 
         if (!is_measured(node))
             continue;
+        const bool counts_uplink = !has_peers(model) || depends_on_uplink(node);
+
         for (uint32_t j = 0; j < node->metrics.links_count; j++)
-            if (fails(&node->metrics.links[j], limit))
+            if ((counts_uplink || node->metrics.links[j].id != 0) &&
+                fails(&node->metrics.links[j], limit))
                 add_link(&bad, node->id, &node->metrics.links[j]);
-        if (fails == is_lossy && fails(&node->downlink, limit))
+        if (counts_uplink && fails == is_lossy && fails(&node->downlink, limit))
             add_link(&bad, 0, &node->downlink);
     }
     return bad;
@@ -234,9 +251,11 @@ static const char *send_less(const struct status_model *model)
                                                     : "raise batch";
     if (!has_peers(model))
         return "train longer in each round";
-    if (strcmp(model->strategy, "local") == 0)
+    if (strcmp(model->strategy, "local") == 0 && model->auto_outlook != AUTO_GAINS)
         return "raise train.sync_every";
-    return strcmp(model->strategy, "auto") == 0 ? "raise train.batch" : "try train.strategy=auto";
+    if (strcmp(model->strategy, "auto") == 0 || model->auto_outlook == AUTO_NO_GAIN)
+        return "raise train.batch";
+    return "try train.strategy=auto";
 }
 
 static const char *divide_finer(const struct status_model *model)
@@ -467,8 +486,9 @@ static bool explain_standby(const struct status_model *model, struct bottleneck 
                     who, send_less(model));
     } else {
         text_format(blame(out, "compute", NULL), cap,
-                    "%s on standby because a step has too few parts to share; %s.", who,
-                    divide_finer(model));
+                    "%s on standby because a step has too few parts to share; %s%s.", who,
+                    divide_finer(model),
+                    model->auto_outlook == AUTO_GAINS ? ", or try train.strategy=auto" : "");
     }
     return true;
 }

@@ -64,12 +64,16 @@ struct product_status {
     struct product_limit limit;
 };
 
+/* Whether train.strategy=auto would speed up a run of the built-in trainer. */
+enum auto_outlook { AUTO_UNKNOWN, AUTO_NO_GAIN, AUTO_GAINS };
+
 struct status_model {
     bool is_service, is_group, is_product, has_accuracy, stop_requested;
     bool has_ticket;      /* `gradwire run` or `finetune` has started this group */
     bool nodes_hold_work; /* a resumed run has not yet learned which nodes have its newest steps */
     char name[STATUS_NAME_MAX], strategy[BODY_NAME_MAX];
     enum run_state state;
+    enum auto_outlook auto_outlook;
     char write_error[ACTION_TEXT_MAX]; /* why the run is paused; "": it is not */
     uint32_t pid, nodes_needed;
     uint32_t gradient_bits; /* of a value that a group exchanges; 0: it exchanges no gradients */

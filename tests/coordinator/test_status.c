@@ -105,6 +105,34 @@ START_TEST(bottleneck__bad_links_are_traced_to_their_common_end)
 }
 END_TEST
 
+START_TEST(bottleneck__blames_the_coordinators_link_only_for_what_crosses_it)
+{
+    make_cluster(3, 0.4, 0.6);
+    for (uint32_t id = 1; id <= 3; id++) {
+        link_of(id, 0)->loss = 0.1F;
+        model->nodes[id - 1].downlink = (struct link_metrics){id, 0.02F, 0.02F, 0.1F, 1e3F, 100};
+    }
+    expect("network", "", "The network takes 60 %");
+    for (uint32_t i = 0; i < 3; i++)
+        model->nodes[i].downlink.goodput = 1e6F; /* of samples */
+    expect("lossy_link", "", "The link of the coordinator loses 10 %");
+}
+END_TEST
+
+START_TEST(bottleneck__advises_auto_only_if_it_would_gain)
+{
+    make_cluster(2, 0.9, 0.1);
+    model->nodes[1].state = NODE_STANDBY;
+    model->nodes[1].plan.standby = STANDBY_NETWORK;
+    model->auto_outlook = AUTO_NO_GAIN;
+    expect("network", "n2", "or raise train.batch.");
+    model->auto_outlook = AUTO_GAINS;
+    expect("network", "n2", "or try train.strategy=auto.");
+    model->nodes[1].plan.standby = STANDBY_SURPLUS;
+    expect("compute", "", "or try train.strategy=auto.");
+}
+END_TEST
+
 START_TEST(bottleneck__other_causes)
 {
     make_cluster(2, 0.1, 0.1);
@@ -257,6 +285,8 @@ int main(void)
     tcase_add_test(tcase, curve__a_million_steps_keep_their_means_and_extremes);
     tcase_add_test(tcase, bottleneck__waiting_for_a_slow_node_is_not_network_time);
     tcase_add_test(tcase, bottleneck__bad_links_are_traced_to_their_common_end);
+    tcase_add_test(tcase, bottleneck__blames_the_coordinators_link_only_for_what_crosses_it);
+    tcase_add_test(tcase, bottleneck__advises_auto_only_if_it_would_gain);
     tcase_add_test(tcase, bottleneck__other_causes);
     tcase_add_test(tcase, bottleneck__names_what_a_group_waits_for);
     tcase_add_loop_test(tcase, gradient_bits__are_shown_while_a_group_exchanges_gradients, 0, 2);
