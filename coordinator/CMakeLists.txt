@@ -20,6 +20,7 @@ add_library(coordinator_core STATIC
   train/admission.c train/link_probe.c train/link_rates.c
   train/catch_up.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
+  train/contributions.c train/time_alone.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
   federated/groups.c
   dispatch/freivalds.c dispatch/partial_sums.c dispatch/search_io.c dispatch/tile_io.c
@@ -76,6 +77,7 @@ add_library(coordinator_run STATIC
   setup/tuning.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
   serve/dispatch_loop.c inference/prediction.c
+  run/advice.c run/closing.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
   matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c)

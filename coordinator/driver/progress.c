@@ -65,22 +65,26 @@ static void show_step(struct progress *progress, uint64_t now_ns)
         json_write_real(&json, "loss", last->loss, 6);
         json_write_fixed(&json, "samples_per_s", rate, 1);
         json_write_uint(&json, "nodes", last->nodes);
+        if (last->working > 0)
+            json_write_uint(&json, "nodes_working", last->working);
         json_write_uint(&json, "bytes_retransmitted", progress->retransmitted);
         json_write_fixed(&json, "eta_s", left, 0);
         json_write_end(&json);
     } else {
-        char loss[TEXT_NUMBER_MAX + sizeof "  loss "] = "";
+        char loss[TEXT_NUMBER_MAX + sizeof "  loss "] = "", working[TEXT_NUMBER_MAX] = "";
 
+        if (last->working > 0 && last->working < last->nodes)
+            text_format(working, sizeof working, "%" PRIu32 " of ", last->working);
         if (!isnan(last->loss)) /* the script of an elastic group need not report one */
             snprintf(loss, sizeof loss, "  loss %.4g", last->loss);
         fprintf(stderr,
                 "%sepoch %" PRIu32 "/%" PRIu64 "  %s %" PRIu64 "/%" PRIu64
-                "  %.0f samples/s%s  nodes %" PRIu32 "  retransmitted %.1f MB  ETA "
+                "  %.0f samples/s%s  nodes %s%" PRIu32 "  retransmitted %.1f MB  ETA "
                 "%d:%02d%s",
                 progress->tty ? "\r\033[K" : "", last->epoch + 1, progress->epochs,
                 progress->rounds ? "round" : "step", last->step + 1, progress->steps, rate, loss,
-                last->nodes, (double)progress->retransmitted * 1e-6, (int)left / 60, (int)left % 60,
-                progress->tty ? "" : "\n");
+                working, last->nodes, (double)progress->retransmitted * 1e-6, (int)left / 60,
+                (int)left % 60, progress->tty ? "" : "\n");
         progress->open_line = progress->tty;
     }
     progress->shown_ns = now_ns;

@@ -62,6 +62,11 @@ static void send_part(struct elastic *job, const struct group_member *who)
     send_note(job, who, text);
 }
 
+static void log_summary(void *out, const char *line)
+{
+    actions_event(out, EVENT_SUMMARY, "%s", line);
+}
+
 /* The home member is sent nothing, since its user has the coordinator's log. */
 static void summarize(struct elastic *job)
 {
@@ -72,14 +77,8 @@ static void summarize(struct elastic *job)
     job->is_summarized = close_tally(job);
     if (!job->is_summarized)
         return;
-    for (const struct tally_entry *at = tally->entries; at < tally->entries + tally->count; at++) {
-        tally_text_part(tally, at, text);
-        actions_event(out, EVENT_SUMMARY, "%s %s", at->name, text);
-        if (at->standby[0])
-            actions_event(out, EVENT_SUMMARY, "%s stood by: %s", at->name, at->standby);
-    }
+    tally_text_lines(tally, log_summary, out);
     tally_text_saving(tally, text);
-    actions_event(out, EVENT_SUMMARY, "%s", text);
     for (const struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         if (at->report.is_home || at->report.is_leaving)
             continue;

@@ -22,8 +22,9 @@ struct tally_entry {
     bool is_home;
     enum tally_state state;
     uint64_t first_step, last_step; /* of the run, while the member was there */
-    uint64_t first_ns, last_ns;     /* of its reports */
-    struct elastic_work reported;   /* last; it may include work for an earlier coordinator */
+    uint32_t absences; /* from which it has returned; only the built-in trainer counts them */
+    uint64_t first_ns, last_ns;   /* of its reports */
+    struct elastic_work reported; /* last; it may include work for an earlier coordinator */
     struct elastic_work work;
     struct elastic_times times; /* the latest that were measured */
     struct contact contact;

@@ -4,6 +4,9 @@
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
+#include <math.h>
+
+static const double slower_below = 0.95; /* a speed-up that is not rounded to 1.0 */
 
 static void append_duration(char out[BODY_TEXT_MAX], const char *before, double duration_ns)
 {
@@ -31,6 +34,11 @@ void tally_text_part(const struct tally *tally, const struct tally_entry *entry,
     }
     if (entry->first_step > tally->first_step)
         text_append(out, BODY_TEXT_MAX, "; it joined at step %" PRIu64, entry->first_step);
+    if (entry->absences == 1)
+        text_append(out, BODY_TEXT_MAX, "; it dropped out once and returned");
+    else if (entry->absences > 1)
+        text_append(out, BODY_TEXT_MAX, "; it dropped out %" PRIu32 " times and returned",
+                    entry->absences);
     if (entry->state != TALLY_PRESENT && entry->last_step < tally->last_step)
         text_append(out, BODY_TEXT_MAX, "; it %s at step %" PRIu64,
                     entry->state == TALLY_LEFT ? "left" : "was lost", entry->last_step);
@@ -104,4 +112,43 @@ void tally_text_saving(const struct tally *tally, char out[BODY_TEXT_MAX])
         append_if_it_fits(out, " (a step's fixed cost is unclear)");
     if (tally->has_rounds)
         append_if_it_fits(out, "; with rounds, the loss may differ");
+}
+
+bool tally_text_speed(const struct tally *tally, char out[BODY_TEXT_MAX])
+{
+    const struct tally_alone *alone = &tally->alone;
+    const bool is_figure = alone->doubt == DOUBT_NONE;
+
+    if (isnan(alone->most_ns) || tally->taken_ns <= 0)
+        return false;
+    const double speedup = (is_figure ? alone->likely_ns : alone->most_ns) / tally->taken_ns;
+    const bool is_slower = speedup < slower_below;
+    const int decimals = is_slower ? 2 : 1;
+
+    text_format(out, BODY_TEXT_MAX, "the group was %s", is_slower ? "slower than one node: " : "");
+    if (is_figure)
+        text_append(out, BODY_TEXT_MAX, "about");
+    else
+        text_append(out, BODY_TEXT_MAX, "%.*fx to", decimals, alone->least_ns / tally->taken_ns);
+    text_append(out, BODY_TEXT_MAX, " %.*fx as fast as %s alone", decimals, speedup,
+                tally->entries[tally->baseline].name);
+    return true;
+}
+
+void tally_text_lines(const struct tally *tally, void (*emit)(void *context, const char *line),
+                      void *context)
+{
+    char text[BODY_TEXT_MAX], line[ACTION_TEXT_MAX];
+
+    for (const struct tally_entry *at = tally->entries; at < tally->entries + tally->count; at++) {
+        tally_text_part(tally, at, text);
+        text_format(line, sizeof line, "%s %s", at->name, text);
+        emit(context, line);
+        if (!at->standby[0])
+            continue;
+        text_format(line, sizeof line, "%s stood by: %s", at->name, at->standby);
+        emit(context, line);
+    }
+    tally_text_saving(tally, text);
+    emit(context, text);
 }

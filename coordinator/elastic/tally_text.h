@@ -13,4 +13,11 @@ void tally_text_part(const struct tally *tally, const struct tally_entry *entry,
 /* How long the training took, and what the further members saved or lost. */
 void tally_text_saving(const struct tally *tally, char out[BODY_TEXT_MAX]);
 
+/* The same as a factor.  false: it is not known. */
+bool tally_text_speed(const struct tally *tally, char out[BODY_TEXT_MAX]);
+
+/* Emits each member's part and its reason for standing by, and then the saving. */
+void tally_text_lines(const struct tally *tally, void (*emit)(void *context, const char *line),
+                      void *context);
+
 #endif

@@ -450,6 +450,7 @@ void lifecycle_record(struct lifecycle *life, struct record record)
 {
     static_assert(sizeof record <= ACTION_TEXT_MAX, "a record fits an action");
     record.nodes = life->config.in_process ? 0 : life->members.able;
+    record.working = life->working_nodes < record.nodes ? life->working_nodes : record.nodes;
     memcpy(actions_add(life->members.out, ACT_RECORD)->record, &record, sizeof record);
 }
 

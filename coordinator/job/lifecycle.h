@@ -77,6 +77,7 @@ struct lifecycle {
     uint64_t step;     /* the job's progress, for events.log */
     uint64_t until_ns; /* GATHER, WAIT, END: of the phase */
     uint64_t tick_ns;
+    uint32_t working_nodes; /* set by the job, for its records */
     bool computing, failing;
     bool is_paused;   /* set by the owner while it cannot write: the job starts no new work */
     bool holds_nodes; /* END, before lifecycle_release */

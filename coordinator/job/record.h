@@ -24,6 +24,7 @@ enum record_kind {
 struct record {
     enum record_kind kind;
     uint32_t nodes;              /* ready now; 0: in process */
+    uint32_t working;            /* STEP: those of them that computed it; 0: not counted */
     uint32_t wanted;             /* MEMBERS: the run waits for this many; 0: it has started */
     uint32_t preparing;          /* MEMBERS: none are missing once these are ready */
     uint64_t step;               /* STEP: counts from 0; otherwise steps done */

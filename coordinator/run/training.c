@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/federated/federation.h>
+#include <coordinator/run/closing.h>
 #include <coordinator/run/ending.h>
 #include <coordinator/setup/template.h>
 #include <train/optimizers.h>
@@ -19,6 +20,7 @@ struct training {
     const struct roster *roster;
     struct driver driver;
     struct ending ending;
+    struct advice advice;
     struct checkpoint_figures earlier; /* of the processes before this one */
     pid_t pids[STANDALONE_MAX];        /* for nodes.csv: the children may be gone by then */
 };
@@ -90,9 +92,11 @@ static void count_bytes(const struct training *training)
 
 static void on_turn(void *context, uint64_t now_ns)
 {
-    const struct training *training = context;
+    struct training *training = context;
 
     (void)now_ns;
+    if (training->coord)
+        advice_update(&training->advice, training->session, coord_contributions(training->coord));
     count_bytes(training);
     session_flush(training->session);
 }
@@ -292,6 +296,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
     } else if (training->coord) {
         training->life = coord_lifecycle(training->coord);
         training->roster = coord_roster(training->coord);
+        advice_open(&training->advice, session);
     }
     session_free_start(session);
     return err;
@@ -373,6 +378,8 @@ int training_run(struct session *session, struct remote_config *config, struct s
     if (has_job)
         take_result(&training, code);
     driver_close(&training.driver); /* also waits for a write in progress */
+    if (has_job && training.coord && (code == EXIT_DONE || code == EXIT_STOPPED))
+        closing_report(session, coord_contributions(training.coord), &training.advice);
     if (has_job) {
         code = result_report(&training.ending.result, session, why);
     } else {

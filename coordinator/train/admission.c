@@ -92,6 +92,7 @@ static void hold(const struct admission *admission, struct roster_node *node, en
                     " times, and is used again once it has stayed for %.0f s",
                     row_of(admission, node)->outages, ceil(seconds));
     }
+    text_format(row_of(admission, node)->work.standby, BODY_TEXT_MAX, "%s", text);
     actions_event(admission->group->roster->members->out, EVENT_STANDBY,
                   "node=%s reason=\"%s (cluster.use_all_nodes overrides this)\"",
                   node->member->name, text);

@@ -301,6 +301,7 @@ static void run_steps(struct coord *coord)
                                         : schedule_steps(&config->schedule));
     catch_up_start(&coord->catch_up, mode,
                    (uint32_t)(floats_after(coord, mode) / coord->parameters));
+    contributions_on_start(&coord->contributions);
     coord->journal.has_run = true;
     coord->run_from = at->step;
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
@@ -452,6 +453,7 @@ static void on_run_done(struct coord *coord)
     group_on_run_done(&coord->group, (uint32_t)(coord->run_until - coord->run_from),
                       coord->life.members.now - coord->run_started_ns);
     segments_on_done(&coord->segments, (uint32_t)(coord->run_until - coord->run_from));
+    contributions_on_done(&coord->contributions, coord->life.members.now - coord->run_started_ns);
 }
 
 /* All requests of the activity have been answered. */
@@ -479,11 +481,24 @@ static void conclude(struct coord *coord)
     }
 }
 
+/* Whether a run with one node would also spend the time of the current activity between steps. */
+static bool is_common_pause(const struct coord *coord)
+{
+    if (coord->end_code != EXIT_DONE)
+        return false;
+    if (coord->activity == ACTIVITY_EVALUATE)
+        return coord->group.plan.size == 1;
+    if (coord->activity == ACTIVITY_SNAPSHOT)
+        return coord->group.is_working && coord->roster.saved_workers == 0;
+    return coord->activity == ACTIVITY_NONE && (coord->life.is_paused || coord->life.computing);
+}
+
 void control_advance(void *job)
 {
     struct coord *coord = job;
     const struct tasks *tasks = &coord->evaluation.tasks;
 
+    contributions_advance(&coord->contributions, is_common_pause(coord));
     if (coord->must_halt) {
         coord->must_halt = coord->group.is_working = false;
         for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)

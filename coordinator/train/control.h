@@ -6,6 +6,7 @@
  * coord.c. */
 
 #include <coordinator/train/catch_up.h>
+#include <coordinator/train/contributions.h>
 #include <coordinator/train/coord.h>
 #include <coordinator/train/evaluation.h>
 #include <coordinator/train/group.h>
@@ -36,6 +37,7 @@ struct coord {
     struct catch_up catch_up;
     struct evaluation evaluation;
     struct watchdog watchdog;
+    struct contributions contributions;
 
     enum activity activity;
     bool must_halt;

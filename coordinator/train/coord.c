@@ -521,6 +521,9 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->group.rates.vector_bytes = coord->group.problem.vector_bytes;
     coord->group.steps = schedule_steps(&config->schedule);
     open_segments(coord);
+    coord->contributions = (struct contributions){.segments = &coord->segments,
+                                                  .sample_flops = nn_model_flops(config->model),
+                                                  .test_samples = coord->evaluation.samples};
     set_start(coord);
     *out = coord;
     return 0;
@@ -544,6 +547,11 @@ struct lifecycle *coord_lifecycle(struct coord *coord)
 const struct roster *coord_roster(const struct coord *coord)
 {
     return &coord->roster;
+}
+
+struct contributions *coord_contributions(struct coord *coord)
+{
+    return &coord->contributions;
 }
 
 const float *coord_result(const struct coord *coord)

@@ -73,6 +73,7 @@ void coord_free(struct coord *coord);
 struct lifecycle *coord_lifecycle(struct coord *coord);
 
 const struct roster *coord_roster(const struct coord *coord);
+struct contributions *coord_contributions(struct coord *coord);
 
 /* When the run has ended: its weights after coord_steps steps, or its best ones if it is done and
  * keeps those. */

@@ -192,8 +192,9 @@ static void log_standby(const struct group *group, const struct roster_node *nod
             ceil(group->problem.vector_bytes / 1e3),
             group->problem.medium_bps > 0 ? " on a shared medium" : "", compute_ms,
             group->rounds ? "raise train.sync_every or use a faster link"
-                          : "raise train.batch, use train.strategy auto or a faster link");
+                          : "raise train.batch or use a faster link");
     }
+    text_format(group->roster->rows[node->row].work.standby, BODY_TEXT_MAX, "%s", why);
     if (!group->has_workers && group->plan.size < group->problem.leaves)
         text_append(why, sizeof why, " (cluster.use_all_nodes overrides this)");
     actions_event(group->roster->members->out, EVENT_STANDBY, "node=%s reason=\"%s\"",

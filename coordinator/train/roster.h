@@ -9,6 +9,7 @@
 
 #include <cluster/proto/training.h>
 #include <coordinator/membership/members.h>
+#include <coordinator/train/node_work.h>
 
 /* A point of the run. */
 struct position {
@@ -36,6 +37,7 @@ struct coord_node {
     bool lost;
     uint64_t leaves;       /* computed */
     uint64_t samples_sent; /* to it */
+    struct node_work work;
 
     struct measurements measured; /* when its connection ended */
     bool has_samples;             /* of the training set, all of them */

@@ -9,7 +9,6 @@
 
 /* The end of a segment costs an exchange; its length delays reports and a requested stop. */
 static const double segment_ns = 3e9;
-static const double suggest_after_ns = 3e9; /* of waiting for the network */
 
 enum { ROUNDS_MIN = 4, TRIAL_ROUNDS = 12, BATCHES_PER_WORKER = 16, HANDOVER_STEPS = 16 };
 
@@ -263,22 +262,6 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
     return head.count;
 }
 
-static void suggest_auto(struct segments *segments)
-{
-    const struct observation *last = &segments->context.last;
-
-    segments->waited_ns += last->steps * fmin(last->wait_ns, last->step_ns);
-    segments->elapsed_ns += last->steps * last->step_ns;
-    if (segments->has_suggested ||
-        segments->waited_ns < fmax(suggest_after_ns, segments->elapsed_ns / 2))
-        return;
-    segments->has_suggested = true;
-    actions_event(segments->group->roster->members->out, EVENT_HINT,
-                  "reason=\"the nodes wait for the network %.0f %% of the time; try --set "
-                  "train.strategy=auto\"",
-                  100 * segments->waited_ns / segments->elapsed_ns);
-}
-
 void segments_on_done(struct segments *segments, uint32_t steps)
 {
     const struct group *group = segments->group;
@@ -309,6 +292,4 @@ void segments_on_done(struct segments *segments, uint32_t steps)
         group_forget_links(segments->group);
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);
-    if (strategy_traits(context->settings.kind)->exchange == EXCHANGE_GRADIENTS && seen.nodes > 1)
-        suggest_auto(segments);
 }

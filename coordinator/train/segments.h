@@ -20,9 +20,7 @@ struct segments {
     struct position from;
     uint64_t until;
     uint32_t workers_before, workers_after;
-    uint32_t alone_steps;         /* consecutive local steps of a single worker */
-    double waited_ns, elapsed_ns; /* of plain all-reduce steps */
-    bool has_suggested;
+    uint32_t alone_steps; /* consecutive local steps of a single worker */
 };
 
 /* Decides the next mode, and forms the group for it.  GROUP_FORMING: call again when the nodes have

@@ -68,6 +68,11 @@ foreach(case metrics_and_drain stop_kill_resume resumed_run_gathers drain_as_the
   gradwire_script_test(NAME e2e_monitoring_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/monitoring.py ${case})
 endforeach()
+foreach(case parts_add_up changing_nodes advice)
+  gradwire_script_test(NAME e2e_closing_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/closing.py ${case})
+endforeach()
+set_property(TEST e2e_closing_advice APPEND PROPERTY LABELS long slow)
 # A sanitizer would itself be the bottleneck.
 set_property(TEST e2e_monitoring_federated e2e_monitoring_bottlenecks APPEND PROPERTY LABELS slow)
 gradwire_script_test(NAME e2e_federated_example TIMEOUT 180 LABELS e2e slow

@@ -181,16 +181,23 @@ static void switch_fires_and_returns(struct scenario *s)
         expect_exchange(s, "with busy CPUs", step, EXCHANGE_ALL_REDUCE);
 }
 
-static void sync_suggests_auto(struct scenario *s)
+/* The oracle is a run of the fastest node by itself.  Simulated evaluations are cheaper than the
+ * estimate assumes, which raises both of its bounds. */
+static void time_alone_is_estimated(struct scenario *s)
 {
+    plan_make_perfect(&s->plan, PROBLEM_LONG, 1);
+    s->plan.node[0].sample_ns = 1e7;
+    run(s);
+    const double alone_ns = (double)s->outcome.taken_ns;
+
     prepare(s, PROBLEM_LONG);
-    s->plan.use_all_nodes = true;
+    s->plan.node[1].sample_ns *= 2;
+    s->plan.node[2].up.delay_ns = 30 * ms;
+    add_fault(s, (struct plan_fault){.kind = PLAN_KILL, .step = 20, .victim = 3});
     run(s);
-    expect(s, "hints on a fast link", (double)s->tally.hints, 0, 0);
-    for (uint32_t i = 0; i < NODES; i++)
-        s->plan.node[i].up.delay_ns = 200 * ms;
-    run(s);
-    expect(s, "hints on a slow link", (double)s->tally.hints, 1, 1);
+    expect(s, "least time alone over the real one", s->outcome.alone.least_ns / alone_ns, 0.9,
+           1.05);
+    expect(s, "most time alone over the real one", s->outcome.alone.most_ns / alone_ns, 0.95, 1.15);
 }
 
 static void auto_follows_the_link(struct scenario *s)
@@ -335,7 +342,7 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
     resuming_loses_no_work(&s, PROBLEM_LONG);
     resuming_loses_no_work(&s, PROBLEM_STOPS);
     switch_fires_and_returns(&s);
-    sync_suggests_auto(&s);
+    time_alone_is_estimated(&s);
     auto_follows_the_link(&s);
     auto_balances_its_rounds(&s);
     server_is_the_nearest_node_and_may_die(&s);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "state.h"
 
+#include <coordinator/train/contributions.h>
+
 #include <assert.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -225,6 +227,14 @@ static void run(struct world *world)
     }
 }
 
+static struct time_range estimate_alone(struct coord *coord)
+{
+    const struct contributions *all = coord ? coord_contributions(coord) : NULL;
+    const struct coord_node *baseline = all ? contributions_baseline(all) : NULL;
+
+    return baseline ? contributions_alone(all, baseline) : (struct time_range){0, 0};
+}
+
 void world_run(const struct plan *plan, const struct problem *problem,
                const struct world_files *files, bool verbose, struct tally *tally,
                struct world_outcome *outcome)
@@ -261,6 +271,7 @@ void world_run(const struct plan *plan, const struct problem *problem,
     verdict(&world);
     tally->virtual_ms += since_start(&world) / 1000000;
     outcome->taken_ns = since_start(&world);
+    outcome->alone = estimate_alone(world.coord);
     outcome->sent_up = world.sent_up;
     outcome->sent_down = world.sent_down;
     for (uint32_t i = 0; i < count; i++) {

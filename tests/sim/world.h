@@ -54,8 +54,9 @@ struct world_step {
 struct world_outcome {
     bool ok;
     char why[256];
-    uint64_t trace;    /* hash of every datagram delivered, when and where */
-    uint64_t taken_ns; /* virtual */
+    uint64_t trace;          /* hash of every datagram delivered, when and where */
+    uint64_t taken_ns;       /* virtual */
+    struct time_range alone; /* the coordinator's estimate for one node */
     uint64_t sent_up, sent_down;
     uint64_t weights_hash;
     uint64_t repeated; /* steps recorded more than once */

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/run/advice.h>
+
+#include <cluster/util/text.h>
+#include <coordinator/strategy/auto.h>
+
+#include <math.h>
+#include <sys/stat.h>
+
+static const double worthwhile = 1.25;   /* speed-up for which another strategy is advised */
+static const double network_part = 0.25; /* of a step, as for the bottleneck in the status */
+static const double measured_ns = 1e9;   /* of steps, before anything is advised */
+static const double long_run_ns = 10e9;  /* of remaining steps, for a hint before the end */
+
+#define SET_STRATEGY "train.strategy=auto"
+#define SET_CODEC    "train.codec=auto"
+
+/* false: the configuration conflicts with `auto`. */
+static bool read_with_auto(const struct setup *setup, bool sets_codec,
+                           struct strategy_settings *out)
+{
+    const char *sets[ARGS_SETS_MAX + 3];
+    char nodes[32], why[CONFIG_WHY_MAX];
+    struct config config;
+    size_t count = 0;
+
+    for (; count < setup->sets_count; count++)
+        sets[count] = setup->sets[count];
+    text_format(nodes, sizeof nodes, "cluster.nodes=%u", setup->config.cluster.nodes);
+    sets[count++] = nodes;
+    sets[count++] = SET_STRATEGY;
+    if (sets_codec)
+        sets[count++] = SET_CODEC;
+    if (config_read(&config, setup->path, sets, count, NULL, why) < 0)
+        return false;
+    *out = config_strategy(&config.train);
+    config_free(&config);
+    return true;
+}
+
+static const char *find_options(const struct session *session, struct strategy_settings *settings)
+{
+    const struct setup *setup = &session->setup;
+    struct stat file;
+
+    if (setup->strategy.kind == STRATEGY_AUTO || session->args->replay)
+        return NULL;
+    /* A pipe cannot be read again. */
+    if (stat(setup->path, &file) < 0 || !S_ISREG(file.st_mode) ||
+        !read_with_auto(setup, false, settings))
+        return NULL;
+    if (settings->codec != CODEC_F32)
+        return "--set " SET_STRATEGY;
+    /* A stored config.json names the default codec, which would keep `auto` from compressing. */
+    return read_with_auto(setup, true, settings) ? "--set " SET_STRATEGY " --set " SET_CODEC : NULL;
+}
+
+static void show_in_status(struct session *session, enum auto_outlook outlook)
+{
+    status_board_lock(monitor_board(session->monitor))->auto_outlook = outlook;
+    status_board_unlock(monitor_board(session->monitor));
+}
+
+void advice_open(struct advice *advice, struct session *session)
+{
+    *advice = (struct advice){.options = NULL};
+    advice->options = find_options(session, &advice->settings);
+    if (!advice->options)
+        show_in_status(session, AUTO_NO_GAIN);
+}
+
+/* Returns the time that `auto` would need for a step of this run; 0: it would keep `sync`. */
+static double expected_step_ns(const struct advice *advice, const struct contributions *all)
+{
+    const struct strategy_context *running = &all->segments->context;
+    const struct schedule *schedule = &running->schedule;
+    /* With fixed rounds, a step has several batches. */
+    const double batches = ceil((double)schedule_step(schedule, 0).slice.count / schedule->batch);
+    struct strategy_context context = *running;
+    const struct coord_node *baseline = contributions_baseline(all);
+
+    if (!baseline || all->conditions.nodes < 2)
+        return 0;
+    context.settings = advice->settings;
+    context.schedule.workers = 0;
+    context.schedule.sync_every = 1;
+    context.now = all->conditions;
+    /* The survey has median times of gradients, without the optimizer and the slower steps. */
+    context.now.alone_ns = schedule->batch * contributions_sample_ns(&baseline->work);
+    context.now.shared_ns *= context.now.alone_ns / all->conditions.alone_ns;
+    if (schedule->workers > 0 || running->last.mode.exchange != EXCHANGE_ALL_REDUCE)
+        context.last = (struct observation){.steps = 0};
+    return batches * auto_expected_step_ns(&context);
+}
+
+static bool has_gain(const struct advice *advice)
+{
+    return advice->taken_ns >= measured_ns && advice->taken_ns >= worthwhile * advice->auto_ns;
+}
+
+/* Nodes that share too few CPUs also wait for each other, which `auto` would not cure. */
+static bool waits_for_network(const struct strategy_context *running)
+{
+    const struct observation *last = &running->last;
+
+    return running->settings.kind == STRATEGY_SYNC &&
+           last->wait_ns - last->cpu_wait_ns > network_part * last->step_ns;
+}
+
+static void add_segment(struct advice *advice, const struct contributions *all)
+{
+    const struct observation *last = &all->segments->context.last;
+    const struct conditions *now = &all->conditions;
+    const uint32_t auto_nodes = now->workers < now->nodes ? now->workers : now->nodes;
+    const bool may_gain = auto_nodes > last->nodes || waits_for_network(&all->segments->context);
+    const double auto_ns = may_gain ? expected_step_ns(advice, all) : 0;
+
+    if (now->nodes != advice->nodes)
+        advice->taken_ns = advice->auto_ns = 0;
+    advice->nodes = now->nodes;
+    advice->taken_ns += last->steps * last->step_ns;
+    advice->auto_ns += last->steps * (auto_ns > 0 ? auto_ns : last->step_ns);
+    if (auto_ns > 0)
+        advice->auto_nodes = auto_nodes;
+}
+
+void advice_update(struct advice *advice, struct session *session, const struct contributions *all)
+{
+    char text[ACTION_TEXT_MAX];
+
+    if (!advice->options || advice->surveys == all->surveys)
+        return;
+    advice->surveys = all->surveys;
+    add_segment(advice, all);
+    if (advice->taken_ns >= measured_ns)
+        show_in_status(session, has_gain(advice) ? AUTO_GAINS : AUTO_NO_GAIN);
+    if (advice->has_hinted || group_remaining_ns(all->segments->group) < long_run_ns ||
+        !advice_text(advice, session, text))
+        return;
+    advice->has_hinted = true;
+    session_event(session, EVENT_HINT, "reason=\"%s\"", text);
+}
+
+bool advice_text(const struct advice *advice, const struct session *session,
+                 char out[ACTION_TEXT_MAX])
+{
+    if (!has_gain(advice))
+        return false;
+    /* `resume` cannot change the strategy. */
+    text_format(out, ACTION_TEXT_MAX,
+                "a new run%s with %s would use %u nodes and be up to %.1fx as fast as this one; it "
+                "averages weights, so the loss may differ",
+                session->args->out ? " in a different --out" : "", advice->options,
+                advice->auto_nodes, advice->taken_ns / advice->auto_ns);
+    if (!strategy_is_adaptive(&session->setup.strategy))
+        text_append(out, ACTION_TEXT_MAX, ", and only --replay repeats its bits");
+    return true;
+}
