@@ -37,12 +37,12 @@ class Network(NamedTuple):
 
 
 NETWORKS = {
-    "mlp-200x3": Network("3 x 200", (6, 8, 12), 4, (Setting(1024, 0.4),), (Setting(128, 0.3, 1),)),
+    "mlp-200x3": Network("3 x 200", (6, 8, 12), 4, (Setting(1024, 0.4),), (Setting(128, 0.2, 4), Setting(128, 0.3, 1))),
     "lenet": Network(
         "LeNet-5",
         (2, 3, 4),
         2,
-        (Setting(512, 0.005), Setting(1024, 0.008)),
+        (Setting(1024, 0.008),),
         (Setting(64, 0.004, 8), Setting(64, 0.004, 2)),
     ),
 }
