@@ -95,7 +95,7 @@ for folder in ("membership", "job", "strategy", "train", "federated", "elastic",
 LAYERS["coordinator/dispatch/"] = ({"coordinator/", "cluster/", "blocks/"} | PUBLIC, PURE | {"sys/queue.h"})
 for stem in ("node", "matmul/matrix", "matmul/panel_exchange", "matmul/panel_store", "matmul/tile_queue",
              "train/constants", "train/executor", "train/supply",
-             "train/trainer", "train/transfer",
+             "train/trainer", "train/transfer", "train/link_timer", "train/peer_load",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
 for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer", "sockets"):

@@ -82,6 +82,11 @@ static bool is_listed(const struct peer *list, uint32_t count, uint32_t id)
     return false;
 }
 
+static bool is_lost_partner(const struct peer *peer)
+{
+    return peer->is_partner && peer->has_settled && !peer->link;
+}
+
 void peers_set_view(struct peers *peers, const struct peers_member *members, uint32_t count)
 {
     struct peer list[PEERS_MAX];
@@ -93,15 +98,49 @@ void peers_set_view(struct peers *peers, const struct peers_member *members, uin
         assert(members[i].rank < ROUTE_RANKS_MAX);
         list[i] = known ? *known : (struct peer){.id = members[i].id};
         list[i].rank = members[i].rank;
+        list[i].is_partner = false;
         if (is_listed(list, i, members[i].id)) /* the first entry gets the connection */
             list[i].link = NULL;
         list[i].traffic = (struct peer_traffic){0};
         peers->index_of[members[i].rank] = (uint16_t)i;
     }
+    for (const struct peer *old = peers->list; old < peers->list + peers->count; old++) {
+        if (old->is_partner && !is_lost_partner(old) && !is_listed(list, count, old->id)) {
+            assert(count < PEERS_MAX);
+            list[count++] = *old;
+        }
+    }
     peers->count = count;
     memcpy(peers->list, list, count * sizeof *list);
     assign_links(peers);
     peers->deadline_ns = peers->window_review_ns = peers->slowest_rtt_ns = 0;
+}
+
+static struct peer *slot_for_partner(struct peers *peers)
+{
+    uint32_t first = peers->count;
+
+    for (; first > 0 && peers->list[first - 1].is_partner; first--)
+        if (is_lost_partner(&peers->list[first - 1]))
+            return &peers->list[first - 1];
+    if (peers->count - first == PEERS_PARTNERS_MAX)
+        return &peers->list[first + peers->partners_replaced++ % PEERS_PARTNERS_MAX];
+    assert(peers->count < PEERS_MAX);
+    return &peers->list[peers->count++];
+}
+
+struct peer *peers_add_partner(struct peers *peers, uint32_t id)
+{
+    struct peer *peer = peers_by_id(peers, id);
+
+    if (!peer) {
+        peer = slot_for_partner(peers);
+        *peer = (struct peer){.rank = UINT32_MAX, .id = id, .is_partner = true};
+        assign_links(peers);
+    }
+    if (!peer->link)
+        peer->has_contact = peer->has_settled = false;
+    return peer;
 }
 
 /* A peer that the hub sees on loopback runs on the hub's machine. */
@@ -144,7 +183,7 @@ void peers_redial(struct peers *peers)
 bool peers_are_settled(const struct peers *peers)
 {
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
-        if (!peer->has_left && (!peer->has_settled || peer->is_comparing))
+        if (!peer->has_left && !peer->is_partner && (!peer->has_settled || peer->is_comparing))
             return false;
     return true;
 }
@@ -335,7 +374,7 @@ static void review_settling(struct peers *peers, struct peer *peer, uint64_t rtt
 static bool is_due(struct peers *peers, const struct peer *peer, const struct candidate *candidate,
                    uint64_t rtt_ns)
 {
-    if (peer->has_left || peer->is_opening || peers->is_stopped)
+    if (peer->has_left || peer->is_opening || peers->is_stopped || is_lost_partner(peer))
         return false;
     if (candidate->attempts > 0)
         return !peer->link && has_passed(peers, candidate->redial_ns);

@@ -24,6 +24,7 @@
 
 enum {
     PEERS_MAX = 256,
+    PEERS_PARTNERS_MAX = 32,
     PEERS_LINKS_MAX = 3 * PEERS_MAX + 32 /* the transport must not have more */
 };
 
@@ -75,6 +76,7 @@ struct peer {
     struct candidates candidates;
     struct peer_link *link; /* NULL: relayed */
     uint64_t changed_ns;    /* when its candidates changed, or it gained or lost its link */
+    bool is_partner;        /* it is outside the view, and has no rank */
     bool has_contact;       /* which may lack a usable address */
     bool is_urgent;         /* it is dialled without delay */
     bool is_opening;        /* a link to it is verified, but not open */
@@ -138,8 +140,9 @@ struct peers {
     uint64_t progress_ns;    /* when a handshake that the view waits for last advanced */
     uint64_t slowest_rtt_ns; /* of the handshakes of this view */
     bool is_stopped;
-    uint32_t count;
-    uint32_t links_end; /* slots from here on have never been used */
+    uint32_t count;             /* the peers of the view, followed by the partners */
+    uint32_t partners_replaced; /* ever; selects the next one to replace */
+    uint32_t links_end;         /* slots from here on have never been used */
     struct peer list[PEERS_MAX];
     uint16_t index_of[ROUTE_RANKS_MAX];      /* by rank */
     struct peer_link links[PEERS_LINKS_MAX]; /* by the connection's slot */
@@ -155,13 +158,19 @@ struct peers_member {
  * and addresses.  Pointers to peers become invalid. */
 void peers_set_view(struct peers *peers, const struct peers_member *members, uint32_t count);
 
+/* Adds a partner, which is a member outside the view, unless it is already listed.  Either way a
+ * peer without a connection gets a new time to connect, which peers_set_contact starts.  A partner
+ * is not dialled after that time.  It outlasts views while it is connected, but beyond
+ * PEERS_PARTNERS_MAX it replaces an earlier one.  The view must leave space for that many. */
+struct peer *peers_add_partner(struct peers *peers, uint32_t id);
+
 /* Starts dialling the addresses that are new.  The first call starts the peer's time to connect. */
 void peers_set_contact(struct peers *peers, struct peer *peer, struct contact contact);
 
 /* This member's address has changed, so peers without a connection are dialled again soon. */
 void peers_redial(struct peers *peers);
 
-/* Whether every peer has connected or has had its time to connect. */
+/* Whether every peer of the view has connected or has had its time to connect. */
 bool peers_are_settled(const struct peers *peers);
 
 /* NULL: there is none.  Of several peers with one address, one that is being dialled is preferred.

@@ -42,6 +42,8 @@ struct node_job_type {
     struct body_ready (*start)(void *state);
 
     const char *(*message)(void *state, const struct input *input);
+    /* Optional.  Takes the messages of message_is_transfer that come from a different node. */
+    void (*transfer)(void *state, const struct input *input);
     struct node_job_error (*computed)(void *state, const struct input *input);
     void (*released)(void *state, const struct input *input); /* if it sends with a `user` */
     const char *(*advance)(void *state);                      /* optional; after every input */

@@ -5,6 +5,7 @@ static const uint64_t handshake_ns = 10000000000;
 static const uint64_t absence_ns = MESSAGE_ABSENCE_MS * UINT64_C(1000000);
 static const uint64_t quiet_ns = 1000000000; /* several keep-alives */
 static const uint64_t watch_period_ns = 250000000;
+static const uint64_t path_choice_ns = 3000000000; /* longer than a comparison of paths takes */
 
 enum { WINDOW_LEN_MIN = 16 << 20 }; /* whole buckets are sent while the backward pass continues */
 
@@ -20,6 +21,8 @@ static uint32_t tag_of(enum message_kind kind)
 {
     uint32_t tag = PEERS_TAG_USER;
 
+    if (message_is_transfer(kind))
+        return PEERS_TAG_USER;
     while (tag > 0 && kinds[tag] != kind)
         tag--;
     return tag;
@@ -134,12 +137,67 @@ void peering_set_view(struct peering *peering, const struct view_peer *list, uin
 void peering_close_all(struct peering *peering)
 {
     peers_close_all(current(peering), false);
+    peering->peers.count = 0; /* so that no partner outlasts the view */
     peers_set_view(&peering->peers, NULL, 0);
 }
 
 bool peering_is_settled(struct peering *peering)
 {
     return peers_are_settled(current(peering));
+}
+
+bool peering_on_introduce(struct peering *peering, const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+    struct peers *peers = current(peering);
+    struct view_peer partner = {.id = 0};
+
+    wire_view_peer(&r, &partner);
+    if (!read_done(&r) || partner.id == peers->self.id)
+        return false;
+    peers_set_contact(peers, peers_add_partner(peers, partner.id), partner.contact);
+    peering->grace_ns = peers->now_ns + quiet_ns;
+    return true;
+}
+
+/* Only the lower id compares paths.  The other side sees that as a second connection. */
+static bool may_change_path(const struct peers *peers, const struct peer *peer)
+{
+    if (peers->now_ns - peer->changed_ns >= path_choice_ns)
+        return false;
+    for (const struct peer_link *link = peers->links; link < peers->links + peers->links_end;
+         link++)
+        if (link->peer == peer && link != peer->link && link->is_verified && !link->is_retiring)
+            return true;
+    return false;
+}
+
+enum peering_path peering_path_to(struct peering *peering, uint32_t id, struct rdt_conn *conn)
+{
+    struct peers *peers = current(peering);
+    const struct peer *peer = peers_by_id(peers, id);
+
+    if (peer && (!peer->has_settled || peer->is_comparing || may_change_path(peers, peer)))
+        return PATH_PENDING;
+    if (!peer || !peer->link || peer->link->state != LINK_OPEN)
+        return PATH_NONE;
+    *conn = peer->link->conn;
+    return PATH_DIRECT;
+}
+
+bool peering_uses(struct peering *peering, uint32_t id, struct rdt_conn conn)
+{
+    const struct peer *peer = peers_by_id(&peering->peers, id);
+
+    return peer && peer->link && peer->link->state == LINK_OPEN &&
+           step_same_conn(peer->link->conn, conn);
+}
+
+struct action *peering_send(struct peering *peering, struct rdt_conn conn, struct message head)
+{
+    assert(message_is_transfer(head.kind));
+    head.run_id = peering->uplink->run_id;
+    return actions_send(peering->uplink->out, conn, head);
 }
 
 /* Links live through an outage of either node: the coordinator takes that node out of the view, or
@@ -227,7 +285,7 @@ bool peering_on_input(struct peering *peering, const struct input *input)
     } else if (link && input->kind == IN_CLOSED) {
         const struct peer_link closed = peers_on_closed(peers, link);
 
-        if (closed.is_lost && closed.peer)
+        if (closed.is_lost && closed.peer && !closed.peer->is_partner)
             uplink_send(peering->uplink,
                         (struct message){.kind = MSG_FAULT, .first = FAULT_LINK, .aux = closed.id});
     } else if (input->kind == IN_CLOSED) {
@@ -300,10 +358,11 @@ void peering_report(struct peering *peering, struct status *status)
     for (uint32_t i = 0; i < peers->count; i++)
         status->exchange_bytes += peers->list[i].traffic.bytes;
     status->rate_bps = peers_take_rate(peers, &delivered_bytes);
-    status->links_count = peers->count;
-    for (uint32_t i = 0; i < peers->count; i++) {
+    status->links_count = 0;
+    for (uint32_t i = 0; i < peers->count && !peers->list[i].is_partner; i++) {
         const struct peer_link *link = peers->list[i].link;
 
+        status->links_count++;
         status->links[i].id = peers->list[i].id;
         if (link)
             status->links[i].rtt_us = (uint32_t)(rtt_of(peering->uplink, link->conn) / 1000 + 1);

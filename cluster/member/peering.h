@@ -39,11 +39,30 @@ void peering_close_all(struct peering *peering);
 /* Whether every peer is connected or has had its time to connect. */
 bool peering_is_settled(struct peering *peering);
 
+/* Takes the coordinator's INTRODUCE, and connects to that node.  false: it is malformed. */
+bool peering_on_introduce(struct peering *peering, const struct input *input);
+
+enum peering_path {
+    PATH_PENDING, /* connections are being opened or compared */
+    PATH_DIRECT,
+    PATH_NONE
+};
+
+/* The path to a peer or partner.  Sets `conn` if it is direct. */
+enum peering_path peering_path_to(struct peering *peering, uint32_t id, struct rdt_conn *conn);
+
+/* Whether that is still the connection to it.  If not, messages on it may have been lost. */
+bool peering_uses(struct peering *peering, uint32_t id, struct rdt_conn conn);
+
+/* Sends one of message_is_transfer.  The caller sets its view, and adds the body. */
+struct action *peering_send(struct peering *peering, struct rdt_conn conn, struct message head);
+
 /* Call it after every input, and at its deadline. */
 void peering_on_time(struct peering *peering);
 uint64_t peering_deadline(const struct peering *peering);
 
-/* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK. */
+/* Takes an input of any connection but the coordinator's.  true: it is a verified peer's CHUNK, or
+ * one of message_is_transfer. */
 bool peering_on_input(struct peering *peering, const struct input *input);
 
 /* Takes a message on the coordinator's connection.  false: it needs no further handling.

@@ -16,7 +16,7 @@ void reporter_send(struct reporter *reporter, struct uplink *uplink, const struc
             metrics.links[metrics.links_count++] =
                 link_meter_read(&reporter->links[link - peers->links], uplink->ep, link->conn,
                                 link->id, uplink->now);
-        } else if (!link && peers->list[i].has_settled) {
+        } else if (!link && peers->list[i].has_settled && !peers->list[i].is_partner) {
             metrics.relayed_id = peers->list[i].id;
         }
     }

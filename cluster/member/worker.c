@@ -666,8 +666,15 @@ static void on_uplink(struct worker *worker, const struct input *input)
 
 static void on_peer(struct worker *worker, const struct input *input)
 {
-    if (peering_on_input(&worker->peering, input))
+    if (!peering_on_input(&worker->peering, input))
+        return;
+    const bool is_of_run =
+        worker->state == WORKER_READY && input->head.run_id == worker->uplink.run_id;
+
+    if (input->head.kind == MSG_CHUNK)
         on_message(worker, input);
+    else if (is_of_run && worker->job_type->transfer)
+        worker->job_type->transfer(worker->job_state, input);
 }
 
 static void on_network(struct worker *worker, const struct input *input)

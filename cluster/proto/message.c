@@ -103,6 +103,11 @@ static const struct {
     [MSG_FEED] = {"FEED", CHANNEL_STREAM},
     [MSG_PIECE] = {"PIECE", CHANNEL_STREAM},
     [MSG_TAKEN] = {"TAKEN", CHANNEL_STREAM},
+    [MSG_INTRODUCE] = {"INTRODUCE", CHANNEL_STREAM},
+    [MSG_SENT] = {"SENT", CHANNEL_STREAM},
+    [MSG_LOAD] = {"LOAD", CHANNEL_STREAM},
+    [MSG_TIME_LINK] = {"TIME_LINK", CHANNEL_STREAM},
+    [MSG_LINK_TIMED] = {"LINK_TIMED", CHANNEL_STREAM},
     [MSG_FAULT] = {"FAULT", CHANNEL_STREAM},
     [MSG_EVAL] = {"EVAL", CHANNEL_STREAM},
     [MSG_EVALUATED] = {"EVALUATED", CHANNEL_STREAM},
@@ -146,6 +151,12 @@ const char *message_name(enum message_kind kind)
 bool message_is_update(enum message_kind kind)
 {
     return kind == MSG_CHUNK || kind == MSG_STATE;
+}
+
+bool message_is_transfer(enum message_kind kind)
+{
+    return kind == MSG_PROBE || kind == MSG_PROBED || kind == MSG_FETCH || kind == MSG_STATE ||
+           kind == MSG_PIECE;
 }
 
 uint16_t message_channel(enum message_kind kind)

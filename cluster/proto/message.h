@@ -34,7 +34,7 @@ enum message_kind {
     MSG_OPERAND = 11,     /* coordinator: bytes from `aux` on, of `total_len`, for slot `first` */
     MSG_BLOCK = 12,       /* coordinator: slice `aux` of tile `step`, from slots `first`, `count` */
     MSG_RESULT = 13,      /* node: bytes from `aux` on of that tile's C; none: cancelled */
-    MSG_STATUS = 14,      /* node: the request is done */
+    MSG_STATUS = 14,      /* node: the request is done (aux: ns that it waited for samples) */
     MSG_LEAVE = 15,       /* node: I am going (a signal) */
     MSG_BYE = 16,         /* coordinator: the run is over (aux: its exit code) */
     MSG_HALT = 19,        /* coordinator: abandon the work in progress (aux: enum halt_task) */
@@ -59,9 +59,15 @@ enum message_kind {
     MSG_PIECE = 39,       /* either: part of such a record (first: enum piece_kind) */
     MSG_TAKEN = 40,       /* node: it has taken `count` more pieces, and has reached `step` */
     MSG_RECEIPT = 41,     /* node `count` to node `first`: a relayed chunk of `aux` bytes arrived */
+    MSG_INTRODUCE = 42,   /* coordinator: connect to this node, whatever the view */
+    MSG_SENT = 43,        /* node: it has sent `step` pieces straight to the newcomers */
+    MSG_LOAD = 44,        /* coordinator: fetch `end` floats of the state from node `first` */
 
     MSG_WANT_CONSTANTS = 45, /* node, before READY: it lacks those that WELCOME names */
     MSG_CONSTANTS = 46,      /* coordinator: frozen tensors and class weights, in pieces */
+
+    MSG_TIME_LINK = 47,  /* coordinator: have node `first` echo `count` x 16 KiB */
+    MSG_LINK_TIMED = 48, /* node: that took `aux` ns (0: no direct path); step: the round trip */
 
     MSG_PEERS = 50,    /* coordinator: the nodes with which this one exchanges panels */
     MSG_LINKS = 51,    /* node: to which of them it is connected (aux: a bit for each rank) */
@@ -141,9 +147,9 @@ struct message {
      * version mismatch must not use it: JOIN, WELCOME, REFUSE, LEAVE, INSPECT and INSPECTED. */
     union {
         uint64_t total_len;     /* OPERAND, PULL, and any body that is sent in pieces */
-        uint64_t end;           /* FETCH: the index after the last float */
+        uint64_t end;           /* FETCH, LOAD: the index after the last float */
         uint64_t workers;       /* STATE: virtual workers in the run */
-        uint64_t feed;          /* FEED, PIECE: the number of the feed */
+        uint64_t feed;          /* FEED, PIECE, SENT: the number of the feed */
         uint64_t busy_ns;       /* RESULT, PROGRESS, CAPACITY: time spent computing */
         uint64_t slices;        /* BLOCK: of the tile */
         uint64_t jobs_done;     /* ACTIVITY: compute jobs finished */
@@ -162,6 +168,9 @@ bool message_decode(struct message *out, const uint8_t *bytes, size_t len);
 bool message_is_known(unsigned kind); /* the numbering has gaps */
 const char *message_name(enum message_kind kind);
 bool message_is_update(enum message_kind kind);
+
+/* Whether nodes also send it to each other, to measure a link or to pass on the state. */
+bool message_is_transfer(enum message_kind kind);
 
 uint16_t message_channel(enum message_kind kind);
 

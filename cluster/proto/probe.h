@@ -13,6 +13,10 @@ enum {
     PROBE_OTHERS = 640        /* probes for the MTU and the loss */
 };
 
+/* The body length of each PROBE in a round of `round_len` bytes.  An echo starts only when a whole
+ * PROBE has arrived, so a round must consist of several. */
+uint32_t probe_len(uint32_t round_len);
+
 /* PROBE_LEN_MAX zeros, valid for ever. */
 const uint8_t *probe_padding(void);
 

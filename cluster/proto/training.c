@@ -20,6 +20,28 @@ void wire_scores(struct wire_cursor *c, struct scores *scores)
     wire_check(c, scores->best.step <= scores->last.step);
 }
 
+bool piece_is_needed(const struct message *head, struct span workers)
+{
+    const bool is_of_worker = head->first == PIECE_WORKER || head->first == PIECE_SLICE;
+
+    return !is_of_worker || span_contains(workers, (struct span){head->count, 1});
+}
+
+static void wire_followers(struct wire_cursor *c, struct feed_followers *followers)
+{
+    wire_narrow(c, &followers->count, 1);
+    if (!wire_check(c, followers->count <= TRAINING_FOLLOWERS_MAX))
+        return;
+    for (uint32_t i = 0; i < followers->count; i++) {
+        struct feed_follower *follower = &followers->list[i];
+
+        wire_u32(c, &follower->id);
+        wire_u64(c, &follower->view);
+        wire_u32(c, &follower->workers.first);
+        wire_u32(c, &follower->workers.count);
+    }
+}
+
 void wire_feed_request(struct wire_cursor *c, struct feed_request *request)
 {
     wire_u32(c, &request->piece_len);
@@ -27,6 +49,7 @@ void wire_feed_request(struct wire_cursor *c, struct feed_request *request)
     wire_u32(c, &request->workers.count);
     wire_bool(c, &request->only_slices);
     wire_narrow(c, &request->vectors, 1);
+    wire_followers(c, &request->followers);
     wire_check(c, request->piece_len > 0 &&
                       request->piece_len <= TRAINING_STATE_FLOATS * sizeof(float));
 }

@@ -10,6 +10,7 @@
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
 #include <cluster/group/candidates.h>
+#include <cluster/proto/message.h>
 #include <cluster/proto/strategy.h>
 #include <cluster/util/bytes.h>
 #include <rdt/rdt.h>
@@ -18,6 +19,8 @@ enum {
     TRAINING_RUN_MAX = 1800,       /* steps of one RUN; a node remembers the results of this many */
     TRAINING_STATE_FLOATS = 16320, /* of one STATE at most; a PIECE is no longer */
     TRAINING_PIECES_MAX = 256,     /* PIECE messages that a node has not yet taken */
+    TRAINING_FOLLOWERS_MAX = 32,   /* to which a rank sends pieces directly */
+    TRAINING_PROBES_MAX = 64,      /* of one round of measuring a link */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
     TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */
@@ -81,12 +84,28 @@ enum piece_kind {
     PIECE_SLICE   /* the residual of the totals that worker `count` owns */
 };
 
+/* `aux` of an empty PIECE, which ends a feed. */
+enum feed_failure { FEED_QUEUE_FULL, FEED_LINK_LOST };
+
+struct feed_followers {
+    uint32_t count; /* 0: the coordinator forwards the pieces */
+    struct feed_follower {
+        uint32_t id;
+        uint64_t view;       /* that its pieces must carry */
+        struct span workers; /* that it takes over */
+    } list[TRAINING_FOLLOWERS_MAX];
+};
+
+/* Whether a follower that takes over `workers` needs the record of this PIECE or SENT. */
+bool piece_is_needed(const struct message *head, struct span workers);
+
 /* The FEED that starts a feed: what the rank copies at once. */
 struct feed_request {
     uint32_t piece_len;
     struct span workers;
     bool only_slices; /* of those workers */
     uint32_t vectors; /* not 0: it is the donor, and also passes on each later RUN and total */
+    struct feed_followers followers;
 };
 
 void wire_feed_request(struct wire_cursor *c, struct feed_request *request);

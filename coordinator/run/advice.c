@@ -113,7 +113,8 @@ static void add_segment(struct advice *advice, const struct contributions *all)
     const struct conditions *now = &all->conditions;
     const uint32_t auto_nodes = now->workers < now->nodes ? now->workers : now->nodes;
     const bool may_gain = auto_nodes > last->nodes || waits_for_network(&all->segments->context);
-    const double auto_ns = may_gain ? expected_step_ns(advice, all) : 0;
+    const bool waits_for_samples = all->segments->group->waits_for_samples;
+    const double auto_ns = may_gain && !waits_for_samples ? expected_step_ns(advice, all) : 0;
 
     if (now->nodes != advice->nodes)
         advice->taken_ns = advice->auto_ns = 0;

@@ -51,10 +51,20 @@ void admission_begin(struct admission *admission)
     }
 }
 
+/* The rate at which a rank would send it the state.  0: that would go through the coordinator. */
+static double direct_rate(const struct group *group, const struct roster_node *node)
+{
+    const struct roster_node *donor = catch_up_donor(group);
+
+    return donor ? link_rates_direct(donor, node) : 0;
+}
+
 static void hold(const struct admission *admission, struct roster_node *node, enum hold why,
                  double cost_ns)
 {
-    const double mbit = 8 * node->measured.uplink_bps / 1e6, seconds = cost_ns / 1e9;
+    const double bytes_per_s =
+        why == HOLD_SAMPLES ? node->measured.uplink_bps : link_rates_known(node);
+    const double mbit = 8 * bytes_per_s / 1e6, seconds = cost_ns / 1e9;
     char text[ACTION_TEXT_MAX];
 
     node->hold = why;
@@ -65,7 +75,7 @@ static void hold(const struct admission *admission, struct roster_node *node, en
     if (why == HOLD_SAMPLES) {
         text_format(text, sizeof text,
                     "it first receives the training samples, which takes about %.1f s at %.3g "
-                    "Mbit/s; --data avoids that",
+                    "Mbit/s on the coordinator's link; --data avoids that",
                     seconds, mbit);
     } else if (why == HOLD_LINK) {
         text_format(text, sizeof text,
@@ -78,9 +88,11 @@ static void hold(const struct admission *admission, struct roster_node *node, en
                     "it did not keep up with the others' steps, and tries again later");
     } else if (why == HOLD_BEHIND) {
         text_format(text, sizeof text,
-                    "it cannot catch up: an update needs at least %.2g s to reach it through the "
-                    "coordinator, and the others take less time to compute one",
-                    seconds);
+                    "it cannot catch up: an update needs at least %.2g s to reach it %s, and the "
+                    "others take less time to compute one",
+                    seconds,
+                    direct_rate(admission->group, node) > 0 ? "from a peer"
+                                                            : "through the coordinator");
     } else if (why == HOLD_STATE) {
         text_format(text, sizeof text,
                     "sending it the state would pause the others for %.2g s, which the run does "
@@ -98,7 +110,7 @@ static void hold(const struct admission *admission, struct roster_node *node, en
                   node->member->name, text);
 }
 
-/* 0: its link was not measured, because there is little to send. */
+/* To or from the coordinator.  0: its link was not measured, because there is little to send. */
 static double transfer_ns(const struct roster_node *node, double bytes)
 {
     return node->measured.uplink_bps > 0 ? 1e9 * bytes / node->measured.uplink_bps : 0;
@@ -142,8 +154,8 @@ static bool is_among_slowest(const struct group *group, const struct roster_node
     uint32_t faster = 0;
 
     for (uint32_t rank = 0; rank < group->candidate.size; rank++)
-        faster += candidate_rank(group, rank)->measured.uplink_bps >
-                  slow_link * node->measured.uplink_bps;
+        faster +=
+            link_rates_known(candidate_rank(group, rank)) > slow_link * link_rates_known(node);
     return 2 * faster >= group->candidate.size;
 }
 
@@ -159,9 +171,11 @@ static bool holds_slow_links(const struct admission *admission, const struct mod
     for (uint32_t rank = 0; size > 1 && rank < group->candidate.size; rank++) {
         struct roster_node *node = candidate_rank(group, rank);
         const double saved_ns = steps_per_wait * group->candidate.step_ns / (size - 1);
+        const double exchange_ns =
+            link_rates_known(node) > 0 ? 1e9 * bytes / link_rates_known(node) : 0;
 
-        if (transfer_ns(node, bytes) > saved_ns && is_among_slowest(group, node)) {
-            hold(admission, node, HOLD_LINK, transfer_ns(node, bytes));
+        if (exchange_ns > saved_ns && is_among_slowest(group, node)) {
+            hold(admission, node, HOLD_LINK, exchange_ns);
             any = true;
         }
     }
@@ -194,7 +208,7 @@ static bool holds_for_samples(const struct admission *admission, struct roster_n
 static double fetch_ns(const struct admission *admission, double bytes)
 {
     const struct snapshot *snapshot = admission->snapshot;
-    const double uplink_bps = admission->group->rates.uplink_bps[0];
+    const double uplink_bps = admission->group->rates.uplink_bps;
 
     if (snapshot->position.step == admission->journal->position.step)
         return 0;
@@ -204,11 +218,11 @@ static double fetch_ns(const struct admission *admission, double bytes)
 
 /* To fetch a snapshot and send it.  `loading`: the newcomers before it, which share the
  * coordinator's link. */
-static double pause_ns(const struct admission *admission, const struct roster_node *node,
-                       uint32_t loading)
+static double snapshot_ns(const struct admission *admission, const struct roster_node *node,
+                          uint32_t loading)
 {
     const struct snapshot *snapshot = admission->snapshot;
-    const double uplink_bps = admission->group->rates.uplink_bps[0];
+    const double uplink_bps = admission->group->rates.uplink_bps;
     const double worker_floats = (double)(snapshot->workers.rows * snapshot->workers.cols);
     const double bytes = sizeof(float) * ((double)snapshot->floats +
                                           worker_floats / admission->group->candidate.size);
@@ -218,13 +232,33 @@ static double pause_ns(const struct admission *admission, const struct roster_no
                 uplink_bps > 0 ? 1e9 * (loading + 1) * bytes / uplink_bps : 0);
 }
 
+/* To load the state from a donor (donors.h), or else from the snapshot. */
+static double pause_ns(const struct admission *admission, const struct roster_node *node,
+                       uint32_t loading)
+{
+    const struct group *group = admission->group;
+    const double bytes = (double)(sizeof(float) * admission->snapshot->floats);
+    const double bytes_per_s = direct_rate(group, node);
+
+    if (bytes_per_s <= 0 || group->roster->saved_workers > 0)
+        return snapshot_ns(admission, node, loading);
+    const double passes = ceil(log2(1 + (loading + 1.0) / group->plan.size));
+
+    return passes * 1e9 * bytes / bytes_per_s;
+}
+
 /* The time that bytes of a feed take to reach it.  `following`: as `loading` above. */
 static double feed_ns(const struct group *group, const struct roster_node *node, double bytes,
                       uint32_t following)
 {
     const struct roster_node *donor = catch_up_donor(group);
-    const double uplink_bps = group->rates.uplink_bps[0];
+    const double uplink_bps = group->rates.uplink_bps;
 
+    if (direct_rate(group, node) > 0) {
+        const double donor_bytes_per_s = fmax(link_rates_known(donor), direct_rate(group, node));
+
+        return 1e9 * bytes / fmin(direct_rate(group, node), donor_bytes_per_s / (following + 1));
+    }
     return fmax(fmax(transfer_ns(node, bytes), donor ? transfer_ns(donor, bytes) : 0),
                 uplink_bps > 0 ? 1e9 * (following + 1) * bytes / uplink_bps : 0);
 }
@@ -258,6 +292,16 @@ static double regrouping_ns(const struct admission *admission)
     return longest_ns;
 }
 
+static bool is_affordable(const struct admission *admission, double wait_ns)
+{
+    const struct group *group = admission->group;
+    const double since_ns = (double)(group->roster->members->now - admission->admitted_ns);
+    const double allowed_ns =
+        fmax(fmax(short_pause_ns, SHORT_PAUSE_STEPS * group->step_ns), pause_share * since_ns);
+
+    return wait_ns <= allowed_ns && wait_ns <= gain_of(group) * group_remaining_ns(group);
+}
+
 /* An outage of a rank costs the others the time to notice it, and the steps in progress.  A
  * newcomer repays nothing during `idle_ns`. */
 static bool holds_for_cost(const struct admission *admission, struct roster_node *node,
@@ -266,12 +310,10 @@ static bool holds_for_cost(const struct admission *admission, struct roster_node
     const struct group *group = admission->group;
     const struct coord_node *row = row_of(admission, node);
     const uint64_t now = group->roster->members->now;
-    const double allowed_ns = fmax(fmax(short_pause_ns, SHORT_PAUSE_STEPS * group->step_ns),
-                                   pause_share * (double)(now - admission->admitted_ns));
     const double repaid_ns =
         idle_ns + (wait_ns + 2 * (double)group_timeout_ns(group)) / gain_of(group);
 
-    if (wait_ns > allowed_ns || wait_ns > gain_of(group) * group_remaining_ns(group))
+    if (!is_affordable(admission, wait_ns))
         hold(admission, node, HOLD_STATE, wait_ns);
     else if (row->outages > OUTAGES_FREE &&
              fmax((double)row->stay_ns, (double)(now - row->present_ns)) < repaid_ns)
@@ -299,6 +341,20 @@ static void hold_to_catch_up(const struct admission *admission, struct roster_no
         hold(admission, node, HOLD_CATCH_UP, 0);
 }
 
+/* A node that cannot keep up with a feed may still be worth a pause. */
+static bool should_follow(const struct admission *admission, const struct roster_node *node,
+                          const struct mode *mode, double wait_ns)
+{
+    const struct group *group = admission->group;
+    const double total_ns = feed_ns(group, node, encoded_bytes(admission, mode, true), 0);
+    const bool falls_behind =
+        total_ns >= total_interval_ns(admission, mode) || node->following.failures > 0;
+
+    if (wait_ns <= catch_up_pause_ns(group) || exchange_traits(mode->exchange)->has_servers)
+        return false;
+    return !falls_behind || !is_affordable(admission, wait_ns);
+}
+
 bool admission_holds_back(struct admission *admission, const struct mode *mode,
                           double steps_per_wait)
 {
@@ -322,7 +378,7 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
         node->following.is_ready = !lacks;
         if (!lacks && row_of(admission, node)->outages == 0)
             continue;
-        if (wait_ns > catch_up_pause_ns(group) && !exchange_traits(mode->exchange)->has_servers) {
+        if (should_follow(admission, node, mode, wait_ns)) {
             hold_to_catch_up(admission, node, mode, following);
             following += node->hold == HOLD_CATCH_UP;
             any = true;
@@ -339,6 +395,18 @@ bool admission_holds_back(struct admission *admission, const struct mode *mode,
     if (!any && loading > 0)
         admission->admitted_ns = group->roster->members->now;
     return any;
+}
+
+uint64_t admission_load_ns(const struct admission *admission)
+{
+    const struct group *group = admission->group;
+    const struct snapshot *snapshot = admission->snapshot;
+    const double bytes_per_s = group->rates.known_bytes_per_s;
+
+    if (bytes_per_s <= 0 || group->roster->saved_workers > 0)
+        return snapshot->cost_ns;
+    return (uint64_t)fmin((double)snapshot->cost_ns,
+                          1e9 * sizeof(float) * (double)snapshot->floats / bytes_per_s);
 }
 
 /* This lasts through its first steps as a rank, which measure the exchange with it. */

@@ -30,6 +30,9 @@ void admission_begin(struct admission *admission);
 bool admission_holds_back(struct admission *admission, const struct mode *mode,
                           double steps_per_wait);
 
+/* What it would cost to send the state to a well-connected node. */
+uint64_t admission_load_ns(const struct admission *admission);
+
 /* For struct conditions, which has the same member. */
 double admission_newcomer_wait_ns(const struct admission *admission);
 

@@ -47,10 +47,14 @@ static void request_copy(const struct catch_up *catch_up, const struct roster_no
     const struct catch_up_feed *feed = &catch_up->feed;
     const struct message head = {
         .kind = MSG_FEED, .step = catch_up->journal->position.step, .feed = feed->id};
-    struct feed_request request = {feed->piece_len, rank->fed_workers, feed->sends_slices, vectors};
+    struct feed_request request = {feed->piece_len, rank->fed_workers, feed->sends_slices, vectors,
+                                   feed->direct};
     uint8_t body[sizeof request];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
+    for (struct roster_node *node = NULL;
+         feed->direct.count > 0 && (node = next_follower(catch_up, node));)
+        roster_introduce(roster, rank, node);
     wire_feed_request(&w, &request);
     actions_copy_body(roster->members->out, roster_send(roster, rank, head), body, w.len);
 }
@@ -67,6 +71,19 @@ static void send_window(const struct catch_up *catch_up)
         roster_send(roster, source, head);
 }
 
+/* Pieces take different paths, so a source starts only when the followers have all earlier ones. */
+static void open_source(struct catch_up *catch_up)
+{
+    struct catch_up_feed *feed = &catch_up->feed;
+
+    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));)
+        if (!node->following.has_started || node->following.pieces < feed->forwarded)
+            return;
+    feed->is_source_open = true;
+    feed->allowed = feed->forwarded + feed->window;
+    send_window(catch_up);
+}
+
 static bool is_lasting_source(const struct catch_up_feed *feed, const struct roster_node *node)
 {
     return node->member->id == feed->donor_id && !feed->sends_slices;
@@ -78,6 +95,7 @@ static void choose_source(struct catch_up *catch_up, uint32_t rank)
     struct catch_up_feed *feed = &catch_up->feed;
 
     feed->source_id = 0;
+    feed->is_source_open = false;
     feed->before_source = feed->forwarded;
     for (; feed->source_id == 0 && rank < catch_up->group->plan.size; rank++) {
         const struct roster_node *node = group_rank(catch_up->group, rank);
@@ -87,7 +105,7 @@ static void choose_source(struct catch_up *catch_up, uint32_t rank)
             feed->source_rank = rank;
         }
     }
-    send_window(catch_up);
+    open_source(catch_up);
 }
 
 /* From the first to the last worker of the share that a follower is to take over. */
@@ -168,6 +186,7 @@ static uint64_t start_followers(const struct catch_up *catch_up)
     struct roster *roster = catch_up->group->roster;
     bool any_held = false;
     uint64_t id = 0;
+    uint32_t count = 0;
 
     for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
         any_held |= node->hold == HOLD_CATCH_UP && node->request == 0;
@@ -176,6 +195,8 @@ static uint64_t start_followers(const struct catch_up *catch_up)
 
         if ((node->hold != HOLD_CATCH_UP && !is_spare) || node->request != 0)
             continue;
+        if (count++ == TRAINING_FOLLOWERS_MAX)
+            break;
         struct action *halt = roster_halt_in_background(
             roster, node, catch_up->journal->position.step, HALT_CATCH_UP);
 
@@ -184,8 +205,24 @@ static uint64_t start_followers(const struct catch_up *catch_up)
         node->workers_total = roster->saved_workers;
         node->following.view = id = node->view;
         node->following.pieces = node->following.step = 0;
+        node->following.has_started = false;
     }
     return id;
+}
+
+/* The list stays empty if one of them needs the coordinator to forward its pieces. */
+static void list_direct_followers(struct catch_up *catch_up, const struct roster_node *donor)
+{
+    struct feed_followers *direct = &catch_up->feed.direct;
+
+    for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
+        if (link_rates_direct(donor, node) <= 0) {
+            direct->count = 0;
+            return;
+        }
+        direct->list[direct->count++] =
+            (struct feed_follower){node->member->id, node->view, node->following.workers};
+    }
 }
 
 static double rate_of(const struct roster_node *node)
@@ -197,11 +234,13 @@ static void size_window(struct catch_up *catch_up, const struct roster_node *don
 {
     const struct group *group = catch_up->group;
     struct catch_up_feed *feed = &catch_up->feed;
+    const bool is_direct = feed->direct.count > 0;
     double rtt_ns = 0;
 
-    feed->rate_bps = rate_of(donor);
+    feed->rate_bps = is_direct ? (double)INFINITY : rate_of(donor);
     for (struct roster_node *node = NULL; (node = next_follower(catch_up, node));) {
-        feed->rate_bps = fmin(feed->rate_bps, rate_of(node));
+        feed->rate_bps =
+            fmin(feed->rate_bps, is_direct ? link_rates_direct(donor, node) : rate_of(node));
         rtt_ns = fmax(rtt_ns, group_uplink_rtt_ns(group, node) + group_uplink_rtt_ns(group, donor));
     }
     const double window_ns = 2 * rtt_ns + window_steps * catch_up_pause_ns(group);
@@ -230,6 +269,7 @@ void catch_up_start(struct catch_up *catch_up, const struct mode *mode, uint32_t
         return;
     feed->view = group->view;
     feed->donor_id = donor->member->id;
+    list_direct_followers(catch_up, donor);
     size_window(catch_up, donor);
     for (uint32_t rank = 0; rank < group->plan.size; rank++) {
         struct roster_node *node = group_rank(group, rank);
@@ -250,23 +290,27 @@ bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node
     struct catch_up_feed *feed = &catch_up->feed;
     const struct message *head = &input->head;
     const bool is_of_worker = head->first == PIECE_WORKER || head->first == PIECE_SLICE;
+    const bool is_direct = head->kind == MSG_SENT;
+    const uint64_t pieces = is_direct ? head->step : 1;
 
     if (feed->id == 0 || head->feed != feed->id)
         return true;
-    if (input->body_len == 0) {
-        give_up(catch_up);
+    if (!is_direct && input->body_len == 0) {
+        if (head->aux == FEED_LINK_LOST)
+            end(catch_up, true);
+        else
+            give_up(catch_up);
         return true;
     }
-    if (node->member->id != feed->source_id || feed->forwarded == feed->allowed)
+    if (node->member->id != feed->source_id || pieces > feed->allowed - feed->forwarded)
         return false;
-    feed->forwarded++;
+    feed->forwarded += pieces;
     for (struct roster_node *to = NULL; (to = next_follower(catch_up, to));) {
-        if (is_of_worker && !span_contains(to->following.workers, (struct span){head->count, 1})) {
-            to->following.pieces++;
-            continue;
-        }
-        actions_copy_body(roster->members->out, roster_send(roster, to, *head), input->body,
-                          input->body_len);
+        if (!piece_is_needed(head, to->following.workers))
+            to->following.pieces += pieces;
+        else if (!is_direct)
+            actions_copy_body(roster->members->out, roster_send(roster, to, *head), input->body,
+                              input->body_len);
     }
     const bool ends_last_worker =
         is_of_worker && head->aux == 0 &&
@@ -280,8 +324,10 @@ bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node
 bool catch_up_on_taken(const struct catch_up *catch_up, struct roster_node *node,
                        const struct message *head)
 {
-    if (!catch_up_follows(node) || head->count > catch_up->feed.forwarded - node->following.pieces)
+    /* This may arrive before the SENT of those pieces. */
+    if (!catch_up_follows(node) || node->following.pieces + head->count > catch_up->feed.allowed)
         return false;
+    node->following.has_started = true;
     node->following.pieces += head->count;
     node->following.step = head->step;
     member_moved(catch_up->group->roster->members, node->member);
@@ -303,6 +349,7 @@ void catch_up_advance(struct catch_up *catch_up)
     struct roster *roster = catch_up->group->roster;
     struct catch_up_feed *feed = &catch_up->feed;
     uint64_t taken = UINT64_MAX;
+    uint32_t followers = 0;
 
     if (feed->id == 0)
         return;
@@ -310,17 +357,22 @@ void catch_up_advance(struct catch_up *catch_up)
         struct following *following = &node->following;
 
         if (catch_up_follows(node)) {
+            followers++;
             taken = following->pieces < taken ? following->pieces : taken;
-            if (following->pieces == feed->forwarded) /* waiting is no stall */
+            if (following->has_started &&
+                following->pieces >= feed->forwarded) /* waiting is no stall */
                 member_moved(roster->members, node->member);
         } else if (following->view != 0 && following->view == node->view) { /* it has given up */
             following->view = 0;
             postpone(catch_up, following);
         }
     }
-    if (taken == UINT64_MAX || !has_sources(catch_up)) {
+    /* The sources would keep sending to a direct follower that has gone. */
+    if (followers == 0 || followers < feed->direct.count || !has_sources(catch_up)) {
         end(catch_up, true);
-    } else if (taken + feed->window > feed->allowed) {
+    } else if (!feed->is_source_open) {
+        open_source(catch_up);
+    } else if (taken + feed->window > feed->allowed + feed->window / WINDOW_PIECES) {
         feed->allowed = taken + feed->window;
         send_window(catch_up);
     }
@@ -370,7 +422,7 @@ bool catch_up_is_finishing(struct catch_up *catch_up)
         return false;
     const double lag_ns = (double)(step - reached) * group->step_ns;
 
-    if (reached == step && catch_up->slice_bytes > 0 && !feed->sends_slices)
+    if (reached == step && has_taken_all && catch_up->slice_bytes > 0 && !feed->sends_slices)
         feed->deadline_ns = now + (uint64_t)(round_ns + 2 * request_slices(catch_up));
     if (reached == step && has_taken_all && (!feed->sends_slices || feed->source_id == 0)) {
         end(catch_up, false);

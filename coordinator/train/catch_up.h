@@ -5,8 +5,9 @@
 /*
  * Brings newcomers to the current step while the group trains.  Ranks feed copies of the workers
  * that are to move.  One of them, the donor, goes on with the replicated state and then each RUN
- * and total.  The coordinator forwards the pieces to these followers, from one source at a time.
- * Only a small window is in transit, so the ranks' other messages are not held up.
+ * and total.  The pieces go to these followers from one source at a time.  The coordinator counts
+ * them, and forwards them if there is no direct path.  Only a small window is in transit, so the
+ * ranks' other messages are not held up.
  */
 
 #include <coordinator/train/group.h>
@@ -22,6 +23,8 @@ struct catch_up {
         uint64_t view; /* of the group when it started */
         uint32_t donor_id;
         uint32_t source_id, source_rank; /* that is sending; id 0: none */
+        bool is_source_open;             /* it has been allowed its first pieces */
+        struct feed_followers direct;    /* that the sources are asked to send to */
         bool sends_slices;
         double rate_bps; /* expected, for the slowest follower */
         uint32_t piece_len, window;
@@ -43,7 +46,7 @@ bool catch_up_follows(const struct roster_node *node);
  * for that, with so many vectors of the state. */
 void catch_up_start(struct catch_up *catch_up, const struct mode *mode, uint32_t vectors);
 
-/* false: the message violates the protocol. */
+/* The first takes PIECE and SENT.  false: the message violates the protocol. */
 bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node,
                        const struct input *input);
 bool catch_up_on_taken(const struct catch_up *catch_up, struct roster_node *node,

@@ -7,9 +7,12 @@
 #include <coordinator/train/control.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/train/donors.h>
 #include <coordinator/train/link_probe.h>
+#include <coordinator/train/peer_probe.h>
 
 #include <inttypes.h>
+#include <math.h>
 
 /* Longer than a node takes to notice a lost coordinator and reconnect. */
 static const uint64_t return_max_ns = 20000000000;
@@ -241,9 +244,25 @@ static bool restores_workers(const struct coord *coord)
            snapshot->position.step == coord->journal.position.step;
 }
 
+/* true: the first plan waits for the links between the nodes to be measured. */
+static bool awaits_survey(struct coord *coord)
+{
+    struct group *group = &coord->group;
+    const uint32_t nodes =
+        group->plan.size == 0 ? group_survey(group, coord->journal.position.step) : 0;
+
+    if (nodes < 2 ||
+        !peer_probe_survey(&coord->roster, &group->rates, group_remaining_ns(group) / nodes))
+        return false;
+    begin(coord, ACTIVITY_PREPARE);
+    return true;
+}
+
 /* true: the group is formed, and all its ranks hold the state. */
 static bool has_group(struct coord *coord)
 {
+    if (awaits_survey(coord))
+        return false;
     const struct position *at = &coord->journal.position;
     const enum group_state state = segments_prepare(&coord->segments);
     const bool is_mixed = state == GROUP_READY && is_mixed_ring(coord);
@@ -259,10 +278,18 @@ static bool has_group(struct coord *coord)
         if (!roster_holds(node, at) || (is_mixed && at->step > 0) ||
             (restores && node->workers_total != coord->snapshot.workers.rows) ||
             (needs_workers && !roster_has_workers(node, workers))) {
+            const bool needs_snapshot = needs_workers || is_mixed;
+
+            if (!needs_snapshot && donors_load(&coord->roster, node, at, floats_in_use(coord)))
+                continue;
+            /* A fetch is an activity of its own, so it waits for the loads in progress. */
+            if (coord->roster.awaited > 0 && coord->snapshot.position.step != at->step)
+                continue;
             if (!has_snapshot(coord))
                 return false;
             snapshot_send(&coord->snapshot, &coord->roster, node, workers);
         }
+        node->donor_id = 0;
         node->lineage = coord->lineage;
     }
     if (coord->roster.awaited > 0)
@@ -279,8 +306,11 @@ static void expect_snapshot_cost(struct coord *coord)
 {
     const struct group *group = &coord->group;
     const bool has_new_shares = coord->roster.saved_workers > 0 && !group->is_working;
+    const struct roster_node *first = group_rank(group, 0);
 
-    snapshot_expect_rate(&coord->snapshot, group_rank(group, 0)->measured.uplink_bps);
+    /* A probe overrates nodes that are probed together, if their own links are the limit. */
+    snapshot_expect_rate(&coord->snapshot,
+                         fmin(first->measured.uplink_bps, link_rates_known(first)));
     for (uint32_t rank = 0; has_new_shares && rank < group->plan.size; rank++) {
         snapshot_expect_workers(&coord->snapshot, group->plan.ranks[rank].leaves,
                                 group_rank(group, rank)->measured.uplink_bps);
@@ -306,8 +336,10 @@ static void run_steps(struct coord *coord)
     coord->run_from = at->step;
     coord->run_until = at->step + segments_start(&coord->segments, count, restores_workers(coord));
     coord->run_started_ns = coord->life.members.now;
-    group_retry_standby(&coord->group, at->step, coord->snapshot.cost_ns);
+    group_retry_standby(&coord->group, at->step, admission_load_ns(&coord->segments.admission));
     expect_snapshot_cost(coord);
+    for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        peer_probe_start(&coord->roster, node);
     link_probe_refresh(&coord->roster, at);
     begin(coord, ACTIVITY_RUN);
 }

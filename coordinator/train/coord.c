@@ -3,7 +3,9 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/train/control.h>
+#include <coordinator/train/donors.h>
 #include <coordinator/train/link_probe.h>
+#include <coordinator/train/peer_probe.h>
 #include <coordinator/train/service.h>
 
 #include <inttypes.h>
@@ -81,6 +83,7 @@ static void go_on_without(struct coord *coord, const struct member *member, bool
         evaluation_assign(&coord->evaluation);
         coord->must_halt |= roster_holders(&coord->roster, &coord->journal.position) == 0;
     }
+    coord->must_halt |= donors_is_serving(&coord->roster, member->id);
     /* The other ranks would keep trying to connect to it. */
     for (const struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
         coord->must_halt |= was_in_group && node->request == MSG_VIEW;
@@ -245,6 +248,32 @@ static bool on_status(struct coord *coord, struct roster_node *node, const struc
     return true;
 }
 
+/* A newcomer goes straight on to its second probe, so that no plan rates it by the first. */
+static bool on_echo(struct coord *coord, struct roster_node *node, const struct message *head)
+{
+    if (!link_probe_on_echo(&coord->roster, node, head))
+        return false;
+    if (coord->group.plan.size > 0)
+        peer_probe_start(&coord->roster, node);
+    return true;
+}
+
+/* A distant coordinator asks for many steps at a time, which a newcomer should not have to wait
+ * for. */
+static bool on_link_timed(struct coord *coord, struct roster_node *node, const struct message *head)
+{
+    if (!peer_probe_on_result(&coord->roster, node, head))
+        return false;
+    const bool is_newly_rated = node->request == 0 && node->peer_probe.finished == 1 &&
+                                coord->roster.rows[node->row].outages == 0;
+    const bool may_interrupt = coord->activity == ACTIVITY_RUN && coord->catch_up.feed.id == 0;
+
+    if (is_newly_rated && may_interrupt &&
+        group_delays_newcomer(&coord->group, coord->run_until - coord->journal.position.step))
+        coord->must_halt = coord->group.on_trial = true;
+    return true;
+}
+
 /* false: the node has violated the protocol. */
 static bool take_message(struct coord *coord, struct roster_node *node, const struct input *input)
 {
@@ -258,10 +287,14 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
                                input);
     if (head->kind == MSG_FAULT)
         return on_fault(coord, node, input);
-    if (head->kind == MSG_PIECE)
+    if (head->kind == MSG_PIECE || head->kind == MSG_SENT)
         return catch_up_on_piece(&coord->catch_up, node, input);
     if (head->view != node->view)
         return true;
+    if (head->kind == MSG_TAKEN && node->request == MSG_LOAD) {
+        node->member->moved_ns = coord->life.members.now;
+        return true;
+    }
     if (head->kind == MSG_TAKEN)
         return catch_up_on_taken(&coord->catch_up, node, head);
     if (head->kind == MSG_REPORT)
@@ -269,7 +302,9 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
     if (head->kind == MSG_STATE)
         return snapshot_on_state(&coord->snapshot, node, input);
     if (head->kind == MSG_PROBED)
-        return link_probe_on_echo(&coord->roster, node, head);
+        return on_echo(coord, node, head);
+    if (head->kind == MSG_LINK_TIMED)
+        return on_link_timed(coord, node, head);
     if (head->kind == MSG_EVALUATED)
         return evaluation_on_result(&coord->evaluation, node, input);
     if (head->kind == MSG_CHUNK)
@@ -335,9 +370,12 @@ static void skip_silent_nodes(struct coord *coord, uint64_t timeout_ns)
         return;
     for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));) {
         const uint64_t now = coord->life.members.now;
-        const bool is_silent = node->request != 0 && node->request != MSG_HALT &&
+        /* A probe may queue behind those of the other nodes on the coordinator's link. */
+        const bool is_probed = node->request == MSG_PROBE || node->request == MSG_TIME_LINK;
+        const bool is_silent = node->request != 0 && !is_probed && node->request != MSG_HALT &&
                                now - node->member->moved_ns >= timeout_ns;
-        const bool is_overdue = node->request == MSG_LOADED && node->load_limit_ns > 0 &&
+        const bool is_loading = node->request == MSG_LOAD || node->request == MSG_LOADED;
+        const bool is_overdue = is_loading && node->load_limit_ns > 0 &&
                                 now - node->member->asked_ns >= node->load_limit_ns;
 
         if (!node->background && (is_silent || is_overdue))

@@ -11,6 +11,9 @@ static const double worth_a_swap = 1.5;  /* the same, for calling a node back fr
 static const double contention_max = 2;  /* factor by which exchanging may slow computing */
 static const double rehearsal_error = 2; /* factor by which one cold synthetic leaf may be off */
 static const double run_ns = 5e8, timeout_ns = 1e9, retry_ns = 2e9;
+static const double run_max_ns = 1e10; /* a congested link can show a round trip of seconds */
+static const double sample_bound_share = 0.25; /* of the time, if samples limit the steps */
+static const double sample_hint_ns = 2e9;
 
 enum {
     RUN_GROWTH = 4, /* of the steps between looks at a new plan, so that a bad one ends early */
@@ -29,6 +32,15 @@ struct roster_node *group_rank(const struct group *group, uint32_t rank)
 double group_uplink_rtt_ns(const struct group *group, const struct roster_node *node)
 {
     return (double)step_conn_stats(group->roster->members->ep, node->member->conn).rtt_min_ns;
+}
+
+double group_peer_rtt_ns(const struct group *group, const struct roster_node *node)
+{
+    const struct peer_path *path = &node->measured.path;
+
+    if (node->measured.rtt_ns > 0)
+        return node->measured.rtt_ns;
+    return path->partner_id != 0 ? path->rtt_ns : group_uplink_rtt_ns(group, node);
 }
 
 double group_link_rtt_ns(const struct group *group, const struct roster_node *node,
@@ -184,6 +196,17 @@ static void log_standby(const struct group *group, const struct roster_node *nod
         text_format(why, sizeof why,
                     "it needs %.3g ms for one %s and the others finish in %.3g ms; to use it, %s",
                     leaf_ms, unit, compute_ms, finer);
+    } else if (group->waits_for_samples) {
+        node->member->plan.standby = STANDBY_NETWORK;
+        text_format(why, sizeof why,
+                    "the steps wait for samples on the coordinator's link; give the nodes a copy "
+                    "with --data");
+    } else if (node->measured.path.partner_id != 0 && !node->measured.path.is_direct) {
+        node->member->plan.standby = STANDBY_NETWORK;
+        text_format(why, sizeof why,
+                    "exchanging %.0f kB with it over the coordinator's link costs more than it "
+                    "saves of %.3g ms of compute; let the nodes reach each other over UDP",
+                    ceil(group->problem.vector_bytes / 1e3), compute_ms);
     } else {
         node->member->plan.standby = STANDBY_NETWORK;
         text_format(
@@ -287,7 +310,9 @@ void group_keep_plan(struct group *group)
 {
     log_relays(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
-        if (roster_is_available(node) && node->view != group->view && !node->on_standby) {
+        /* A node is not told why it stands by until its link to the others has been measured. */
+        if (roster_is_available(node) && node->view != group->view && !node->on_standby &&
+            !node->peer_probe.is_wanted) {
             log_standby(group, node);
             node->on_standby = true;
         }
@@ -359,7 +384,7 @@ struct span group_share(const struct group *group, uint32_t rank)
 
 double group_run_ns(const struct group *group)
 {
-    return fmax(run_ns, RUN_RTTS * farthest_rtt_ns(group));
+    return fmin(fmax(run_ns, RUN_RTTS * farthest_rtt_ns(group)), run_max_ns);
 }
 
 uint32_t group_run_steps(const struct group *group)
@@ -390,6 +415,13 @@ uint64_t group_timeout_ns(const struct group *group)
     return (uint64_t)fmin(timeout_ns + fmax(4 * step_ns, slow_step_ns(group)), 1e18);
 }
 
+bool group_delays_newcomer(const struct group *group, uint64_t steps_left)
+{
+    return !group->has_workers && group->is_working &&
+           steps_left > (uint64_t)RUN_GROWTH * TRIAL_STEPS &&
+           (double)steps_left * group->step_ns > retry_ns;
+}
+
 bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns)
 {
     return !group->has_workers && planned_steps > TRIAL_STEPS &&
@@ -410,6 +442,27 @@ static void measure_overhead(struct group *group, uint32_t steps)
     group->overhead_ns = overhead_ns;
 }
 
+static void measure_sample_wait(struct group *group, uint64_t elapsed_ns)
+{
+    const bool has_hinted = group->sample_wait_ns >= sample_hint_ns;
+    uint64_t wait_ns = 0;
+
+    for (uint32_t rank = 0; rank < group->plan.size; rank++) {
+        const struct roster_node *node = group_rank(group, rank);
+
+        if (node && node->sample_wait_ns > wait_ns)
+            wait_ns = node->sample_wait_ns;
+    }
+    group->waits_for_samples = (double)wait_ns > sample_bound_share * (double)elapsed_ns;
+    group->sample_wait_ns += group->waits_for_samples ? (double)wait_ns : 0;
+    if (!has_hinted && group->sample_wait_ns >= sample_hint_ns) {
+        actions_event(group->roster->members->out, EVENT_HINT,
+                      "reason=\"the steps wait %.0f %% of the time for samples, which cross the "
+                      "coordinator's link; give the nodes a copy with --data\"",
+                      100 * (double)wait_ns / (double)elapsed_ns);
+    }
+}
+
 /* The rank that waits least waits for the network alone, and not for slower ranks. */
 void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns)
 {
@@ -424,6 +477,8 @@ void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns)
     group->run_steps = steps > group->run_steps ? steps : group->run_steps;
     group->changes = 0;
     link_rates_observe(&group->rates, group->roster, &group->plan);
+    group->problem.medium_bps = group->rates.medium_bps; /* or the correction would count it too */
+    measure_sample_wait(group, elapsed_ns);
     if (group->plan.size == 1 || group->has_workers || !refresh(group))
         return;
     for (uint32_t rank = 0; rank < group->plan.size; rank++)

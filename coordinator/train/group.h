@@ -32,8 +32,10 @@ struct group {
     double fastest_leaf_ns; /* of the available nodes */
     uint64_t retried_ns;
     uint32_t retries;
-    bool may_swap;    /* once for each retry, even a small gain justifies moving the state */
-    uint32_t relayed; /* links, as last logged */
+    bool may_swap;          /* once for each retry, even a small gain justifies moving the state */
+    uint32_t relayed;       /* links, as last logged */
+    bool waits_for_samples; /* a rank has spent much of the last steps on that */
+    double sample_wait_ns;  /* in all such steps */
     struct step_plan candidate;
     struct planner_node nodes[ROUTE_RANKS_MAX];
 };
@@ -59,6 +61,9 @@ void group_adopt_candidate(struct group *group, uint64_t step, bool has_workers)
 /* An estimate of what is left of the run. */
 double group_remaining_ns(const struct group *group);
 
+/* As probed, or else that to the coordinator. */
+double group_peer_rtt_ns(const struct group *group, const struct roster_node *node);
+
 double group_uplink_rtt_ns(const struct group *group, const struct roster_node *node);
 double group_link_rtt_ns(const struct group *group, const struct roster_node *node,
                          const struct status_link *link);
@@ -74,6 +79,9 @@ uint32_t group_run_steps(const struct group *group);
 
 /* After this long without progress, a node may be holding the others up. */
 uint64_t group_timeout_ns(const struct group *group);
+
+/* Whether so many steps take long enough to interrupt them for a node that has just joined. */
+bool group_delays_newcomer(const struct group *group, uint64_t steps_left);
 
 /* Whether steps have become so much slower that the group should be measured and planned anew. */
 bool group_has_slowed(const struct group *group, uint64_t planned_steps, uint64_t elapsed_ns);

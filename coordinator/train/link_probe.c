@@ -2,21 +2,31 @@
 #include <coordinator/train/link_probe.h>
 
 #include <cluster/proto/probe.h>
+#include <coordinator/train/link_rates.h>
 
 #include <math.h>
 
 /* A round is the last if it takes this long beyond the round trips of slow start, or in all. */
 static const double round_ns = 8e7, round_max_ns = 4e8;
 static const uint64_t refresh_ns = 2000000000;
-static const double collapse = 4; /* a rate that falls by this factor means a different link */
 
 enum {
-    GROWTH = 4,
-    LEN_MIN = 4 * PROBE_LEN_MAX,
-    LEN_MAX = 1 << 20,
+    LEN_MIN = 2 * PROBE_LEN_MAX,
+    LEN_MAX = 32 * PROBE_LEN_MAX,
     ROUND_RTTS = 6,
     REFRESH_DOUBLINGS = 5
 };
+
+bool probe_round_is_last(struct probe_round round, double len_max)
+{
+    return round.taken_ns >= fmin(round_ns + ROUND_RTTS * round.rtt_ns, round_max_ns) ||
+           round.len * PROBE_GROWTH > len_max;
+}
+
+double probe_round_rate(struct probe_round round)
+{
+    return 1e9 * round.len / fmax(round.taken_ns - round.rtt_ns, round.taken_ns / 8);
+}
 
 static uint32_t probed_nodes(struct roster *roster)
 {
@@ -30,13 +40,15 @@ static uint32_t probed_nodes(struct roster *roster)
 static void send_round(struct roster *roster, struct roster_node *node, uint32_t len,
                        bool in_background)
 {
-    for (uint32_t sent = PROBE_LEN_MAX; sent <= len; sent += PROBE_LEN_MAX) {
-        const struct message head = {.kind = MSG_PROBE, .count = PROBE_LEN_MAX, .aux = sent == len};
+    const uint32_t each = probe_len(len);
+
+    for (uint32_t sent = each; sent <= len; sent += each) {
+        const struct message head = {.kind = MSG_PROBE, .count = each, .aux = sent == len};
         struct action *action =
             sent == len ? roster_ask(roster, node, head) : roster_send(roster, node, head);
 
         action->body = probe_padding();
-        action->body_len = PROBE_LEN_MAX;
+        action->body_len = each;
     }
     if (in_background)
         roster_stop_waiting(roster, node);
@@ -63,17 +75,19 @@ bool link_probe_on_echo(struct roster *roster, struct roster_node *node, const s
     const double taken_ns = fmax((double)(roster->members->now - probe->started_ns), 1);
     /* Nodes that are probed together may be sharing the coordinator's link. */
     const double len = probe->len * fmax(probe->crowd, probed_nodes(roster));
+    const struct probe_round round = {len, taken_ns, rtt_ns};
 
-    /* Only the last round counts: a shaper lets a short burst pass at any rate. */
-    const double rate_bps = 1e9 * len / fmax(taken_ns - rtt_ns, taken_ns / 8);
-
-    if (taken_ns < fmin(round_ns + ROUND_RTTS * rtt_ns, round_max_ns) && len * GROWTH <= LEN_MAX) {
-        send_round(roster, node, probe->len * GROWTH, node->background);
+    if (!probe_round_is_last(round, LEN_MAX)) {
+        send_round(roster, node, probe->len * PROBE_GROWTH, node->background);
         return true;
     }
-    if (collapse * rate_bps < node->measured.uplink_bps)
-        node->measured.rate_bps = 0;
-    node->measured.uplink_bps = rate_bps;
+    struct measurements *measured = &node->measured;
+    const double bytes_per_s = probe_round_rate(round);
+    const bool has_collapsed = LINKS_ALIKE * bytes_per_s < measured->uplink_bps;
+
+    /* A node that has trained is rated by that, unless it may now be on a different link. */
+    node->peer_probe.is_wanted = measured->rate_bps == 0 || has_collapsed;
+    measured->uplink_bps = bytes_per_s;
     probe->is_wanted = false;
     probe->finished++;
     roster_clear_request(roster, node);

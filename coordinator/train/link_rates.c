@@ -5,48 +5,65 @@
 
 static const double unlimited_bps = 1.25e9;
 static const double trial_share = 0.02; /* of the remaining run */
-static const double alike = 4;          /* factor by which probes of one link may differ */
+static const double probe_error = 2;    /* factor by which a probe between nodes may be too low */
 static const double short_trial_ns = 5e8;
 
-static void insert_uplink(struct link_rates *rates, double rate_bps)
+static double shown_to_nodes(const struct roster_node *node)
 {
-    for (size_t i = 0; i < sizeof rates->uplink_bps / sizeof *rates->uplink_bps; i++) {
-        const double lower = fmin(rates->uplink_bps[i], rate_bps);
+    return fmax(node->measured.path.rate_bytes_per_s, (double)node->measured.rate_bps);
+}
 
-        rates->uplink_bps[i] = fmax(rates->uplink_bps[i], rate_bps);
-        rate_bps = lower;
-    }
+double link_rates_known(const struct roster_node *node)
+{
+    return shown_to_nodes(node) > 0 ? shown_to_nodes(node) : node->measured.uplink_bps;
+}
+
+double link_rates_direct(const struct roster_node *from, const struct roster_node *to)
+{
+    const struct peer_path *path = &to->measured.path;
+
+    if (path->partner_id != 0 && !path->is_direct)
+        return 0;
+    if (path->partner_id == from->member->id || shown_to_nodes(from) <= 0)
+        return shown_to_nodes(to);
+    return fmin(shown_to_nodes(from), shown_to_nodes(to));
 }
 
 void link_rates_survey(struct link_rates *rates, struct roster *roster, double remaining_ns)
 {
-    rates->fastest_bps = 0;
-    memset(rates->uplink_bps, 0, sizeof rates->uplink_bps);
+    double highest_bytes_per_s = 0, second_uplink = 0;
+
+    rates->fastest_bps = rates->uplink_bps = rates->known_bytes_per_s = 0;
     rates->budget_ns = trial_share * remaining_ns;
     for (const struct roster_node *node = NULL; (node = roster_next(roster, node));) {
+        const double known = link_rates_known(node);
+
         if (node->request == 0)
             rates->fastest_bps = fmax(rates->fastest_bps, (double)node->measured.rate_bps);
-        insert_uplink(rates, node->measured.uplink_bps);
+        second_uplink = fmax(second_uplink, fmin(node->measured.uplink_bps, rates->uplink_bps));
+        rates->uplink_bps = fmax(rates->uplink_bps, node->measured.uplink_bps);
+        rates->known_bytes_per_s = fmax(rates->known_bytes_per_s, fmin(known, highest_bytes_per_s));
+        highest_bytes_per_s = fmax(highest_bytes_per_s, known);
     }
+    const bool has_local = second_uplink > 0 && LINKS_ALIKE * second_uplink < rates->uplink_bps;
+
+    rates->remote_uplink_bytes_per_s = has_local ? second_uplink : rates->uplink_bps;
 }
 
-/* Behind a slow link of the coordinator all nodes look alike, except one on its own machine. */
-static bool may_be_limited_by_coordinator(const struct link_rates *rates, double uplink_bps)
+/* A probe is short, and may have shared its link, so it tends to be too low. */
+static double rate_before_training(const struct link_rates *rates, const struct roster_node *node)
 {
-    const double *highest = rates->uplink_bps;
+    const double probed = link_rates_known(node);
+    const double hoped = fmax(rates->fastest_bps > 0 ? rates->fastest_bps : unlimited_bps,
+                              node->measured.path.rate_bytes_per_s);
+    const double trial_ns = probed > 0 ? 1e9 * TRIAL_STEPS * 2 * rates->vector_bytes / probed : 0;
+    const bool is_like_others = LINKS_ALIKE * probed >= rates->known_bytes_per_s;
 
-    if (alike * highest[1] >= highest[0])
-        return alike * uplink_bps >= highest[0];
-    return alike * highest[2] >= highest[1] && alike * uplink_bps >= highest[1];
-}
-
-static bool is_worth_a_trial(const struct link_rates *rates, double uplink_bps)
-{
-    const double cost_ns = 1e9 * TRIAL_STEPS * 2 * rates->vector_bytes / uplink_bps;
-
-    if (may_be_limited_by_coordinator(rates, uplink_bps))
-        return rates->fastest_bps > 0 || cost_ns <= rates->budget_ns;
-    return cost_ns <= fmin(rates->budget_ns, short_trial_ns);
+    if (trial_ns <= fmin(rates->budget_ns, short_trial_ns))
+        return hoped;
+    if (is_like_others && (rates->fastest_bps > 0 || trial_ns <= rates->budget_ns))
+        return node->measured.path.partner_id != 0 ? fmin(hoped, probe_error * probed) : hoped;
+    return probed;
 }
 
 double link_rates_of(const struct link_rates *rates, const struct roster_node *node)
@@ -59,9 +76,12 @@ double link_rates_of(const struct link_rates *rates, const struct roster_node *n
     if (measured->rate_bps > 0)
         return (double)measured->rate_bps *
                (rates->medium_bps > 0 ? measured->rate_ranks / 2.0 : 1);
-    if (measured->uplink_bps > 0 && !is_worth_a_trial(rates, measured->uplink_bps))
-        return measured->uplink_bps;
-    return rates->fastest_bps > 0 ? rates->fastest_bps : unlimited_bps;
+    return rate_before_training(rates, node);
+}
+
+bool link_rates_is_local(const struct link_rates *rates, const struct roster_node *node)
+{
+    return node->measured.uplink_bps > LINKS_ALIKE * rates->remote_uplink_bytes_per_s;
 }
 
 /* A sender's rate is constant on a switch, and falls with the number of senders on a shared medium.
@@ -84,6 +104,7 @@ static void note_rate(struct roster_node *node, uint32_t ranks)
         return;
     measured->rate_bps = continues ? measured->rate_bps / 2 + rate_bps / 2 : rate_bps;
     measured->rate_ranks = ranks;
+    node->peer_probe.is_wanted = false;
     node->member->plan.rate_bps = measured->rate_bps;
 }
 
@@ -102,7 +123,9 @@ void link_rates_observe(struct link_rates *rates, struct roster *roster,
         note_rate(node, plan->size);
         sum_bps += (double)node->measured.rate_bps;
         sample.rate_bps = fmax(sample.rate_bps, (double)node->measured.rate_bps);
-        echo.rate_bps = fmax(echo.rate_bps, node->measured.uplink_bps);
+        echo.rate_bps = fmax(echo.rate_bps, node->measured.path.partner_id != 0
+                                                ? node->measured.path.rate_bytes_per_s
+                                                : node->measured.uplink_bps);
     }
     /* The ranks of a star do not send at the same time. */
     if (plan->size == 1 || plan->schedule == ROUTE_STAR || rates->vector_bytes < RATE_BYTES_MIN)

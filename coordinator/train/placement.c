@@ -15,7 +15,7 @@ static double step_ns(const struct planner_node *node)
     return node->leaf_ns;
 }
 
-/* Its mean distance from its peers, or until it has any, from the coordinator. */
+/* Its mean distance from its peers, or until it has any, the expected one. */
 static double rtt_ns(const struct group *group, const struct roster_node *node)
 {
     double sum = 0;
@@ -23,7 +23,7 @@ static double rtt_ns(const struct group *group, const struct roster_node *node)
     for (uint32_t i = 0; i < node->status.links_count; i++)
         sum += group_link_rtt_ns(group, node, &node->status.links[i]);
     return node->status.links_count > 0 ? sum / node->status.links_count
-                                        : group_uplink_rtt_ns(group, node);
+                                        : group_peer_rtt_ns(group, node);
 }
 
 /* Describes the available nodes in group->nodes, fastest first and without workers, as if a

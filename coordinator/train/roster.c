@@ -180,6 +180,26 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
     actions_copy_body(roster->members->out, roster_ask(roster, node, head), body, w.len);
 }
 
+static void send_contact(struct roster *roster, const struct roster_node *to,
+                         const struct roster_node *of)
+{
+    struct view_peer partner = member_as_peer(of->member, 0);
+    uint8_t body[VIEW_PEER_LEN_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_view_peer(&w, &partner);
+    actions_copy_body(roster->members->out,
+                      roster_send(roster, to, (struct message){.kind = MSG_INTRODUCE}), body,
+                      w.len);
+}
+
+void roster_introduce(struct roster *roster, const struct roster_node *a,
+                      const struct roster_node *b)
+{
+    send_contact(roster, a, b);
+    send_contact(roster, b, a);
+}
+
 void roster_stop_waiting(struct roster *roster, struct roster_node *node)
 {
     roster->awaited -= node->request != 0 && !node->background;
@@ -199,6 +219,7 @@ static struct action *halt(struct roster *roster, struct roster_node *node, uint
         roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = tasks});
 
     node->fetch_at = node->fetch_end = node->evals = 0;
+    node->donor_id = 0;
     return action;
 }
 
@@ -246,7 +267,8 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
     roster->bytes_retransmitted += status.bytes_retransmitted;
     if (input->head.view != node->view)
         return true;
-    if (node->request == 0 || node->request == MSG_PROBE || node->fetch_at != node->fetch_end)
+    if (node->request == 0 || node->request == MSG_PROBE || node->request == MSG_TIME_LINK ||
+        node->fetch_at != node->fetch_end)
         return false;
     /* Real steps replace the estimate from a synthetic leaf. */
     smooth(&node->measured.leaf_ns, status.leaf_ns, node->measured.apply_ns == 0);
@@ -262,6 +284,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         node->load_limit_ns = 0;
     node->lent = NULL;
     node->status = status;
+    node->sample_wait_ns = input->head.aux;
     roster_clear_request(roster, node);
     return true;
 }

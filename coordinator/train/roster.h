@@ -25,6 +25,13 @@ struct measurements {
     uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
     double rtt_ns;                        /* to its nearest peer when it last had any */
     double uplink_bps;                    /* bytes a second to and from the coordinator */
+
+    /* The best path to a different node that a probe has found (peer_probe.h). */
+    struct peer_path {
+        uint32_t partner_id; /* 0: there has been no probe */
+        bool is_direct;      /* otherwise the coordinator relays it */
+        double rate_bytes_per_s, rtt_ns;
+    } path;
 };
 
 /* What outlives a node's connection, with its row of nodes.csv. */
@@ -68,15 +75,17 @@ struct following {
     bool is_ready;       /* it lacked nothing */
 
     uint64_t view;     /* of the HALT that started it */
+    bool has_started;  /* it has confirmed that HALT */
     uint64_t pieces;   /* taken */
     uint64_t step;     /* reached; 0: it does not have the state yet */
     uint64_t retry_ns; /* after a failure, it does not start again before this time */
     uint32_t failures;
 };
 
-/* A measurement of the link to the coordinator (link_probe.h). */
+/* A measurement of the link to the coordinator (link_probe.h) or to a node (peer_probe.h). */
 struct link_probe {
     bool is_wanted;
+    uint32_t partner_id; /* that node */
     uint32_t len, crowd; /* of the current round: its bytes, and the nodes that are being probed */
     uint32_t finished;
     uint64_t started_ns; /* of that round */
@@ -90,13 +99,15 @@ struct roster_node {
     bool background;           /* the run does not wait for the answer */
     uint64_t halted_at;        /* the step that the last HALT named */
     struct status status;      /* its last answer */
+    uint64_t sample_wait_ns;   /* from the header of that */
     struct measurements measured;
-    struct link_probe probe;
+    struct link_probe probe, peer_probe;
     struct following following;
     struct span fed_workers; /* that it sends to followers */
     enum hold hold, logged_hold;
     const float *lent;      /* a snapshot that it may still be receiving */
     uint64_t load_limit_ns; /* the group waits no longer for it to load one; 0: no limit */
+    uint32_t donor_id;      /* of its last LOAD, until it has the state or is halted; 0: none */
     uint64_t lineage;       /* in a ring, nodes with the same number share their whole state */
     bool leaving;           /* waits to be released */
     bool on_standby;        /* the user has been told */
@@ -166,6 +177,10 @@ struct action *roster_ask(struct roster *roster, struct roster_node *node, struc
 /* roster_ask with the position's step, hash and scores. */
 void roster_ask_at(struct roster *roster, struct roster_node *node, struct message head,
                    const struct position *position);
+
+/* Makes two nodes connect to each other, whatever their views. */
+void roster_introduce(struct roster *roster, const struct roster_node *a,
+                      const struct roster_node *b);
 
 /* Lets the run go on while the node's request is open. */
 void roster_stop_waiting(struct roster *roster, struct roster_node *node);

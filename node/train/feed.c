@@ -89,6 +89,8 @@ bool feed_start(struct feed *feed, const struct engine *engine, const struct inp
     feed_end(feed);
     *feed = (struct feed){.id = input->head.feed,
                           .is_donor = request.vectors > 0,
+                          .followers = request.followers,
+                          .path = PATH_PENDING,
                           .piece_len = request.piece_len,
                           .capacity = capacity > CAPACITY_MIN ? capacity : CAPACITY_MIN};
     if (!add_workers(feed, engine, &request))
@@ -133,24 +135,76 @@ void feed_add_totals(struct feed *feed, struct mail_queue *totals)
     mail_free_all(totals);
 }
 
-void feed_send(struct feed *feed, struct uplink *uplink)
+static enum peering_path choose_path(struct feed *feed, struct peering *peering)
 {
-    if (feed->has_failed) {
-        uplink_send(uplink, (struct message){.kind = MSG_PIECE, .feed = feed->id});
+    enum peering_path path = feed->followers.count > 0 ? PATH_DIRECT : PATH_NONE;
+
+    for (uint32_t i = 0; path == PATH_DIRECT && i < feed->followers.count; i++)
+        path = peering_path_to(peering, feed->followers.list[i].id, &feed->conns[i]);
+    return path;
+}
+
+static bool has_lost_link(const struct feed *feed, struct peering *peering)
+{
+    for (uint32_t i = 0; feed->path == PATH_DIRECT && i < feed->followers.count; i++)
+        if (!peering_uses(peering, feed->followers.list[i].id, feed->conns[i]))
+            return true;
+    return false;
+}
+
+static void send_piece(const struct feed *feed, struct peering *peering, struct message head,
+                       size_t len)
+{
+    struct uplink *uplink = peering->uplink;
+    const uint8_t *bytes = feed->first->body->bytes + feed->sent_len;
+
+    if (feed->path != PATH_DIRECT) {
+        actions_copy_body(uplink->out, uplink_send(uplink, head), bytes, len);
+        return;
+    }
+    for (uint32_t i = 0; i < feed->followers.count; i++) {
+        head.view = feed->followers.list[i].view;
+        if (piece_is_needed(&head, feed->followers.list[i].workers))
+            actions_copy_body(uplink->out, peering_send(peering, feed->conns[i], head), bytes, len);
+    }
+}
+
+/* Sends as much of the first record as is allowed. */
+static void send_record(struct feed *feed, struct peering *peering)
+{
+    const uint64_t sent_before = feed->pieces_sent;
+    struct message head = feed->first->head;
+
+    do {
+        const size_t left = feed->first->body->len - feed->sent_len;
+        const size_t len = left < feed->piece_len ? left : feed->piece_len;
+
+        head.aux = left - len;
+        send_piece(feed, peering, head, len);
+        feed->sent_len += len;
+        feed->pieces_sent++;
+    } while (head.aux > 0 && feed->pieces_sent < feed->pieces_allowed);
+    if (head.aux == 0)
+        drop_first(feed);
+    if (feed->path == PATH_DIRECT) {
+        head.kind = MSG_SENT;
+        head.step = feed->pieces_sent - sent_before;
+        uplink_send(peering->uplink, head);
+    }
+}
+
+void feed_send(struct feed *feed, struct peering *peering)
+{
+    if (feed->has_failed || has_lost_link(feed, peering)) {
+        const enum feed_failure failure = feed->has_failed ? FEED_QUEUE_FULL : FEED_LINK_LOST;
+
+        uplink_send(peering->uplink,
+                    (struct message){.kind = MSG_PIECE, .aux = failure, .feed = feed->id});
         feed_end(feed);
         return;
     }
-    for (; feed->first && feed->pieces_sent < feed->pieces_allowed; feed->pieces_sent++) {
-        const struct mail *body = feed->first->body;
-        const size_t left = body->len - feed->sent_len;
-        const size_t len = left < feed->piece_len ? left : feed->piece_len;
-        struct message head = feed->first->head;
-
-        head.aux = left - len;
-        actions_copy_body(uplink->out, uplink_send(uplink, head), body->bytes + feed->sent_len,
-                          len);
-        feed->sent_len += len;
-        if (len == left)
-            drop_first(feed);
-    }
+    if (feed->path == PATH_PENDING && feed->pieces_allowed > 0)
+        feed->path = choose_path(feed, peering);
+    while (feed->path != PATH_PENDING && feed->first && feed->pieces_sent < feed->pieces_allowed)
+        send_record(feed, peering);
 }

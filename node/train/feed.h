@@ -5,8 +5,10 @@
 /*
  * A rank's side of catching up: it queues records (enum piece_kind), and sends them in pieces as
  * far as the coordinator allows.  It never waits: the feed fails when the queue is full.
+ * The pieces go straight to the followers if it can reach them all, or else to the coordinator.
  */
 
+#include <cluster/member/peering.h>
 #include <node/train/engine.h>
 
 struct feed_record;
@@ -15,6 +17,9 @@ struct feed {
     uint64_t id;   /* 0: there is none */
     bool is_donor; /* it takes runs and totals */
     bool has_failed;
+    struct feed_followers followers;
+    enum peering_path path; /* chosen before the first piece, so that they all arrive in order */
+    struct rdt_conn conns[TRAINING_FOLLOWERS_MAX]; /* with a direct path */
     uint32_t piece_len;
     uint64_t pieces_sent, pieces_allowed;
     struct feed_record *first, *last;
@@ -34,6 +39,6 @@ void feed_end(struct feed *feed);
 void feed_add_run(struct feed *feed, const struct input *run);
 void feed_add_totals(struct feed *feed, struct mail_queue *totals);
 
-void feed_send(struct feed *feed, struct uplink *uplink);
+void feed_send(struct feed *feed, struct peering *peering);
 
 #endif

@@ -32,6 +32,9 @@ void follower_start(struct follower *follower, struct span workers)
                           .workers = workers,
                           .lacks_run = follower->lacks_run,
                           .lacks_slices = follower->lacks_slices};
+    /* The ranks wait for this, or their pieces could overtake the HALT. */
+    if (follower->is_active)
+        uplink_send(follower->executor->uplink, (struct message){.kind = MSG_TAKEN});
 }
 
 static void drop_first(struct follower *follower)

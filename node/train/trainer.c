@@ -5,11 +5,12 @@
  * answers each with STATUS.  HALT replaces the request in progress.
  */
 
-#include <cluster/proto/probe.h>
 #include <node/node.h>
 #include <node/train/constants.h>
 #include <node/train/executor.h>
 #include <node/train/follower.h>
+#include <node/train/link_timer.h>
+#include <node/train/peer_load.h>
 #include <node/train/transfer.h>
 
 #include <inttypes.h>
@@ -34,11 +35,15 @@ struct trainer {
     struct peering *peering;
     struct executor executor;
     struct follower follower;
+    struct peer_load load;
+    struct link_timer link_timer;
 
     struct message request; /* kind 0: none */
     uint32_t rehearsals;    /* still to do */
     uint64_t next_sample;   /* to request, while HALT has it fetch all */
     uint64_t measured_ns;
+    uint64_t sample_wait_ns;      /* since the last STATUS */
+    uint64_t sample_wait_from_ns; /* 0: it is not waiting for samples */
     size_t loaded_floats;
     struct message evals[TRAINING_EVALS_MAX];
     uint32_t evals_count;
@@ -57,6 +62,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     trainer->peering = trainer->executor.peering = peering;
     trainer->executor.engine = &trainer->engine;
     trainer->follower.executor = &trainer->executor;
+    trainer->load = (struct peer_load){.engine = &trainer->engine, .peering = peering};
     trainer->engine.config = node_config_of(config);
 }
 
@@ -112,6 +118,8 @@ static void halt(void *state)
 
     executor_halt(&trainer->executor);
     follower_stop(&trainer->follower);
+    trainer->load.is_active = false;
+    trainer->link_timer = (struct link_timer){.partner_id = 0};
     trainer->request.kind = 0;
     trainer->eval.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
@@ -281,6 +289,8 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     if (head->kind == MSG_STATE)
         return transfer_on_state(&trainer->engine, &trainer->loaded_floats, input) ? NULL
                                                                                    : bad_request;
+    if (head->kind == MSG_TIME_LINK)
+        return link_timer_start(&trainer->link_timer, head) ? NULL : bad_request;
     trainer->request = *head;
     if (head->kind == MSG_VIEW)
         return on_view(trainer, input);
@@ -288,24 +298,15 @@ static const char *on_request(struct trainer *trainer, const struct input *input
         return executor_on_run(&trainer->executor, input);
     if (head->kind == MSG_FETCH)
         return transfer_on_fetch(&trainer->engine, trainer->uplink, head) ? NULL : bad_request;
+    if (head->kind == MSG_LOAD)
+        return trainer->loaded_floats == 0 && peer_load_start(&trainer->load, input) ? NULL
+                                                                                     : bad_request;
     if (head->kind == MSG_LOADED)
         return transfer_on_loaded(&trainer->engine, &trainer->loaded_floats, input) ? NULL
                                                                                     : bad_request;
     if (head->kind != MSG_HISTORY || !engine_remembers(&trainer->engine, head->step))
         return bad_request;
     engine_send_reports(&trainer->engine, trainer->uplink, head->step);
-    return NULL;
-}
-
-static const char *on_probe(struct trainer *trainer, const struct message *head)
-{
-    if (head->count > PROBE_LEN_MAX)
-        return bad_request;
-    struct action *echo =
-        uplink_send(trainer->uplink, (struct message){.kind = MSG_PROBED, .aux = head->aux});
-
-    echo->body = probe_padding();
-    echo->body_len = head->count;
     return NULL;
 }
 
@@ -335,7 +336,9 @@ static const char *on_message(void *state, const struct input *input)
     if (head->kind == MSG_EVAL)
         return on_eval(trainer, head);
     if (head->kind == MSG_PROBE)
-        return on_probe(trainer, head);
+        return link_timer_on_probe(trainer->uplink, input) ? NULL : bad_request;
+    if (head->kind == MSG_INTRODUCE)
+        return peering_on_introduce(trainer->peering, input) ? NULL : bad_request;
     if (head->kind == MSG_FEED)
         return on_feed(trainer, input);
     if (head->kind == MSG_PIECE) {
@@ -364,6 +367,26 @@ static const char *on_message(void *state, const struct input *input)
     return NULL;
 }
 
+/* Pieces and answers carry the view of the node that they are for, so HALT outdates them. */
+static void on_transfer(void *state, const struct input *input)
+{
+    struct trainer *trainer = state;
+    const enum message_kind kind = input->head.kind;
+    const bool is_current = input->head.view == trainer->uplink->view;
+    const bool is_idle = trainer->uplink->jobs == 0 && !trainer->executor.exchange;
+
+    if (kind == MSG_PROBE)
+        link_timer_on_probe(trainer->uplink, input);
+    else if (kind == MSG_FETCH)
+        peer_load_on_fetch(&trainer->load, input, is_idle);
+    else if (kind == MSG_PROBED && is_current)
+        link_timer_on_echo(&trainer->link_timer, trainer->peering, input);
+    else if (kind == MSG_STATE && is_current)
+        peer_load_on_state(&trainer->load, input);
+    else if (kind == MSG_PIECE && is_current)
+        follower_on_piece(&trainer->follower, input);
+}
+
 static void send_status(struct trainer *trainer)
 {
     struct engine *engine = &trainer->engine;
@@ -388,12 +411,25 @@ static void send_status(struct trainer *trainer)
     status.bytes_sent = stats.bytes_sent - trainer->stats.bytes_sent;
     status.bytes_retransmitted = stats.payload_retransmitted - trainer->stats.payload_retransmitted;
     wire_status(&w, &status);
-    actions_copy_body(uplink->out, uplink_send(uplink, (struct message){.kind = MSG_STATUS}), body,
-                      w.len);
+    actions_copy_body(
+        uplink->out,
+        uplink_send(uplink, (struct message){.kind = MSG_STATUS, .aux = trainer->sample_wait_ns}),
+        body, w.len);
     trainer->stats = stats;
     trainer->executor.measured = (struct status){.leaves = 0};
-    trainer->measured_ns = 0;
+    trainer->measured_ns = trainer->sample_wait_ns = 0;
     trainer->request.kind = 0;
+}
+
+static void time_sample_wait(struct trainer *trainer)
+{
+    const struct exchange *exchange = trainer->executor.exchange;
+    const bool waits = exchange && exchange->awaits_samples && trainer->uplink->jobs == 0;
+    const uint64_t now = trainer->uplink->now;
+
+    if (trainer->sample_wait_from_ns > 0)
+        trainer->sample_wait_ns += now - trainer->sample_wait_from_ns;
+    trainer->sample_wait_from_ns = waits ? now : 0;
 }
 
 static const char *advance(void *state)
@@ -403,9 +439,12 @@ static const char *advance(void *state)
 
     while (!error && follower_advance(&trainer->follower))
         error = executor_advance(&trainer->executor);
-    feed_send(&trainer->executor.feed, trainer->uplink);
+    time_sample_wait(trainer);
+    feed_send(&trainer->executor.feed, trainer->peering);
+    link_timer_advance(&trainer->link_timer, trainer->peering);
+    peer_load_advance(&trainer->load);
     if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange ||
-        trainer->follower.is_active)
+        trainer->follower.is_active || trainer->load.is_active)
         return error;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
@@ -455,6 +494,7 @@ const struct node_job_type training_job_type = {
     .prepare = prepare,
     .start = start,
     .message = on_message,
+    .transfer = on_transfer,
     .computed = on_computed,
     .advance = advance,
     .halt = halt,

@@ -17,7 +17,8 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
     struct wire_cursor r = wire_reader(action->body, action->body_len);
 
     if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
-        kind == MSG_CONSTANTS || kind == MSG_PROBED || (kind == MSG_PROBE && action->head.aux == 0))
+        kind == MSG_CONSTANTS || kind == MSG_INTRODUCE || kind == MSG_PROBED ||
+        (kind == MSG_PROBE && action->head.aux == 0))
         return;
     assert(kind == MSG_HALT || node->request.kind == 0);
     if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)
@@ -76,6 +77,10 @@ static struct message work(struct fake_node *node, struct wire_cursor *w)
     if (request->kind == MSG_PROBE) {
         request->kind = 0;
         return (struct message){.kind = MSG_PROBED, .aux = 1};
+    }
+    if (request->kind == MSG_TIME_LINK) {
+        request->kind = 0;
+        return (struct message){.kind = MSG_LINK_TIMED}; /* it reaches no peer */
     }
     status->asked_hash = request->kind == MSG_HALT && request->step <= status->step
                              ? hash_at(node, request->step)

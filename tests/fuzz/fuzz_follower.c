@@ -220,11 +220,11 @@ static void record(const struct feed_kind *kind, struct recording *recording)
     wire_view(&w, &view);
     request((struct message){.kind = MSG_VIEW, .view = 1}, w.len);
     run_steps(kind->mode);
-    start_feed((struct feed_request){PIECE_LEN, kind->workers, false, 2});
+    start_feed((struct feed_request){PIECE_LEN, kind->workers, false, 2, {0}});
     run_steps(kind->mode);
     run_steps(kind->mode);
     if (codec_is_sparse(kind->mode.codec))
-        start_feed((struct feed_request){PIECE_LEN, kind->workers, true, 0});
+        start_feed((struct feed_request){PIECE_LEN, kind->workers, true, 0, {0}});
     recording->status = node.status;
     recording->workers_hash = workers_hash(kind);
     worker_free(node.worker);

@@ -68,6 +68,18 @@ static void try_training(const struct message *head, const uint8_t *body, size_t
     assert(w.len == len && memcmp(encoded, body, len) == 0);
 }
 
+static void try_feed(const uint8_t *body, size_t len)
+{
+    struct wire_cursor r = wire_reader(body, len), w = wire_writer(encoded, TRAINING_BODY_MAX);
+    struct feed_request request = {0};
+
+    wire_feed_request(&r, &request);
+    if (!read_done(&r))
+        return;
+    wire_feed_request(&w, &request);
+    assert(w.len == len && memcmp(encoded, body, len) == 0);
+}
+
 static void try_matrix(const struct message *head, const uint8_t *body, size_t len)
 {
     struct panel_chunk chunk;
@@ -113,6 +125,8 @@ static void try_body(const struct message *head, const uint8_t *body, size_t len
         try_welcome(head, body, len);
     else if (head->kind == MSG_VIEW || head->kind == MSG_STATUS)
         try_training(head, body, len);
+    else if (head->kind == MSG_FEED)
+        try_feed(body, len);
     else if (head->kind == MSG_CHUNK || head->kind == MSG_PEERS || head->kind == MSG_BLOCK)
         try_matrix(head, body, len);
     else

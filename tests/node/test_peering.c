@@ -153,6 +153,48 @@ START_TEST(peering__a_lost_link_is_reported)
 }
 END_TEST
 
+static void introduce(struct side *side, uint32_t id)
+{
+    uint8_t body[VIEW_PEER_LEN_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_view_peer(&w, &(struct view_peer){.id = id, .contact.observed = address});
+    ck_assert(
+        peering_on_introduce(&side->peering, &(struct input){.body = body, .body_len = w.len}));
+}
+
+START_TEST(peering__a_partner_outlasts_views_and_does_not_affect_them)
+{
+    struct status status = {.links_count = 0};
+    struct rdt_conn found = {0};
+
+    peering_set_view(&a.peering, NULL, 0);
+    introduce(&a, 2);
+    ck_assert(peering_is_settled(&a.peering));
+    ck_assert_int_eq(peering_path_to(&a.peering, 2, &found), PATH_PENDING);
+    handshake(2);
+    peering_set_view(&a.peering, NULL, 0);
+    ck_assert_int_eq(peering_path_to(&a.peering, 2, &found), PATH_DIRECT);
+    peering_report(&a.peering, &status);
+    ck_assert_uint_eq(status.links_count, 0);
+    happens(&a, IN_CLOSED);
+    ck_assert(!peering_uses(&a.peering, 2, found));
+    ck_assert_ptr_null(actions_sent(&a.actions, MSG_FAULT));
+    pass_ms(&a, 60000);
+    ck_assert_ptr_null(actions_find(&a.actions, ACT_CONNECT));
+}
+END_TEST
+
+START_TEST(peering__partners_replace_each_other_but_no_peer_of_the_view)
+{
+    handshake(2);
+    for (uint32_t id = 3; id < 2 * PEERS_MAX; id++)
+        introduce(&a, id);
+    ck_assert_uint_eq(a.peering.peers.count, 1 + PEERS_PARTNERS_MAX);
+    ck_assert(sends_directly(&a));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("peering");
@@ -167,6 +209,8 @@ int main(void)
     tcase_add_test(tcase, peering__an_unfinished_handshake_expires);
     tcase_add_test(tcase, peering__the_lower_id_dials_first_and_the_relay_is_the_fallback);
     tcase_add_test(tcase, peering__a_lost_link_is_reported);
+    tcase_add_test(tcase, peering__a_partner_outlasts_views_and_does_not_affect_them);
+    tcase_add_test(tcase, peering__partners_replace_each_other_but_no_peer_of_the_view);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

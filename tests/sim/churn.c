@@ -62,7 +62,8 @@ static void newcomer_is_admitted_if_the_pause_is_short(struct scenario *s)
     expect(s, "longest pause for a fast newcomer", longest_pause_s(s), 0, 0.6);
 }
 
-/* The nodes are close, but a vector takes 0.8 s through the coordinator, and the state twice that.
+/* The newcomer reaches no peer.  A vector takes 0.8 s through the coordinator, and the state twice
+ * that.
  */
 static void prepare_large_state(struct scenario *s, double step_ms)
 {
@@ -70,6 +71,8 @@ static void prepare_large_state(struct scenario *s, double step_ms)
     s->plan.nodes = 2;
     s->plan.node[2].start_step = 8;
     s->plan.coordinator_link.rate_bps = 350000;
+    s->plan.node[2].unreachable = 3;
+    s->plan.node[2].sample_ns /= 4; /* so that the planner wants it in place of the others */
     for (uint32_t i = 0; i < 3; i++)
         s->plan.node[i].data = PLAN_DATA_RIGHT;
 }
@@ -80,7 +83,7 @@ static double longest_gap_of_join_s(struct scenario *s)
     double longest = 0;
     size_t step = 8;
 
-    for (; step < LAST_STEP && s->outcome.steps[step - 2].group.size < 3; step++)
+    for (; step < LAST_STEP && s->outcome.steps[step - 2].group.size == 2; step++)
         longest = fmax(longest, seconds_for(s, step, step + 1));
     expect(s, "steps until the newcomer has caught up", (double)step, 10, 50);
     return longest;
@@ -93,10 +96,9 @@ static void newcomer_catches_up_in_the_background(struct scenario *s)
     prepare_large_state(s, 4000);
     run(s);
     expect(s, "longest gap during a join, in steps", longest_gap_of_join_s(s) / 2, 0.9, 1.5);
-    expect_standby(s, "catches up");
+    expect(s, "pauses to load the state", (double)s->outcome.loads, 0, 0);
 
     prepare_large_state(s, 900);
-    s->plan.node[2].sample_ns /= 4; /* so that the planner wants it */
     run(s);
     expect(s, "leaves of the node that has the state", s->outcome.steps[LAST_STEP].share, 1, 16);
     expect_standby(s, "cannot catch up");
@@ -112,7 +114,8 @@ static void catching_up_survives_failures(struct scenario *s)
                                          .victim = 1 + i % 2,
                                          .length_ns = 4 * second});
         run(s);
-        expect(s, "ranks after a failure in a join", s->outcome.steps[LAST_STEP].group.size, 3, 3);
+        expect(s, "the newcomer works after a failure", strstr(s->outcome.last_plan, "n2:") != NULL,
+               1, 1);
     }
 }
 

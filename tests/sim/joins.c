@@ -98,18 +98,26 @@ static void newcomers_join_together(struct scenario *s, const struct problem *pr
 }
 
 /* The coordinator's link is too slow for the totals, though the nodes' own links are not. */
-static void newcomer_is_told_why_it_waits(struct scenario *s, const struct problem *problem,
-                                          const struct join *join)
+static void newcomer_is_fed_by_its_peers(struct scenario *s, const struct problem *problem,
+                                         const struct join *join)
 {
     prepare_join(s, problem, join, 2, 3);
-    for (uint32_t i = 0; i < 3; i++) {
-        s->plan.node[i].sample_ns /= 4;
-        set_rate(s, i, gigabit);
-    }
+    set_rate(s, 2, gigabit);
     s->plan.coordinator_link.rate_bps = slow_bps / 4;
     run_problem(s, problem);
-    expect_ranks(s, problem, 2);
-    expect_standby(s, "cannot catch up");
+    expect_ranks(s, problem, 3);
+    expect(s, "state sent by the coordinator", (double)s->outcome.forwarded_bytes, 0, 0);
+}
+
+static void unreachable_newcomer_is_fed_by_the_coordinator(struct scenario *s,
+                                                           const struct problem *problem,
+                                                           const struct join *join)
+{
+    prepare_join(s, problem, join, 2, 3);
+    s->plan.node[2].unreachable = 3;
+    run_problem(s, problem);
+    expect_ranks(s, problem, 3);
+    expect(s, "snapshots loaded for a relayed join", (double)s->outcome.loads, 0, 0);
 }
 
 /* A node that trains alone uses all-reduce, whose totals the newcomer could never keep up with. */
@@ -142,8 +150,9 @@ bool joins_run(const struct world_files *files, bool verbose)
         prepare_join(s, &problem, join, 2, 3);
         expect_smooth_join(s, &problem, join);
         join_survives_failures(s, &problem, join);
-        if (join->problem == PROBLEM_JOIN_INT8)
-            newcomer_is_told_why_it_waits(s, &problem, join);
+        newcomer_is_fed_by_its_peers(s, &problem, join);
+        if (join->problem == PROBLEM_JOIN_INT8 || join->problem == PROBLEM_JOIN_ALL)
+            unreachable_newcomer_is_fed_by_the_coordinator(s, &problem, join);
         if (join->problem == PROBLEM_JOIN_TOPK)
             newcomers_join_together(s, &problem, join);
         if (join->problem == PROBLEM_JOIN_AUTO)

@@ -110,7 +110,11 @@ static void node_step(void *state, const struct input *input, uint64_t now_ns, s
             printf("%10.6f %s receives %s\n", (double)(now_ns - node->world->plan->epoch_ns) / 1e9,
                    node->name, message_name(input->head.kind));
         node->world->tally->histories += input->head.kind == MSG_HISTORY;
-        node->world->outcome->loads += input->head.kind == MSG_LOADED;
+        node->world->outcome->loads +=
+            input->head.kind == MSG_LOADED || input->head.kind == MSG_LOAD;
+        if (message_is_transfer(input->head.kind) && input->head.kind != MSG_PROBE &&
+            step_same_conn(input->conn, worker_peering(node->worker)->uplink->conn))
+            node->world->outcome->forwarded_bytes += input->body_len;
         faults_on_message(node, input->head.kind);
     }
     if (node->idx == 0)

@@ -3,6 +3,7 @@
 
 #include "churn.h"
 #include "scenario.h"
+#include "slow_coordinator.h"
 
 #include <math.h>
 
@@ -350,5 +351,6 @@ bool scenarios_run(const struct problem *problems, const struct world_files *fil
         replay_repeats_a_run(&s, problem);
     codecs_follow_every_route(&s);
     churn_run(&s);
+    slow_coordinator_run(&s);
     return !s.failed;
 }

@@ -59,8 +59,9 @@ struct world_outcome {
     struct time_range alone; /* the coordinator's estimate for one node */
     uint64_t sent_up, sent_down;
     uint64_t weights_hash;
-    uint64_t repeated; /* steps recorded more than once */
-    uint64_t loads;    /* of a snapshot, by any node */
+    uint64_t repeated;        /* steps recorded more than once */
+    uint64_t loads;           /* of the state in a pause, by any node */
+    uint64_t forwarded_bytes; /* of the state and of feeds, that the coordinator has sent */
     uint64_t chunk_bytes,
         chunk_bytes_max; /* of floats sent to peers: by all nodes, by the busiest */
     struct world_step steps[PROBLEM_STEPS_MAX];
