@@ -110,6 +110,7 @@ add_library(nn STATIC
   src/base/elementary.c
   src/base/fail.c
   src/io/file.c
+  src/io/gunzip.c
   src/ops/finite.c
   src/model/fingerprint.c
   src/blas/gemm.c

@@ -44,6 +44,7 @@ LAYERS = {
                                     TEXT | {"dirent.h", "fcntl.h", "sys/stat.h", "sys/statvfs.h", "unistd.h"}),
     "nn/src/io/image_png.c":   ({"nn/src/", "nn/include/"},     TEXT | {"setjmp.h"}),
     "nn/src/io/image_jpeg.c":  ({"nn/src/", "nn/include/"},     TEXT | {"setjmp.h"}),
+    "nn/src/io/gunzip.c":      ({"nn/src/"},                    TEXT | {"dlfcn.h", "sys/mman.h"}),
     "nn/src/io/file.c":        ({"nn/src/", "nn/include/"},     TEXT | {"fcntl.h", "sys/mman.h", "sys/stat.h", "unistd.h"}),
     "nn/src/blas/gemm.c":        ({"nn/src/", "nn/include/"},     TEXT | {"sys/mman.h"}),
     "cluster/":             ({"cluster/", "rdt/include/"},   TEXT),

@@ -197,6 +197,35 @@ START_TEST(idx__refuses_a_damaged_gzip_stream)
 }
 END_TEST
 
+/* Files of this size go to libdeflate.  Both members of the second one state the same length. */
+START_TEST(idx__reads_all_members_of_a_large_gzip_file_and_checks_them)
+{
+    enum { HEADER = 16, SAMPLE = 256 * 256, HALF = (HEADER + 3 * SAMPLE) / 2 };
+    static uint8_t plain[2 * HALF] = {0, 0, 8, 3, 0, 0, 0, 3, 0, 0, 1, 0, 0, 0, 1, 0};
+    static uint8_t packed[3 * HALF], sample[SAMPLE + 4];
+    const size_t member_len = _i == 0 ? sizeof plain : HALF;
+    size_t packed_len = 0, len;
+
+    for (size_t i = HEADER; i < sizeof plain; i++)
+        plain[i] = (uint8_t)nn_hash64(&i, sizeof i);
+    for (size_t first = 0; first < sizeof plain; first += member_len, packed_len += len) {
+        uint8_t *member = disk_get(disk_put_gzip("member", plain + first, member_len), &len);
+
+        memcpy(packed + packed_len, member, len);
+        free(member);
+    }
+    packed[packed_len - 6] ^= 1;
+    expect_failure(disk_put("i", packed, packed_len), disk_put("l", labels, sizeof labels),
+                   NN_EFORMAT, "/i: ", "corrupt gzip");
+    packed[packed_len - 6] ^= 1;
+    ck_assert_int_eq(nn_dataset_read(&data, disk_put("i", packed, packed_len),
+                                     disk_put("l", labels, sizeof labels), 0, 10, &error),
+                     0);
+    ck_assert(nn_dataset_get(data, 2, sample));
+    ck_assert(memcmp(sample, plain + sizeof plain - SAMPLE, SAMPLE) == 0);
+}
+END_TEST
+
 START_TEST(idx__refuses_bytes_after_the_last_sample)
 {
     uint8_t bytes[sizeof labels + 1] = {0};
@@ -272,6 +301,7 @@ int main(void)
     tcase_add_test(tests, idx__refuses_every_truncation);
     tcase_add_test(tests, idx__refuses_every_truncation_of_the_gzip_stream);
     tcase_add_test(tests, idx__refuses_a_damaged_gzip_stream);
+    tcase_add_loop_test(tests, idx__reads_all_members_of_a_large_gzip_file_and_checks_them, 0, 2);
     tcase_add_test(tests, idx__refuses_bytes_after_the_last_sample);
     tcase_add_test(tests, idx__refuses_more_samples_than_labels);
     tcase_add_test(tests, idx__refuses_swapped_files);

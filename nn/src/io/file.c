@@ -8,6 +8,7 @@
 
 #include "file.h"
 #include "../base/fail.h"
+#include "gunzip.h"
 #include "nn/data.h"
 
 #include <assert.h>
@@ -190,7 +191,14 @@ int file_load(struct file_bytes *out, struct file_in *file, struct nn_error *err
         *out = bytes;
         return NN_OK;
     }
+    struct file_bytes unpacked = {.mapped = false};
+
+    unpacked.at = nn_gunzip(bytes.at, bytes.len, &unpacked.len);
     file_unload(&bytes);
+    if (unpacked.at) {
+        *out = unpacked;
+        return NN_OK;
+    }
     gz = gzdopen(dup(file->fd), "rb");
     if (!gz)
         return file_fail(error, NN_ENOMEM, file->path, "not enough memory to decompress it");
