@@ -94,12 +94,13 @@ static int64_t clock_ns(clockid_t clock)
 }
 
 /* Runs a job and, under a CPU limit, pauses until its CPU time is that share of the time passed.
- * The result is held back meanwhile, so the process behaves like a slower machine.  Returns with
- * the mailbox locked. */
+ * The result is held back meanwhile, so the process behaves like a slower machine.  Returns the
+ * job's time, without delays that other jobs make up for, and with the mailbox locked. */
 static uint64_t run_job(struct host *host, void *job, int64_t *credit_ns)
 {
     const int64_t percent = host->config.cpu_percent, started_ns = clock_ns(CLOCK_MONOTONIC);
     const int64_t cpu_ns = percent > 0 ? clock_ns(CLOCK_THREAD_CPUTIME_ID) : 0;
+    const int64_t earlier_credit_ns = *credit_ns;
     struct mailbox *box = &host->mailbox;
 
     host->client.run(host->client.state, job);
@@ -115,7 +116,7 @@ static uint64_t run_job(struct host *host, void *job, int64_t *credit_ns)
         if (*credit_ns > PAUSE_CREDIT_MS * NS_PER_MS * 100 / percent)
             *credit_ns = PAUSE_CREDIT_MS * NS_PER_MS * 100 / percent;
     }
-    return (uint64_t)(clock_ns(CLOCK_MONOTONIC) - started_ns);
+    return (uint64_t)(clock_ns(CLOCK_MONOTONIC) - started_ns + earlier_credit_ns - *credit_ns);
 }
 
 static void *compute(void *arg)
