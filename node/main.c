@@ -351,6 +351,7 @@ static int run(const struct node_config *node, struct host_config *host_config, 
     /* Every step allocates and frees its chunks; keep that memory instead of faulting it in again.
      */
     mallopt(M_TRIM_THRESHOLD, 64 << 20);
+    mallopt(M_MMAP_THRESHOLD, 16 << 20); /* the same for the vectors of every segment */
 #endif
     nn_thread_init();
     client.state = worker;
