@@ -344,6 +344,14 @@ static void run_steps(struct coord *coord)
     begin(coord, ACTIVITY_RUN);
 }
 
+/* Of one thread of the fastest node: at most half of the time to train on it.  0: unknown. */
+static double forward_sample_ns(const struct coord *coord)
+{
+    const double leaf_ns = coord->group.fastest_leaf_ns;
+
+    return isfinite(leaf_ns) ? leaf_ns / 2 / schedule_leaf(&coord->config.schedule, 0, 0).count : 0;
+}
+
 static void evaluate(struct coord *coord)
 {
     const struct position *at = &coord->journal.position;
@@ -355,7 +363,7 @@ static void evaluate(struct coord *coord)
         return;
     if (roster_holders(&coord->roster, at) == 0 && !has_group(coord))
         return;
-    if (evaluation_start(&coord->evaluation, at))
+    if (evaluation_start(&coord->evaluation, at, forward_sample_ns(coord)))
         begin(coord, ACTIVITY_EVALUATE);
     else
         lifecycle_finish(&coord->life, EXIT_OTHER, "not enough memory for the evaluation");

@@ -3,7 +3,8 @@
 
 #include <cluster/schedule/schedule.h>
 
-static const uint64_t overdue_ns = 1000000000; /* plus the time up to the last result */
+static const uint64_t overdue_ns =
+    1000000000; /* plus the time of a task, or up to the last result */
 
 enum { TASKS_PER_NODE = 4 };
 
@@ -23,7 +24,8 @@ static struct span span_of(const struct evaluation *evaluation, uint64_t task)
     return (struct span){first, left < evaluation->task_leaves ? left : evaluation->task_leaves};
 }
 
-bool evaluation_start(struct evaluation *evaluation, const struct position *position)
+bool evaluation_start(struct evaluation *evaluation, const struct position *position,
+                      double sample_ns)
 {
     struct roster *roster = evaluation->roster;
     const uint32_t leaves = leaves_of(evaluation);
@@ -40,6 +42,8 @@ bool evaluation_start(struct evaluation *evaluation, const struct position *posi
     evaluation->position = *position;
     evaluation->task_leaves =
         threads * ((leaves - 1) / (threads * tasks * roster_holders(roster, position)) + 1);
+    evaluation->task_ns =
+        (uint64_t)(sample_ns * SCHEDULE_EVAL_LEAF * evaluation->task_leaves / threads);
     evaluation->correct = 0;
     evaluation->started_ns = evaluation->progress_ns = roster->members->now;
     if (!tasks_open(&evaluation->tasks, (leaves - 1) / evaluation->task_leaves + 1))
@@ -68,7 +72,10 @@ static void assign_one(struct evaluation *evaluation, struct roster_node *node, 
 void evaluation_assign(struct evaluation *evaluation)
 {
     const uint64_t idle_ns = evaluation->roster->members->now - evaluation->progress_ns;
-    const bool overdue = idle_ns > overdue_ns + evaluation->progress_ns - evaluation->started_ns;
+    const uint64_t taken_ns = evaluation->progress_ns - evaluation->started_ns;
+    /* A node that still computes a needless copy at the end would miss the next steps. */
+    const bool overdue =
+        idle_ns > overdue_ns + (taken_ns > evaluation->task_ns ? taken_ns : evaluation->task_ns);
 
     for (uint32_t depth = 0; depth < TRAINING_EVALS_MAX; depth++)
         for (struct roster_node *node = NULL; (node = roster_next(evaluation->roster, node));)

@@ -16,11 +16,14 @@ struct evaluation {
     uint32_t task_leaves;
     struct partial losses[TREE_LEAVES_MAX];
     uint64_t correct;
+    uint64_t task_ns; /* at most, as expected */
     uint64_t started_ns, progress_ns;
 };
 
-/* At least one node must hold the position.  false: out of memory. */
-bool evaluation_start(struct evaluation *evaluation, const struct position *position);
+/* At least one node must hold the position.  sample_ns: of one thread, as expected.  false: out of
+ * memory. */
+bool evaluation_start(struct evaluation *evaluation, const struct position *position,
+                      double sample_ns);
 
 /* Hands out what is left, and copies of tasks that are overdue. */
 void evaluation_assign(struct evaluation *evaluation);
