@@ -27,18 +27,14 @@ static bool is_adam(const struct nn_optim *optim)
     return optim->kind == NN_ADAM || optim->kind == NN_ADAMW;
 }
 
-bool staleness_can_look_ahead(const struct nn_optim *optim)
+static bool looks_ahead(const struct served_model *served)
 {
+    const struct nn_optim *optim = served->optim;
     const bool has_velocity =
         (optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV) && optim->momentum > 0;
 
-    return has_velocity || is_adam(optim);
-}
-
-static bool looks_ahead(const struct served_model *served)
-{
     return served->mode->rule == SERVER_RULE_LOOKAHEAD && served->mode->workers > 1 &&
-           staleness_can_look_ahead(served->optim);
+           (has_velocity || is_adam(optim));
 }
 
 /* The decay of an average whose memory is `stretch` times as long. */

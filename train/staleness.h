@@ -24,9 +24,6 @@ struct stale_update {
     double gradient_factor;
 };
 
-/* Whether the optimizer has a momentum to extrapolate along.  Others only get a lower rate. */
-bool staleness_can_look_ahead(const struct nn_optim *optim);
-
 /* How step `step`, counted from 1, applies a gradient whose weights are `staleness` steps old. */
 struct stale_update staleness_update(const struct served_model *served, uint64_t step,
                                      uint32_t staleness);

@@ -10,7 +10,6 @@
 #include <nn/parallel.h>
 #include <train/loading.h>
 #include <train/optimizers.h>
-#include <train/staleness.h>
 
 #include <assert.h>
 #include <errno.h>
@@ -142,18 +141,19 @@ static void append_adam_setting(const struct config_train *train, char *out, siz
     text_append_setting(out, cap, "train.optimizer", section);
 }
 
-/* Servers can only lower the rate of an optimizer that has no momentum; see train/staleness.c. */
+/* Servers lower the rate of every optimizer but Adam; see train/staleness.c. */
 static void warn_of_stale_gradients(struct setup *setup, const struct nn_optim *optim)
 {
     const struct config_train *train = &setup->config.train;
     const bool has_servers = strategy_traits(setup->strategy.kind)->exchange == EXCHANGE_SERVERS;
     char text[sizeof setup->notes.lines[0].text];
 
-    if (!has_servers || setup->strategy.workers == 1 || staleness_can_look_ahead(optim))
+    if (!has_servers || setup->strategy.workers == 1 || optim->kind == NN_ADAM ||
+        optim->kind == NN_ADAMW)
         return;
     text_format(text, sizeof text,
                 "warning: train.strategy %s can end several points of accuracy below sync, because "
-                "parameter servers must lower the rate of an optimizer without momentum; to regain "
+                "parameter servers must lower the rate of this optimizer; to regain "
                 "most of that, start a new run with",
                 train->strategy);
     append_adam_setting(train, text, sizeof text);

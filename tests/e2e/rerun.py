@@ -233,7 +233,7 @@ def launch_again():
 
 def stale_gradient_warning():
     kept = {"schedule": "step", "step_epochs": 3, "step_factor": 0.5, "warmup": 2, "weight_decay": 0.001, "clip": 5}
-    optimizers = {"ssp": {"name": "sgd"}, "async": {"name": "momentum", "momentum": 0}, "switch": {"name": "rmsprop"}}
+    optimizers = {"ssp": {"name": "sgd"}, "async": {"name": "momentum"}, "switch": {"name": "rmsprop"}}
     for strategy, optimizer in optimizers.items():
         with small_place(epochs=1, strategy=strategy, optimizer={"lr": 0.01, **optimizer, **kept}) as place:
             option = printed(complete(place, *LOCAL), "below sync.* a new run with")
