@@ -20,9 +20,6 @@ target_sources(gradwire_objects PRIVATE ${elastic_sources})
 set_source_files_properties(${elastic_sources} PROPERTIES COMPILE_OPTIONS -ffp-contract=off)
 set_source_files_properties(src/elastic/buckets.c src/elastic/outliers.c src/elastic/rounds.c src/elastic/step.c
   PROPERTIES COMPILE_OPTIONS "-O3;-ffp-contract=off")
-# Members need not agree on the bits of this one.
-target_sources(gradwire_objects PRIVATE src/elastic/equalize.c)
-set_source_files_properties(src/elastic/equalize.c PROPERTIES COMPILE_OPTIONS "-O3;-ffp-contract=fast")
 target_sources(gradwire_objects PRIVATE src/split/api.c src/split/post.c src/split/rank.c)
 target_include_directories(gradwire_objects PUBLIC include)
 target_compile_definitions(gradwire_objects PRIVATE GRADWIRE_VERSION="${PROJECT_VERSION}")

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/local_steps.h>
 
+#include <train/round_rule.h>
+
 #include <assert.h>
-#include <math.h>
 
 /* FedProx (Li et al. 2020).  Running statistics are not learned, so they are left out. */
 static void add_proximal(const struct local_steps *steps, float factor)
@@ -19,13 +20,16 @@ static void add_proximal(const struct local_steps *steps, float factor)
 
 static void update(struct local_steps *steps, const struct leaves_work *work)
 {
-    struct nn_optim optim = leaves_config(steps->leaves)->optim;
+    const struct nn_optim *configured = &leaves_config(steps->leaves)->optim;
+    struct nn_optim optim = *configured;
 
     if (steps->proximal > 0)
         add_proximal(steps, (float)(steps->proximal * work->batch.count));
-    optim.lr = nn_optim_rate(&optim, work->step + 1) * sqrt(steps->batch_scale);
+    optim.lr = nn_optim_rate(&optim, work->step + 1);
     optim.rate = NN_RATE_CONSTANT;
     optim.warmup = 0;
+    if (steps->mode)
+        round_rule_adapt(steps->mode, configured, work->step, &optim);
     leaves_apply(steps->leaves, &optim,
                  (struct nn_update){.step = ++steps->age,
                                     .samples = work->batch.count,
@@ -36,7 +40,6 @@ static void update(struct local_steps *steps, const struct leaves_work *work)
 
 int local_steps_run(struct local_steps *steps, uint64_t samples)
 {
-    assert(steps->batch_scale > 0);
     assert(steps->per_steps > 0);
     for (uint64_t used = 0; used < samples && steps->taken < steps->work.steps; steps->taken++) {
         const struct leaves_work work = {.weights = steps->weights,

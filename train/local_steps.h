@@ -20,10 +20,9 @@ struct local_steps {
 
     uint32_t epoch;
     struct schedule_work work;
-    /* Step i has the rate of the run's batch work.first + i * batches / per_steps, times the square
-     * root of batch_scale. */
+    /* Step i has the optimizer of the run's batch work.first + i * batches / per_steps. */
     uint64_t batches, per_steps;
-    uint32_t batch_scale;
+    const struct mode *mode; /* whose rule adapts that optimizer; NULL: none does */
 
     const float *anchor;
     double proximal; /* adds half this times the squared distance from `anchor` to the loss */

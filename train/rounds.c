@@ -98,7 +98,6 @@ static void one_worker(struct rounds *rounds, struct leaves *leaves, const struc
                                 .state = rounds->state,
                                 .batches = 1,
                                 .per_steps = 1,
-                                .batch_scale = 1,
                                 .anchor = work->weights,
                                 .proximal = work->proximal,
                                 .cancelled = work->cancelled,

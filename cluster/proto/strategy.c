@@ -133,6 +133,15 @@ size_t strategy_saved_floats(const struct strategy_settings *settings, size_t pa
     return strategy_worker_layout(settings, settings->workers, parameters, inner_vectors).floats;
 }
 
+static uint32_t rules_of(const struct strategy_settings *settings)
+{
+    const struct strategy_traits *strategy = strategy_traits(settings->kind);
+
+    if (exchanges[strategy->exchange].has_servers)
+        return SERVER_RULES;
+    return strategy->tunes_rounds && settings->overlap ? ROUND_RULES : 1;
+}
+
 bool mode_fits(const struct mode *mode, const struct strategy_settings *settings)
 {
     const struct strategy_traits *strategy = strategy_traits(settings->kind);
@@ -142,7 +151,7 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
     if (mode->exchange == EXCHANGE_ALL_REDUCE)
         return (is_adaptive ? strategy->may_all_reduce : strategy_is_plain(settings)) &&
                memcmp(mode, &(struct mode){0}, sizeof *mode) == 0;
-    if (mode->rule >= SERVER_RULES || (mode->rule != 0 && !exchange->has_servers))
+    if (mode->rule >= rules_of(settings))
         return false;
     return mode->exchange == strategy->exchange && mode->codec < CODEC_KINDS &&
            (mode->codec == settings->codec || settings->codec == STRATEGY_CODEC_AUTO) &&
@@ -151,6 +160,32 @@ bool mode_fits(const struct mode *mode, const struct strategy_settings *settings
            mode->batch_scale <= mode->workers && (mode->servers > 0) == exchange->has_servers &&
            mode->servers <= mode->workers && mode->period >= 1 &&
            ((is_adaptive && exchange->has_rounds) || mode->period * mode->batch_scale == 1);
+}
+
+bool mode_equalizes(const struct mode *mode)
+{
+    return mode->exchange == EXCHANGE_DELTAS && mode->rule == ROUND_RULE_EQUALIZED;
+}
+
+uint32_t mode_worker_batch(const struct mode *mode, uint32_t batch, uint32_t leaf)
+{
+    const double share = (double)batch * mode->batch_scale / mode->workers;
+
+    if (mode->servers > 0)
+        return batch;
+    if (!mode_equalizes(mode) || mode->batch_scale == mode->workers)
+        return (uint32_t)ceil(share);
+    /* A part of a leaf takes nearly as long as a whole one, and gives batch norm few samples. */
+    return (uint32_t)fmin(fmax(round(share / leaf), 1) * leaf, batch);
+}
+
+double mode_rate_factor(const struct mode *mode, bool is_normalized)
+{
+    const double factor = sqrt(mode->batch_scale);
+
+    if (!mode_equalizes(mode))
+        return factor;
+    return is_normalized ? fmin(factor, 2) : 1;
 }
 
 bool mode_leaves_optimizer(const struct mode *mode)

@@ -118,6 +118,13 @@ enum server_rule {
     SERVER_RULES
 };
 
+/* How the workers of `auto` take their local steps and merge them; see train/round_rule.h. */
+enum round_rule {
+    ROUND_RULE_MEAN, /* also of `local`, and of runs that a release up to 0.5.0 has stored */
+    ROUND_RULE_EQUALIZED,
+    ROUND_RULES
+};
+
 /* Has no padding, so memcmp compares two. */
 struct mode {
     uint8_t exchange; /* enum exchange_kind */
@@ -126,10 +133,18 @@ struct mode {
     uint8_t batch_scale; /* batches that all workers together take in one local step */
     bool reset;          /* the workers' state starts from zero */
     uint16_t period;     /* steps of a round, at most */
-    uint16_t rule;       /* enum server_rule; 0 without servers */
+    uint16_t rule;       /* enum server_rule with servers, enum round_rule with rounds, or 0 */
 };
 
 bool mode_fits(const struct mode *mode, const struct strategy_settings *settings);
+
+bool mode_equalizes(const struct mode *mode);
+
+/* The samples of one worker's gradient, at most.  batch, leaf: as in struct schedule. */
+uint32_t mode_worker_batch(const struct mode *mode, uint32_t batch, uint32_t leaf);
+
+/* What local steps multiply the learning rate by.  is_normalized: see train/optimizers.h. */
+double mode_rate_factor(const struct mode *mode, bool is_normalized);
 
 /* With `tunes_rounds`: whether the shared optimizer state is up to date after such a segment. */
 bool mode_leaves_optimizer(const struct mode *mode);

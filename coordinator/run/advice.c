@@ -70,13 +70,15 @@ void advice_open(struct advice *advice, struct session *session)
 }
 
 /* Returns the time that `auto` would need for a step of this run; 0: it would keep `sync`. */
-static double expected_step_ns(const struct advice *advice, const struct contributions *all)
+static double expected_step_ns(const struct advice *advice, const struct contributions *all,
+                               uint32_t *nodes)
 {
     const struct strategy_context *running = &all->segments->context;
     const struct schedule *schedule = &running->schedule;
     /* With fixed rounds, a step has several batches. */
     const double batches = ceil((double)schedule_step(schedule, 0).slice.count / schedule->batch);
     struct strategy_context context = *running;
+    struct round_plan plan;
     const struct coord_node *baseline = contributions_baseline(all);
 
     if (!baseline || all->conditions.nodes < 2)
@@ -90,7 +92,10 @@ static double expected_step_ns(const struct advice *advice, const struct contrib
     context.now.shared_ns *= context.now.alone_ns / all->conditions.alone_ns;
     if (schedule->workers > 0 || running->last.mode.exchange != EXCHANGE_ALL_REDUCE)
         context.last = (struct observation){.steps = 0};
-    return batches * auto_expected_step_ns(&context);
+    if (!auto_plan_rounds(&context, &plan))
+        return 0;
+    *nodes = (uint32_t)fmin(plan.mode.workers, context.now.nodes);
+    return batches * plan.step_ns;
 }
 
 static bool has_gain(const struct advice *advice)
@@ -114,15 +119,14 @@ static void add_segment(struct advice *advice, const struct contributions *all)
     const uint32_t auto_nodes = now->workers < now->nodes ? now->workers : now->nodes;
     const bool may_gain = auto_nodes > last->nodes || waits_for_network(&all->segments->context);
     const bool waits_for_samples = all->segments->group->waits_for_samples;
-    const double auto_ns = may_gain && !waits_for_samples ? expected_step_ns(advice, all) : 0;
+    const double auto_ns =
+        may_gain && !waits_for_samples ? expected_step_ns(advice, all, &advice->auto_nodes) : 0;
 
     if (now->nodes != advice->nodes)
         advice->taken_ns = advice->auto_ns = 0;
     advice->nodes = now->nodes;
     advice->taken_ns += last->steps * last->step_ns;
     advice->auto_ns += last->steps * (auto_ns > 0 ? auto_ns : last->step_ns);
-    if (auto_ns > 0)
-        advice->auto_nodes = auto_nodes;
 }
 
 void advice_update(struct advice *advice, struct session *session, const struct contributions *all)

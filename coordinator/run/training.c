@@ -7,6 +7,7 @@
 #include <coordinator/run/ending.h>
 #include <coordinator/setup/template.h>
 #include <train/optimizers.h>
+#include <train/round_rule.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -257,6 +258,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .optim = setup->optim,
         .strategy = setup->strategy,
         .switching = {setup->config.train.switch_window, setup->config.train.switch_threshold},
+        .has_batch_norm = round_rule_has_batch_norm(setup->model),
         .rate_scales = optimizer_is_normalized(&setup->optim),
         .inner_vectors = setup->inner_vectors,
         .replay = session->replay,
@@ -282,7 +284,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .logged_steps = start->log.steps,
         .logged_ns = (uint64_t)(start->unsaved_seconds * 1e9),
         .logged_mode = start->log.mode,
-        .keeps_divided_rule = start->log.has_divided_rule,
+        .keeps_first_rule = start->log.has_first_rule,
         .logged_hash = start->log.hash,
         .logged_previous_hash = start->log.previous_hash,
     };

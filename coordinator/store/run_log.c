@@ -3,6 +3,7 @@
 
 #include <coordinator/store/json_reader.h>
 
+#include <assert.h>
 #include <string.h>
 
 enum { LINE_BYTES = 1024, WORD_BYTES = 32 };
@@ -17,6 +18,8 @@ static void write_note(struct json_writer *json, const struct step_note *note)
     if (mode->exchange == EXCHANGE_DELTAS) {
         json_write_uint(json, "sync_every", mode->period);
         json_write_uint(json, "batch_scale", mode->batch_scale);
+        if (mode->rule != ROUND_RULE_MEAN)
+            json_write_uint(json, "rule", mode->rule);
         if (note->worker > 0)
             json_write_uint(json, "worker", note->worker);
     } else if (mode->exchange == EXCHANGE_SERVERS) {
@@ -64,7 +67,8 @@ static void read_note(struct json_reader *json, struct step_note *note)
         mode->codec++;
     mode->workers = read_optional(json, "workers", UINT16_MAX, 0);
     mode->servers = read_optional(json, "servers", UINT16_MAX, 0);
-    mode->rule = read_optional(json, "rule", SERVER_RULES - 1, SERVER_RULE_DIVIDED);
+    static_assert((int)SERVER_RULES == (int)ROUND_RULES, "one bound serves both kinds of rule");
+    mode->rule = read_optional(json, "rule", SERVER_RULES - 1, 0);
     mode->period = read_optional(json, "sync_every", UINT16_MAX, 1);
     mode->batch_scale = (uint8_t)read_optional(json, "batch_scale", UINT8_MAX, 1);
     note->worker = read_optional(json, "worker", UINT16_MAX, 0);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * Uses all-reduce while that is nearly as fast as the nodes can compute, and otherwise `local` with
- * overlap.  It returns when the link has recovered, or when one node alone would be faster.
+ * Uses all-reduce while that is nearly as fast as the nodes can compute, and otherwise rounds of
+ * local steps.  It returns only when synchronous steps would be faster than those, on all nodes or
+ * on one.
  */
 #include <coordinator/strategy/auto.h>
 
@@ -10,20 +11,27 @@
 #include <math.h>
 
 static const double worthwhile = 1.25; /* speed-up for which exact synchronous steps are given up */
-static const double fastest_ns_per_byte = 0.8, segment_ns = 1e6;
-static const double affordable = 0.1; /* exchange over compute time at which all-reduce returns */
+static const double fastest_ns_per_byte = 0.8;
 static const double recovery = 3;  /* factor by which a sparse exchange must have become faster */
 static const double stay_ns = 3e9; /* after the first return; doubles */
 
-enum { EPOCH_STEPS_MIN = 16, BATCH_SCALE_MAX = 4, WORKER_BATCH = 64 };
+enum { EPOCH_STEPS_MIN = 16 };
+enum { MEAN_BATCH_SCALE_MAX = 4, MEAN_WORKER_BATCH = 64 }; /* of ROUND_RULE_MEAN */
 enum { LOSSES_MAX = 2, STAY_SEGMENTS = 20, STAY_DOUBLINGS = 6 };
 
-/* To send one byte for each parameter. */
-static double bytes_ns(const struct strategy_context *context)
+/* A synchronous step can use no more nodes than it has leaves. */
+static double sync_compute_ns(const struct strategy_context *context)
 {
-    const double rate_bps = context->now.rate_bps;
+    return fmax(context->now.shared_ns,
+                context->now.alone_ns / schedule_leaves_max(&context->schedule));
+}
 
-    return (rate_bps > 0 ? 1e9 / rate_bps : fastest_ns_per_byte) * (double)context->parameters;
+static double fastest_sync_exchange_ns(const struct strategy_context *context)
+{
+    const struct conditions *now = &context->now;
+    const double byte_ns = now->rate_bps > 0 ? 1e9 / now->rate_bps : fastest_ns_per_byte;
+
+    return now->rtt_ns / 2 + byte_ns * (double)(sizeof(float) * context->parameters);
 }
 
 /* Until it is measured, the best case: a trial on a slow link takes as long as many steps. */
@@ -31,24 +39,23 @@ static double all_reduce_ns(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
     const struct observation *last = &context->last;
-    const double best_ns = now->rtt_ns / 2 + sizeof(float) * bytes_ns(context);
 
-    if (last->steps == 0)
-        return now->shared_ns + best_ns;
+    if (last->steps == 0 || last->mode.exchange != EXCHANGE_ALL_REDUCE)
+        return sync_compute_ns(context) + fastest_sync_exchange_ns(context);
     return fmax(now->shared_ns, now->alone_ns / last->nodes) + last->wait_ns;
 }
 
-/* At least one exchange of each epoch is not overlapped. */
-double auto_expected_step_ns(const struct strategy_context *context)
+static bool has_enough_steps(const struct strategy_context *context)
 {
-    const struct conditions *now = &context->now;
-    const double steps = (double)schedule_epoch_steps(&context->schedule);
-    const double int8_ns =
-        fmax(context->last.wait_ns / 4, now->rate_bps > 0 ? bytes_ns(context) : 0);
-    const double local_ns = now->shared_ns + (segment_ns + now->rtt_ns + int8_ns) / steps;
-    const bool pays = worthwhile * local_ns < fmin(all_reduce_ns(context), now->alone_ns);
+    return schedule_epoch_steps(&context->schedule) >= EPOCH_STEPS_MIN &&
+           round_plan_workers_max(context) >= 2;
+}
 
-    return steps >= EPOCH_STEPS_MIN && pays ? local_ns : 0;
+bool auto_plan_rounds(const struct strategy_context *context, struct round_plan *out)
+{
+    *out = round_plan_choose(context);
+    return has_enough_steps(context) &&
+           worthwhile * out->step_ns < fmin(all_reduce_ns(context), context->now.alone_ns);
 }
 
 static void explain_sync(const struct strategy_context *context, struct decision *out)
@@ -59,35 +66,71 @@ static void explain_sync(const struct strategy_context *context, struct decision
         text_format(out->reason, sizeof out->reason,
                     "local steps need an epoch of at least %d steps; lower train.batch",
                     EPOCH_STEPS_MIN);
-        return;
+    } else if (!has_enough_steps(context)) {
+        text_format(out->reason, sizeof out->reason,
+                    "the run has too few steps to keep its accuracy with local steps");
+    } else {
+        text_format(
+            out->reason, sizeof out->reason,
+            "local steps would not be much faster than %s (nodes: %u, compute per step: %.2f "
+            "ms, round trip: %.2f ms)",
+            now->alone_ns < all_reduce_ns(context) ? "the fastest node alone" : "all-reduce",
+            now->nodes, now->shared_ns / 1e6, now->rtt_ns / 1e6);
     }
+}
+
+/* Continues a run that a release up to 0.5.0 has stored with the batches and periods of its rule.
+ */
+static void choose_mean_rounds(const struct strategy_context *context, struct decision *out)
+{
+    struct mode *mode = &out->mode;
+
+    strategy_local.choose(context, out);
+    while (context->rate_scales && mode->batch_scale < fmin(mode->workers, MEAN_BATCH_SCALE_MAX) &&
+           mode->batch_scale * context->schedule.batch <
+               MEAN_WORKER_BATCH * (uint32_t)mode->workers)
+        mode->batch_scale++;
+}
+
+static void adopt_plan(const struct strategy_context *context, const struct round_plan *plan,
+                       struct decision *out)
+{
+    out->mode = plan->mode;
     text_format(out->reason, sizeof out->reason,
-                "local steps would not be much faster than %s (nodes: %u, compute per step: %.2f "
-                "ms, round trip: %.2f ms)",
-                now->alone_ns < all_reduce_ns(context) ? "the fastest node alone" : "all-reduce",
-                now->nodes, now->shared_ns / 1e6, now->rtt_ns / 1e6);
+                "a step computes for %.1f ms and an exchange %s %.1f ms", plan->compute_ns / 1e6,
+                plan->is_measured ? "takes" : "may take", plan->exchange_ns / 1e6);
+    if (plan->is_measured)
+        text_append(out->reason, sizeof out->reason, " (%.1f ms of CPU)", plan->merge_ns / 1e6);
+    if (plan->mode.workers >= fmin(context->now.workers, context->now.nodes))
+        return;
+    if (plan->mode.workers >= round_plan_workers_max(context))
+        out->standby = "the run has too few steps to keep its accuracy with more workers";
+    else
+        out->standby = "more workers would need more exchanges for the same accuracy, and gain "
+                       "little on these links";
 }
 
 static void choose(const struct strategy_context *context, struct decision *out)
 {
-    const bool is_local = context->last.mode.exchange == EXCHANGE_DELTAS;
-    struct mode *mode = &out->mode;
+    const bool is_local = context->last.mode.workers > 1;
+    const bool is_joining = context->now.newcomer_wait_ns > 0;
+    struct round_plan plan;
 
     if (context->auto_state.stay_ns > 0) {
         text_format(out->reason, sizeof out->reason, "%s", context->auto_state.reason);
         return;
     }
-    if (!is_local && context->now.newcomer_wait_ns <= 0 && auto_expected_step_ns(context) <= 0) {
+    const bool pays = auto_plan_rounds(context, &plan);
+
+    if (!pays && !is_joining && !(is_local && context->now.workers > 1)) {
         explain_sync(context, out);
         return;
     }
-    strategy_local.choose(context, out);
-    /* Every worker runs the optimizer in each local step, which does not pay for a small batch.  A
-     * larger one than necessary costs accuracy. */
-    while (context->rate_scales && mode->batch_scale < fmin(mode->workers, BATCH_SCALE_MAX) &&
-           mode->batch_scale * context->schedule.batch < WORKER_BATCH * (uint32_t)mode->workers)
-        mode->batch_scale++;
-    if (context->now.newcomer_wait_ns > 0)
+    if (context->keeps_first_rule)
+        choose_mean_rounds(context, out);
+    else
+        adopt_plan(context, &plan, out);
+    if (is_joining)
         text_append(out->reason, sizeof out->reason, "; a node is joining");
     else if (!is_local)
         text_append(out->reason, sizeof out->reason,
@@ -95,18 +138,22 @@ static void choose(const struct strategy_context *context, struct decision *out)
                     all_reduce_ns(context) / 1e6);
 }
 
-/* Sparse messages say little about the rate, except by how much faster they have become. */
-static bool has_recovered(const struct strategy_context *context)
+/* Both sides are estimated from the last rounds, since a delayed node would delay either. */
+static bool all_reduce_is_faster(const struct strategy_context *context)
 {
     const struct observation *last = &context->last;
-    const double latency_ns = fmin(context->now.rtt_ns + last->codec_ns, last->wait_ns);
+    const double latency_ns = fmin(context->now.rtt_ns, last->wait_ns);
     const double expansion = last->mode.codec == CODEC_F32 ? 1 : sizeof(float);
+    const double transfer_ns = fmax(last->wait_ns - latency_ns - last->codec_ns, 0);
+    const double exchange_ns =
+        fmax(latency_ns + expansion * transfer_ns, fastest_sync_exchange_ns(context));
 
+    /* Sparse messages say little about the rate, except by how much faster they have become. */
     if (codec_is_sparse(last->mode.codec) &&
         recovery * last->wait_ns > context->auto_state.slowest_wait_ns)
         return false;
-    return latency_ns + expansion * (last->wait_ns - latency_ns) <
-           affordable * context->now.shared_ns + last->codec_ns;
+    return sync_compute_ns(context) + exchange_ns <
+           fmin(round_plan_choose(context).step_ns, last->step_ns);
 }
 
 static void begin_return(struct auto_state *state, double at_least_ns)
@@ -130,23 +177,28 @@ static void observe(struct strategy_context *context)
     if (last->mode.exchange == EXCHANGE_ALL_REDUCE || state->is_returning || last->nodes < 2 ||
         context->now.newcomer_wait_ns > 0)
         return;
-    if (last->mode.codec != state->codec) {
-        state->codec = last->mode.codec;
+    /* A plan that sends less gets its own trial. */
+    if (last->mode.codec != state->mode.codec || last->mode.workers < state->mode.workers) {
         state->slowest_wait_ns = 0;
         state->losses = 0;
     }
+    state->mode = last->mode;
     state->slowest_wait_ns = fmax(state->slowest_wait_ns, last->wait_ns);
-    state->losses = last->step_ns > context->now.alone_ns ? state->losses + 1 : 0;
-    if (has_recovered(context)) {
-        text_format(state->reason, sizeof state->reason,
-                    "an exchange now takes %.1f ms and a step computes for %.1f ms",
-                    last->wait_ns / 1e6, context->now.shared_ns / 1e6);
-        begin_return(state, stay_ns);
-    } else if (state->losses >= LOSSES_MAX) {
+    const bool one_is_faster = last->step_ns > context->now.alone_ns;
+
+    state->losses = one_is_faster || all_reduce_is_faster(context) ? state->losses + 1 : 0;
+    if (state->losses < LOSSES_MAX)
+        return;
+    if (one_is_faster) {
         text_format(state->reason, sizeof state->reason,
                     "a local step takes %.1f ms, and the fastest node alone needs %.1f ms",
                     last->step_ns / 1e6, context->now.alone_ns / 1e6);
         begin_return(state, fmax(stay_ns, STAY_SEGMENTS * last->steps * last->step_ns));
+    } else {
+        text_format(state->reason, sizeof state->reason,
+                    "an exchange now takes %.1f ms and a step computes for %.1f ms",
+                    last->wait_ns / 1e6, context->now.shared_ns / 1e6);
+        begin_return(state, stay_ns);
     }
 }
 

@@ -2,10 +2,10 @@
 #ifndef COORDINATOR_STRATEGY_AUTO_H
 #define COORDINATOR_STRATEGY_AUTO_H
 
-#include <coordinator/strategy/strategy.h>
+#include <coordinator/strategy/round_plan.h>
 
-/* The time that `auto` expects to need for a step with local steps, whatever the strategy of the
- * context is.  0: it would keep synchronous steps. */
-double auto_expected_step_ns(const struct strategy_context *context);
+/* Plans the rounds of `auto`, whatever the strategy of the context is.  Returns whether it would
+ * give up synchronous steps for them. */
+bool auto_plan_rounds(const struct strategy_context *context, struct round_plan *out);
 
 #endif

@@ -35,3 +35,10 @@ void compression_choose(const struct strategy_context *context, double compute_n
         text_append(out->reason, sizeof out->reason, "; sending %s took %.1f ms",
                     codec_name(last->mode.codec), transfer_ns / 1e6);
 }
+
+uint8_t compression_of_rounds(const struct strategy_context *context)
+{
+    if (context->settings.codec != STRATEGY_CODEC_AUTO)
+        return (uint8_t)context->settings.codec;
+    return context->parameters * sizeof(float) >= TRANSFER_BYTES_MIN ? CODEC_INT8 : CODEC_F32;
+}

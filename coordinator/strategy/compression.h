@@ -11,4 +11,7 @@
 void compression_choose(const struct strategy_context *context, double compute_ns,
                         struct decision *out);
 
+/* The codec of equalized rounds.  For the same bytes, topk is less accurate than fewer rounds. */
+uint8_t compression_of_rounds(const struct strategy_context *context);
+
 #endif

@@ -55,10 +55,10 @@ struct switch_state {
 struct auto_state {
     bool is_returning; /* to all-reduce */
     uint32_t returns;
-    double stay_ns; /* with all-reduce, before local steps are considered again */
-    uint8_t codec;  /* of the last local steps, and for that codec: */
+    double stay_ns;   /* with all-reduce, before local steps are considered again */
+    struct mode mode; /* of the last local steps, and for its codec and workers: */
     double slowest_wait_ns;
-    uint32_t losses; /* consecutive segments that one node would have finished sooner */
+    uint32_t losses; /* consecutive segments that synchronous steps would have finished sooner */
     char reason[STRATEGY_REASON_MAX]; /* for the last return */
 };
 
@@ -67,8 +67,11 @@ struct strategy_context {
     struct switch_config switching;
     struct schedule schedule;
     size_t parameters;
-    bool rate_scales;        /* the optimizer's rate can safely follow the batch size */
-    bool keeps_divided_rule; /* it was resumed, and its servers have used SERVER_RULE_DIVIDED */
+    double sample_flops; /* of training */
+    bool has_batch_norm, is_plain_sgd;
+    bool uses_all_nodes;
+    bool rate_scales;      /* the optimizer's rate can safely follow the batch size */
+    bool keeps_first_rule; /* it was resumed, and has used SERVER_RULE_DIVIDED or ROUND_RULE_MEAN */
     struct conditions now;
     struct observation last;
     struct switch_state switch_state;
@@ -76,8 +79,9 @@ struct strategy_context {
 };
 
 struct decision {
-    struct mode mode;   /* without `reset` */
-    uint32_t steps_max; /* 0: any */
+    struct mode mode;    /* without `reset` */
+    uint32_t steps_max;  /* 0: any */
+    const char *standby; /* why it has fewer workers than the nodes could compute, or NULL */
     char reason[STRATEGY_REASON_MAX];
 };
 

@@ -135,7 +135,7 @@ static struct timed_gradient describe_gradient(const struct contributions *all, 
     } else if (group->rounds) {
         gradient.samples /= schedule->workers;
     } else if (mode->servers == 0) {
-        gradient.samples = gradient.samples * mode->batch_scale / mode->workers;
+        gradient.samples = mode_worker_batch(mode, (uint32_t)gradient.samples, schedule->leaf);
     }
     gradient.taken_ns = gradient.samples * rank_sample_ns(all, rank, leaf_ns);
     return gradient;
@@ -182,7 +182,7 @@ static struct time_range extrapolate(const struct contributions *all, uint32_t r
                                          (uint32_t)fmin(schedule->batch, (double)schedule->samples),
                                      .leaf = schedule->leaf,
                                      .parameters = (double)all->segments->context.parameters,
-                                     .sample_flops = all->sample_flops};
+                                     .sample_flops = all->segments->context.sample_flops};
     const struct timed_gradient gradient = describe_gradient(all, rank, leaf_ns);
     const struct time_range step = time_alone_of_step(&shape, &gradient);
     const double batches = (double)all->pending_samples / shape.batch;

@@ -12,7 +12,6 @@
 /* The owner sets the first three members, and zeroes the rest. */
 struct contributions {
     const struct segments *segments;
-    double sample_flops;
     uint64_t test_samples;
 
     bool has_begun, has_rounds;

@@ -507,7 +507,11 @@ static void open_segments(struct coord *coord)
                                       .switching = config->switching,
                                       .schedule = config->schedule,
                                       .parameters = coord->parameters,
-                                      .keeps_divided_rule = config->keeps_divided_rule,
+                                      .sample_flops = nn_model_flops(config->model),
+                                      .has_batch_norm = config->has_batch_norm,
+                                      .is_plain_sgd = config->inner_vectors == 0,
+                                      .uses_all_nodes = config->use_all_nodes,
+                                      .keeps_first_rule = config->keeps_first_rule,
                                       .rate_scales = config->rate_scales}};
 }
 
@@ -560,7 +564,6 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->group.steps = schedule_steps(&config->schedule);
     open_segments(coord);
     coord->contributions = (struct contributions){.segments = &coord->segments,
-                                                  .sample_flops = nn_model_flops(config->model),
                                                   .test_samples = coord->evaluation.samples};
     set_start(coord);
     *out = coord;

@@ -49,6 +49,11 @@ double group_link_rtt_ns(const struct group *group, const struct roster_node *no
     return link->rtt_us > 0 ? 1e3 * link->rtt_us : 2 * group_uplink_rtt_ns(group, node);
 }
 
+double group_assumed_leaf_ns(const struct group *group, const struct roster_node *node)
+{
+    return group->fastest_leaf_ns * (link_rates_is_local(&group->rates, node) ? 0.999 : 1);
+}
+
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
 {
     struct planner_node out = {.id = node->member->id,
@@ -60,7 +65,7 @@ static struct planner_node describe(const struct group *group, const struct rost
 
     if (!group->may_swap && node->measured.apply_ns == 0 &&
         out.leaf_ns < rehearsal_error * group->fastest_leaf_ns)
-        out.leaf_ns = group->fastest_leaf_ns;
+        out.leaf_ns = group_assumed_leaf_ns(group, node);
     out.alone_leaf_ns =
         fmin(out.leaf_ns, fmax((double)node->measured.alone_leaf_ns, out.leaf_ns / contention_max));
     if (!group->may_swap && node->status.step < group->step)
@@ -176,7 +181,8 @@ static void log_plan(const struct group *group, uint64_t step)
                   plan->size > LOGGED_RANKS ? ",..." : "");
 }
 
-static void log_standby(const struct group *group, const struct roster_node *node)
+static void log_standby(const struct group *group, const struct roster_node *node,
+                        const char *reason)
 {
     const char *unit = group->rounds ? "worker" : "leaf";
     const char *finer =
@@ -187,8 +193,9 @@ static void log_standby(const struct group *group, const struct roster_node *nod
 
     node->member->plan.standby = STANDBY_SURPLUS;
     if (group->has_workers)
-        text_format(why, sizeof why,
-                    "the other nodes finish the virtual workers as soon without it");
+        text_format(why, sizeof why, "%s",
+                    reason ? reason
+                           : "the other nodes finish the virtual workers as soon without it");
     else if (group->plan.size == group->problem.leaves)
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
     else if (leaf_ms * worthwhile >= compute_ms) {
@@ -306,14 +313,14 @@ uint32_t group_survey(struct group *group, uint64_t step)
     return count;
 }
 
-void group_keep_plan(struct group *group)
+void group_keep_plan(struct group *group, const char *standby)
 {
     log_relays(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         /* A node is not told why it stands by until its link to the others has been measured. */
         if (roster_is_available(node) && node->view != group->view && !node->on_standby &&
             !node->peer_probe.is_wanted) {
-            log_standby(group, node);
+            log_standby(group, node, standby);
             node->on_standby = true;
         }
     }

@@ -52,8 +52,13 @@ uint32_t group_survey(struct group *group, uint64_t step);
 /* Finds the best plan for all-reduce steps. */
 enum group_state group_propose(struct group *group, uint64_t step);
 
-/* Logs the relayed links and the nodes that the plan leaves out. */
-void group_keep_plan(struct group *group);
+/* For a node whose rehearsal was about as fast as the fastest.  Among those, one on the
+ * coordinator's machine comes first, since its snapshots cross no link. */
+double group_assumed_leaf_ns(const struct group *group, const struct roster_node *node);
+
+/* Logs the relayed links and the nodes that the plan leaves out.  standby: the strategy's reason
+ * for that, or NULL. */
+void group_keep_plan(struct group *group, const char *standby);
 
 /* Sends VIEW.  Propose again when the nodes have answered. */
 void group_adopt_candidate(struct group *group, uint64_t step, bool has_workers);

@@ -36,7 +36,7 @@ static uint32_t survey(struct group *group, uint64_t step)
         const struct roster_node *node = roster_by_id(group->roster, at->id);
 
         if (node->measured.apply_ns == 0 && at->leaf_ns < rehearsal_error * group->fastest_leaf_ns)
-            at->leaf_ns = group->fastest_leaf_ns;
+            at->leaf_ns = group_assumed_leaf_ns(group, node);
         at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
         at->threads = 1;
         at->rtt_ns = rtt_ns(group, node);

@@ -113,7 +113,7 @@ enum group_state segments_prepare(struct segments *segments)
     while (state == GROUP_FORMING &&
            admission_holds_back(&segments->admission, mode, steps_per_wait(segments)));
     if (state == GROUP_READY)
-        group_keep_plan(segments->group);
+        group_keep_plan(segments->group, segments->next.standby);
     else if (state == GROUP_FORMING && mode->exchange == EXCHANGE_ALL_REDUCE)
         group_adopt_candidate(segments->group, step, false);
     else if (state == GROUP_FORMING)
@@ -220,9 +220,13 @@ static void log_decision(struct segments *segments)
         text_append(text, sizeof text, " servers=%u", mode.servers);
     if (has_rounds)
         text_append(text, sizeof text, " sync_every=%u", mode.period);
-    if (mode.batch_scale > 1)
-        text_append(text, sizeof text, " batch=%" PRIu32 " lr_factor=%.2f",
-                    mode.batch_scale * context->schedule.batch, sqrt(mode.batch_scale));
+    if (mode.batch_scale > 1) {
+        const uint64_t worker_batch =
+            mode_worker_batch(&mode, context->schedule.batch, context->schedule.leaf);
+
+        text_append(text, sizeof text, " batch=%" PRIu64 " lr_factor=%.2f",
+                    mode.workers * worker_batch, mode_rate_factor(&mode, context->rate_scales));
+    }
     actions_event(segments->group->roster->members->out, EVENT_DECISION,
                   "step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
                   segments->journal->position.step, mode.servers > 0 ? servers : others,

@@ -25,3 +25,4 @@ gradwire_test(NAME test_peer_group SOURCES test_peer_group.c LIBS peer_group LAB
 gradwire_test(NAME test_rotated SOURCES test_rotated.c LIBS collective m LABELS cluster)
 gradwire_test(NAME test_encoded_sums SOURCES test_encoded_sums.c LIBS collective LABELS cluster)
 gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_equalize SOURCES test_equalize.c LIBS collective m LABELS cluster unit)

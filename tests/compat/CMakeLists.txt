@@ -13,7 +13,7 @@ endfunction()
 
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
     resume_workers replay federated preprocessing status fast_math robust_preprocessing
-    image_preprocessing init_settings resume_servers product_status matmul_0_5_0)
+    image_preprocessing init_settings resume_servers resume_auto product_status matmul_0_5_0)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)

@@ -542,10 +542,25 @@ def write_product(work, name, product):
         write(f"{products.STOPPED}/{name}/{path.name}.xz", lzma.compress(path.read_bytes()))
 
 
+def write_auto(release):
+    run = "0.5.0/auto"
+    shutil.rmtree(FIXTURES / run, ignore_errors=True)
+    with Workspace(release, release / "build") as work:
+        source = strategies.arguments(f"{strategies.ADAPTIVE['auto_adam'][0]} epochs=5")
+        # Each layer enlarges the image, which makes a step slow and keeps the checkpoint small.
+        layers = json.dumps([{"conv": 1, "kernel": 9, "pad": 8}, "tanh"] * 12 + ["global_pool", {"dense": 3}])
+        options = f"--set 'model.layers={layers}' --standalone 2 --threads 1 --impair delay=5ms --out {run}"
+        stop(work, work.coordinator(f"train {source} {options}"), run, 1)
+        assert '"workers":2' in work.text(f"{run}/run.jsonl"), "the run took no local steps; record on an idle machine"
+
+
 def write_0_5_0(release, names):
+    if "resume_auto" in names:
+        write_auto(release)
     if names:
         return
     shutil.rmtree(FIXTURES / "0.5.0", ignore_errors=True)
+    write_auto(release)
     write_hosted_runs(release, "0.5.0", programs.HEADERS_0_5_0)
     with Workspace(release, release / "build") as work:
         for name, product in products.PRODUCTS.items():

@@ -30,7 +30,7 @@ RELEASES = {
               commands.trainer_0_4_0, groups.elastic_0_4_0, groups.split_0_4_0, groups.elastic_c_0_4_0,
               groups.group_directory_0_4_0, programs.headers_0_4_0, programs.python_0_4_0, strategies.resume_servers),
     "0.5.0": (products.unfinished_products, products.product_status, products.matmul_0_5_0, products.matrix_service,
-              programs.headers_0_5_0, programs.python_0_5_0, results.finetune_elastic_0_5_0,
+              strategies.resume_auto, programs.headers_0_5_0, programs.python_0_5_0, results.finetune_elastic_0_5_0,
               results.finetune_split_0_5_0, results.finetune_nf4_0_5_0, results.finetune_full_0_5_0,
               results.stored_status_0_5_0, results.held_out, commands.run_and_join_0_5_0, commands.pool_0_5_0,
               commands.tickets_0_5_0, commands.flags_0_5_0, commands.trainer_0_5_0, groups.elastic_0_5_0,

@@ -13,6 +13,7 @@ static struct strategy_context two_nodes(struct strategy_settings settings)
         .switching = {.window = 10, .threshold = 0.01},
         .schedule = {.samples = 32000, .batch = 64, .leaf = 32, .epochs = 1},
         .parameters = 100000,
+        .sample_flops = 6e5,
         .now = {.nodes = 2, .workers = 2, .alone_ns = 20 * ms, .shared_ns = 10 * ms, .rtt_ns = ms}};
 }
 
@@ -179,11 +180,100 @@ START_TEST(auto__leaves_topk_only_when_exchanges_have_become_faster)
     struct strategy_context context =
         two_nodes((struct strategy_settings){.kind = STRATEGY_AUTO, .codec = CODEC_TOPK});
 
-    context.now.rtt_ns = 0.5 * ms;
+    const struct observation fast = {.step_ns = 12 * ms, .wait_ns = 0.1 * ms, .codec_ns = 50 * ms};
+
+    context.now.rtt_ns = 0.1 * ms;
     ck_assert_uint_eq(exchange_after(&context, 40, 50), EXCHANGE_DELTAS);
-    ck_assert_uint_eq(exchange_after(&context, 0.6, 10), EXCHANGE_DELTAS);
+    for (int i = 0; i < 3; i++)
+        ck_assert_uint_eq(after(&strategy_auto, &context, fast).mode.exchange, EXCHANGE_DELTAS);
     ck_assert_uint_eq(exchange_after(&context, 5, 10), EXCHANGE_DELTAS);
-    ck_assert_uint_eq(exchange_after(&context, 0.6, 10), EXCHANGE_ALL_REDUCE);
+    ck_assert_uint_eq(after(&strategy_auto, &context, fast).mode.exchange, EXCHANGE_DELTAS);
+    ck_assert_uint_eq(after(&strategy_auto, &context, fast).mode.exchange, EXCHANGE_ALL_REDUCE);
+}
+END_TEST
+
+/* The 3 x 200 network for six epochs. */
+static struct strategy_context cluster_of(uint32_t nodes, double mbit)
+{
+    return (struct strategy_context){
+        .settings = {.kind = STRATEGY_AUTO, .codec = STRATEGY_CODEC_AUTO, .overlap = true},
+        .schedule = {.samples = 60000, .batch = 128, .leaf = 32, .epochs = 6},
+        .parameters = 240000,
+        .sample_flops = 1.2e6,
+        .now = {.nodes = nodes,
+                .workers = nodes,
+                .alone_ns = 2 * ms,
+                .shared_ns = 2 * ms / nodes,
+                .rtt_ns = 0.4 * ms,
+                .rate_bps = mbit * 1e6 / 8}};
+}
+
+static struct decision first_decision(const struct strategy_context *context)
+{
+    struct decision decision = {.steps_max = 0};
+
+    strategy_auto.choose(context, &decision);
+    ck_assert(mode_fits(&decision.mode, &context->settings));
+    return decision;
+}
+
+START_TEST(auto__gives_a_slow_link_fewer_workers_rather_than_too_few_rounds)
+{
+    static const struct {
+        double mbit;
+        uint16_t least, most;
+    } cases[] = {{10000, 16, 16}, {100, 4, 8}, {20, 2, 3}, {1, 0, 0}};
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const struct strategy_context context = cluster_of(16, cases[i].mbit);
+        const struct decision next = first_decision(&context);
+
+        ck_assert_uint_ge(next.mode.workers, cases[i].least);
+        ck_assert_uint_le(next.mode.workers, cases[i].most);
+        ck_assert_double_ge((double)schedule_steps(&context.schedule),
+                            3.5 * next.mode.workers * next.mode.period);
+        ck_assert_uint_ne(next.mode.codec, CODEC_TOPK);
+        ck_assert((next.standby != NULL) == (next.mode.workers % 16 != 0));
+    }
+}
+END_TEST
+
+START_TEST(auto__gives_batch_norm_more_rounds_and_whole_leaves)
+{
+    for (uint32_t nodes = 2; nodes <= 8; nodes++) {
+        struct strategy_context context = cluster_of(nodes, 2500);
+
+        context.has_batch_norm = context.uses_all_nodes = true;
+        const struct mode mode = first_decision(&context).mode;
+
+        ck_assert_uint_eq(mode.workers, nodes);
+        ck_assert_uint_ge(schedule_steps(&context.schedule) / mode.period, 16ULL * nodes);
+        ck_assert_uint_eq(mode_worker_batch(&mode, 128, 32) % 32, 0);
+        ck_assert_uint_ge(mode_worker_batch(&mode, 128, 32), 64);
+    }
+}
+END_TEST
+
+START_TEST(auto__stays_in_rounds_whose_exchange_is_mostly_cpu_time)
+{
+    struct strategy_context context = cluster_of(2, 1000);
+    const struct observation seen = {.step_ns = 1.1 * ms, .wait_ns = 2 * ms, .codec_ns = 2.1 * ms};
+
+    context.last.mode = first_decision(&context).mode;
+    for (int i = 0; i < 5; i++)
+        ck_assert_uint_eq(after(&strategy_auto, &context, seen).mode.workers, 2);
+}
+END_TEST
+
+START_TEST(auto__continues_an_older_run_with_its_rule)
+{
+    struct strategy_context context = cluster_of(8, 1000);
+
+    ck_assert_uint_eq(first_decision(&context).mode.rule, ROUND_RULE_EQUALIZED);
+    context.keeps_first_rule = true;
+    ck_assert_uint_eq(first_decision(&context).mode.workers, 8);
+    ck_assert_uint_eq(first_decision(&context).mode.rule, ROUND_RULE_MEAN);
+    ck_assert_uint_eq(first_decision(&context).mode.batch_scale, 1);
 }
 END_TEST
 
@@ -202,6 +292,10 @@ int main(void)
     tcase_add_test(tcase, auto__says_why_it_keeps_sync);
     tcase_add_test(tcase, auto__returns_for_a_while_if_one_node_is_faster);
     tcase_add_test(tcase, auto__leaves_topk_only_when_exchanges_have_become_faster);
+    tcase_add_test(tcase, auto__gives_a_slow_link_fewer_workers_rather_than_too_few_rounds);
+    tcase_add_test(tcase, auto__gives_batch_norm_more_rounds_and_whole_leaves);
+    tcase_add_test(tcase, auto__stays_in_rounds_whose_exchange_is_mostly_cpu_time);
+    tcase_add_test(tcase, auto__continues_an_older_run_with_its_rule);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

@@ -82,7 +82,7 @@ foreach(case nohup cpu_quota renamed_directory)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/environment.py ${case})
 endforeach()
 foreach(case codecs worker_state_survives one_worker_is_sync server_dies stale_gradients
-    stop_resume_replay refusals)
+    stop_resume_replay auto_keeps_the_accuracy refusals)
   gradwire_script_test(NAME e2e_strategies_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/strategies.py ${case})
 endforeach()
@@ -124,7 +124,7 @@ set_property(TEST e2e_scheduling_use_all_nodes e2e_scheduling_shares_follow_spee
   APPEND PROPERTY LABELS slow)
 # Sanitizers cannot run under qemu-user.
 if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
-  foreach(case training resume matmul)
+  foreach(case training resume replay matmul)
     gradwire_script_test(NAME e2e_mixed_cpus_${case} TIMEOUT 180 LABELS e2e
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mixed_cpus.py ${case})
   endforeach()
@@ -266,6 +266,7 @@ gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
 set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any_order e2e_frozen_node_comes_back
     e2e_no_node_left e2e_exit_6_is_resumed e2e_early_signals e2e_user_files_limits e2e_user_files_spellings
     e2e_doctor_federated e2e_doctor_matrices_and_keys e2e_doctor_blocked e2e_monitoring_bottlenecks
+    e2e_strategies_auto_keeps_the_accuracy
     e2e_strategies_worker_state_survives e2e_scheduling_straggler_between_steps e2e_federated_example
     e2e_matmul_small_shapes e2e_matmul_a_frozen_node e2e_matmul_no_node_left
   APPEND PROPERTY LABELS long)

@@ -14,6 +14,8 @@ import sys
 from gradwire import ALL_NODES, BIN, CLASSES, SIDE, Place, check, finish, free_port, main, workers
 from matrices import Bench, read_npy, write_npy
 
+HERE = os.path.dirname(os.path.abspath(__file__))
+
 if "GRADWIRE_AARCH64_BIN" in os.environ:
     QEMU, CPUS, PROGRAMS = "qemu-aarch64", ["cortex-a72"], os.environ["GRADWIRE_AARCH64_BIN"]
 else:
@@ -63,6 +65,24 @@ def resume():
             finish(place.coordinator("verify", "native", cpu))
 
 
+def rounds_place():
+    place = Place(train=256, test=16, batch=8, epochs=1, strategy="auto", codec="int8")
+    place.config["model"].update(input=[1, SIDE, SIDE], layers=[
+        {"conv": 4, "kernel": 3}, "relu", {"max_pool": 2}, {"dense": 40}, "relu", {"dense": CLASSES}])
+    place.write()
+    return place
+
+
+def replay():
+    """The equalized rounds of `auto` in a stored log have the same bits on every CPU."""
+    with rounds_place() as place:
+        words = ("train", "run.json", "--standalone", 0, "--replay", os.path.join(HERE, "equalized_rounds"))
+        runs = [emulate(place, cpu, "coordinator", *words, "--out", cpu) for cpu in CPUS]
+        for run in (*runs, place.coordinator(*words, "--out", "native")):
+            _, error = finish(run)
+            check("the weights match the log" in error, error)
+
+
 def matmul():
     """The product is right, different bits come with a warning, and --check blames no node."""
     with Bench() as place:
@@ -93,4 +113,4 @@ if __name__ == "__main__":
     if not shutil.which(QEMU):
         print(f"{QEMU} is not installed: skipped")
         sys.exit(77)
-    main({function.__name__: function for function in (training, resume, matmul)})
+    main({function.__name__: function for function in (training, resume, replay, matmul)})

@@ -119,6 +119,18 @@ def stop_resume_replay():
             check_replay(place, "run")
 
 
+def auto_keeps_the_accuracy():
+    """A plain mean of eight workers ends about two points below one node."""
+    example = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/lenet5-fashion.json")
+    with Place() as place:
+        for strategy, nodes in (("sync", 0), ("auto", 8)):
+            finish(place.coordinator("train", example, "--out", strategy, "--standalone", nodes, "--threads", 1,
+                                     *sets("epochs=2", "seed=2", f"strategy={strategy}")))
+        check(place.steps("auto")[0].get("workers", 0) >= 8, place.events("auto"))
+        alone, together = (place.summary(out)["test_accuracy"] for out in ("sync", "auto"))
+        check(together > alone - 0.005, f"accuracy {together} against {alone} on one node")
+
+
 def refusals():
     with Place() as place:
         for pairs, text in (
@@ -148,4 +160,4 @@ def refusals():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (codecs, worker_state_survives, one_worker_is_sync, server_dies,
-                                           stale_gradients, stop_resume_replay, refusals)})
+                                           stale_gradients, stop_resume_replay, auto_keeps_the_accuracy, refusals)})

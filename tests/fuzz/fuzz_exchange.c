@@ -40,7 +40,7 @@ static struct exchange_config draw_config(struct fuzz_input *input)
                  .codec = codec,
                  .workers = (uint16_t)cuts[flags & 1][RANKS],
                  .servers = (uint16_t)(traits->has_servers ? 1 + (flags >> 1 & 1) : 0),
-                 .rule = traits->has_servers && flags & 4 ? SERVER_RULE_LOOKAHEAD : 0,
+                 .rule = (traits->has_servers || kinds[idx].kind == STRATEGY_AUTO) && flags & 4,
                  .batch_scale = 1,
                  .reset = true,
                  .period = kinds[idx].period},

@@ -203,7 +203,8 @@ static void shared_medium_limits_the_group(struct scenario *s)
     expect_standby(s, "shared medium");
 }
 
-/* The oracle checks the optimizer state that all-reduce continues with. */
+/* It returns only when that is faster.  The oracle checks the optimizer state that all-reduce
+ * continues with. */
 static void auto_returns_to_all_reduce(struct scenario *s)
 {
     static struct world_outcome first;
@@ -214,11 +215,14 @@ static void auto_returns_to_all_reduce(struct scenario *s)
         s->plan.node[i].sample_ns = 4e7;
     s->plan.slow_until = 10;
     run(s);
+    expect(s, "workers after the link has recovered",
+           s->outcome.log[problem.steps - 1].note.mode.workers, NODES, NODES);
+    for (uint32_t i = 1; i < NODES; i++)
+        add_fault(s, (struct plan_fault){.kind = PLAN_KILL, .step = 20, .victim = i});
+    run(s);
     first = s->outcome;
     expect(s, "workers on a slow link", first.log[9].note.mode.workers, NODES, NODES);
-    expect(s, "workers after it has recovered", first.log[problem.steps - 1].note.mode.workers, 0,
-           0);
-    expect(s, "ranks after it has recovered", strstr(first.last_plan, " nodes=4 ") != NULL, 1, 1);
+    expect(s, "workers of the last node", first.log[problem.steps - 1].note.mode.workers, 0, 0);
     problem.coord.replay = (struct replay){first.log, problem.steps};
     plan_make_perfect(&s->plan, PROBLEM_AUTO, 2);
     run_problem(s, &problem);

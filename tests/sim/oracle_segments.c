@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "oracle_segments.h"
 
+#include <train/round_rule.h>
+
 #include <math.h>
 #include <stdlib.h>
 
@@ -57,8 +59,9 @@ static bool has_residual(const struct oracle_segments *o)
 static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples, float fraction)
 {
     const struct coord_config *run = &o->problem->coord;
-    const struct nn_optim mean = {.kind = NN_SGD,
-                                  .lr = fraction < 1 && o->mode.workers > 1 ? 1.5 : 1};
+    const struct nn_optim mean = {
+        .kind = NN_SGD,
+        .lr = fraction < 1 && o->mode.workers > 1 && !mode_equalizes(&o->mode) ? 1.5 : 1};
     const bool is_local = o->mode.exchange == EXCHANGE_DELTAS;
     float *total = o->total;
 
@@ -75,6 +78,8 @@ static void exchange(struct oracle_segments *o, uint64_t step, uint32_t samples,
         add(o, total, is_local ? share : 1, w->update);
     }
     transmit_with_feedback(o, total, o->total_residual);
+    if (fraction < 1 && mode_equalizes(&o->mode))
+        round_rule_extend_total(run->model, o->round_steps, o->weights, total);
     nn_optim_apply(run->strategy.kind == STRATEGY_AUTO ? &mean : &run->optim, run->model, step + 1,
                    is_local ? 1 : samples, o->weights, total, o->state);
 }
@@ -109,6 +114,39 @@ static double local_steps(struct oracle_segments *o, struct oracle_worker *w, ui
     return loss;
 }
 
+/* tests/train/test_round_rule.c checks the rule's own arithmetic. */
+static double equalized_steps(struct oracle_segments *o, struct oracle_worker *w, uint64_t first,
+                              struct slice own)
+{
+    const struct problem *problem = o->problem;
+    const struct schedule *schedule = &problem->coord.schedule;
+    const double most = mode_worker_batch(&o->mode, schedule->batch, schedule->leaf);
+    const uint32_t steps = (uint32_t)ceil(own.count / most);
+    float *delta = malloc((o->count + ROUND_RULE_SCRATCH_FLOATS) * sizeof *delta);
+    struct nn_optim configured = problem->local;
+    double loss = 0;
+
+    assert(delta);
+    configured.steps = schedule_steps(schedule);
+    memcpy(delta, w->weights, o->count * sizeof *delta);
+    for (uint32_t i = 0; i < steps; i++) {
+        const struct slice batch = schedule_part(own, steps, i);
+        const uint64_t step = first + i * o->round_steps / steps;
+        struct nn_optim optim = configured;
+
+        round_rule_adapt(&o->mode, &configured, step, &optim);
+        loss += o->gradient(o->context, w->weights, step, batch, w->update);
+        nn_optim_apply(&optim, problem->model, ++w->steps, batch.count, w->weights, w->update,
+                       w->inner);
+    }
+    add(o, delta, -1, w->weights);
+    round_rule_add_delta(
+        &(struct round_result){problem->model, &o->mode, o->round_steps, delta, w->weights},
+        delta + o->count, w->residual);
+    free(delta);
+    return loss;
+}
+
 /* The batches that the notes give to a worker. */
 static struct slice logged_share(const struct oracle_segments *o, uint64_t first, uint64_t end,
                                  uint32_t worker)
@@ -136,6 +174,7 @@ static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, b
         at.epoch * schedule_epoch_batches(&run->schedule) + at.slice.position / run->schedule.batch;
     double mean = 0;
 
+    o->round_steps = (uint32_t)(end - first);
     for (uint64_t step = first + 1; step < end; step++)
         at.slice.count += schedule_step(&run->schedule, step).slice.count;
     for (struct oracle_worker *w = o->workers; w < o->workers + o->mode.workers; w++)
@@ -152,7 +191,9 @@ static void one_round(struct oracle_segments *o, uint64_t first, uint64_t end, b
 
         w->samples = own.count;
         memset(w->update, 0, o->count * sizeof *w->update);
-        if (own.count > 0 && o->mode.exchange == EXCHANGE_DELTAS) {
+        if (own.count > 0 && mode_equalizes(&o->mode)) {
+            mean += equalized_steps(o, w, batch, own) / at.slice.count;
+        } else if (own.count > 0 && o->mode.exchange == EXCHANGE_DELTAS) {
             mean += local_steps(o, w, batch, own, at.slice.count, covered) / at.slice.count;
         } else if (own.count > 0) {
             mean += o->gradient(o->context, o->weights, batch, own, w->update) / at.slice.count;

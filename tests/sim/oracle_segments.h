@@ -19,6 +19,7 @@ struct oracle_segments {
     float *weights, *state;
     size_t count; /* parameters */
     struct mode mode;
+    uint32_t round_steps;
     struct oracle_worker {
         float *weights, *update, *residual; /* (count) */
         float *inner;                       /* (2, count) */

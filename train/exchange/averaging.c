@@ -14,12 +14,14 @@
 #include <train/exchange/shares.h>
 #include <train/local_steps.h>
 #include <train/optimizers.h>
+#include <train/round_rule.h>
 
 #include <math.h>
 #include <stdlib.h>
 
 /* Adam takes shorter steps on a worker's noisier gradients, so their mean lags behind synchronous
- * training.  `auto` makes up for that, except in the exchange that gives the evaluated weights. */
+ * training.  With ROUND_RULE_MEAN, `auto` makes up for that, except in the exchange that gives the
+ * evaluated weights. */
 static const double auto_outer_lr = 1.5;
 
 struct averaging {
@@ -41,6 +43,8 @@ struct averaging {
     double spread, norm; /* sums of squares: of the updates around their mean, of the weights */
     size_t stride;
     float *vectors; /* (own workers, stride): local weights, then the update */
+    float *origins; /* (own workers, stride), if it equalizes: their first weights, then deltas */
+    float *scratch; /* of the round rule */
     float *total;   /* (parameters) */
     float *inner;   /* optimizer state that is not kept */
     double *losses; /* (workers, rounds) */
@@ -59,6 +63,18 @@ static float *vector_of(const struct averaging *self, uint32_t worker)
 
     assert(idx < self->segment.workers.span.count);
     return self->vectors + idx * self->stride;
+}
+
+static float *origin_of(const struct averaging *self, uint32_t worker)
+{
+    return self->origins + (vector_of(self, worker) - self->vectors);
+}
+
+static uint32_t steps_of_round(const struct averaging *self)
+{
+    const struct exchange_config *config = self->segment.config;
+
+    return shares_first_step(config, self->round + 1) - shares_first_step(config, self->round);
 }
 
 static double *loss_of(const struct averaging *self, uint32_t worker, uint32_t round)
@@ -88,6 +104,10 @@ static void prepare(struct averaging *self)
 
     self->stride = (segment->parameters + 15) / 16 * 16;
     self->vectors = segment_zeros(segment, workers * self->stride * sizeof(float));
+    if (mode_equalizes(&config->mode)) {
+        self->origins = segment_zeros(segment, workers * self->stride * sizeof(float));
+        self->scratch = segment_zeros(segment, ROUND_RULE_SCRATCH_FLOATS * sizeof(float));
+    }
     self->total = segment_zeros(segment, len);
     self->inner = segment_zeros(segment, nn_optim_vectors(&segment->exchange.run->optim) * len);
     self->losses =
@@ -250,8 +270,11 @@ static void apply_total(struct averaging *self)
     segment->awaits_mail = false;
     mail_move_all(&segment->totals, &self->kept);
     measure_divergence(self);
-    if (strategy_traits(config->settings.kind)->tunes_rounds && config->mode.workers > 1 &&
-        self->overlapped && optimizer_is_normalized(&segment->exchange.run->optim))
+    if (mode_equalizes(&config->mode) && self->overlapped)
+        round_rule_extend_total(segment->exchange.run->model, steps_of_round(self), segment->state,
+                                self->total);
+    else if (strategy_traits(config->settings.kind)->tunes_rounds && config->mode.workers > 1 &&
+             self->overlapped && optimizer_is_normalized(&segment->exchange.run->optim))
         optim.lr = auto_outer_lr;
     if (!leaves_try(segment->leaves, &optim, update))
         outcome_set(&segment->outcome, EXCHANGE_BAD_WEIGHTS);
@@ -300,6 +323,10 @@ static void start_round(struct averaging *self)
     }
     if (!is_drained(segment, idx))
         start_sum(self, true);
+    if (self->origins) {
+        memcpy(self->origins, self->vectors, own.count * self->stride * sizeof(float));
+        return;
+    }
     /* The delta is these weights minus the final ones, which finish_worker subtracts. */
     for (uint32_t i = own.first; has_local_steps(segment) && i < own.first + own.count; i++)
         element_add_scaled(segment_worker_state(segment, i), 1, vector_of(self, i),
@@ -345,8 +372,16 @@ static void plan_local_steps(struct averaging *self)
         .work = {first_batch(self), wanted < own.count ? wanted : own.count, own},
         .batches = scale * all.count,
         .per_steps = covered,
-        .batch_scale = config->mode.batch_scale,
+        .mode = &config->mode,
         .sum.finite = true};
+    if (mode_equalizes(&config->mode)) {
+        const struct schedule *schedule = exchange_schedule(config);
+        const uint32_t batch = mode_worker_batch(&config->mode, schedule->batch, schedule->leaf);
+
+        self->local.work.steps = (own.count - 1) / batch + 1;
+        self->local.batches = steps_of_round(self);
+        self->local.per_steps = self->local.work.steps;
+    }
     if (layout->inner > 0) {
         self->local.state =
             segment_worker_state(segment, self->worker) + layout->residual + layout->total_residual;
@@ -363,7 +398,9 @@ static void finish_worker(struct averaging *self, double loss)
     struct segment *segment = &self->segment;
     float *vector = vector_of(self, self->worker);
 
-    if (segment->layout.residual > 0) {
+    if (self->origins) {
+        element_add_scaled(origin_of(self, self->worker), -1, vector, segment->parameters);
+    } else if (segment->layout.residual > 0) {
         element_add_scaled(segment_worker_state(segment, self->worker),
                            has_local_steps(segment) ? -1 : 1, vector, segment->parameters);
     } else if (has_local_steps(segment)) {
@@ -407,12 +444,33 @@ static void compute(struct averaging *self)
                       segment_gradient(segment, self->worker, work, vector_of(self, self->worker)));
 }
 
+/* This is not part of finish_worker, so that its time counts for the exchange and not for steps. */
+static void equalize_deltas(const struct averaging *self)
+{
+    const struct segment *segment = &self->segment;
+    const struct span own = segment->workers.span;
+
+    for (uint32_t worker = own.first; worker < own.first + own.count; worker++) {
+        if (self->shares.samples[worker].count == 0)
+            continue;
+        const struct round_result result = {.model = segment->exchange.run->model,
+                                            .mode = &segment->config->mode,
+                                            .steps = steps_of_round(self),
+                                            .delta = origin_of(self, worker),
+                                            .weights = vector_of(self, worker)};
+
+        round_rule_add_delta(&result, self->scratch, segment_worker_state(segment, worker));
+    }
+}
+
 static void finish_computing(struct averaging *self)
 {
     const struct exchange_config *config = self->segment.config;
     const uint32_t rounds = shares_rounds(config);
 
     self->phase = ROUND_EXCHANGING;
+    if (self->origins)
+        equalize_deltas(self);
     if (is_drained(&self->segment, shares_first_step(config, self->round + 1)))
         start_sum(self, false);
     if (self->round + 1 == rounds && !config->follows)

@@ -54,10 +54,9 @@ static void start_task(struct segment *segment, enum exchange_task_kind kind, do
 /* A whole number of gradients. */
 static double task_samples(const struct segment *segment)
 {
-    const struct mode *mode = &segment->config->mode;
-    const double batch = segment->exchange.run->schedule.batch;
+    const struct schedule *schedule = &segment->exchange.run->schedule;
     const double gradient =
-        mode->servers > 0 ? batch : ceil(batch * mode->batch_scale / mode->workers);
+        mode_worker_batch(&segment->config->mode, schedule->batch, schedule->leaf);
     const double in_time = (segment->awaits_mail ? short_task_ns : long_task_ns) *
                            (double)segment->samples / (double)(segment->compute_ns + 1);
 

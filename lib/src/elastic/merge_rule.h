@@ -15,7 +15,8 @@
  */
 
 #include "buckets.h"
-#include "equalize.h"
+
+#include <cluster/collective/equalize.h>
 
 /* Starts zeroed, which is the plain mean. */
 struct merge_rule {

@@ -3,8 +3,8 @@
  * them in place of the library's, so that they take virtual time instead of real time. */
 #include "../script.h"
 
+#include <cluster/collective/equalize.h>
 #include <cluster/collective/rotated.h>
-#include <lib/src/elastic/equalize.h>
 
 /* Assumed times for each float, and for each operation of the merge rule. */
 static const double rotated_encode_ns = 3, rotated_decode_ns = 1.5;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
-#include "../cluster/random.h"
+#include "random.h"
 
-#include <lib/src/elastic/equalize.h>
+#include <cluster/collective/equalize.h>
 
 #include <check.h>
 #include <float.h>
@@ -28,6 +28,7 @@ static const struct shape strips[] = {{32, 27, 150}, {32, 150, 27}};
 
 static float before[FLOATS_MAX], after[FLOATS_MAX];
 static double expected[FLOATS_MAX];
+static bool is_reproducible;
 
 static size_t count_of(struct shape shape)
 {
@@ -57,8 +58,8 @@ static void run(struct shape shape, float blend)
     ck_assert(matrix && scratch);
     memset(scratch + offset, 0xff, EQUALIZE_SCRATCH_FLOATS * sizeof(float)); /* NaN */
     memcpy(matrix + 1, before, len);
-    equalize(&(struct equalizer){shape.strip, blend, scratch + offset}, matrix + 1, shape.rows,
-             shape.columns);
+    equalize(&(struct equalizer){shape.strip, blend, scratch + offset, is_reproducible}, matrix + 1,
+             shape.rows, shape.columns);
     memcpy(after, matrix + 1, len);
     free(scratch);
     free(matrix);
@@ -150,12 +151,15 @@ static double error_of(struct shape shape, double blend)
 
 START_TEST(equalize__follows_the_formula)
 {
-    draw(shapes[_i], 1, 0);
-    run(shapes[_i], 1);
-    ck_assert_double_lt(error_of(shapes[_i], 1), 1e-4);
-    draw(shapes[_i], 1, 20);
-    run(shapes[_i], 0.75F);
-    ck_assert_double_lt(error_of(shapes[_i], 0.75), 1e-3);
+    const struct shape shape = shapes[_i / 2];
+
+    is_reproducible = _i % 2 == 0;
+    draw(shape, 1, 0);
+    run(shape, 1);
+    ck_assert_double_lt(error_of(shape, 1), 1e-4);
+    draw(shape, 1, 20);
+    run(shape, 0.75F);
+    ck_assert_double_lt(error_of(shape, 0.75), 1e-3);
 }
 END_TEST
 
@@ -312,7 +316,7 @@ int main(void)
     TCase *tcase = tcase_create("equalize");
     SRunner *runner = srunner_create(suite);
 
-    tcase_add_loop_test(tcase, equalize__follows_the_formula, 0, SHAPES);
+    tcase_add_loop_test(tcase, equalize__follows_the_formula, 0, 2 * SHAPES);
     tcase_add_loop_test(tcase, equalize__a_matrix_of_rank_one_stays_as_it_is, 0, SHAPES);
     tcase_add_loop_test(tcase, equalize__keeps_the_step_and_evens_out_the_singular_values, 0, 2);
     tcase_add_loop_test(tcase, equalize__works_on_tiny_huge_and_mixed_magnitudes, 0, 2);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "equalize.h"
+#include <cluster/collective/equalize.h>
 
 #include <assert.h>
 #include <cluster/collective/half.h>
@@ -7,6 +7,12 @@
 #include <math.h>
 #include <stdbool.h>
 #include <string.h>
+
+#if defined(__x86_64__)
+#include <immintrin.h>
+#elif defined(__aarch64__)
+#include <arm_neon.h>
+#endif
 
 /*
  * DESIGN: an iteration multiplies X by Q = a I + b G + c G G, where G = X X^T.  The next G is
@@ -77,7 +83,7 @@ struct workspace {
  * hide the latency of a multiply-add.  Only a macro can vary the vector type.
  */
 #define EACH_OF_TILE(t) _Pragma("GCC unroll 8") for (size_t t = 0; (t) < TILE; (t)++)
-#define KERNEL(name, lanes, columns)                                                               \
+#define KERNEL(name, lanes, columns, add_product)                                                  \
     static void name(const struct product *product, size_t column, size_t rows)                    \
     {                                                                                              \
         typedef float vector VECTOR(lanes);                                                        \
@@ -93,7 +99,7 @@ struct workspace {
                                                                                                    \
                 EACH_OF_TILE(t)                                                                    \
                 {                                                                                  \
-                    sums[t] += a[t / across] * b[t % across];                                      \
+                    sums[t] = add_product(sums[t], a[t / across], b[t % across]);                  \
                 }                                                                                  \
             }                                                                                      \
             EACH_OF_TILE(t)                                                                        \
@@ -107,25 +113,48 @@ struct workspace {
         }                                                                                          \
     }
 
-KERNEL(narrow_base, 4, NARROW)
-KERNEL(wide_base, 4, WIDE)
+/* Not every CPU has a fused multiply-add, so reproducible kernels round the product. */
+#define ROUNDED(sum, a, b) ((sum) + (a) * (b))
 
-#ifdef __x86_64__
-__attribute__((target("avx2,fma"))) static kernel_fn narrow_avx2, wide_avx2;
-__attribute__((target("avx512f"))) static kernel_fn wide_avx512;
-KERNEL(narrow_avx2, 8, NARROW)
-KERNEL(wide_avx2, 8, WIDE)
-KERNEL(wide_avx512, 16, WIDE)
+KERNEL(narrow_base, 4, NARROW, ROUNDED)
+KERNEL(wide_base, 4, WIDE, ROUNDED)
+
+#if defined(__x86_64__)
+#define FUSED_8(sum, a, b)  _mm256_fmadd_ps(_mm256_set1_ps(a), b, sum)
+#define FUSED_16(sum, a, b) _mm512_fmadd_ps(_mm512_set1_ps(a), b, sum)
+
+__attribute__((target("avx2,fma"))) static kernel_fn narrow_avx2, wide_avx2, narrow_fused_avx2,
+    wide_fused_avx2;
+__attribute__((target("avx512f"))) static kernel_fn wide_avx512, wide_fused_avx512;
+KERNEL(narrow_avx2, 8, NARROW, ROUNDED)
+KERNEL(wide_avx2, 8, WIDE, ROUNDED)
+KERNEL(wide_avx512, 16, WIDE, ROUNDED)
+KERNEL(narrow_fused_avx2, 8, NARROW, FUSED_8)
+KERNEL(wide_fused_avx2, 8, WIDE, FUSED_8)
+KERNEL(wide_fused_avx512, 16, WIDE, FUSED_16)
+#elif defined(__aarch64__)
+#define FUSED_4(sum, a, b) vfmaq_n_f32(sum, b, a)
+
+KERNEL(narrow_fused_neon, 4, NARROW, FUSED_4)
+KERNEL(wide_fused_neon, 4, WIDE, FUSED_4)
 #endif
 
-static struct kernels best_kernels(void)
+static struct kernels best_kernels(bool is_reproducible)
 {
-#ifdef __x86_64__
-    if (__builtin_cpu_supports("avx2") && __builtin_cpu_supports("fma"))
-        return (struct kernels){narrow_avx2,
-                                __builtin_cpu_supports("avx512f") ? wide_avx512 : wide_avx2};
+    struct kernels rounded = {narrow_base, wide_base}, fastest = rounded;
+
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2") && __builtin_cpu_supports("fma")) {
+        const bool has_avx512 = __builtin_cpu_supports("avx512f");
+
+        rounded = (struct kernels){narrow_avx2, has_avx512 ? wide_avx512 : wide_avx2};
+        fastest =
+            (struct kernels){narrow_fused_avx2, has_avx512 ? wide_fused_avx512 : wide_fused_avx2};
+    }
+#elif defined(__aarch64__)
+    fastest = (struct kernels){narrow_fused_neon, wide_fused_neon};
 #endif
-    return (struct kernels){narrow_base, wide_base};
+    return is_reproducible ? rounded : fastest;
 }
 
 static size_t min_size(size_t a, size_t b)
@@ -377,7 +406,7 @@ static void equalize_strip(const struct equalizer *equalizer, struct block strip
     const int32_t largest = largest_magnitude(strip.at, strip.rows * strip.columns);
     const size_t past_line = (uintptr_t)equalizer->scratch / sizeof(float) % LINE;
     float(*squares)[SQUARE] = (float(*)[SQUARE])(equalizer->scratch + LINE - past_line);
-    struct workspace work = {.kernels = best_kernels(),
+    struct workspace work = {.kernels = best_kernels(equalizer->is_reproducible),
                              .side = padded(min_size(strip.rows, strip.columns)),
                              .gram = squares[0],
                              .transform = squares[1],

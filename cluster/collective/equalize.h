@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef LIB_ELASTIC_EQUALIZE_H
-#define LIB_ELASTIC_EQUALIZE_H
+#ifndef CLUSTER_COLLECTIVE_EQUALIZE_H
+#define CLUSTER_COLLECTIVE_EQUALIZE_H
 
 /*
  * Evens out the singular values of a weight delta, one strip of rows at a time.  With Frobenius
@@ -17,10 +17,10 @@
  * A matrix with more rows than columns, and at most `strip` columns, is one transposed strip.
  * tools/bench/train/merge_rules.py measures the effect on training.
  *
- * No allocation.  The last bits depend on the CPU, so members must not each compute a result that
- * they have to agree on.
+ * No allocation.  Stored runs are replayed with `is_reproducible`, so those bits must never change.
  */
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -35,6 +35,8 @@ struct equalizer {
     uint32_t strip; /* rows: a power of two, EQUALIZE_STRIP_MIN to EQUALIZE_STRIP_MAX */
     float blend;    /* 0 to 1 */
     float *scratch; /* EQUALIZE_SCRATCH_FLOATS with any contents, for one call at a time */
+    /* Gives the same bits on every CPU whose thread flushes subnormals, but takes longer. */
+    bool is_reproducible;
 };
 
 /*

@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/strategy/round_plan.h>
+
+#include <coordinator/strategy/compression.h>
+
+#include <math.h>
+
+/* Rounds of the whole run that keep one node's accuracy, for each worker. */
+static const double rounds_per_worker = 4, batch_norm_rounds_per_worker = 20;
+
+/* Where those allow it, a round computes for this many times the duration of these. */
+static const double per_exchange = 2, per_merge = 20, per_newcomer_wait = 4;
+
+/* Until it is measured, merging a parameter takes as long as so many operations of training.  The
+ * bounds are for nodes with many threads, and for models whose time is not that of their
+ * operations. */
+static const double merge_flops = 600, merge_ns_min = 8, merge_ns_max = 100;
+static const double pause_ns = 1e6; /* between two segments */
+
+/* From this many operations for a parameter and sample, an optimizer step costs little. */
+static const double cheap_update_flops = 24;
+
+static const double worth_other_workers = 1.15; /* speed-up, since their state restarts */
+static const double worth_another_period = 1.3; /* factor by which it changes at least */
+
+enum { LOCAL_STEPS_MIN = 2, BATCH_SCALE_MIN = 2 };
+enum {
+    BALANCED_BATCHES = 6
+}; /* for each worker: enough for train/exchange/shares.c to divide them */
+
+/* A worker's steps are noisier than one node's by the inverse of its part of a batch.  So it takes
+ * half of a batch, or a quarter if the further steps are cheap, and at least a leaf.  Plain SGD has
+ * no momentum whose shortening would offset that noise. */
+static struct mode mode_of(const struct strategy_context *context, uint32_t workers)
+{
+    const bool has_cheap_updates =
+        context->sample_flops >= cheap_update_flops * (double)context->parameters;
+    const double leaf_part = (double)context->schedule.leaf / context->schedule.batch;
+    const double part = fmax(has_cheap_updates && !context->is_plain_sgd ? 0.25 : 0.5, leaf_part);
+    const double scale =
+        fmin(fmax(round(part * workers), BATCH_SCALE_MIN), fmin(workers, UINT8_MAX));
+
+    return (struct mode){.exchange = EXCHANGE_DELTAS,
+                         .codec = compression_of_rounds(context),
+                         .workers = (uint16_t)workers,
+                         .batch_scale = (uint8_t)scale,
+                         .rule = ROUND_RULE_EQUALIZED};
+}
+
+/* The run's steps that all workers together cover with one local step. */
+static double steps_per_local_step(const struct strategy_context *context, const struct mode *mode)
+{
+    const struct schedule *schedule = &context->schedule;
+
+    return (double)mode->workers * mode_worker_batch(mode, schedule->batch, schedule->leaf) /
+           schedule->batch;
+}
+
+static double longest_period(const struct strategy_context *context, double rounds)
+{
+    const double epoch_steps = (double)schedule_epoch_steps(&context->schedule);
+
+    return fmin(fmin((double)schedule_steps(&context->schedule) / rounds, epoch_steps),
+                STRATEGY_PERIOD_MAX);
+}
+
+uint32_t round_plan_workers_max(const struct strategy_context *context)
+{
+    uint32_t workers = 2;
+
+    for (; workers <= STRATEGY_WORKERS_MAX; workers++) {
+        const struct mode mode = mode_of(context, workers);
+        const double shortest = LOCAL_STEPS_MIN * steps_per_local_step(context, &mode);
+
+        if (shortest > longest_period(context, rounds_per_worker * workers))
+            break;
+    }
+    return workers - 1;
+}
+
+/* The updates and totals that a node sends in a round, in whole vectors. */
+static double vectors_sent(double workers, double nodes)
+{
+    return (workers / nodes + 1) * (nodes - 1) / nodes;
+}
+
+static void estimate_round(const struct strategy_context *context, struct round_plan *plan)
+{
+    const struct conditions *now = &context->now;
+    const struct observation *last = &context->last;
+    const double workers = plan->mode.workers;
+    const double vectors = vectors_sent(workers, fmin(workers, now->nodes));
+
+    /* Fewer workers go to the fastest nodes, so this is an upper bound. */
+    plan->compute_ns = fmin(now->shared_ns * fmax(now->workers / workers, 1), now->alone_ns);
+    plan->is_measured = last->steps > 0 && last->nodes > 1 && mode_equalizes(&last->mode);
+    if (plan->is_measured) {
+        const double transfer_ns = fmax(last->wait_ns - now->rtt_ns, 0);
+        const double change = vectors / vectors_sent(last->mode.workers, last->nodes) - 1;
+
+        plan->exchange_ns = last->wait_ns + change * transfer_ns;
+        plan->merge_ns = last->codec_ns;
+        return;
+    }
+    const struct codec codec = mode_codec(&plan->mode, &context->settings, false);
+    const double bytes = vectors * (double)codec_len(codec, context->parameters);
+    const double flop_ns = now->alone_ns / (context->schedule.batch * context->sample_flops);
+
+    plan->exchange_ns = now->rtt_ns + (now->rate_bps > 0 ? 1e9 * bytes / now->rate_bps : 0);
+    plan->merge_ns =
+        (double)context->parameters * fmin(fmax(merge_flops * flop_ns, merge_ns_min), merge_ns_max);
+}
+
+static uint16_t choose_period(const struct strategy_context *context, const struct round_plan *plan)
+{
+    const struct mode *last = &context->last.mode;
+    const double unit = steps_per_local_step(context, &plan->mode);
+    const double rounds =
+        plan->mode.workers *
+        (context->has_batch_norm ? batch_norm_rounds_per_worker : rounds_per_worker);
+    const double accurate = fmax(longest_period(context, rounds), LOCAL_STEPS_MIN * unit);
+    const double cheap_ns = fmax(per_exchange * plan->exchange_ns, per_merge * plan->merge_ns);
+    const double cheap = fmax(cheap_ns / plan->compute_ns, BALANCED_BATCHES * plan->mode.workers);
+    const double for_newcomer =
+        per_newcomer_wait * context->now.newcomer_wait_ns / plan->compute_ns;
+    const double wanted = fmax(fmin(cheap, accurate), for_newcomer);
+    const double period = fmin(floor(ceil(wanted / unit) * unit), longest_period(context, 1));
+    const bool is_close = period < worth_another_period * last->period &&
+                          last->period < worth_another_period * period;
+
+    if (is_close && last->workers == plan->mode.workers && cheap < accurate)
+        return last->period;
+    return (uint16_t)period;
+}
+
+/* The first round of an epoch has no exchange beside it, and the last exchange has no round. */
+static struct round_plan plan_for(const struct strategy_context *context, uint32_t workers)
+{
+    const double epoch_steps = (double)schedule_epoch_steps(&context->schedule);
+    struct round_plan plan = {.mode = mode_of(context, workers)};
+
+    estimate_round(context, &plan);
+    plan.mode.period = choose_period(context, &plan);
+    const double rounds = ceil(epoch_steps / plan.mode.period);
+    const double round_ns = plan.compute_ns * epoch_steps / rounds + plan.merge_ns;
+    const double overlapped_ns = (rounds - 1) * fmax(round_ns, plan.exchange_ns);
+
+    plan.step_ns = (round_ns + overlapped_ns + plan.exchange_ns + pause_ns) / epoch_steps;
+    return plan;
+}
+
+static double cost_ns(const struct strategy_context *context, const struct round_plan *plan)
+{
+    return plan->step_ns *
+           (plan->mode.workers == context->last.mode.workers ? 1 : worth_other_workers);
+}
+
+struct round_plan round_plan_choose(const struct strategy_context *context)
+{
+    const struct conditions *now = &context->now;
+    const uint32_t workers_max = round_plan_workers_max(context);
+    /* More workers than nodes balance unequal speeds only in the surveyed number. */
+    const double most = now->workers <= workers_max ? now->workers : fmin(workers_max, now->nodes);
+    struct round_plan best = plan_for(context, (uint32_t)fmax(most, 2));
+
+    if (context->uses_all_nodes)
+        return best;
+    for (uint32_t workers = (uint32_t)fmin(most, now->nodes); workers >= 2; workers--) {
+        const struct round_plan plan = plan_for(context, workers);
+
+        if (cost_ns(context, &plan) < cost_ns(context, &best))
+            best = plan;
+    }
+    return best;
+}
