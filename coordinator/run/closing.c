@@ -4,11 +4,13 @@
 #include <cluster/util/text.h>
 #include <coordinator/elastic/tally_text.h>
 #include <coordinator/store/group_work.h>
+#include <coordinator/store/text_file.h>
 
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 static const double narrow_ratio = 1.25; /* of the ends of a range whose middle is a fair figure */
@@ -81,8 +83,24 @@ static void log_line(void *session, const char *line)
     session_event(session, EVENT_SUMMARY, "%s", line);
 }
 
+/* A run may use a directory in which the user has a file of that name. */
+static bool has_foreign_work(const struct session *session)
+{
+    static const char opening[] = "{\"first_step\":";
+    char text[sizeof opening];
+
+    if (text_file_read(session->dir.stable_path, GROUP_WORK_NAME, text, sizeof text) < 0)
+        return errno != ENOENT;
+    return text[0] && strcmp(text, opening) != 0;
+}
+
 static void write_work(struct session *session, const struct tally *tally)
 {
+    if (has_foreign_work(session)) {
+        session_event(session, EVENT_WARNING_TEXT,
+                      GROUP_WORK_NAME " is not a file of this run, so it was left as it is");
+        return;
+    }
     const int dir = open(session->dir.stable_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
     if (dir < 0 || !group_work_write(dir, tally))
@@ -97,7 +115,7 @@ static void remove_earlier_work(const struct session *session)
     char path[RUNDIR_PATH_MAX + sizeof GROUP_WORK_NAME];
 
     text_format(path, sizeof path, "%s/" GROUP_WORK_NAME, session->dir.stable_path);
-    if (session->args->resumes)
+    if (session->args->resumes && !has_foreign_work(session))
         unlink(path);
 }
 

@@ -348,8 +348,10 @@ struct time_range contributions_alone(const struct contributions *all,
     /* This is negative if the node has repeated steps, which alone it would not have. */
     const double further_samples = (double)samples - (double)work->solo_samples;
     const double evaluated_samples = (double)(all->shared_evaluations * all->test_samples);
-    const double scale =
-        (further_samples + forward_part * evaluated_samples) / (double)work->timed_samples;
+    /* With small batches, a training sample costs far more than three test samples. */
+    const double as_training_samples =
+        fmin(forward_part * evaluated_samples, all->evaluating_ns / contributions_sample_ns(work));
+    const double scale = (further_samples + as_training_samples) / (double)work->timed_samples;
     const double known_ns = work->solo_ns + all->common_ns;
     const double fast_ns = scale * (work->timed.least_ns - work->contended_ns);
     const double slow_ns =

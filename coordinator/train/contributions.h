@@ -9,7 +9,7 @@
 
 #include <coordinator/train/segments.h>
 
-/* The owner sets the first three members, and zeroes the rest. */
+/* The owner sets the first two members, and zeroes the rest. */
 struct contributions {
     const struct segments *segments;
     uint64_t test_samples;
@@ -22,6 +22,7 @@ struct contributions {
     uint32_t period;                         /* steps of each exchange in the current segment */
     double common_ns;                        /* of pauses that one node would have had too */
     uint64_t shared_evaluations;             /* that are not part of those */
+    double evaluating_ns; /* their duration, times the nodes that could take part */
 
     /* After the latest segment at whose end all nodes were idle. */
     uint64_t surveys;

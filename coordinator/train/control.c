@@ -506,6 +506,11 @@ static void conclude(struct coord *coord)
     if (activity == ACTIVITY_RUN) {
         on_run_done(coord);
     } else if (activity == ACTIVITY_EVALUATE) {
+        if (coord->group.plan.size > 1) {
+            const uint64_t taken_ns = coord->life.members.now - coord->evaluation.started_ns;
+
+            coord->contributions.evaluating_ns += (double)(taken_ns * coord->group.plan.size);
+        }
         best_judge(&coord->config.stop, &at->scores, evaluation_finish(&coord->evaluation),
                    coord->evaluation.samples);
         journal_evaluated(&coord->journal, coord->evaluation.samples);

@@ -31,6 +31,11 @@ def parts_add_up():
         progress = [line for line in map(json.loads, log.splitlines()) if "eta_s" in line][-1]
         check((progress["nodes"], progress["nodes_working"]) == (3, 1), progress)
 
+        (place.path / "mine").mkdir()
+        (place.path / "mine/work.json").write_text("[1]")
+        _, log = place.train("mine", *one_leaf)
+        check((place.path / "mine/work.json").read_text() == "[1]" and "left as it is" in log, log)
+
         _, log = place.train("alone", "--standalone", 1)
         check("summary" not in log and not (place.path / "alone/work.json").exists(), log)
 
