@@ -15,10 +15,11 @@ enum where { WHERE_LISTEN, WHERE_STANDALONE };
 struct args {
     const char *program; /* as it was called */
     const struct command *command;
-    bool resumes;        /* the run in the directory `first` */
-    bool is_rerun;       /* it resumes, although the command was `train` or `launch` */
-    bool may_start_anew; /* a new run follows if that one cannot be opened */
-    bool resumes_out;    /* --resume */
+    bool resumes;           /* the run in the directory `first` */
+    bool is_rerun;          /* it resumes, although the command was `train` or `launch` */
+    bool has_default_scale; /* the repeated command names no data.normalize.scale */
+    bool may_start_anew;    /* a new run follows if that one cannot be opened */
+    bool resumes_out;       /* --resume */
     const char *operands[ARGS_OPERANDS_MAX];
     size_t operands_count;
     const char *first;  /* RUN.json, MODEL, DIR_A, A.npy or DIR */

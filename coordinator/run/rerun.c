@@ -111,8 +111,11 @@ static bool examine_default(struct rerun *rerun, bool is_latest)
     char why[CONFIG_WHY_MAX], text[CONFIG_WHY_MAX];
     struct args resume;
 
-    if (run.state == STORED_RUN_NONE)
+    if (run.state == STORED_RUN_NONE) {
+        if (is_latest && run.is_damaged)
+            warn_of(rerun, rerun->dir, &run, "has lost its logs");
         return false;
+    }
     const enum run_match match = match_default(rerun, &resume, why);
 
     if (match != RUN_MATCH_SAME) {

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/status/control_socket.h>
+#include <train/loading.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -142,6 +143,17 @@ static int check_config(struct session *session)
     if (hash != session->checkpoint.config_hash)
         return bad(session, "config.json was changed after the checkpoint was written", "");
     return 0;
+}
+
+/* The default depends on the type of the samples, which run_match does not know. */
+static int check_scale(struct session *session)
+{
+    const struct setup *setup = &session->setup;
+
+    if (!session->args->has_default_scale || !setup->train ||
+        setup->config.data.scale == loading_scale(0, nn_dataset_element(setup->train)))
+        return 0;
+    return bad(session, "the run has a data.normalize.scale, and this command has none", "");
 }
 
 static bool same_data(const struct nn_digest *a, const struct nn_digest *b)
@@ -302,6 +314,8 @@ int resume_open(struct session *session, const struct args *args)
         code = check_config(session);
     if (code == 0)
         code = session_setup(session, session->config_path);
+    if (code == 0)
+        code = check_scale(session);
     if (code != 0)
         return code;
     was = session->checkpoint;

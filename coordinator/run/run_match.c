@@ -126,8 +126,9 @@ enum run_match run_match(const struct args *train, const char *dir, struct args 
 
     if (read_config(&wanted, train->first, train, args_nodes(train), why) < 0)
         return match;
-    const struct args candidate = resume_args(train, dir, wanted.cluster.nodes);
+    struct args candidate = resume_args(train, dir, wanted.cluster.nodes);
 
+    candidate.has_default_scale = wanted.data.scale <= 0;
     text_format(path, sizeof path, "%s/config.json", dir);
     if (read_config(&saved, path, &candidate, candidate.nodes, why) == 0) {
         match = compare_configs(&wanted, &saved, why);

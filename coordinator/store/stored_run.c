@@ -53,8 +53,12 @@ struct stored_run stored_run_read(const char *dir)
     struct saved_summary summary;
     uint64_t saved_step = 0;
 
-    if (!has_file(dir, "config.json") || !has_file(dir, "run.jsonl"))
+    if (!has_file(dir, "config.json"))
         return run;
+    if (!has_file(dir, "run.jsonl")) {
+        run.is_damaged = !has_file(dir, "summary.json");
+        return run;
+    }
     const int lock_error = test_lock(dir);
     const bool has_summary = summary_read(dir, &summary);
 
@@ -70,6 +74,8 @@ struct stored_run stored_run_read(const char *dir)
         run.state = run.has_checkpoint ? STORED_RUN_STOPPED : STORED_RUN_FAILED;
     else if (run.has_checkpoint || rundir_began_with(dir, " run config="))
         run.state = STORED_RUN_CRASHED;
+    else
+        run.is_damaged = true;
     return run;
 }
 

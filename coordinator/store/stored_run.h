@@ -18,6 +18,7 @@ enum stored_run_state {
 struct stored_run {
     enum stored_run_state state;
     bool has_checkpoint;
+    bool is_damaged; /* with STORED_RUN_NONE: a run began here, but its logs are missing or empty */
     bool may_be_live; /* the file system has no locks */
 };
 

@@ -154,6 +154,13 @@ def changed_inputs():
         os.utime(weights, ns=(changed_ns, changed_ns))
         assert re.search(f"{STARTS_ANEW}.*train.init", complete(place, *tuning))
 
+        interrupt(place, *LOCAL, "--out", "unscaled", "--set", "data.normalize.scale=1")
+        one_line(complete(place, *LOCAL, "--out", "unscaled", expect=2), "data.normalize.scale")
+
+        interrupt(place, *LOCAL)
+        (default_runs(place)[-1] / "run.jsonl").unlink()
+        assert re.search(f"{STARTS_ANEW}.*lost its logs", complete(place, *LOCAL))
+
         interrupt(place, *LOCAL)
         interrupt(place, *LOCAL, "--out", "mine")
         steps = place.steps("mine")
