@@ -47,7 +47,7 @@ static double all_reduce_ns(const struct strategy_context *context)
 
 static bool has_enough_steps(const struct strategy_context *context)
 {
-    return schedule_epoch_steps(&context->schedule) >= EPOCH_STEPS_MIN &&
+    return round_plan_segment_max(context) >= EPOCH_STEPS_MIN &&
            round_plan_workers_max(context) >= 2;
 }
 
@@ -66,6 +66,9 @@ static void explain_sync(const struct strategy_context *context, struct decision
         text_format(out->reason, sizeof out->reason,
                     "local steps need an epoch of at least %d steps; lower train.batch",
                     EPOCH_STEPS_MIN);
+    } else if (round_plan_segment_max(context) < EPOCH_STEPS_MIN) {
+        text_format(out->reason, sizeof out->reason,
+                    "local steps need a train.checkpoint_every of at least %d", EPOCH_STEPS_MIN);
     } else if (!has_enough_steps(context)) {
         text_format(out->reason, sizeof out->reason,
                     "the run has too few steps to keep its accuracy with local steps");

@@ -56,11 +56,19 @@ static double steps_per_local_step(const struct strategy_context *context, const
            schedule->batch;
 }
 
+uint64_t round_plan_segment_max(const struct strategy_context *context)
+{
+    const uint64_t epoch_steps = schedule_epoch_steps(&context->schedule);
+    const uint64_t saved_steps = context->checkpoint_every;
+
+    return saved_steps > 0 && saved_steps < epoch_steps ? saved_steps : epoch_steps;
+}
+
 static double longest_period(const struct strategy_context *context, double rounds)
 {
-    const double epoch_steps = (double)schedule_epoch_steps(&context->schedule);
+    const double segment_steps = (double)round_plan_segment_max(context);
 
-    return fmin(fmin((double)schedule_steps(&context->schedule) / rounds, epoch_steps),
+    return fmin(fmin((double)schedule_steps(&context->schedule) / rounds, segment_steps),
                 STRATEGY_PERIOD_MAX);
 }
 
@@ -133,19 +141,19 @@ static uint16_t choose_period(const struct strategy_context *context, const stru
     return (uint16_t)period;
 }
 
-/* The first round of an epoch has no exchange beside it, and the last exchange has no round. */
+/* The first round of a segment has no exchange beside it, and the last exchange has no round. */
 static struct round_plan plan_for(const struct strategy_context *context, uint32_t workers)
 {
-    const double epoch_steps = (double)schedule_epoch_steps(&context->schedule);
+    const double segment_steps = (double)round_plan_segment_max(context);
     struct round_plan plan = {.mode = mode_of(context, workers)};
 
     estimate_round(context, &plan);
     plan.mode.period = choose_period(context, &plan);
-    const double rounds = ceil(epoch_steps / plan.mode.period);
-    const double round_ns = plan.compute_ns * epoch_steps / rounds + plan.merge_ns;
+    const double rounds = ceil(segment_steps / plan.mode.period);
+    const double round_ns = plan.compute_ns * segment_steps / rounds + plan.merge_ns;
     const double overlapped_ns = (rounds - 1) * fmax(round_ns, plan.exchange_ns);
 
-    plan.step_ns = (round_ns + overlapped_ns + plan.exchange_ns + pause_ns) / epoch_steps;
+    plan.step_ns = (round_ns + overlapped_ns + plan.exchange_ns + pause_ns) / segment_steps;
     return plan;
 }
 

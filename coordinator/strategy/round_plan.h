@@ -22,6 +22,9 @@ struct round_plan {
  * better. */
 struct round_plan round_plan_choose(const struct strategy_context *context);
 
+/* The most steps of a segment, which ends with an epoch or at a checkpoint. */
+uint64_t round_plan_segment_max(const struct strategy_context *context);
+
 /* The most workers for which the run has enough steps. */
 uint32_t round_plan_workers_max(const struct strategy_context *context);
 

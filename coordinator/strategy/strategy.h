@@ -66,6 +66,7 @@ struct strategy_context {
     struct strategy_settings settings;
     struct switch_config switching;
     struct schedule schedule;
+    uint64_t checkpoint_every; /* steps; 0: never */
     size_t parameters;
     double sample_flops; /* of training */
     bool has_batch_norm, is_plain_sgd;

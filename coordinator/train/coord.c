@@ -507,6 +507,7 @@ static void open_segments(struct coord *coord)
                                       .switching = config->switching,
                                       .schedule = config->schedule,
                                       .parameters = coord->parameters,
+                                      .checkpoint_every = config->save_every,
                                       .sample_flops = nn_model_flops(config->model),
                                       .has_batch_norm = config->has_batch_norm,
                                       .is_plain_sgd = config->inner_vectors == 0,

@@ -319,7 +319,7 @@ void group_keep_plan(struct group *group, const char *standby)
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {
         /* A node is not told why it stands by until its link to the others has been measured. */
         if (roster_is_available(node) && node->view != group->view && !node->on_standby &&
-            !node->peer_probe.is_wanted) {
+            (standby || !node->peer_probe.is_wanted)) {
             log_standby(group, node, standby);
             node->on_standby = true;
         }

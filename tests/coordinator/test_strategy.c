@@ -149,6 +149,8 @@ START_TEST(auto__says_why_it_keeps_sync)
     context.now.alone_ns = 11 * ms;
     expect_sync(&context, 40, "than the fastest node alone");
     context.now.alone_ns = 20 * ms;
+    context.checkpoint_every = 5;
+    expect_sync(&context, 40, "train.checkpoint_every");
     context.schedule.samples = 960;
     expect_sync(&context, 40, "at least 16 steps");
 }

@@ -46,7 +46,10 @@ START_TEST(round_rule__momentum_covers_as_many_samples_as_on_one_node)
 {
     const struct nn_optim usual = {.kind = NN_MOMENTUM, .lr = 1, .momentum = 0.9};
     const struct nn_optim low = {.kind = NN_MOMENTUM, .lr = 1, .momentum = 0.5};
+    const struct nn_optim high = {.kind = NN_NESTEROV, .lr = 1, .momentum = 0.99};
 
+    ck_assert_double_eq_tol(adapted(high, mode_of(4, 2), 0).momentum, 0.81, 1e-12);
+    ck_assert_double_eq_tol(adapted(high, mode_of(4, 2), 0).lr, 10, 1e-9);
     ck_assert_double_eq_tol(adapted(usual, mode_of(4, 2), 0).momentum, 0.81, 1e-12);
     ck_assert_double_eq(adapted(usual, mode_of(16, 8), 0).momentum, 0.65);
     ck_assert_double_eq(adapted(low, mode_of(16, 8), 0).momentum, 0.5);
