@@ -38,6 +38,11 @@ bool optimizer_is_normalized(const struct nn_optim *optim)
     return optim->kind == NN_ADAM || optim->kind == NN_ADAMW || optim->kind == NN_RMSPROP;
 }
 
+double optimizer_momentum(const struct nn_optim *optim)
+{
+    return optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV ? optim->momentum : 0;
+}
+
 /* By squaring: libm's pow may round differently on another machine. */
 double optimizer_moment_bias(double beta, uint64_t steps)
 {

@@ -18,6 +18,9 @@ struct nn_optim optimizer_outer(const struct strategy_settings *settings, double
  * square root of the batch size. */
 bool optimizer_is_normalized(const struct nn_optim *optim);
 
+/* That of `momentum` or `nesterov`, and otherwise 0. */
+double optimizer_momentum(const struct nn_optim *optim);
+
 /* 1 - beta^steps: the factor by which a moving average that started at zero is too small. */
 double optimizer_moment_bias(double beta, uint64_t steps);
 

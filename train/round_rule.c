@@ -8,8 +8,7 @@
 #include <math.h>
 #include <string.h>
 
-static const double momentum_min = 0.65, momentum_max = 0.9;
-static const double traded_rate_max = 20;
+static const double momentum_min = 0.65;
 static const double decay_part = 0.15; /* of a run with a constant rate, at its end */
 
 /* The factor for what equalizing adds to a delta.  The mean of more workers removes more noise. */
@@ -39,7 +38,7 @@ bool round_rule_has_batch_norm(const struct nn_model *model)
 /* Momentum delays the response to a total, so it covers as many samples as on one node. */
 static double shortened(double momentum, uint32_t batch_scale)
 {
-    const double power = 1 - optimizer_moment_bias(fmin(momentum, momentum_max), batch_scale);
+    const double power = 1 - optimizer_moment_bias(fmin(momentum, mode_momentum_max), batch_scale);
 
     return fmax(power, fmin(momentum, momentum_min));
 }
@@ -47,13 +46,9 @@ static double shortened(double momentum, uint32_t batch_scale)
 void round_rule_adapt(const struct mode *mode, const struct nn_optim *configured, uint64_t step,
                       struct nn_optim *optim)
 {
-    optim->lr *= mode_rate_factor(mode, optimizer_is_normalized(optim));
+    optim->lr *= mode_rate_factor(mode, optimizer_is_normalized(optim), optimizer_momentum(optim));
     if (!mode_equalizes(mode))
         return;
-    /* A very high momentum is traded for the rate that gives the same steady step. */
-    if ((optim->kind == NN_MOMENTUM || optim->kind == NN_NESTEROV) &&
-        optim->momentum > momentum_max)
-        optim->lr *= fmin((1 - momentum_max) / (1 - optim->momentum), traded_rate_max);
     optim->momentum = shortened(optim->momentum, mode->batch_scale);
     optim->beta1 = shortened(optim->beta1, mode->batch_scale);
     if (configured->rate == NN_RATE_CONSTANT || configured->rate == NN_RATE_STEP) {

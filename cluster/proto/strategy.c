@@ -179,13 +179,21 @@ uint32_t mode_worker_batch(const struct mode *mode, uint32_t batch, uint32_t lea
     return (uint32_t)fmin(fmax(round(share / leaf), 1) * leaf, batch);
 }
 
-double mode_rate_factor(const struct mode *mode, bool is_normalized)
+double mode_rate_factor(const struct mode *mode, bool is_normalized, double momentum)
 {
-    const double factor = sqrt(mode->batch_scale);
+    const double factor_max = 2, traded_max = 20, shortened_from = 0.8;
 
     if (!mode_equalizes(mode))
-        return factor;
-    return is_normalized ? fmin(factor, 2) : 1;
+        return sqrt(mode->batch_scale);
+    if (is_normalized)
+        return fmin(sqrt(mode->batch_scale), factor_max);
+    if (momentum < shortened_from)
+        return 1;
+    /* A very high momentum is traded for the rate that gives the same steady step. */
+    const double traded = fmin(fmax((1 - mode_momentum_max) / (1 - momentum), 1), traded_max);
+
+    /* This regains a part of the step that is lost by shortening the momentum. */
+    return traded * fmin(sqrt(mode->batch_scale / 2.0), factor_max);
 }
 
 bool mode_leaves_optimizer(const struct mode *mode)

@@ -143,8 +143,11 @@ bool mode_equalizes(const struct mode *mode);
 /* The samples of one worker's gradient, at most.  batch, leaf: as in struct schedule. */
 uint32_t mode_worker_batch(const struct mode *mode, uint32_t batch, uint32_t leaf);
 
-/* What local steps multiply the learning rate by.  is_normalized: see train/optimizers.h. */
-double mode_rate_factor(const struct mode *mode, bool is_normalized);
+/* Equalized rounds cut a higher momentum to this. */
+static const double mode_momentum_max = 0.9;
+
+/* What local steps multiply the learning rate by.  See train/optimizers.h for the arguments. */
+double mode_rate_factor(const struct mode *mode, bool is_normalized, double momentum);
 
 /* With `tunes_rounds`: whether the shared optimizer state is up to date after such a segment. */
 bool mode_leaves_optimizer(const struct mode *mode);

@@ -5,6 +5,7 @@
 #include <coordinator/federated/federation.h>
 #include <coordinator/run/closing.h>
 #include <coordinator/run/ending.h>
+#include <coordinator/setup/class_weights.h>
 #include <coordinator/setup/template.h>
 #include <train/optimizers.h>
 #include <train/round_rule.h>
@@ -241,6 +242,16 @@ static int open_federation(struct training *training, const struct coord_config 
     return err;
 }
 
+static struct learning learning_of(const struct setup *setup)
+{
+    const enum nn_rate rate = setup->optim.rate;
+
+    return (struct learning){.momentum = optimizer_momentum(&setup->optim),
+                             .rate_decays = rate == NN_RATE_LINEAR || rate == NN_RATE_COSINE,
+                             .has_batch_norm = round_rule_has_batch_norm(setup->model),
+                             .class_weight_ratio = class_weights_ratio(setup)};
+}
+
 static int open_coord(struct training *training, struct remote_config *remote)
 {
     struct session *session = training->session;
@@ -258,7 +269,7 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .optim = setup->optim,
         .strategy = setup->strategy,
         .switching = {setup->config.train.switch_window, setup->config.train.switch_threshold},
-        .has_batch_norm = round_rule_has_batch_norm(setup->model),
+        .learning = learning_of(setup),
         .rate_scales = optimizer_is_normalized(&setup->optim),
         .inner_vectors = setup->inner_vectors,
         .replay = session->replay,

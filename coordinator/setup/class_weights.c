@@ -121,3 +121,20 @@ int class_weights_resolve(const struct setup *setup, float *out, struct nn_error
         return datasets_fail(error, "", "every weight is 0 (allowed: at least one above 0)");
     return err;
 }
+
+double class_weights_ratio(const struct setup *setup)
+{
+    float largest = 0, smallest = 0;
+
+    if (!setup->tuning.weighs_classes || !setup->constants)
+        return 0;
+    for (size_t i = 0; i < nn_model_classes(setup->model); i++) {
+        const float weight = setup->constants[nn_model_frozen(setup->model) + i];
+
+        if (weight > largest)
+            largest = weight;
+        if (weight > 0 && (smallest == 0 || weight < smallest))
+            smallest = weight;
+    }
+    return smallest > 0 ? (double)(largest / smallest) : 0;
+}

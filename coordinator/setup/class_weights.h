@@ -8,4 +8,7 @@
  * for "balanced", the training samples.  Negative: error->text says what does not fit. */
 int class_weights_resolve(const struct setup *setup, float *out, struct nn_error *error);
 
+/* The largest of those weights over the smallest that is not zero.  0: the run has none. */
+double class_weights_ratio(const struct setup *setup);
+
 #endif

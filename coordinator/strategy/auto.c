@@ -15,6 +15,10 @@ static const double fastest_ns_per_byte = 0.8;
 static const double recovery = 3;  /* factor by which a sparse exchange must have become faster */
 static const double stay_ns = 3e9; /* after the first return; doubles */
 
+/* A sample of a much heavier class moves only its own worker, and the mean dilutes what that
+ * learns. */
+static const double class_weight_ratio_max = 100;
+
 enum { EPOCH_STEPS_MIN = 16 };
 enum { MEAN_BATCH_SCALE_MAX = 4, MEAN_WORKER_BATCH = 64 }; /* of ROUND_RULE_MEAN */
 enum { LOSSES_MAX = 2, STAY_SEGMENTS = 20, STAY_DOUBLINGS = 6 };
@@ -51,10 +55,15 @@ static bool has_enough_steps(const struct strategy_context *context)
            round_plan_workers_max(context) >= 2;
 }
 
+static bool has_heavy_classes(const struct strategy_context *context)
+{
+    return context->learning.class_weight_ratio > class_weight_ratio_max;
+}
+
 bool auto_plan_rounds(const struct strategy_context *context, struct round_plan *out)
 {
     *out = round_plan_choose(context);
-    return has_enough_steps(context) &&
+    return has_enough_steps(context) && !has_heavy_classes(context) &&
            worthwhile * out->step_ns < fmin(all_reduce_ns(context), context->now.alone_ns);
 }
 
@@ -62,7 +71,12 @@ static void explain_sync(const struct strategy_context *context, struct decision
 {
     const struct conditions *now = &context->now;
 
-    if (schedule_epoch_steps(&context->schedule) < EPOCH_STEPS_MIN) {
+    if (has_heavy_classes(context)) {
+        text_format(out->reason, sizeof out->reason,
+                    "local steps would learn the rare classes badly, since train.class_weights "
+                    "differ by a factor of %.0f; the limit is %.0f",
+                    context->learning.class_weight_ratio, class_weight_ratio_max);
+    } else if (schedule_epoch_steps(&context->schedule) < EPOCH_STEPS_MIN) {
         text_format(out->reason, sizeof out->reason,
                     "local steps need an epoch of at least %d steps; lower train.batch",
                     EPOCH_STEPS_MIN);
@@ -100,7 +114,7 @@ static void adopt_plan(const struct strategy_context *context, const struct roun
 {
     out->mode = plan->mode;
     text_format(out->reason, sizeof out->reason,
-                "a step computes for %.1f ms and an exchange %s %.1f ms", plan->compute_ns / 1e6,
+                "a step computes for %.2f ms and an exchange %s %.1f ms", plan->compute_ns / 1e6,
                 plan->is_measured ? "takes" : "may take", plan->exchange_ns / 1e6);
     if (plan->is_measured)
         text_append(out->reason, sizeof out->reason, " (%.1f ms of CPU)", plan->merge_ns / 1e6);
@@ -116,7 +130,7 @@ static void adopt_plan(const struct strategy_context *context, const struct roun
 static void choose(const struct strategy_context *context, struct decision *out)
 {
     const bool is_local = context->last.mode.workers > 1;
-    const bool is_joining = context->now.newcomer_wait_ns > 0;
+    const bool is_joining = context->now.newcomer_wait_ns > 0 && !has_heavy_classes(context);
     struct round_plan plan;
 
     if (context->auto_state.stay_ns > 0) {
@@ -178,7 +192,7 @@ static void observe(struct strategy_context *context)
         state->stay_ns = fmax(state->stay_ns - last->steps * last->step_ns, 0);
     }
     if (last->mode.exchange == EXCHANGE_ALL_REDUCE || state->is_returning || last->nodes < 2 ||
-        context->now.newcomer_wait_ns > 0)
+        last->waited_for_samples || context->now.newcomer_wait_ns > 0)
         return;
     /* A plan that sends less gets its own trial. */
     if (last->mode.codec != state->mode.codec || last->mode.workers < state->mode.workers) {

@@ -5,8 +5,10 @@
 
 #include <math.h>
 
-/* Rounds of the whole run that keep one node's accuracy, for each worker. */
-static const double rounds_per_worker = 4, batch_norm_rounds_per_worker = 20;
+/* Rounds of the whole run that keep one node's accuracy, for each worker.  One node is harder to
+ * match if its own rate decays, since its last steps are then no noisier than the mean. */
+static const double rounds_per_worker = 4, decaying_rounds_per_worker = 8,
+                    batch_norm_rounds_per_worker = 20;
 
 /* Where those allow it, a round computes for this many times the duration of these. */
 static const double per_exchange = 2, per_merge = 20, per_newcomer_wait = 4;
@@ -35,8 +37,9 @@ static struct mode mode_of(const struct strategy_context *context, uint32_t work
 {
     const bool has_cheap_updates =
         context->sample_flops >= cheap_update_flops * (double)context->parameters;
+    const bool is_plain_sgd = !context->rate_scales && context->learning.momentum == 0;
     const double leaf_part = (double)context->schedule.leaf / context->schedule.batch;
-    const double part = fmax(has_cheap_updates && !context->is_plain_sgd ? 0.25 : 0.5, leaf_part);
+    const double part = fmax(has_cheap_updates && !is_plain_sgd ? 0.25 : 0.5, leaf_part);
     const double scale =
         fmin(fmax(round(part * workers), BATCH_SCALE_MIN), fmin(workers, UINT8_MAX));
 
@@ -119,13 +122,18 @@ static void estimate_round(const struct strategy_context *context, struct round_
         (double)context->parameters * fmin(fmax(merge_flops * flop_ns, merge_ns_min), merge_ns_max);
 }
 
+static double rounds_for(const struct learning *learning)
+{
+    if (learning->has_batch_norm)
+        return batch_norm_rounds_per_worker;
+    return learning->rate_decays ? decaying_rounds_per_worker : rounds_per_worker;
+}
+
 static uint16_t choose_period(const struct strategy_context *context, const struct round_plan *plan)
 {
     const struct mode *last = &context->last.mode;
     const double unit = steps_per_local_step(context, &plan->mode);
-    const double rounds =
-        plan->mode.workers *
-        (context->has_batch_norm ? batch_norm_rounds_per_worker : rounds_per_worker);
+    const double rounds = plan->mode.workers * rounds_for(&context->learning);
     const double accurate = fmax(longest_period(context, rounds), LOCAL_STEPS_MIN * unit);
     const double cheap_ns = fmax(per_exchange * plan->exchange_ns, per_merge * plan->merge_ns);
     const double cheap = fmax(cheap_ns / plan->compute_ns, BALANCED_BATCHES * plan->mode.workers);

@@ -31,10 +31,11 @@ struct observation {
     uint32_t nodes;
     double loss; /* mean */
     double step_ns;
-    double wait_ns;     /* of one exchange, without waiting for slower nodes */
-    double cpu_wait_ns; /* of one step, on the node that waited longest for a CPU */
-    double codec_ns;    /* CPU time of one exchange */
-    double divergence;  /* of the workers' weights from their mean, relative to the weights */
+    double wait_ns;          /* of one exchange, without waiting for slower nodes */
+    double cpu_wait_ns;      /* of one step, on the node that waited longest for a CPU */
+    double codec_ns;         /* CPU time of one exchange */
+    bool waited_for_samples; /* for much of its time, which ends once the nodes have them */
+    double divergence;       /* of the workers' weights from their mean, relative to the weights */
 };
 
 struct switch_config {
@@ -62,6 +63,14 @@ struct auto_state {
     char reason[STRATEGY_REASON_MAX]; /* for the last return */
 };
 
+/* What decides how well a run learns in rounds. */
+struct learning {
+    double momentum;  /* of SGD */
+    bool rate_decays; /* to zero */
+    bool has_batch_norm;
+    double class_weight_ratio; /* of the largest to the smallest that is not zero; 0: none */
+};
+
 struct strategy_context {
     struct strategy_settings settings;
     struct switch_config switching;
@@ -69,7 +78,7 @@ struct strategy_context {
     uint64_t checkpoint_every; /* steps; 0: never */
     size_t parameters;
     double sample_flops; /* of training */
-    bool has_batch_norm, is_plain_sgd;
+    struct learning learning;
     bool uses_all_nodes;
     bool rate_scales;      /* the optimizer's rate can safely follow the batch size */
     bool keeps_first_rule; /* it was resumed, and has used SERVER_RULE_DIVIDED or ROUND_RULE_MEAN */

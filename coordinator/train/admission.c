@@ -75,7 +75,7 @@ static void hold(const struct admission *admission, struct roster_node *node, en
     if (why == HOLD_SAMPLES) {
         text_format(text, sizeof text,
                     "it first receives the training samples, which takes about %.1f s at %.3g "
-                    "Mbit/s on the coordinator's link; --data avoids that",
+                    "Mbit/s on the coordinator's link; --data avoids that for plain arrays",
                     seconds, mbit);
     } else if (why == HOLD_LINK) {
         text_format(text, sizeof text,

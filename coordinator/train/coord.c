@@ -509,8 +509,7 @@ static void open_segments(struct coord *coord)
                                       .parameters = coord->parameters,
                                       .checkpoint_every = config->save_every,
                                       .sample_flops = nn_model_flops(config->model),
-                                      .has_batch_norm = config->has_batch_norm,
-                                      .is_plain_sgd = config->inner_vectors == 0,
+                                      .learning = config->learning,
                                       .uses_all_nodes = config->use_all_nodes,
                                       .keeps_first_rule = config->keeps_first_rule,
                                       .rate_scales = config->rate_scales}};

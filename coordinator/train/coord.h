@@ -59,8 +59,9 @@ struct coord_config {
     uint64_t logged_steps; /* ignored unless above `step` */
     uint64_t logged_ns;    /* that the steps after `step` took */
     uint64_t logged_hash, logged_previous_hash;
-    struct mode logged_mode;               /* of the last logged step */
-    bool keeps_first_rule, has_batch_norm; /* as in struct strategy_context */
+    struct mode logged_mode; /* of the last logged step */
+    struct learning learning;
+    bool keeps_first_rule; /* as in struct strategy_context */
 };
 
 struct coord; /* opaque */

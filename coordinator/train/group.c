@@ -206,8 +206,8 @@ static void log_standby(const struct group *group, const struct roster_node *nod
     } else if (group->waits_for_samples) {
         node->member->plan.standby = STANDBY_NETWORK;
         text_format(why, sizeof why,
-                    "the steps wait for samples on the coordinator's link; give the nodes a copy "
-                    "with --data");
+                    "the steps wait for samples on the coordinator's link; if they need no "
+                    "preprocessing, give the nodes a copy with --data");
     } else if (node->measured.path.partner_id != 0 && !node->measured.path.is_direct) {
         node->member->plan.standby = STANDBY_NETWORK;
         text_format(why, sizeof why,
@@ -465,7 +465,8 @@ static void measure_sample_wait(struct group *group, uint64_t elapsed_ns)
     if (!has_hinted && group->sample_wait_ns >= sample_hint_ns) {
         actions_event(group->roster->members->out, EVENT_HINT,
                       "reason=\"the steps wait %.0f %% of the time for samples, which cross the "
-                      "coordinator's link; give the nodes a copy with --data\"",
+                      "coordinator's link; if they need no preprocessing, give the nodes a copy "
+                      "with --data\"",
                       100 * (double)wait_ns / (double)elapsed_ns);
     }
 }

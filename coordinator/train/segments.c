@@ -225,7 +225,8 @@ static void log_decision(struct segments *segments)
             mode_worker_batch(&mode, context->schedule.batch, context->schedule.leaf);
 
         text_append(text, sizeof text, " batch=%" PRIu64 " lr_factor=%.2f",
-                    mode.workers * worker_batch, mode_rate_factor(&mode, context->rate_scales));
+                    mode.workers * worker_batch,
+                    mode_rate_factor(&mode, context->rate_scales, context->learning.momentum));
     }
     actions_event(segments->group->roster->members->out, EVENT_DECISION,
                   "step=%" PRIu64 " strategy=%s codec=%s%s reason=\"%s\"",
@@ -274,6 +275,7 @@ void segments_on_done(struct segments *segments, uint32_t steps)
                                .steps = steps,
                                .nodes = group->plan.size,
                                .loss = segments->journal->loss_sum / steps,
+                               .waited_for_samples = group->waits_for_samples,
                                .step_ns = group->step_ns};
 
     admission_on_run_done(&segments->admission);

@@ -149,6 +149,9 @@ START_TEST(auto__says_why_it_keeps_sync)
     context.now.alone_ns = 11 * ms;
     expect_sync(&context, 40, "than the fastest node alone");
     context.now.alone_ns = 20 * ms;
+    context.learning.class_weight_ratio = 500;
+    expect_sync(&context, 40, "train.class_weights");
+    context.learning.class_weight_ratio = 0;
     context.checkpoint_every = 5;
     expect_sync(&context, 40, "train.checkpoint_every");
     context.schedule.samples = 960;
@@ -245,7 +248,7 @@ START_TEST(auto__gives_batch_norm_more_rounds_and_whole_leaves)
     for (uint32_t nodes = 2; nodes <= 8; nodes++) {
         struct strategy_context context = cluster_of(nodes, 2500);
 
-        context.has_batch_norm = context.uses_all_nodes = true;
+        context.learning.has_batch_norm = context.uses_all_nodes = true;
         const struct mode mode = first_decision(&context).mode;
 
         ck_assert_uint_eq(mode.workers, nodes);
@@ -256,14 +259,15 @@ START_TEST(auto__gives_batch_norm_more_rounds_and_whole_leaves)
 }
 END_TEST
 
-START_TEST(auto__stays_in_rounds_whose_exchange_is_mostly_cpu_time)
+START_TEST(auto__stays_in_rounds_that_wait_for_samples_or_for_their_codec)
 {
     struct strategy_context context = cluster_of(2, 1000);
     const struct observation seen = {.step_ns = 1.1 * ms, .wait_ns = 2 * ms, .codec_ns = 2.1 * ms};
+    const struct observation starved = {.step_ns = 9 * ms, .waited_for_samples = true};
 
     context.last.mode = first_decision(&context).mode;
-    for (int i = 0; i < 5; i++)
-        ck_assert_uint_eq(after(&strategy_auto, &context, seen).mode.workers, 2);
+    for (int i = 0; i < 6; i++)
+        ck_assert_uint_eq(after(&strategy_auto, &context, i < 3 ? starved : seen).mode.workers, 2);
 }
 END_TEST
 
@@ -296,7 +300,7 @@ int main(void)
     tcase_add_test(tcase, auto__leaves_topk_only_when_exchanges_have_become_faster);
     tcase_add_test(tcase, auto__gives_a_slow_link_fewer_workers_rather_than_too_few_rounds);
     tcase_add_test(tcase, auto__gives_batch_norm_more_rounds_and_whole_leaves);
-    tcase_add_test(tcase, auto__stays_in_rounds_whose_exchange_is_mostly_cpu_time);
+    tcase_add_test(tcase, auto__stays_in_rounds_that_wait_for_samples_or_for_their_codec);
     tcase_add_test(tcase, auto__continues_an_older_run_with_its_rule);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);

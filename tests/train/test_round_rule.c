@@ -53,7 +53,9 @@ START_TEST(round_rule__momentum_covers_as_many_samples_as_on_one_node)
     ck_assert_double_eq_tol(adapted(usual, mode_of(4, 2), 0).momentum, 0.81, 1e-12);
     ck_assert_double_eq(adapted(usual, mode_of(16, 8), 0).momentum, 0.65);
     ck_assert_double_eq(adapted(low, mode_of(16, 8), 0).momentum, 0.5);
-    ck_assert_double_eq(adapted(usual, mode_of(16, 8), 0).lr, 1);
+    ck_assert_double_eq(adapted(usual, mode_of(16, 8), 0).lr, 2);
+    ck_assert_double_eq(adapted(usual, mode_of(4, 2), 0).lr, 1);
+    ck_assert_double_eq(adapted(low, mode_of(16, 8), 0).lr, 1);
 }
 END_TEST
 
