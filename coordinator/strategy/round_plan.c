@@ -136,7 +136,11 @@ static uint16_t choose_period(const struct strategy_context *context, const stru
     const double rounds = plan->mode.workers * rounds_for(&context->learning);
     const double accurate = fmax(longest_period(context, rounds), LOCAL_STEPS_MIN * unit);
     const double cheap_ns = fmax(per_exchange * plan->exchange_ns, per_merge * plan->merge_ns);
-    const double cheap = fmax(cheap_ns / plan->compute_ns, BALANCED_BATCHES * plan->mode.workers);
+    /* A newcomer waits for the end of a segment, so the rounds are not lengthened for balance. */
+    const double shortest = context->now.newcomer_wait_ns > 0
+                                ? LOCAL_STEPS_MIN * unit
+                                : BALANCED_BATCHES * plan->mode.workers;
+    const double cheap = fmax(cheap_ns / plan->compute_ns, shortest);
     const double for_newcomer =
         per_newcomer_wait * context->now.newcomer_wait_ns / plan->compute_ns;
     const double wanted = fmax(fmin(cheap, accurate), for_newcomer);
