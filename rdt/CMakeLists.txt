@@ -88,7 +88,7 @@ set(core
   util/ranges util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
   crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic ${ipsec_mb_source}
-  recovery/acker recovery/loss recovery/rate recovery/rtt recovery/sent
+  recovery/acker recovery/delivery recovery/loss recovery/rate recovery/rtt recovery/sent
   cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
   cc/cc_model cc/cc_noise cc/pacer
   flow/credit flow/granter flow/promises

@@ -45,6 +45,31 @@ endpoint's _trace_ to *rdt_json_trace*() and _trace_ctx_ to the object.
 *rdt_pcap_open*() creates a capture for Wireshark. *rdt_pcap_put*() adds a
 received datagram and *rdt_pcap_put_train*() a sent batch.
 
+# DELIVERY RATE
+
+Since librdt 0.5.0, three fields describe how fast outgoing messages arrive, with
+any congestion control and also over TCP.
+
+_payload_delivered_
+	Message bytes that the peer has acknowledged, without headers or duplicates.
+
+_delivery_ns_
+	The time that those bytes took. It runs only while a message is
+	unacknowledged. The rate between two readings is the growth of
+	_payload_delivered_ divided by the growth of this field.
+
+_delivery_bytes_per_s_
+	That ratio over the latest one to two intervals, each of at least 50 ms, four
+	round trips and 16 KiB. Bursts of less than 16 KiB are ignored. It is 0 at
+	first, and changes only when bytes are acknowledged.
+
+For an endpoint, time counts once however many connections are sending, so the
+result is the rate of the link that they share. Do not add the rates of
+connections, which may have sent at different times.
+
+This is the rate achieved, and so a lower bound on the path's capacity. Each
+burst includes one round trip, and a slow receiver or CPU lowers the rate too.
+
 # RETURN VALUE
 
 0 on success. *rdt_conn_stats*() fails with *RDT_ECONN*, and opening with

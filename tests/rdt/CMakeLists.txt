@@ -16,6 +16,8 @@ endforeach()
 
 # The modules below a connection in a closed loop over a simulated link.
 gradwire_test(NAME test_rdt_cc SOURCES test_cc.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
+gradwire_test(NAME test_rdt_delivery SOURCES test_delivery.c LIBS rdt_harness rdt_core LABELS rdt
+  TIMEOUT 120)
 
 # What every congestion control owes, and how long each may take over paths of all kinds.
 gradwire_test(NAME test_rdt_algorithms SOURCES test_algorithms.c LIBS rdt_harness rdt_core

@@ -158,6 +158,27 @@ START_TEST(tcp__messages_arrive_where_udp_does_not)
 }
 END_TEST
 
+START_TEST(tcp__the_delivery_rate_is_reported)
+{
+    enum { LEN = 500000, SHAPED_BYTES_PER_S = 5000000 };
+    size_t len;
+
+    netns_run(
+        "ip link set lo mtu 1500; tc qdisc add dev lo root tbf rate 40mbit burst 8k limit 1m");
+    drop_udp();
+    connect_pair();
+    ck_assert_int_eq(rdt_socket_send(client, pattern, LEN, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_receive(server, received, LEN, &len, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_flush(client, RDT_FOREVER), 0);
+    const struct rdt_stats stats = stats_of(client);
+
+    /* The kernel accepts the bytes far faster.  A busy machine can only lower the rate. */
+    ck_assert_uint_eq(stats.payload_delivered, LEN);
+    ck_assert_double_le(1e9 * LEN / (double)stats.delivery_ns, SHAPED_BYTES_PER_S);
+    ck_assert_uint_gt(stats.delivery_bytes_per_s, 0);
+}
+END_TEST
+
 START_TEST(tcp__a_dialler_can_prefer_it_where_udp_passes)
 {
     connect_pair();
@@ -285,6 +306,7 @@ int main(void)
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_loop_test(tcase, tcp__messages_arrive_where_udp_does_not, 0, 3);
     tcase_add_test(tcase, tcp__a_dialler_can_prefer_it_where_udp_passes);
+    tcase_add_test(tcase, tcp__the_delivery_rate_is_reported);
     tcase_add_test(tcase, tcp__a_connection_leaves_udp_and_returns);
     tcase_add_loop_test(tcase, tcp__a_connection_survives_a_broken_or_stalled_stream, 0, 2);
     tcase_add_test(tcase, tcp__unauthenticated_streams_are_limited_in_number_and_time);

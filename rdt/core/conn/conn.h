@@ -25,6 +25,7 @@
 #include "../msg/inbox.h"
 #include "../msg/outbox.h"
 #include "../recovery/acker.h"
+#include "../recovery/delivery.h"
 #include "../recovery/loss.h"
 #include "../recovery/rate.h"
 #include "../recovery/rtt.h"
@@ -94,6 +95,7 @@ struct conn_env {
     struct credit_bank bank;
     struct granter granter;
     struct lender lender;
+    struct delivery delivery;
     uint64_t largest_cost; /* of a message that the pool takes */
     uint64_t credit_base;
     uint64_t instance;
@@ -203,6 +205,7 @@ struct conn {
     struct rtt rtt;
     struct loss loss;
     struct rate rate;
+    struct delivery delivery;
     struct cc cc;
     struct ecn ecn;
     struct pacer pacer;

@@ -119,6 +119,22 @@ static void count_half_open(struct rdt_endpoint *ep, struct conn *c)
     c->is_half_open = is_half_open;
 }
 
+static void count_delivery(struct rdt_endpoint *ep, struct conn *c)
+{
+    const struct delivery_event event = {
+        .now_ns = ep->now_ns,
+        .rtt_ns = c->rtt.smoothed_ns,
+        .acked_bytes = c->outbox.bytes_acked - c->delivery.total.bytes,
+        .was_busy = c->delivery.busy_count > 0,
+        .is_busy = conn_is_open(c) && c->outbox.pending_bytes > 0,
+    };
+
+    if (event.acked_bytes == 0 && event.is_busy == event.was_busy)
+        return;
+    delivery_update(&c->delivery, &event);
+    delivery_update(&ep->env.delivery, &event);
+}
+
 static void set_timer(struct rdt_endpoint *ep)
 {
     if (ep->untimed != NIL)
@@ -137,6 +153,7 @@ void endpoint_retime(struct rdt_endpoint *ep, const struct conn *c)
 void endpoint_settle(struct rdt_endpoint *ep, struct conn *c)
 {
     count_half_open(ep, c);
+    count_delivery(ep, c);
     if (c->state >= CONN_CLOSING)
         endpoint_take_back(ep, c);
     else if (lender_is_wanted(&ep->env.lender))

@@ -417,6 +417,13 @@ struct rdt_stats endpoint_counters(const struct conn *c)
     return stats;
 }
 
+static void read_delivery(const struct delivery *delivery, struct rdt_stats *stats)
+{
+    stats->payload_delivered = delivery->total.bytes;
+    stats->delivery_ns = delivery->total.ns;
+    stats->delivery_bytes_per_s = delivery_bytes_per_s(delivery);
+}
+
 static void give_stats(const struct rdt_stats *stats, struct rdt_stats *out)
 {
     const size_t size = out->size < sizeof *stats ? out->size : sizeof *stats;
@@ -441,6 +448,7 @@ void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)
     }
     sum.half_open = ep->half_open;
     sum.handshakes_rejected = ep->rejections.count;
+    read_delivery(&ep->env.delivery, &sum);
     give_stats(&sum, out);
 }
 
@@ -461,6 +469,7 @@ int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn, struct r
     stats.ecn_capable = c->ecn.state == ECN_CAPABLE;
     stats.drops_batches = c->batching.wait_ns > 0;
     stats.silent_ns = conn_silence_ns(c, ep->now_ns);
+    read_delivery(&c->delivery, &stats);
     give_stats(&stats, out);
     return 0;
 }

@@ -738,6 +738,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
             return false;
         }
         m->acked_bytes += fresh;
+        outbox->bytes_acked += fresh;
         m->promised = m->promised && part.end <= outbox->peer_message_max;
         if (m->lost.count > 0)
             extents_remove(&m->lost, part);
@@ -750,6 +751,8 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
                 outbox_ready_push(outbox, span.slot, true);
             return false;
         }
+    } else if (!outmsg_is_bare(m)) {
+        outbox->bytes_acked += m->len - m->acked_bytes;
     }
     outbox_finish(outbox, span.slot);
     outbox_begin_waiting(outbox); /* the lane may have been full */

@@ -120,6 +120,7 @@ struct outbox {
     uint32_t longest_chunk;   /* of all so far */
     uint64_t refused_len;     /* of the message that was */
     uint64_t bytes_given_up;  /* statistics */
+    uint64_t bytes_acked;     /* likewise */
     bool wants_writable;      /* a send was turned away */
     bool fifo;                /* messages do not take turns */
     bool younger_turn;        /* the oldest message of the channel has had its turn */

@@ -41,8 +41,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.4.0"
-#define RDT_VERSION_NUMBER 400
+#define RDT_VERSION        "0.5.0"
+#define RDT_VERSION_NUMBER 500
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);
@@ -656,6 +656,12 @@ struct rdt_stats {
     uint64_t silent_ns;      /* connection only: rdt_silence_ns at the endpoint's latest call */
     uint64_t batching_stops; /* times that a path lost whole trains, and got single datagrams */
     uint64_t drops_batches;  /* connection only; 1: no train has arrived since the last of those */
+
+    /* The delivery rate of a connection, or of all connections of an endpoint together.  For an
+     * interval of your own, divide the growth of the first counter by that of the second. */
+    uint64_t payload_delivered; /* message bytes that were acknowledged, each counted once */
+    uint64_t delivery_ns; /* time with unacknowledged messages, up to the latest of those bytes */
+    uint64_t delivery_bytes_per_s; /* of recent bulk data, and kept while idle; 0: none yet */
 };
 
 RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);
