@@ -30,7 +30,7 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
         .has_rendezvous = options->rendezvous,
         .are_all_listening = options->flags & GRADWIRE_ALL_LISTENING,
         .times_only_waits = options->flags & GRADWIRE_TIME_ONLY_WAITS,
-        .io_threads = options->io_threads ? (uint32_t)options->io_threads : 1,
+        .io_threads = (uint32_t)options->io_threads,
         .timeout_ms = options->timeout_ms ? options->timeout_ms : TIMEOUT_MS_DEFAULT,
         .port.dead_ns = options->dead_ms ? (uint64_t)options->dead_ms * 1000000 : RDT_FOREVER};
     if (config->size < 1 || config->size > GRADWIRE_RANKS_MAX)
@@ -69,6 +69,10 @@ static int take_addresses(struct group_config *config, const struct gradwire_opt
         return error_set(GRADWIRE_EINVAL, "rendezvous is %s; it needs the host and port of rank 0",
                          options->rendezvous);
     config->port.is_shared = bind.addr.port != 0;
+    /* Whoever chooses a port expects no others, and each thread would get its own impaired link. */
+    if (config->io_threads == 0 &&
+        (config->port.is_shared || options->advertise || config->port.impair[0]))
+        config->io_threads = 1;
     config->port.bind = bind.addr;
     if (listens && bind.addr.port == 0)
         config->port.bind.port = rendezvous->port;

@@ -10,7 +10,8 @@
 
 /* The options after checking. */
 struct group_config {
-    uint32_t rank, size, io_threads;
+    uint32_t rank, size;
+    uint32_t io_threads; /* 0: automatic */
     bool has_rendezvous, are_all_listening, times_only_waits;
     struct rank_address rendezvous;
     struct addresses own; /* the first is the advertised one; port 0: that of the socket */
@@ -27,7 +28,8 @@ struct gradwire_group {
     int pid;
     bool is_connecting;
     struct member member;
-    struct stripes *stripes; /* NULL unless it is the first of several (stripes.h) */
+    struct stripes
+        *stripes; /* NULL unless it is, or may become, the first of several (stripes.h) */
 };
 
 /* Lets the kernel choose the port. */

@@ -20,7 +20,8 @@ enum {
     LINK_FRAGMENT,
     LINK_RECEIPT,
     LINK_EXITED,
-    LINK_SOCKETS
+    LINK_SOCKETS,
+    LINK_GROWTH
 };
 
 /* The contents of an rdt tag; see docs/protocol.md. */

@@ -150,6 +150,8 @@ static void deliver(struct member *member, struct peer *peer, const struct rdt_e
     else if (tag == LINK_SOCKETS && !member->bootstrap.has_table)
         sockets_on_message(member->bootstrap.sockets, &member->links, peer->rank, event->bytes,
                            event->len);
+    else if (tag == LINK_GROWTH)
+        growth_on_message(member->growth, &member->links, peer->rank, event->bytes, event->len);
     else if (tag == PEERS_TAG_FAILURE)
         member->links.failure = read_failure(event->bytes, event->len);
     else if (!relay_on_message(&member->links.relay, peer, tag))
@@ -303,8 +305,10 @@ static bool advance(struct member *member)
     mailbox_check_sources(&member->mailbox);
     check_timeouts(member);
     /* A sender must not end before this rank has connected.  Leaving confirms everything. */
-    if (bootstrap_is_complete(&member->bootstrap) && !member->links.relay.is_leaving)
+    if (bootstrap_is_complete(&member->bootstrap) && !member->links.relay.is_leaving) {
         receipts_send(&member->receipts);
+        growth_send(member->growth, &member->links);
+    }
     return has_more || member->sequencer.completed != completed;
 }
 

@@ -5,6 +5,7 @@
 /* One rank of a group, as a state machine over an rdt endpoint: no socket, clock or thread. */
 
 #include "bootstrap.h"
+#include "growth.h"
 #include "mailbox.h"
 #include "sequencer.h"
 
@@ -14,6 +15,7 @@ struct member {
     struct receipts receipts;
     struct sequencer sequencer;
     struct mailbox mailbox;
+    struct growth *growth; /* borrowed; NULL unless the number of I/O threads is automatic */
     struct requests submitted, connecting, done;
     uint64_t timeout_check_ns;
     bool has_announced_failure, is_leaving, is_disconnecting;

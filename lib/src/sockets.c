@@ -5,7 +5,7 @@
 
 enum { ENTRY_LEN = 8 + 2, EXTRA_MAX = GRADWIRE_IO_THREADS_MAX - 1 };
 
-static void wire_list(struct wire_cursor *c, struct extra_socket *list, uint32_t count)
+void sockets_wire_list(struct wire_cursor *c, struct extra_socket *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         wire_u64(c, &list[i].instance);
@@ -35,7 +35,7 @@ void sockets_send(struct sockets *sockets, struct links *links)
         is_report ? sockets->counts[links->rank] : sockets_common_count(sockets, links->size);
 
     for (uint32_t i = 0; i < ranks_count; i++)
-        wire_list(&w, sockets->lists[links->rank + i], count);
+        sockets_wire_list(&w, sockets->lists[links->rank + i], count);
     assert(!w.failed);
     for (uint32_t r = 0; count > 0 && r < (is_report ? 1 : links->size); r++)
         if (r != links->rank && links_peer(links, r)->link)
@@ -58,7 +58,7 @@ void sockets_on_message(struct sockets *sockets, struct links *links, uint32_t r
         return;
     }
     for (uint32_t i = 0; sockets && i < ranks_count; i++) {
-        wire_list(&r, sockets->lists[rank + i], (uint32_t)count);
+        sockets_wire_list(&r, sockets->lists[rank + i], (uint32_t)count);
         sockets->counts[rank + i] = (uint32_t)count;
     }
 }

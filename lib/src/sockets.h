@@ -20,6 +20,8 @@ struct sockets {
     bool are_connected;
 };
 
+void sockets_wire_list(struct wire_cursor *c, struct extra_socket *list, uint32_t count);
+
 /* The number that every rank has.  Final once the bootstrap has its table. */
 uint32_t sockets_common_count(const struct sockets *sockets, uint32_t size);
 

@@ -3,29 +3,45 @@
 #include "stripes.h"
 
 #include "assembly.h"
+#include "standby.h"
+#include "stripe.h"
 
 #include <assert.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+enum { HELD_CHECK_MS = 100 };
+
+/* What happens to a new collective. */
+enum mode {
+    MODE_PLAIN,  /* it goes to the first stripe as it is */
+    MODE_PAUSED, /* it is held until the ranks agree on `first_striped_call` */
+    MODE_STRIPED /* it is split into parts */
+};
+
 /* Locks are taken in this order: `submit_lock`, that of one I/O thread, `lock`. */
 struct stripes {
     struct gradwire_group *groups[GRADWIRE_IO_THREADS_MAX];
-    uint32_t open_count;
-    struct sockets sockets;       /* under the lock of the first stripe's thread */
+    _Atomic uint32_t open_count;
+    _Atomic uint32_t count; /* that all ranks use; 0 while an explicit number of them connects */
+    struct standby standby; /* its `first` is NULL with an explicit number */
+    struct sockets sockets; /* under the lock of the first stripe's thread */
     _Atomic uint64_t progress_ns; /* the latest of any stripe's collectives */
     pthread_t supervisor;
-    pthread_mutex_t submit_lock; /* gives all stripes the same order of calls */
-    pthread_mutex_t lock;        /* guards the rest */
-    pthread_cond_t changed;      /* for the supervisor */
+    bool has_supervisor, has_tried_growth; /* under the lock of the first stripe's thread */
+    pthread_mutex_t
+        submit_lock; /* gives all stripes the same order of calls; guards the next four */
+    enum mode mode;
+    uint64_t calls_count, first_striped_call;
+    struct requests held;
+    pthread_mutex_t lock;   /* guards the rest */
+    pthread_cond_t changed; /* for the supervisor, and for a close while it `is_growing` */
     struct assembly assembly;
     struct gradwire_request *connecting; /* its parts belong to the supervisor */
-    uint32_t count;                      /* that all ranks use; 0 until they are connected */
-    bool has_spread_failure, is_stopping;
+    bool has_spread_failure, is_growing, is_stopping;
 };
 
 /* ---------- failures and progress ---------- */
@@ -82,6 +98,121 @@ static bool spread_failure(struct stripes *stripes)
     return true;
 }
 
+/* With no lock other than `submit_lock`. */
+static void fail(struct stripes *stripes, int code, const char *why)
+{
+    pthread_mutex_lock(&stripes->lock);
+    failure_set(&stripes->assembly.failure, code, "%s", why);
+    pthread_mutex_unlock(&stripes->lock);
+    spread_failure(stripes);
+}
+
+/* ---------- parts ---------- */
+
+/* With `submit_lock`. */
+static int submit_parts(struct stripes *stripes, struct gradwire_request *whole)
+{
+    const bool is_striped = stripes->calls_count >= stripes->first_striped_call;
+    struct gradwire_group **group = stripes->groups;
+    int err = assembly_split(whole, is_striped ? stripes->count : 1);
+
+    if (err < 0)
+        return err;
+    for (struct gradwire_request *part = whole->next_part; part; part = part->next_part) {
+        err = group_submit(*group++, part, NULL);
+        assert(err == 0); /* every stripe has connected or failed */
+    }
+    stripes->calls_count++;
+    pthread_mutex_lock(&stripes->lock);
+    assembly_add(&stripes->assembly, whole);
+    pthread_mutex_unlock(&stripes->lock);
+    return 0;
+}
+
+/* ---------- adding stripes to a running group ---------- */
+
+/* No member sees the held calls, so their timeout runs here.  true: all ranks have paused. */
+static bool await_pauses(struct stripes *stripes, uint64_t *first_call)
+{
+    int64_t held_ms = 0;
+
+    for (;;) {
+        const enum growth_stage stage =
+            standby_await_pauses(&stripes->standby, HELD_CHECK_MS, first_call);
+
+        if (stage >= GROWTH_PAUSED)
+            return stage == GROWTH_PAUSED;
+        pthread_mutex_lock(&stripes->submit_lock);
+        for (const struct gradwire_request *at = stripes->held.head; at; at = at->next)
+            if (at->timeout_ms > 0 && held_ms >= at->timeout_ms)
+                fail(stripes, GRADWIRE_ETIMEOUT,
+                     "a collective timed out: a rank stopped answering while the group was adding "
+                     "I/O threads");
+        held_ms += stripes->held.head ? HELD_CHECK_MS : 0;
+        pthread_mutex_unlock(&stripes->submit_lock);
+    }
+}
+
+/* With `submit_lock`. */
+static void resume(struct stripes *stripes)
+{
+    struct requests unstarted = {0};
+    struct failure failure = {0};
+
+    stripes->mode = MODE_STRIPED;
+    for (struct gradwire_request *whole; (whole = requests_pop(&stripes->held));) {
+        const int err = submit_parts(stripes, whole);
+
+        if (err == 0) {
+            gradwire_request_free(whole);
+            continue;
+        }
+        failure_set(&failure, err, "%s", gradwire_last_error());
+        fail(stripes, err, failure.text);
+        requests_push(&unstarted, whole);
+    }
+    requests_complete(&unstarted, &failure);
+}
+
+/* Ranks may have started different numbers of calls, and must split each one alike.  So all hold
+ * new calls back for one trip across the network, and stripe those that none had started. */
+static bool adopt_standby(struct stripes *stripes)
+{
+    struct standby *standby = &stripes->standby;
+    uint64_t first_call = 0;
+
+    pthread_mutex_lock(&stripes->submit_lock);
+    stripes->mode = MODE_PAUSED;
+    standby_pause(standby, stripes->calls_count);
+    pthread_mutex_unlock(&stripes->submit_lock);
+    const bool is_agreed = await_pauses(stripes, &first_call);
+
+    pthread_mutex_lock(&stripes->submit_lock);
+    for (uint32_t i = 0; is_agreed && i < standby->extras_count; i++) {
+        stripes->groups[i + 1] = standby->extras[i];
+        watch(stripes, standby->extras[i]);
+        stripes->count = ++stripes->open_count;
+    }
+    stripes->first_striped_call = first_call;
+    resume(stripes);
+    pthread_mutex_unlock(&stripes->submit_lock);
+    return is_agreed;
+}
+
+static bool grow(struct stripes *stripes)
+{
+    const bool has_grown =
+        standby_connect(&stripes->standby, &stripes->sockets) && adopt_standby(stripes);
+
+    if (!has_grown)
+        standby_give_up(&stripes->standby);
+    pthread_mutex_lock(&stripes->lock);
+    stripes->is_growing = false;
+    pthread_cond_broadcast(&stripes->changed);
+    pthread_mutex_unlock(&stripes->lock);
+    return has_grown;
+}
+
 /* ---------- the supervisor ---------- */
 
 /* With the lock, which it releases meanwhile. */
@@ -105,27 +236,6 @@ static void await_parts(struct stripes *stripes, const struct gradwire_request *
     pthread_mutex_unlock(&stripes->lock);
 }
 
-static int connect_stripe(struct stripes *stripes, uint32_t idx, struct gradwire_request **out)
-{
-    struct gradwire_group *first = stripes->groups[0], *group = stripes->groups[idx];
-    struct rank_address addresses[GRADWIRE_RANKS_MAX] = {0};
-
-    rdt_thread_lock(first->thread);
-    for (uint32_t r = 0; r < first->config.size; r++) {
-        const struct extra_socket *socket = &stripes->sockets.lists[r][idx - 1];
-
-        if (r == first->config.rank)
-            continue;
-        addresses[r] = group_address_beside(first, r, socket->port, socket->instance);
-        if (socket->port == 0)
-            addresses[r].addr.port = (uint16_t)(addresses[r].addr.port + idx);
-    }
-    rdt_thread_unlock(first->thread);
-    group->config.timeout_ms = first->config.timeout_ms;
-    watch(stripes, group);
-    return group_connect(group, addresses, out);
-}
-
 /* Continues a connect whose only part is that of the first stripe. */
 static void connect_all(struct stripes *stripes, struct gradwire_request *whole)
 {
@@ -139,8 +249,11 @@ static void connect_all(struct stripes *stripes, struct gradwire_request *whole)
     if (last->failure.code == 0)
         count += sockets_common_count(&stripes->sockets, first->config.size);
     rdt_thread_unlock(first->thread);
-    for (uint32_t i = 1; err == 0 && i < count; i++, last = last->next_part)
-        err = connect_stripe(stripes, i, &last->next_part);
+    for (uint32_t i = 1; err == 0 && i < count; i++, last = last->next_part) {
+        stripes->groups[i]->config.timeout_ms = first->config.timeout_ms;
+        watch(stripes, stripes->groups[i]);
+        err = stripe_connect(stripes->groups[i], first, &stripes->sockets, i, &last->next_part);
+    }
     if (err < 0) {
         pthread_mutex_lock(&stripes->lock);
         failure_set(&stripes->assembly.failure, err, "%s", gradwire_last_error());
@@ -153,6 +266,10 @@ static void connect_all(struct stripes *stripes, struct gradwire_request *whole)
     stripes->sockets.are_connected = true;
     rdt_thread_wake(first->thread);
     rdt_thread_unlock(first->thread);
+
+    pthread_mutex_lock(&stripes->submit_lock);
+    stripes->mode = count > 1 ? MODE_STRIPED : MODE_PLAIN;
+    pthread_mutex_unlock(&stripes->submit_lock);
 
     pthread_mutex_lock(&stripes->lock);
     stripes->connecting = NULL;
@@ -167,6 +284,8 @@ static void *supervise(void *context)
     struct stripes *stripes = context;
 
     pthread_setname_np(pthread_self(), "gradwire");
+    if (stripes->standby.first && !grow(stripes))
+        return NULL;
     pthread_mutex_lock(&stripes->lock);
     while (stripes->connecting || !stripes->is_stopping) {
         struct gradwire_request *whole = stripes->connecting;
@@ -193,6 +312,7 @@ static int start_supervisor(struct stripes *stripes)
     const int error = pthread_create(&stripes->supervisor, NULL, supervise, stripes);
 
     pthread_sigmask(SIG_SETMASK, &before, NULL);
+    stripes->has_supervisor = error == 0;
     return error ? error_set(GRADWIRE_ESYS, "cannot start a thread: %s", strerror(error)) : 0;
 }
 
@@ -202,7 +322,23 @@ static void stop_supervisor(struct stripes *stripes)
     stripes->is_stopping = true;
     pthread_cond_signal(&stripes->changed);
     pthread_mutex_unlock(&stripes->lock);
-    pthread_join(stripes->supervisor, NULL);
+    if (stripes->has_supervisor)
+        pthread_join(stripes->supervisor, NULL);
+}
+
+/* In place of `synchronize`, on the first stripe of a group that may grow. */
+static void observe(void *context, struct member *member)
+{
+    struct stripes *stripes = context;
+
+    if (stripes->has_supervisor)
+        synchronize(stripes, member);
+    if (!standby_observe(&stripes->standby) || stripes->has_tried_growth)
+        return;
+    stripes->has_tried_growth = true;
+    pthread_mutex_lock(&stripes->lock);
+    stripes->is_growing = start_supervisor(stripes) == 0;
+    pthread_mutex_unlock(&stripes->lock);
 }
 
 /* ---------- opening ---------- */
@@ -219,33 +355,6 @@ static int check_ports(const struct group_config *config)
     return 0;
 }
 
-/* A fixed port is followed by those of the further stripes, so that a firewall can allow them. */
-static int open_extra(struct stripes *stripes, const struct group_config *first, uint32_t idx)
-{
-    struct group_config config = *first;
-    char why[ERROR_TEXT_MAX];
-
-    config.has_rendezvous = false;
-    config.are_all_listening = true;
-    config.port.bind.port = (uint16_t)(config.port.bind.port + idx);
-    for (uint32_t i = 0; i < config.own.count; i++)
-        if (config.own.list[i].port != 0)
-            config.own.list[i].port = (uint16_t)(config.own.list[i].port + idx);
-    if (!config.port.is_shared)
-        group_config_free_port(&config);
-    const int err = group_open(&stripes->groups[idx], &config, NULL);
-
-    rdt_wipe(config.port.key, sizeof config.port.key);
-    if (err < 0) {
-        snprintf(why, sizeof why, "%s", gradwire_last_error());
-        return error_set(err, "%s (I/O thread %u of %u)", why, idx + 1, config.io_threads);
-    }
-    stripes->sockets.lists[config.rank][idx - 1] = (struct extra_socket){
-        .instance = stripes->groups[idx]->member.links.peers.self.instance,
-        .port = config.port.is_shared ? 0 : stripes->groups[idx]->advertised.addr.port};
-    return 0;
-}
-
 static void free_stripes(struct stripes *stripes)
 {
     for (uint32_t i = 0; i < stripes->open_count; i++)
@@ -259,6 +368,42 @@ static void free_stripes(struct stripes *stripes)
     free(stripes);
 }
 
+static int open_automatic(struct stripes *stripes, const struct group_config *config)
+{
+    const int err = group_open(&stripes->groups[0], config, NULL);
+    struct gradwire_group *first = stripes->groups[0];
+
+    if (err < 0)
+        return err;
+    stripes->open_count = 1;
+    stripes->count = 1;
+    stripes->standby.first = first;
+    rdt_thread_lock(first->thread);
+    first->member.growth = &stripes->standby.growth;
+    first->member.synchronize = observe;
+    first->member.context = stripes;
+    rdt_thread_unlock(first->thread);
+    return 0;
+}
+
+static int open_explicit(struct stripes *stripes, const struct group_config *config)
+{
+    int err = check_ports(config);
+
+    stripes->open_count = config->io_threads;
+    stripes->sockets.counts[config->rank] = config->io_threads - 1;
+    /* The first comes last, because it may report the others as soon as it is open. */
+    for (uint32_t i = 1; err == 0 && i < config->io_threads; i++)
+        err = stripe_open(&stripes->groups[i], config, &stripes->sockets, i);
+    if (err == 0)
+        err = group_open(&stripes->groups[0], config, &stripes->sockets);
+    if (err == 0)
+        err = start_supervisor(stripes);
+    if (err == 0)
+        watch(stripes, stripes->groups[0]);
+    return err;
+}
+
 int stripes_open(struct gradwire_group **out, const struct group_config *config)
 {
     if (config->io_threads == 1 || config->size == 1)
@@ -267,20 +412,12 @@ int stripes_open(struct gradwire_group **out, const struct group_config *config)
 
     if (!stripes)
         return error_set(GRADWIRE_ENOMEM, "not enough memory for a group");
-    int err = check_ports(config);
-
     pthread_mutex_init(&stripes->submit_lock, NULL);
     pthread_mutex_init(&stripes->lock, NULL);
     pthread_cond_init(&stripes->changed, NULL);
-    stripes->open_count = config->io_threads;
-    stripes->sockets.counts[config->rank] = config->io_threads - 1;
-    /* The first comes last, because it may report the others as soon as it is open. */
-    for (uint32_t i = 1; err == 0 && i < config->io_threads; i++)
-        err = open_extra(stripes, config, i);
-    if (err == 0)
-        err = group_open(&stripes->groups[0], config, &stripes->sockets);
-    if (err == 0)
-        err = start_supervisor(stripes);
+    const int err =
+        config->io_threads == 0 ? open_automatic(stripes, config) : open_explicit(stripes, config);
+
     if (err < 0) {
         for (uint32_t i = 0; i < stripes->open_count; i++)
             if (stripes->groups[i])
@@ -289,7 +426,6 @@ int stripes_open(struct gradwire_group **out, const struct group_config *config)
         return err;
     }
     stripes->groups[0]->stripes = stripes;
-    watch(stripes, stripes->groups[0]);
     *out = stripes->groups[0];
     return 0;
 }
@@ -301,7 +437,7 @@ int stripes_connect(struct gradwire_group *group, const struct rank_address *add
 {
     struct stripes *stripes = group->stripes;
 
-    if (!stripes)
+    if (!stripes || stripes->standby.first)
         return group_connect(group, addresses, out);
     struct gradwire_request *whole =
         request_new(CALL_CONNECT, group->config.rank, group->config.size);
@@ -320,20 +456,36 @@ int stripes_connect(struct gradwire_group *group, const struct rank_address *add
     return request_hand_out_or_wait(whole, err, out);
 }
 
-static void submit_parts(struct stripes *stripes, struct gradwire_request *whole)
+/* With `submit_lock`, as is the next.  A group that has never paused needs no parts. */
+static int start_plain(struct stripes *stripes, enum call_kind kind,
+                       const struct gradwire_args *args, struct gradwire_request **out)
 {
-    struct gradwire_group **group = stripes->groups;
+    const int err = group_call(stripes->groups[0], kind, args, out);
 
-    pthread_mutex_lock(&stripes->submit_lock);
-    for (struct gradwire_request *part = whole->next_part; part; part = part->next_part) {
-        const int err = group_submit(*group++, part, NULL);
+    stripes->calls_count += err == 0;
+    return err;
+}
 
-        assert(err == 0); /* every stripe has connected or failed */
-    }
-    pthread_mutex_lock(&stripes->lock);
-    assembly_add(&stripes->assembly, whole);
-    pthread_mutex_unlock(&stripes->lock);
-    pthread_mutex_unlock(&stripes->submit_lock);
+/* The caller owns `*out` even after an error. */
+static int start_whole(struct stripes *stripes, enum call_kind kind,
+                       const struct gradwire_args *args, struct gradwire_request **out)
+{
+    const struct group_config *config = &stripes->groups[0]->config;
+    struct gradwire_request *whole = request_new(kind, config->rank, config->size);
+
+    if (!whole)
+        return GRADWIRE_ENOMEM;
+    *out = whole;
+    whole->timeout_ms = args->timeout_ms ? args->timeout_ms : config->timeout_ms;
+    const int err = call_open(&whole->call, args);
+
+    if (err < 0)
+        return err;
+    if (stripes->mode == MODE_STRIPED)
+        return submit_parts(stripes, whole);
+    atomic_fetch_add(&whole->references, 1);
+    requests_push(&stripes->held, whole);
+    return 0;
 }
 
 int stripes_call(struct gradwire_group *group, enum call_kind kind,
@@ -343,26 +495,19 @@ int stripes_call(struct gradwire_group *group, enum call_kind kind,
 
     if (!stripes || group->pid != getpid())
         return group_call(group, kind, args, out);
-    pthread_mutex_lock(&stripes->lock);
-    const uint32_t count = stripes->count;
+    const bool is_connecting = stripes->count == 0;
+    struct gradwire_request *request = NULL;
 
-    pthread_mutex_unlock(&stripes->lock);
-    if (spread_failure(stripes) || count == 1 || (count > 1 && kind >= CALL_SEND))
+    if (spread_failure(stripes) || (!is_connecting && kind >= CALL_SEND))
         return group_call(group, kind, args, out);
-    if (count == 0)
+    if (is_connecting)
         return group_refuse_unconnected(kind);
-    struct gradwire_request *whole = request_new(kind, group->config.rank, group->config.size);
+    pthread_mutex_lock(&stripes->submit_lock);
+    const int err = stripes->mode == MODE_PLAIN ? start_plain(stripes, kind, args, &request)
+                                                : start_whole(stripes, kind, args, &request);
 
-    if (!whole)
-        return GRADWIRE_ENOMEM;
-    whole->timeout_ms = args->timeout_ms ? args->timeout_ms : group->config.timeout_ms;
-    int err = call_open(&whole->call, args);
-
-    if (err == 0)
-        err = assembly_split(whole, count);
-    if (err == 0)
-        submit_parts(stripes, whole);
-    return request_hand_out_or_wait(whole, err, out);
+    pthread_mutex_unlock(&stripes->submit_lock);
+    return request_hand_out_or_wait(request, err, out);
 }
 
 /* ---------- ending ---------- */
@@ -381,16 +526,30 @@ void gradwire_abort(struct gradwire_group *group)
         spread_failure(group->stripes);
 }
 
+/* Afterwards the number of stripes is final. */
+static void stop_growing(struct stripes *stripes)
+{
+    standby_cancel(&stripes->standby);
+    pthread_mutex_lock(&stripes->lock);
+    while (stripes->is_growing)
+        pthread_cond_wait(&stripes->changed, &stripes->lock);
+    pthread_mutex_unlock(&stripes->lock);
+}
+
 /* All leave at once, because other ranks may need each of them as a relay. */
 static void close_stripes(struct stripes *stripes)
 {
+    pthread_mutex_lock(&stripes->submit_lock);
     pthread_mutex_lock(&stripes->lock);
-    if (stripes->count == 0)
+    if (stripes->count == 0 || stripes->held.head)
         failure_set(&stripes->assembly.failure, GRADWIRE_EABORTED,
                     "rank %u closed the group while a call was pending",
                     stripes->groups[0]->config.rank);
     pthread_mutex_unlock(&stripes->lock);
+    pthread_mutex_unlock(&stripes->submit_lock);
     spread_failure(stripes);
+    if (stripes->standby.first)
+        stop_growing(stripes);
     const uint64_t until_ns = group_leave(stripes->groups[0]);
 
     for (uint32_t i = 1; i < stripes->open_count; i++)

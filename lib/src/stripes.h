@@ -12,6 +12,10 @@
  * An I/O thread holds its own lock while it runs, so it must not take that of another.  A
  * supervisor thread, which otherwise sleeps, connects the stripes and spreads a failure among them.
  *
+ * Without an explicit N, a group starts with one stripe and no supervisor.  If that thread turns
+ * out to be the limit, it tries once to add more (standby.h).  Opening them in advance would cost
+ * every group their sockets and memory, and a delay behind a firewall.
+ *
  * These are the functions of group.h for any number of threads.  With one, they add nothing.
  */
 

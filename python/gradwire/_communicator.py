@@ -67,7 +67,9 @@ def _io_threads(given: int | None) -> int:
     name, text = "io_threads", str(given)
     if given is None:
         name = "GRADWIRE_IO_THREADS"
-        text = os.environ.get(name) or "1"
+        text = os.environ.get(name, "")
+        if not text:
+            return 0  # automatic
     if not text.isdecimal() or not 1 <= int(text) <= IO_THREADS_MAX:
         raise InputError(f"{name} is {text}; expected a whole number from 1 to {IO_THREADS_MAX}")
     return int(text)

@@ -65,6 +65,21 @@ static void take_sockets(uint32_t rank, const uint8_t *bytes, size_t len)
     links_close(&links);
 }
 
+static void take_growth(const uint8_t *bytes, size_t len)
+{
+    static struct growth growth;
+    static struct links links;
+
+    memset(&growth, 0, sizeof growth);
+    memset(&links, 0, sizeof links);
+    links_open(&links, &(struct identity){.size = RANKS}, 1);
+    growth_on_message(&growth, &links, 1, bytes, len);
+    growth.reports[0] = growth.reports[1];
+    assert(growth_threads_count(&growth, 2) >= 1);
+    assert(growth_threads_count(&growth, 2) <= GROWTH_THREADS_MAX);
+    links_close(&links);
+}
+
 static void receive(struct member *member, uint8_t choice, struct fuzz_input *input)
 {
     const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
@@ -74,6 +89,8 @@ static void receive(struct member *member, uint8_t choice, struct fuzz_input *in
 
     for (uint32_t own = 0; choice == CHOICES - 2 && own < 2; own++)
         take_sockets(own, bytes, message.left);
+    if (choice == CHOICES - 2)
+        take_growth(bytes, message.left);
     if (choice == CHOICES - 1)
         receipts_on_message(&member->receipts, rank, bytes, message.left);
     else if (choice == CHOICES - 2)

@@ -4,6 +4,7 @@
 #include "ranks.h"
 
 #include <lib/src/group.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -423,6 +424,163 @@ START_TEST(bad_settings__are_explained)
 }
 END_TEST
 
+/* ---------- an automatic number of threads ---------- */
+
+static void (*library_hook)(void *context, struct member *member);
+static _Atomic bool withholds_pause;  /* rank 1 does not send that report */
+static _Atomic uint16_t blocked_port; /* if not 0, ranks report it in place of their own */
+
+static void interfere(void *context, struct member *member)
+{
+    struct growth_report *own = &member->growth->reports[member->links.rank];
+
+    if (withholds_pause && member->links.rank == 1 && own->stage == GROWTH_PAUSED)
+        member->growth->sent_stage = GROWTH_PAUSED;
+    if (blocked_port)
+        own->sockets[0].port = blocked_port;
+    library_hook(context, member);
+}
+
+/* As if the first `count` ranks were saturated, each on an idle machine with so many cores. */
+static void start_growing(uint32_t count, uint32_t cores)
+{
+    for (uint32_t r = 0; r < count; r++)
+        rdt_thread_lock(groups[r]->thread);
+    library_hook = groups[0]->member.synchronize;
+    for (uint32_t r = 0; r < count; r++) {
+        struct member *member = &groups[r]->member;
+
+        member->growth->reports[r] = (struct growth_report){
+            .stage = GROWTH_MEASURED,
+            .cores = {
+                .machine = r, .allowed = 1000 * cores, .idle = 1000 * cores, .quota = UINT32_MAX}};
+        member->growth->is_wanted = true;
+        member->synchronize = interfere;
+        rdt_thread_wake(groups[r]->thread);
+        rdt_thread_unlock(groups[r]->thread);
+    }
+}
+
+static void await_stage(int rank, enum growth_stage stage)
+{
+    struct gradwire_group *group = groups[rank];
+
+    rdt_thread_lock(group->thread);
+    while (group->member.growth->sent_stage < stage)
+        rdt_thread_wait(group->thread, rdt_thread_now(group->thread) + 1000000);
+    rdt_thread_unlock(group->thread);
+}
+
+/* Rank 1 starts the first call before the pause, and the others start both calls during it. */
+START_TEST(growing__stripes_only_the_calls_that_no_rank_has_started)
+{
+    struct gradwire_request *sums[RANKS][2];
+
+    form(RANKS, (int[]){0, 0, 0});
+    expect_sum(0, RANKS, 1);
+    for (int r = 0; r < RANKS; r++)
+        for (int i = 0; i < 2 * COUNT; i++)
+            data[r][i] = (float)(i + r);
+    withholds_pause = true;
+    for (int i = 0; i < 2 * RANKS; i++) {
+        const int rank = (i + 1) % RANKS, call = i / RANKS;
+        float *values = data[rank] + call * COUNT;
+
+        if (i == 1)
+            start_growing(RANKS, 6);
+        if (i > 0)
+            await_stage(rank, GROWTH_PAUSED);
+        expect_error(gradwire_all_reduce(groups[rank],
+                                         GRADWIRE_ARGS(.in = values, .out = values, .count = COUNT),
+                                         &sums[rank][call]),
+                     0, "");
+    }
+    rdt_thread_lock(groups[1]->thread);
+    withholds_pause = false;
+    groups[1]->member.growth->sent_stage = GROWTH_CONNECTED;
+    rdt_thread_wake(groups[1]->thread);
+    rdt_thread_unlock(groups[1]->thread);
+    for (int i = 0; i < 2 * COUNT; i++)
+        expected[0][i] = (float)(3 * i + 3);
+    for (int r = 0; r < RANKS; r++) {
+        for (int call = 0; call < 2; call++) {
+            expect_error(gradwire_wait(sums[r][call], GRADWIRE_FOREVER), 0, "");
+            ck_assert_int_eq(parts_count(sums[r][call]), call == 0 ? 1 : 3);
+            gradwire_request_free(sums[r][call]);
+        }
+        ck_assert(memcmp((void *)data[r], (void *)expected[0], sizeof(float) * 2 * COUNT) == 0);
+    }
+    expect_sum(0, RANKS, 3);
+}
+END_TEST
+
+START_TEST(a_held_call__ends_by_timeout_abort_or_close)
+{
+    static const int codes[] = {GRADWIRE_ETIMEOUT, GRADWIRE_EABORTED, GRADWIRE_EABORTED,
+                                GRADWIRE_EPEER};
+
+    form(2, (int[]){0, 0});
+    withholds_pause = true;
+    start_growing(2, 4);
+    await_stage(0, GROWTH_PAUSED);
+    if (_i == 0)
+        gradwire_set_timeout(groups[0], 50);
+    start_sum(0, COUNT);
+    if (_i == 1)
+        gradwire_abort(groups[0]);
+    if (_i >= 2) {
+        gradwire_close(groups[_i - 2]);
+        groups[_i - 2] = NULL;
+    }
+    ranks_expect(codes[_i], "");
+}
+END_TEST
+
+START_TEST(blocked_ports__leave_the_group_with_one_thread)
+{
+    struct sockaddr_in name = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof name;
+    const int silent = socket(AF_INET, SOCK_DGRAM, 0);
+
+    ck_assert_int_eq(bind(silent, (struct sockaddr *)&name, len), 0);
+    ck_assert_int_eq(getsockname(silent, (struct sockaddr *)&name, &len), 0);
+    blocked_port = ntohs(name.sin_port);
+    form(2, (int[]){0, 0});
+    start_growing(2, 4);
+    await_stage(0, GROWTH_OPENED);
+    expect_sum(0, 2, 1);
+    await_stage(0, GROWTH_DECLINED);
+    await_stage(1, GROWTH_DECLINED);
+    expect_sum(0, 2, 1);
+    close(silent);
+}
+END_TEST
+
+START_TEST(one_rank_without_cores__keeps_all_at_one_thread)
+{
+    form(2, (int[]){0, 0});
+    start_growing(1, 2);
+    await_stage(1, GROWTH_DECLINED);
+    expect_sum(0, 2, 1);
+}
+END_TEST
+
+START_TEST(explicit_settings__prevent_growth)
+{
+    struct gradwire_options options = options_with(1, 2, _i < 2 ? _i + 1 : 0);
+
+    options.impair = _i == 2 ? "delay=1ms" : NULL;
+    options.advertise = _i == 3 ? "127.0.0.1" : NULL;
+    join(0, options_with(0, 2, 0), "127.0.0.1:0");
+    join(1, options, gradwire_address(groups[0]));
+    ranks_expect(0, "");
+    ck_assert_ptr_null(groups[1]->member.growth);
+    start_growing(1, 8);
+    await_stage(0, GROWTH_MEASURED);
+    expect_sum(0, 2, 1);
+}
+END_TEST
+
 int main(void)
 {
     TCase *tcase = tcase_create("stripes");
@@ -439,5 +597,10 @@ int main(void)
     tcase_add_test(tcase, a_failure_of_an_idle_stripe__fails_the_group);
     tcase_add_loop_test(tcase, subgroups__inherit_the_threads_and_the_key, 0, 2);
     tcase_add_test(tcase, bad_settings__are_explained);
+    tcase_add_test(tcase, growing__stripes_only_the_calls_that_no_rank_has_started);
+    tcase_add_loop_test(tcase, a_held_call__ends_by_timeout_abort_or_close, 0, 4);
+    tcase_add_test(tcase, blocked_ports__leave_the_group_with_one_thread);
+    tcase_add_test(tcase, one_rank_without_cores__keeps_all_at_one_thread);
+    tcase_add_loop_test(tcase, explicit_settings__prevent_growth, 0, 4);
     return run_tests(tcase);
 }

@@ -102,8 +102,9 @@ struct gradwire_options {
     const char
         *advertise; /* "host" or "host:port" for gradwire_address, such as a forwarded port */
     uint64_t flags; /* of enum gradwire_option_flag */
-    /* Threads that share the work of large collectives; default 1.  The group uses the smallest
-     * number of any rank.  Each has a socket: with a fixed port in `bind`, on the next ports. */
+    /* Threads that share the work of large collectives.  The group uses the smallest
+     * number of any rank.  Each has a socket: with a fixed port in `bind`, on the next ports.
+     * Default: one, and up to four once that one is the limit and all ranks have free cores. */
     int64_t io_threads;
 };
 
