@@ -8,17 +8,17 @@ pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 
 add_library(collective STATIC collective/buffers.c collective/codec.c collective/collective.c
   collective/element.c collective/encoding.c collective/equalize.c collective/operation.c
-  collective/route.c collective/rotated.c collective/terms.c collective/tree.c)
+  collective/packed.c collective/route.c collective/rotated.c collective/terms.c collective/tree.c)
 set_target_properties(collective PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 # Fused multiply-adds would change the bits; trapping math would keep the loops scalar.
 set_source_files_properties(collective/codec.c collective/element.c collective/encoding.c
-  collective/equalize.c collective/rotated.c
+  collective/equalize.c collective/packed.c collective/rotated.c
   PROPERTIES COMPILE_OPTIONS "-O3;-ffp-contract=off;-fno-trapping-math")
 target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options m)
 
-add_library(peer_group STATIC group/candidates.c group/hello.c group/peers.c group/relay.c
-  group/trial.c group/window.c)
+add_library(peer_group STATIC group/candidates.c group/hello.c group/packing.c group/peers.c
+  group/relay.c group/trial.c group/window.c)
 set_target_properties(peer_group PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(peer_group PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(peer_group PUBLIC rdt PRIVATE gradwire_options)

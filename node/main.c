@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-node: joins a coordinator and computes what it is given. */
+#include <cluster/group/packing.h>
 #include <cluster/member/sampler.h>
 #include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
@@ -379,6 +380,17 @@ static int end_recording(struct recorder *recorder, int code, char why[WHY_MAX])
     return WORKER_FAILED;
 }
 
+/* 0 or an exit code. */
+static int read_packing(struct worker_config *worker, bool has_key, char why[WHY_MAX])
+{
+    const char *packing = getenv(PACKING_VARIABLE);
+
+    if (packing_parse(&worker->may_pack, packing, has_key))
+        return 0;
+    text_format(why, WHY_MAX, PACKING_INVALID, packing);
+    return EXIT_BAD_USAGE;
+}
+
 int main(int argc, char **argv)
 {
     struct node_args args = {.join = NULL};
@@ -414,6 +426,8 @@ int main(int argc, char **argv)
         code = read_key(key, args.token_file, node.worker.peers, &host, why);
         host.key = args.token_file ? key : NULL;
     }
+    if (code == 0)
+        code = read_packing(&node.worker, host.key != NULL, why);
     if (code == 0)
         open_state_dir(&args.offers);
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)

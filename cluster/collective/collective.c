@@ -8,12 +8,15 @@
  *
  * A weighted sum takes the same routes, but only the owner adds.  A partial sum would have to be
  * encoded again, and then its bits would depend on the route.
+ *
+ * Packing concerns one hop.  A message is unpacked on arrival, so nothing else sees the difference.
  */
 #include <cluster/collective/collective.h>
 
 #include <assert.h>
 #include <cluster/collective/buffers.h>
 #include <cluster/collective/operation.h>
+#include <cluster/collective/packed.h>
 #include <cluster/collective/rotated.h>
 #include <cluster/collective/terms.h>
 #include <stdlib.h>
@@ -24,16 +27,21 @@ enum {
     LEND_LEN_MIN = 16 << 10 /* shorter chunks belong to operations that end before their ACKs */
 };
 
+/* Latency limits a shorter operation.  A series of them also makes any link look slow. */
+static const double packed_operation_min_s = 1e-3;
+
 /* As on the wire.  An empty span marks a total. */
 struct header {
     uint64_t sequence;
-    uint16_t kind, is_encoded;
+    uint16_t kind;
+    uint8_t is_encoded, is_packed;
     uint32_t chunk;
     struct span span;
     double loss;
 };
 
 static_assert(sizeof(struct header) == COLLECTIVE_HEADER, "no padding");
+static_assert((int)PACKED_COUNT_MAX == (int)COLLECTIVE_CHUNK, "every chunk can be packed");
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are sent as they are stored");
 
 struct charge {
@@ -61,6 +69,9 @@ struct collective {
     uint64_t sent_len, used_len[ROUTE_RANKS_MAX];
     uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
+    uint64_t packing_rate_bytes_per_s;
+    uint8_t packed[COLLECTIVE_CHUNK_LEN + PACKED_GROWTH_MAX]; /* the message being sent */
+    uint32_t unpacked[PACKED_COUNT_MAX];                      /* the message in hand */
 };
 
 int collective_open(struct collective **out, const struct collective_config *config)
@@ -93,6 +104,11 @@ void collective_free(struct collective *collective)
         remove_operation(&collective->pending);
     buffers_close(&collective->buffers);
     free(collective);
+}
+
+void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s)
+{
+    collective->packing_rate_bytes_per_s = rate_bytes_per_s;
 }
 
 /* ---------- flow control ---------- */
@@ -146,26 +162,66 @@ static struct partial own_part(const struct operation *op, const struct chunk *c
 static struct header header_of(const struct operation *op, const struct chunk *chunk,
                                struct partial partial)
 {
-    return (struct header){op->sequence, (uint16_t)op->call.kind, false, chunk->idx, partial.span,
-                           partial.loss};
+    return (struct header){.sequence = op->sequence,
+                           .kind = (uint16_t)op->call.kind,
+                           .chunk = chunk->idx,
+                           .span = partial.span,
+                           .loss = partial.loss};
 }
 
-static void send_bytes(struct collective *c, const struct route_ranks *ranks, struct header header,
-                       const void *body, size_t len, bool is_stable)
+/* What follows the header of a message. */
+struct body {
+    const void *bytes;
+    size_t len;
+    bool is_stable; /* it may be lent */
+};
+
+static bool carries_float32(const struct operation *op, const struct header *header)
 {
+    const struct encoding *encoding = header->span.count == 0 ? &op->totals : &op->terms;
+
+    return op->call.op.type == ELEMENT_F32 &&
+           (!header->is_encoded || encoding->codec.kind == CODEC_F32);
+}
+
+/* Replaces the body by its packed form, if that pays. */
+static bool pack(struct collective *c, const struct operation *op, struct body *body)
+{
+    const size_t count = body->len / sizeof(float);
+    const double operation_len = (double)body->len * op->chunks_count;
+    const bool is_brief =
+        operation_len < packed_operation_min_s * (double)c->packing_rate_bytes_per_s;
+
+    if (is_brief || !packed_pays(body->bytes, count, c->packing_rate_bytes_per_s))
+        return false;
+    const size_t len = packed_encode(body->bytes, count, c->packed);
+
+    if (len >= body->len)
+        return false;
+    *body = (struct body){c->packed, len, false};
+    return true;
+}
+
+static void send_bytes(struct collective *c, const struct operation *op,
+                       const struct route_ranks *ranks, struct header header, struct body body)
+{
+    const uint32_t cost = cost_of(&header, body.len);
+
+    header.is_packed = ranks->count > 0 && carries_float32(op, &header) && pack(c, op, &body);
     for (uint32_t i = 0; i < ranks->count; i++) {
-        uint8_t *bytes = c->config.message(c->config.context, ranks->ranks[i], sizeof header + len);
+        uint8_t *bytes =
+            c->config.message(c->config.context, ranks->ranks[i], sizeof header + body.len);
 
         if (!bytes) {
             c->err = COLLECTIVE_ENOMEM;
             return;
         }
-        c->sent_len += cost_of(&header, len);
+        c->sent_len += cost;
         memcpy(bytes, &header, sizeof header);
-        if (is_stable && c->config.lend && len >= LEND_LEN_MIN)
-            c->config.lend(c->config.context, bytes, body, header.sequence);
-        else if (len > 0)
-            memcpy(bytes + sizeof header, body, len);
+        if (body.is_stable && c->config.lend && body.len >= LEND_LEN_MIN)
+            c->config.lend(c->config.context, bytes, body.bytes, header.sequence);
+        else if (body.len > 0)
+            memcpy(bytes + sizeof header, body.bytes, body.len);
     }
 }
 
@@ -179,8 +235,9 @@ static bool is_stable(const struct operation *op, const struct chunk *chunk, con
 static void send_to(struct collective *c, const struct operation *op, const struct chunk *chunk,
                     const struct route_ranks *ranks, struct partial partial)
 {
-    send_bytes(c, ranks, header_of(op, chunk, partial), partial.values,
-               chunk->range.count * op->width, is_stable(op, chunk, partial.values));
+    send_bytes(c, op, ranks, header_of(op, chunk, partial),
+               (struct body){partial.values, chunk->range.count * op->width,
+                             is_stable(op, chunk, partial.values)});
 }
 
 static void finish(struct operation *op, struct chunk *chunk)
@@ -197,7 +254,7 @@ static void send_encoded(struct collective *c, const struct operation *op,
     struct header header = header_of(op, chunk, partial);
 
     header.is_encoded = true;
-    send_bytes(c, ranks, header, partial.values, len, false);
+    send_bytes(c, op, ranks, header, (struct body){partial.values, len, false});
 }
 
 static uint8_t *rotated_total_of(const struct operation *op, const struct chunk *chunk)
@@ -513,7 +570,7 @@ static void receive(struct collective *c, struct operation *op, const struct hea
         deliver(c, op, chunk, bytes, header->loss);
     } else if (forwards_terms(op, chunk)) {
         route_find(&op->group, chunk->owner, &route);
-        send_bytes(c, &route.up, *header, bytes, len, false);
+        send_bytes(c, op, &route.up, *header, (struct body){bytes, len, false});
     } else {
         add_term(c, op, chunk, header, bytes, len);
     }
@@ -630,7 +687,7 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
 int collective_on_message_from(struct collective *collective, uint32_t sender, const uint8_t *bytes,
                                size_t len)
 {
-    const size_t body_len = len - COLLECTIVE_HEADER;
+    size_t body_len = len - COLLECTIVE_HEADER;
     struct operation **at;
     struct header header;
 
@@ -639,13 +696,21 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
     if (collective->err < 0)
         return collective->err;
     memcpy(&header, bytes, sizeof header);
+    const void *body = bytes + sizeof header;
+
+    if (header.is_packed) {
+        body_len = packed_decode(body, body_len, collective->unpacked) * sizeof(float);
+        body = collective->unpacked;
+        if (body_len == 0 || header.is_packed > 1)
+            return collective->err = COLLECTIVE_EPROTOCOL;
+    }
     assert(sender < collective->config.group.size);
     collective->charge = (struct charge){sender, cost_of(&header, body_len)};
     if (header.span.count == 0)
         settle(collective, &collective->charge);
     at = find(collective, header.sequence);
     if (*at) {
-        receive(collective, *at, &header, bytes + sizeof header, body_len);
+        receive(collective, *at, &header, body, body_len);
         if ((*at)->unfinished == 0)
             remove_operation(at);
     } else if (header.sequence < collective->skipped) {
@@ -653,7 +718,7 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
     } else if (header.sequence - collective->sequence >= AHEAD_MAX) {
         collective->err = COLLECTIVE_EPROTOCOL;
     } else if (keep(collective, collective->early_end, &header, body_len)) {
-        memcpy((*collective->early_end)->bytes, bytes + sizeof header, body_len);
+        memcpy((*collective->early_end)->bytes, body, body_len);
         collective->early_end = &(*collective->early_end)->next;
     }
     settle(collective, &collective->charge);

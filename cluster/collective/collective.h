@@ -42,6 +42,10 @@ struct collective; /* opaque */
 int collective_open(struct collective **out, const struct collective_config *config);
 void collective_free(struct collective *collective);
 
+/* From now on, packs each chunk of float32 for which that pays at this sending rate (packed.h).
+ * With 0, as at first, it packs none.  Ranks need not agree, since all accept packed chunks. */
+void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s);
+
 /* With the blocks that each takes.  Buffers that a rank does not use are NULL. */
 enum collective_kind {
     COLLECTIVE_ALL_REDUCE,     /* one */

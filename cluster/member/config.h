@@ -23,6 +23,7 @@ struct worker_config {
     uint64_t wait_ns;  /* give up after so long without a coordinator; UINT64_MAX: never */
     bool is_in_script; /* of a user, which has none of the options of gradwire-node */
     bool stays;        /* after a run, wait for the next one */
+    bool may_pack;     /* see cluster/group/packing.h */
 };
 
 /* Takes "HOST:PORT" or "[IPV6]:PORT" without resolving it.  false: invalid, as `why` explains. */

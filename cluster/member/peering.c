@@ -340,6 +340,11 @@ bool peering_has_capacity(void *context)
     return peers_has_capacity(current(context));
 }
 
+uint64_t peering_packing_rate(struct peering *peering)
+{
+    return packing_rate(&peering->packing, peering->uplink->ep, peering->uplink->now);
+}
+
 void peering_on_released(struct peering *peering, const struct input *input)
 {
     const bool is_of_view = input->head.view == peering->uplink->view;

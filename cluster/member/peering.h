@@ -5,6 +5,7 @@
 /* Runs the peer layer (cluster/group) on a node's inputs and actions.  The coordinator is its hub.
  */
 
+#include <cluster/group/packing.h>
 #include <cluster/group/peers.h>
 #include <cluster/member/uplink.h>
 #include <cluster/proto/training.h>
@@ -14,6 +15,7 @@ enum { PEERING_CONNECTIONS_MAX = 4 * ROUTE_FULL_MAX + 32 }; /* of a node, of all
 struct peering {
     struct uplink *uplink;
     struct peers peers;
+    struct packing packing;
     struct rdt_addr bound; /* of the socket; port 0: there is none */
     uint64_t watch_ns;     /* when to look for silent links again */
     uint64_t grace_ns;     /* until when silence may be due to an outage that has just ended */
@@ -75,6 +77,9 @@ bool peering_on_hub_message(struct peering *peering, const struct input *input);
  * filling, or NULL. */
 uint8_t *peering_message(void *context, uint32_t rank, size_t len);
 bool peering_has_capacity(void *context);
+
+/* The argument for collective_set_packing_rate. */
+uint64_t peering_packing_rate(struct peering *peering);
 
 void peering_on_released(struct peering *peering, const struct input *input);
 

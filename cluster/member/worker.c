@@ -93,6 +93,7 @@ int worker_open(struct worker **out, const struct worker_config *config,
     worker->uplink.silence_ns = search_ns;
     dialer_init(&worker->dialer, worker->config, &worker->uplink);
     peering_init(&worker->peering, &worker->uplink);
+    worker->peering.packing.is_allowed = config->may_pack;
     *out = worker;
     return 0;
 }

@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 enum { TIMEOUT_MS_DEFAULT = 30 * 60 * 1000, DEAD_MS_MIN = 100, DEAD_MS_MAX = 24 * 3600 * 1000 };
 
@@ -90,6 +91,15 @@ static int take_key(struct group_config *config, const char *path)
                : 0;
 }
 
+static int take_packing(struct group_config *config)
+{
+    const char *packing = getenv(PACKING_VARIABLE);
+
+    if (!packing_parse(&config->may_pack, packing, config->port.has_key))
+        return error_set(GRADWIRE_EINVAL, PACKING_INVALID, packing);
+    return 0;
+}
+
 int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options)
 {
     struct gradwire_options own;
@@ -102,6 +112,8 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
         err = take_addresses(&config, &own);
     if (err == 0 && own.key_file)
         err = take_key(&config, own.key_file);
+    if (err == 0)
+        err = take_packing(&config);
     if (err == 0)
         err = stripes_open(out, &config);
     rdt_wipe(config.port.key, sizeof config.port.key);

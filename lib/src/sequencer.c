@@ -176,6 +176,10 @@ bool sequencer_advance(struct sequencer *sequencer)
 {
     assert(sequencer->engine);
     assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
+    const struct links *links = sequencer->links;
+
+    collective_set_packing_rate(sequencer->engine,
+                                packing_rate(&sequencer->packing, links->ep, links->peers.now_ns));
     while (may_start(sequencer, sequencer->waiting.head))
         start(sequencer, requests_pop(&sequencer->waiting));
     if (!may_send(sequencer))

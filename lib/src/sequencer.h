@@ -12,11 +12,14 @@
 #include "receipts.h"
 #include "request.h"
 
+#include <cluster/group/packing.h>
+
 enum { SEQUENCER_ACTIVE_MAX = 128 };
 
 struct sequencer {
     struct links *links;
     struct receipts *receipts;
+    struct packing packing;
     struct collective *engine;
     struct requests waiting, active, unconfirmed;
     uint64_t started, completed;

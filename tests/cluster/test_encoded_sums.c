@@ -20,6 +20,7 @@ static struct packet {
 } packets[IN_FLIGHT_MAX];
 static size_t packets_count, sent_len;
 static uint64_t state;
+static uint32_t packing_ranks; /* so many pack what they send */
 
 static float terms[LEAVES_MAX][FLOATS_MAX], outputs[RANKS_MAX][FLOATS_MAX];
 static float residuals[LEAVES_MAX][FLOATS_MAX], total_residuals[LEAVES_MAX][FLOATS_MAX];
@@ -55,6 +56,7 @@ static void run_calls(uint32_t size)
         groups[r] = (struct route_group){calls[r].schedule, r, size};
         err |= collective_open(
             &ranks[r], &(struct collective_config){groups[r], new_message, &groups[r], NULL});
+        collective_set_packing_rate(ranks[r], r < packing_ranks ? 100000 : 0);
         packets[packets_count++] = (struct packet){.to = r};
     }
     while (packets_count > 0) {
@@ -325,6 +327,72 @@ START_TEST(rotated__every_rank_gets_the_sum_of_rounded_terms_rounded_once_more)
 }
 END_TEST
 
+enum { PACKED_RANKS = 5, PACKED_FLOATS = 30001 };
+
+/* The first `packers` ranks pack.  Returns the bytes that all have sent. */
+static size_t run_packed(struct collective_call call, uint32_t packers)
+{
+    for (uint32_t r = 0; r < PACKED_RANKS; r++) {
+        for (size_t i = 0; i < PACKED_FLOATS; i++)
+            terms[r][i] = (float)(i % 101 * (r + 1));
+        weights[r] = 1;
+        memset(outputs[r], 0, sizeof outputs[r]);
+        blocks[r] = (struct collective_block){terms[r], outputs[r], PACKED_FLOATS};
+        calls[r] = call;
+        calls[r].blocks = &blocks[r];
+    }
+    packing_ranks = packers;
+    run_calls(PACKED_RANKS);
+    packing_ranks = 0;
+    return sent_len;
+}
+
+START_TEST(packed__each_rank_that_packs_saves_bytes_and_the_sum_is_exact)
+{
+    const struct collective_call call = {.schedule = (enum route_schedule)(_i / 2),
+                                         .weighting.weights = _i % 2 ? weights : NULL};
+    size_t previous_len = SIZE_MAX;
+
+    for (uint32_t packers = 0; packers <= PACKED_RANKS; packers++) {
+        const size_t len = run_packed(call, packers);
+        size_t wrong = 0;
+
+        for (uint32_t r = 0; r < PACKED_RANKS; r++) {
+            for (size_t i = 0; i < PACKED_FLOATS; i++)
+                wrong += outputs[r][i] != (float)(i % 101 * (1 + 2 + 3 + 4 + 5));
+        }
+        ck_assert_uint_eq(wrong, 0);
+        ck_assert_uint_lt(len, previous_len);
+        previous_len = len;
+    }
+}
+END_TEST
+
+START_TEST(packed__other_types_and_lossy_codecs_are_left_alone)
+{
+    const struct collective_call integers = {.op.type = ELEMENT_U32};
+    const struct collective_call lossy = {.codec.kind = CODEC_BF16, .total_codec.kind = CODEC_BF16};
+
+    ck_assert_uint_eq(run_packed(integers, PACKED_RANKS), run_packed(integers, 0));
+    ck_assert_uint_eq(run_packed(lossy, PACKED_RANKS), run_packed(lossy, 0));
+}
+END_TEST
+
+START_TEST(packed__a_malformed_chunk_is_an_error)
+{
+    struct route_group group = {ROUTE_MESH, 0, 2};
+    const uint8_t zeros[] = {[11] = 1, [COLLECTIVE_HEADER] = 0, 1, 2};
+    struct collective *rank;
+
+    ck_assert_int_eq(
+        collective_open(&rank, &(struct collective_config){group, new_message, &group, NULL}), 0);
+    ck_assert_int_eq(collective_on_message_from(rank, 1, zeros, sizeof zeros), 0);
+    ck_assert_uint_eq(collective_used_len(rank, 1), COLLECTIVE_HEADER + 256 * sizeof(float));
+    ck_assert_int_eq(collective_on_message(rank, zeros, sizeof zeros - 1), COLLECTIVE_EPROTOCOL);
+    collective_free(rank);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("encoded_sums");
@@ -340,6 +408,10 @@ int main(void)
     tcase_add_loop_test(tcase, compressed__totals_are_encoded_and_their_error_is_kept, 0, 12);
     tcase_add_loop_test(tcase, rotated__every_rank_gets_the_sum_of_rounded_terms_rounded_once_more,
                         0, 6);
+    tcase_add_loop_test(tcase, packed__each_rank_that_packs_saves_bytes_and_the_sum_is_exact, 0,
+                        2 * ROUTE_SCHEDULES);
+    tcase_add_test(tcase, packed__other_types_and_lossy_codecs_are_left_alone);
+    tcase_add_test(tcase, packed__a_malformed_chunk_is_an_error);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

@@ -86,6 +86,10 @@ foreach(case codecs worker_state_survives one_worker_is_sync server_dies stale_g
   gradwire_script_test(NAME e2e_strategies_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/strategies.py ${case})
 endforeach()
+foreach(case gradients rounds bad_setting)
+  gradwire_script_test(NAME e2e_packing_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/packing.py ${case})
+endforeach()
 foreach(case reductions codec_reductions ring peers_with_a_token large_samples)
   gradwire_script_test(NAME e2e_exchange_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/exchange.py ${case})
@@ -266,7 +270,7 @@ gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
 set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any_order e2e_frozen_node_comes_back
     e2e_no_node_left e2e_exit_6_is_resumed e2e_early_signals e2e_user_files_limits e2e_user_files_spellings
     e2e_doctor_federated e2e_doctor_matrices_and_keys e2e_doctor_blocked e2e_monitoring_bottlenecks
-    e2e_strategies_auto_keeps_the_accuracy
+    e2e_strategies_auto_keeps_the_accuracy e2e_packing_rounds
     e2e_strategies_worker_state_survives e2e_scheduling_straggler_between_steps e2e_federated_example
     e2e_matmul_small_shapes e2e_matmul_a_frozen_node e2e_matmul_no_node_left
   APPEND PROPERTY LABELS long)

@@ -515,6 +515,10 @@ def codecs():
     counts = {"f32": 9, "bf16": 33, "f16": 33, "int8": 100, "topk": 65540}
     put("codec", {name: struct.pack("<BII", kind, 0, count - 1) + payload
                   for kind, (name, count) in enumerate(counts.items())})
+    block = bytes([127, 16, 1, 8, 1]) + bytes(range(256)) + bytes([3, 1, 0, 5, 2])
+    put("packed", {"dense": struct.pack("<H2B", 513, 2, 0) + block + bytes(4),
+                   "sparse": struct.pack("<H", 512) + (b"\x01" + b"\x55" * 32) * 2 + block,
+                   "floats": struct.pack("<600f", *(i % 7 / 3 for i in range(600)))})
 
 
 def secagg():

@@ -6,6 +6,8 @@ endforeach()
 gradwire_test(NAME test_lib_stripes SOURCES test_stripes.c ranks.c LIBS gradwire_objects
   LABELS lib threads e2e TIMEOUT 180)
 gradwire_test(NAME test_lib_growth SOURCES test_growth.c ranks.c LIBS gradwire_objects LABELS lib)
+gradwire_test(NAME test_lib_packing SOURCES test_packing.c ranks.c LIBS gradwire_objects
+  LABELS lib threads e2e TIMEOUT 180)
 gradwire_test(NAME test_lib_compression SOURCES test_compression.c LIBS gradwire m LABELS lib)
 gradwire_test(NAME test_lib_stages SOURCES test_stages.c LIBS gradwire m LABELS lib)
 gradwire_test(NAME test_lib_members SOURCES test_members.c network.c LIBS gradwire_objects

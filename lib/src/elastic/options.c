@@ -190,6 +190,10 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
         return error_set(GRADWIRE_EINVAL, "impair: %s", why);
     if (options->key_file && token_read_key(key, options->key_file, why, sizeof why) < 0)
         return error_set(GRADWIRE_EINVAL, "%s", why);
+    const char *packing = getenv(PACKING_VARIABLE);
+
+    if (!packing_parse(&worker->may_pack, packing, host->key != NULL))
+        return error_set(GRADWIRE_EINVAL, PACKING_INVALID, packing);
     return read_identity(worker, options);
 }
 

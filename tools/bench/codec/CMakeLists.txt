@@ -2,7 +2,7 @@
 add_executable(codec-bench codec_bench.c)
 target_compile_definitions(codec-bench PRIVATE _GNU_SOURCE)
 target_include_directories(codec-bench PRIVATE ${PROJECT_SOURCE_DIR})
-target_link_libraries(codec-bench PRIVATE collective gradwire_options)
+target_link_libraries(codec-bench PRIVATE collective gradwire_options m)
 
 add_library(codec-round-trip MODULE round_trip.c)
 set_target_properties(codec-round-trip PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_GROUP_PACKING_H
+#define CLUSTER_GROUP_PACKING_H
+
+/* Whether a member may pack the chunks that it sends, and the rate that decides if that pays. */
+
+#include <rdt/rdt.h>
+
+#define PACKING_VARIABLE "GRADWIRE_PACK"
+/* The format of the error message for an invalid value. */
+#define PACKING_INVALID PACKING_VARIABLE " is \"%.20s\" (allowed: auto, on or off)"
+
+/* Starts zeroed, apart from `is_allowed`. */
+struct packing {
+    bool is_allowed;
+    uint64_t rate_bytes_per_s;
+    uint64_t review_ns; /* when to read the rate again */
+};
+
+/* Takes the value of PACKING_VARIABLE, or NULL if it is not set.  false: it is invalid. */
+bool packing_parse(bool *is_allowed, const char *setting, bool has_key);
+
+/* The argument for collective_set_packing_rate.  `ep` may be NULL. */
+uint64_t packing_rate(struct packing *packing, const struct rdt_endpoint *ep, uint64_t now_ns);
+
+#endif
