@@ -11,6 +11,13 @@ rank; Open MPI polls. Open MPI is called directly, which spares it PyTorch's cos
 Raw UDP swaps the bytes without acknowledgements or sums. Contenders with -user run as `nobody`, with Linux's default
 limit on socket buffers, and need a tree and a Python that all users can read.
 
+wired: the same two ranks sum 25 MiB of normal values at each of --rates, through a card that segments TCP but not UDP,
+as most desktops' do. With autocast the values have only the bits of bfloat16. A round's time is the median of 9 calls.
+Only contenders with -packed pack their chunks, in any suite. Sent bytes lack most of TCP's headers.
+
+ddp: the same links, and whole steps of a transformer of 25 MiB under DistributedDataParallel. Equal hashes mean equal
+final weights. gloo-bf16-hook rounds the gradients to bfloat16.
+
 loss: the pooled times of all ranks on an emulated link. The p99 rests on a few calls, and varies between runs.
 """
 import argparse
@@ -35,6 +42,7 @@ import tables  # noqa: E402
 from all_reduce_sides import SUITES  # noqa: E402
 
 SIZE_MAX = 1 << 30
+COLUMNS = {"cpu_s_per_gb": "CPU s/GB", "sent_mb": "MB sent"}
 
 
 def size(text: str) -> int:
@@ -43,6 +51,12 @@ def size(text: str) -> int:
     if not 0 < length <= SIZE_MAX or length % 4:
         raise argparse.ArgumentTypeError(f"'{text}' is not a multiple of 4 bytes up to 1024M, such as 4096 or 256K")
     return length
+
+
+def rates(text: str) -> list[int]:
+    if not re.fullmatch(r"[1-9]\d*(,[1-9]\d*)*", text):
+        raise argparse.ArgumentTypeError(f"'{text}' is not a list of positive Mbit/s, such as 1000,2500")
+    return [int(word) for word in text.split(",")]
 
 
 def parse() -> argparse.Namespace:
@@ -54,7 +68,8 @@ def parse() -> argparse.Namespace:
     add("--sizes", type=lambda text: [size(word) for word in text.split(",")],
         default="4K,32K,256K,1M,4M,25M,128M,512M",
         help="sweep: bytes, with K for KiB and M for MiB (%(default)s)")
-    add("--rounds", type=int, default=3, help="sweep: repetitions (3)")
+    add("--rounds", type=int, default=3, help="sweep, wired and ddp: repetitions (3)")
+    add("--rates", type=rates, default="1000,2500,10000", help="wired and ddp: Mbit/s (%(default)s)")
     add("--link", default="rate=1gbit,delay=500us,jitter=100us,loss=1%", help="loss: a link or profile (%(default)s)")
     add("--ranks", type=int, default=4, help="loss: processes (4)")
     add("--bytes", type=size, default="256K", help="loss: the array's size (256K)")
@@ -73,7 +88,7 @@ def parse() -> argparse.Namespace:
 
 
 def sweep_rows(results: dict[str, list[Any]], index: int) -> list[tables.Row]:
-    """Returns a row for the fastest variant of each contender, at the size with that index."""
+    """Returns a row for the fastest variant of each contender, in the case with that index."""
     def figures(name: str, key: str = "ms") -> tables.Rounds:
         return [sizes and sizes[index][key] for sizes in results[name]]
 
@@ -86,8 +101,11 @@ def sweep_rows(results: dict[str, list[Any]], index: int) -> list[tables.Row]:
     peers = [name for name in fastest.values() if not name.startswith("gradwire")]
     rows = []
     for name in fastest.values():
-        row: tables.Row = {"Contender": name, "ms": tables.spread(figures(name), 3),
-                           "CPU s/GB": tables.spread(figures(name, "cpu_s_per_gb"), 2)}
+        row: tables.Row = {"Contender": name, "ms": tables.spread(figures(name), 3)}
+        first: dict[str, Any] = next((cases[index] for cases in results[name] if cases), {})
+        row |= {title: tables.spread(figures(name, key), 2) for key, title in COLUMNS.items() if key in first}
+        if "weights" in first:
+            row["Weights"] = first["weights"]
         if name not in peers:
             row |= {f"Against {peer}": tables.spread(tables.ratios(figures(peer), figures(name)), 2) for peer in peers}
         rows.append(row)
@@ -110,12 +128,24 @@ class Session:
         print(f"{name}: done in {time.monotonic() - start:.0f} s", file=sys.stderr)
         return result
 
-    def sweep(self) -> None:
+    def rounds(self, measure: Callable[..., Any], *arguments: object) -> dict[str, list[Any]]:
         options = self.options
         results: dict[str, list[Any]] = {name: [] for name in options.contenders}
         for number in range(options.rounds):
             for name in reversed(results) if number % 2 else results:
-                results[name].append(self.attempt(name, all_reduce_runs.sweep, options.sizes))
+                results[name].append(self.attempt(name, measure, *arguments))
+        return results
+
+    def wired(self) -> None:
+        subject = "One DDP step" if self.options.suite == "ddp" else "One all-reduce of 25 MiB"
+        for mbit in self.options.rates:
+            results = self.rounds(all_reduce_runs.wired, self.options.suite, mbit)
+            for index, precision in enumerate(("in float32", "with autocast")):
+                tables.show(f"{subject} at {mbit:,} Mbit/s, {precision}", sweep_rows(results, index))
+
+    def sweep(self) -> None:
+        options = self.options
+        results = self.rounds(all_reduce_runs.sweep, options.sizes)
         for index, length in enumerate(options.sizes):
             tables.show(f"One all-reduce of {length:,} bytes", sweep_rows(results, index))
 
@@ -137,8 +167,10 @@ def main() -> int:
     session = Session(options)
     if options.suite == "sweep":
         session.sweep()
-    else:
+    elif options.suite == "loss":
         session.loss()
+    else:
+        session.wired()
     return int(session.has_failed)
 
 

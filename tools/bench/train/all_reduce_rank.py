@@ -19,6 +19,7 @@ Call = Callable[[], object]
 Library = Callable[[Values], Call]  # prepares the in-place sum of an array
 
 LOSS_WARMUP = 20
+WIRED_WARMUP, WIRED_CALLS, WIRED_SHAPE = 2, 9, (6400, 1024)  # 25 MiB
 # Every sum of two ranks doubles the values. They start so small that 230 sums stay exact.
 PATTERN = np.ldexp(np.arange(1, 65522, dtype=np.float32), -125)
 
@@ -31,6 +32,28 @@ def milliseconds(call: Call) -> float:
     start = time.perf_counter()
     call()
     return 1000 * (time.perf_counter() - start)
+
+
+def gradient_like(rank: int) -> Values:
+    """Normal values, with a scale for each row."""
+    random = np.random.default_rng(rank)
+    scales = random.random((WIRED_SHAPE[0], 1), np.float32)
+    return (random.standard_normal(WIRED_SHAPE, np.float32) * scales).ravel()
+
+
+def sent_bytes() -> int:
+    counters = Path("/proc/self/net/dev").read_text().partition("link0:")[2].split()
+    return int(counters[8])
+
+
+def wired_figures(prepare: Call, call: Call) -> dict[str, object]:
+    times, lengths = [], []
+    for _ in range(WIRED_WARMUP + WIRED_CALLS):
+        prepare()
+        before = sent_bytes()
+        times.append(milliseconds(call))
+        lengths.append(sent_bytes() - before)
+    return {"ms": statistics.median(times[WIRED_WARMUP:]), "sent_mb": statistics.median(lengths[WIRED_WARMUP:]) / 1e6}
 
 
 class Rank:
@@ -93,11 +116,35 @@ class Rank:
         values = np.empty(max(size for size, _ in self.job["plan"]) // 4, np.float32)
         return [self.sweep_size(library, values[:size // 4], calls) for size, calls in self.job["plan"]]
 
+    def wired(self, library: Library) -> list[dict[str, object]]:
+        terms = np.stack([gradient_like(rank) for rank in range(self.ranks)])
+        values, barrier = np.empty_like(terms[0]), library(np.zeros(1, np.float32))
+
+        def prepare() -> None:
+            values[:] = terms[self.rank]
+            barrier()
+
+        results = []
+        for kept_bits in (0xFFFFFFFF, 0xFFFF0000):  # of float32, and of bfloat16
+            terms.view(np.uint32)[:] &= np.uint32(kept_bits)
+            results.append(wired_figures(prepare, library(values)))
+            if not np.array_equal(values, terms.sum(0)):
+                sys.exit(f"rank {self.rank}: wrong sum")
+        return results
+
+    def ddp(self, library: Library) -> list[dict[str, object]]:
+        from all_reduce_model import Training
+        barrier, results = library(np.zeros(1, np.float32)), []
+        for uses_autocast in (False, True):
+            training = Training(uses_autocast, self.job["uses_hook"])
+            results.append(wired_figures(barrier, training.step) | {"weights": training.weights_hash()})
+        return results
+
     def run(self) -> None:
         if cores := self.job.get("cores"):
             os.sched_setaffinity(0, cores[self.rank])
         library = {"libgradwire": self.libgradwire, "mpi": self.mpi}.get(self.job["library"], self.torch_backend)()
-        result = self.sweep(library) if "plan" in self.job else self.loss(library)
+        result = getattr(self, self.job["suite"])(library)
         (self.directory / f"{self.rank}.tmp").write_text(json.dumps(result))
         (self.directory / f"{self.rank}.tmp").rename(self.directory / f"{self.rank}.json")
         while len(list(self.directory.glob("*.json"))) < self.ranks:  # the others may still need retransmissions

@@ -47,7 +47,7 @@ class Run:
         self.side, self.net, self.directory = side, net, directory
         self.ranks = len(net.state["nodes"])
         self.environment = {name: value for name, value in launch.torch_environment().items()
-                            if name != "GRADWIRE_KEY_FILE"} | side.variables
+                            if name != "GRADWIRE_KEY_FILE"} | {"GRADWIRE_PACK": "off"} | side.variables
         if side.has_key:
             key = self.environment["GRADWIRE_KEY_FILE"] = str(directory / "key")
             launch.run_together([[network.program("gradwire-coordinator"), "keygen", key]], directory)
@@ -66,6 +66,14 @@ class Run:
         for rank in (0, 1):
             self.ip(rank, f"address add {self.net.address(rank)}/24 dev link0")
             self.ip(rank, "link set link0 mtu 1500 up")
+
+    def use_desktop_cards(self, mbit: int) -> None:
+        """Such a card segments TCP but not UDP. A veth merges received UDP only with rx-udp-gro-forwarding."""
+        commands = ["ethtool -K link0 tx-udp-segmentation off gro on rx-udp-gro-forwarding on",
+                    f"tc qdisc add dev link0 root tbf rate {mbit}mbit burst 256k latency 5ms"]
+        for rank in (0, 1):
+            for command in commands:
+                subprocess.run([*self.net.node(rank), *command.split()], check=True, stdout=subprocess.DEVNULL)
 
     def enter(self, rank: int) -> list[str]:
         user = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
@@ -127,16 +135,26 @@ def sweep(side: Side, sizes: Sequence[int]) -> list[dict[str, float]]:
         if side.library == "udp":
             by_size = [run.swap_udp(size, calls) for size, calls in plan]
         else:
-            by_rank = run.run_ranks(plan=plan, cores=[CORES[:1], CORES[-1:]] if side.is_pinned else [CORES, CORES])
+            by_rank = run.run_ranks(suite="sweep", plan=plan,
+                                    cores=[CORES[:1], CORES[-1:]] if side.is_pinned else [CORES, CORES])
             by_size = [list(pair) for pair in zip(*by_rank, strict=True)]
     return [{"ms": round(statistics.mean(rank["ms"] for rank in pair), 4),
              "cpu_s_per_gb": round(statistics.mean(rank["cpu_s"] for rank in pair) / (size * calls / 1e9), 4)}
             for (size, calls), pair in zip(plan, by_size, strict=True)]
 
 
+def wired(side: Side, suite: str, mbit: int) -> list[dict[str, Any]]:
+    """Rank 0's figures in the suite wired or ddp, without autocast and with it."""
+    with prepared(side, 2, "", "kernel") as run:
+        run.connect_directly()
+        run.use_desktop_cards(mbit)
+        run.environment |= SWEEP_MEMORY
+        return list(run.run_ranks(suite=suite, uses_hook=side.uses_hook, cores=[CORES[:1], CORES[-1:]])[0])
+
+
 def loss(side: Side, link: str, ranks: int, length: int, calls: int) -> dict[str, float]:
     with prepared(side, ranks, link, "ours") as run:
-        times = [ms for rank in run.run_ranks(bytes=length, calls=calls) for ms in rank]
+        times = [ms for rank in run.run_ranks(suite="loss", bytes=length, calls=calls) for ms in rank]
     figures = {"median": statistics.median(times), "mean": statistics.mean(times),
                "p99": statistics.quantiles(times, n=100, method="inclusive")[-1], "maximum": max(times)}
     return {name: round(ms, 2) for name, ms in figures.items()}

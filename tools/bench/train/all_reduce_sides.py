@@ -12,10 +12,12 @@ class Side:
     is_pinned: bool = True  # in the sweep
     is_ordinary_user: bool = False
     is_batch: bool = False  # SCHED_BATCH
+    uses_hook: bool = False  # DDP's lossy bfloat16 hook
 
 
 CUBIC = "congctl cubic"
 TCP = {"cubic": CUBIC, "bbr": "congctl bbr", "tuned": "congctl bbr rto_min 5ms quickack 1"}
+PACKED = {"GRADWIRE_PACK": "auto"}  # the default, which all other contenders turn off
 SEGMENTED_RING = {"OMPI_MCA_coll_tuned_use_dynamic_rules": "1", "OMPI_MCA_coll_tuned_allreduce_algorithm": "5",
                   "OMPI_MCA_coll_tuned_allreduce_algorithm_segmentsize": str(1 << 20)}
 
@@ -35,6 +37,20 @@ SUITES = {
         "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
         "gloo-user-batch": Side("gloo", CUBIC, is_ordinary_user=True, is_batch=True),
         "udp-user": Side("udp", is_ordinary_user=True)},
+    "wired": {
+        "gloo": Side("gloo", CUBIC),
+        "gloo-batch": Side("gloo", CUBIC, is_batch=True),
+        "gradwire-unpacked": Side("gradwire"),
+        "gradwire-packed": Side("gradwire", variables=PACKED),
+        "gradwire-key": Side("gradwire", has_key=True),
+        "gloo-user": Side("gloo", CUBIC, is_ordinary_user=True),
+        "gradwire-user-unpacked": Side("gradwire", is_ordinary_user=True),
+        "gradwire-user-packed": Side("gradwire", variables=PACKED, is_ordinary_user=True)},
+    "ddp": {
+        "gloo": Side("gloo", CUBIC),
+        "gloo-bf16-hook": Side("gloo", CUBIC, uses_hook=True),
+        "gradwire-unpacked": Side("gradwire"),
+        "gradwire-packed": Side("gradwire", variables=PACKED)},
     "loss": {
         "gradwire": Side("libgradwire"),
         **{f"{library}-{name}": Side(library, tcp) for library in ("gloo", "mpi") for name, tcp in TCP.items()}}}
