@@ -91,9 +91,9 @@ void rdt_listener_address(const struct rdt_listener *l, struct rdt_addr *out)
 
 static struct rdt_socket *pop_backlog(struct service *service)
 {
-    struct rdt_socket *s = TAILQ_FIRST(&service->backlog);
+    struct rdt_socket *s = service->backlog.head->item;
 
-    TAILQ_REMOVE(&service->backlog, s, link);
+    list_remove(&service->backlog, &s->link);
     service->backlog_count--;
     return s;
 }
@@ -141,7 +141,7 @@ void rdt_listener_abort(struct rdt_listener *l)
         return;
     rdt_set_listen(rdt_thread_lock(service->thread), false);
     service->is_listening = false;
-    for (struct rdt_socket *s = TAILQ_FIRST(&service->backlog); s; s = TAILQ_NEXT(s, link))
+    for (struct rdt_socket *s = list_first(&service->backlog); s; s = list_next(&s->link))
         service_abort(s, RDT_ECLOSED);
     thread_notify_all(service->thread, &service->acceptors);
     rdt_thread_unlock(service->thread);

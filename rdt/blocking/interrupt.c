@@ -3,21 +3,21 @@
 
 #include "../uring/generation.h"
 #include "cause.h"
+#include "list.h"
 
 #include <pthread.h>
 #include <rdt/socket.h>
 #include <stdlib.h>
-#include <sys/queue.h>
 
 struct sleeper {
-    LIST_ENTRY(sleeper) link;
+    struct list_link link;
     struct waiter *waiter;
 };
 
 struct rdt_interrupt {
     unsigned generation;
-    pthread_mutex_t lock; /* guards the rest; the child of a fork may find it taken for ever */
-    LIST_HEAD(, sleeper) sleepers;
+    pthread_mutex_t lock;  /* guards the rest; the child of a fork may find it taken for ever */
+    struct list sleepers;  /* of struct sleeper */
     atomic_bool is_raised; /* may be read without the lock */
 };
 
@@ -44,11 +44,11 @@ int interrupt_sleep(struct waiter *w, uint64_t until_ns)
     }
     pthread_mutex_lock(&i->lock);
     if (!i->is_raised) {
-        LIST_INSERT_HEAD(&i->sleepers, &self, link);
+        list_append(&i->sleepers, &self.link, &self);
         pthread_mutex_unlock(&i->lock);
         waiter_sleep(w, until_ns);
         pthread_mutex_lock(&i->lock);
-        LIST_REMOVE(&self, link);
+        list_remove(&i->sleepers, &self.link);
     }
     const bool is_raised = i->is_raised;
 
@@ -82,7 +82,7 @@ void rdt_interrupt_raise(struct rdt_interrupt *i)
         return;
     pthread_mutex_lock(&i->lock);
     i->is_raised = true;
-    for (struct sleeper *s = LIST_FIRST(&i->sleepers); s; s = LIST_NEXT(s, link)) {
+    for (struct sleeper *s = list_first(&i->sleepers); s; s = list_next(&s->link)) {
         waiter_release(s->waiter);
         waiter_wake(s->waiter);
     }

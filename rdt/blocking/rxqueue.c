@@ -6,18 +6,18 @@
 
 void rxqueue_init(struct rxqueue *q)
 {
-    TAILQ_INIT(&q->offered);
-    TAILQ_INIT(&q->posted);
-    TAILQ_INIT(&q->ready);
+    q->offered = (struct list){0};
+    q->posted = (struct list){0};
+    q->ready = (struct list){0};
 }
 
-static void free_all(struct rxlist *list)
+static void free_all(struct list *list)
 {
-    for (struct rxmsg *m = TAILQ_FIRST(list), *next; m; m = next) {
-        next = TAILQ_NEXT(m, link);
+    for (struct rxmsg *m = list_first(list), *next; m; m = next) {
+        next = list_next(&m->link);
         free(m);
     }
-    TAILQ_INIT(list);
+    *list = (struct list){0};
 }
 
 void rxqueue_fini(struct rxqueue *q)
@@ -34,13 +34,13 @@ static int add_offer(struct rxqueue *q, const struct rxmsg *offer)
     if (!m)
         return RDT_ENOMEM;
     *m = *offer;
-    TAILQ_INSERT_TAIL(&q->offered, m, link);
+    list_append(&q->offered, &m->link, m);
     return 0;
 }
 
 static void remove_posted(struct rxqueue *q, struct rxmsg *m)
 {
-    TAILQ_REMOVE(&q->posted, m, link);
+    list_remove(&q->posted, &m->link);
     q->posted_bytes -= m->len;
 }
 
@@ -64,7 +64,7 @@ int rxqueue_on_message(struct rxqueue *q, const struct rdt_event *event, uint64_
             err = add_offer(q, m);
     }
     m->len = event->len;
-    TAILQ_INSERT_TAIL(&q->ready, m, link);
+    list_append(&q->ready, &m->link, m);
     q->ready_bytes += sizeof *m + m->len;
     q->delivered_count++;
     return err;
@@ -84,9 +84,9 @@ void rxqueue_on_cancelled(struct rxqueue *q, const struct rdt_event *event)
         free(event->user);
         return;
     }
-    for (struct rxmsg *m = TAILQ_FIRST(&q->offered); m; m = TAILQ_NEXT(m, link)) {
+    for (struct rxmsg *m = list_first(&q->offered); m; m = list_next(&m->link)) {
         if (m->tag == event->tag && m->channel == event->channel && m->len == event->len) {
-            TAILQ_REMOVE(&q->offered, m, link);
+            list_remove(&q->offered, &m->link);
             free(m);
             return;
         }
@@ -104,8 +104,7 @@ static void return_credit(struct rxqueue *q, struct rxmsg *m, uint64_t now_ns)
 
 static void return_all_credit(struct rxqueue *q, uint64_t now_ns)
 {
-    for (struct rxmsg *m = TAILQ_LAST(&q->ready, rxlist); m && q->holding_count > 0;
-         m = TAILQ_PREV(m, rxlist, link))
+    for (struct rxmsg *m = list_last(&q->ready); m && q->holding_count > 0; m = list_prev(&m->link))
         return_credit(q, m, now_ns);
 }
 
@@ -139,9 +138,9 @@ static int post(struct rxqueue *q, struct rxmsg *offer, uint64_t now_ns)
         free(m); /* the connection is closing, or an older offer with this tag comes first */
         return 0;
     }
-    TAILQ_REMOVE(&q->offered, offer, link);
+    list_remove(&q->offered, &offer->link);
     free(offer);
-    TAILQ_INSERT_TAIL(&q->posted, m, link);
+    list_append(&q->posted, &m->link, m);
     q->posted_bytes += m->len;
     return 0;
 }
@@ -153,8 +152,8 @@ int rxqueue_admit(struct rxqueue *q, uint64_t now_ns)
     if (q->ready_bytes >= q->buffer_bytes)
         return 0;
     return_all_credit(q, now_ns);
-    for (struct rxmsg *m = TAILQ_FIRST(&q->offered), *next; m && !err; m = next) {
-        next = TAILQ_NEXT(m, link);
+    for (struct rxmsg *m = list_first(&q->offered), *next; m && !err; m = next) {
+        next = list_next(&m->link);
         if (may_post(q, m))
             err = post(q, m, now_ns);
     }
@@ -163,9 +162,9 @@ int rxqueue_admit(struct rxqueue *q, uint64_t now_ns)
 
 struct rxmsg *rxqueue_pop(struct rxqueue *q, uint64_t now_ns)
 {
-    struct rxmsg *m = TAILQ_FIRST(&q->ready);
+    struct rxmsg *m = q->ready.head->item;
 
-    TAILQ_REMOVE(&q->ready, m, link);
+    list_remove(&q->ready, &m->link);
     q->ready_bytes -= sizeof *m + m->len;
     return_credit(q, m, now_ns);
     return m;

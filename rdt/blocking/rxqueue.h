@@ -7,27 +7,27 @@
  * unread, pooled messages keep their credit and offered ones get no buffer, which stops the sender.
  */
 
+#include "list.h"
+
 #include <rdt/rdt.h>
-#include <sys/queue.h>
 
 struct rxmsg {
-    TAILQ_ENTRY(rxmsg) link;
+    struct list_link link;
     const void *pooled; /* the original, until its credit is returned */
     uint64_t tag;
     size_t len;
     uint16_t channel;
     uint8_t bytes[];
 };
-TAILQ_HEAD(rxlist, rxmsg);
 
 struct rxqueue {
     struct rdt_endpoint *ep;
     struct rdt_conn conn;
     uint64_t buffer_bytes;
     uint64_t message_max;
-    struct rxlist offered; /* without `bytes` */
-    struct rxlist posted;
-    struct rxlist ready;
+    struct list offered; /* without `bytes` */
+    struct list posted;
+    struct list ready;
     uint32_t holding_count; /* ready messages that hold credit */
     uint64_t posted_bytes;
     uint64_t ready_bytes;

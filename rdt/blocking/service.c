@@ -49,7 +49,7 @@ struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *
     rxqueue_init(&s->rx);
     rdt_peer(ep, conn, &s->peer);
     s->peer = service_path(service, &s->peer).remote;
-    LIST_INSERT_HEAD(&service->sockets, s, attached);
+    list_append(&service->sockets, &s->attached, s);
     rdt_set_user(ep, conn, s);
     return s;
 }
@@ -94,13 +94,13 @@ void service_detach(struct rdt_socket *s)
     while (!s->has_ended &&
            thread_wait_uninterrupted(s->service->thread, &s->observers, RDT_FOREVER) == 0)
         continue;
-    for (struct txmsg *m = LIST_FIRST(&s->unacked), *next; m; m = next) {
-        next = LIST_NEXT(m, link); /* left only if the thread has failed */
+    for (struct txmsg *m = list_first(&s->unacked), *next; m; m = next) {
+        next = list_next(&m->link); /* left only if the thread has failed */
         free(m);
     }
     if (s->service->unreviewed == s)
-        s->service->unreviewed = LIST_NEXT(s, attached);
-    LIST_REMOVE(s, attached);
+        s->service->unreviewed = list_next(&s->attached);
+    list_remove(&s->service->sockets, &s->attached);
     rxqueue_fini(&s->rx);
     free(s);
 }
@@ -118,7 +118,7 @@ static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct
     s = service_attach(service, ep, conn);
     if (!s)
         return;
-    TAILQ_INSERT_TAIL(&service->backlog, s, link);
+    list_append(&service->backlog, &s->link, s);
     service->backlog_count++;
     thread_notify_one(service->thread, &service->acceptors);
 }
@@ -127,11 +127,11 @@ static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
 {
     s->has_undelivered = s->has_undelivered || status != RDT_OK;
     s->unacked_bytes -= m->len;
-    LIST_REMOVE(m, link);
+    list_remove(&s->unacked, &m->link);
     free(m);
     if (s->unacked_bytes < s->service->buffer_bytes)
         thread_notify_all(s->service->thread, &s->senders);
-    if (LIST_EMPTY(&s->unacked))
+    if (list_is_empty(&s->unacked))
         thread_notify_all(s->service->thread, &s->observers);
 }
 
@@ -189,7 +189,7 @@ static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uin
 {
     if (!service->unreviewed && now_ns >= service->review_ns) {
         service->review_ns = now_ns + REVIEW_NS;
-        service->unreviewed = LIST_FIRST(&service->sockets);
+        service->unreviewed = list_first(&service->sockets);
     }
     for (int i = 0; i < REVIEWS_PER_STEP && service->unreviewed; i++) {
         struct rdt_socket *s = service->unreviewed;
@@ -200,7 +200,7 @@ static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uin
         if (is_tcp != s->has_tcp_timeout && may_change &&
             rdt_set_dead(ep, s->conn, is_tcp ? tcp_dead_ns : 0, now_ns) == 0)
             s->has_tcp_timeout = is_tcp;
-        service->unreviewed = LIST_NEXT(s, attached);
+        service->unreviewed = list_next(&s->attached);
     }
 }
 
@@ -235,7 +235,7 @@ static void on_failure(void *ctx, int error)
 
     (void)error; /* each thread's next wait reports it */
     thread_notify_all(service->thread, &service->acceptors);
-    for (struct rdt_socket *s = LIST_FIRST(&service->sockets); s; s = LIST_NEXT(s, attached))
+    for (struct rdt_socket *s = list_first(&service->sockets); s; s = list_next(&s->attached))
         notify_of_end(s);
 }
 
@@ -298,7 +298,6 @@ int service_open(struct service **out, const struct rdt_socket_config *config,
     service->is_listening = bind != NULL;
     service->mode = mode;
     atomic_init(&service->references, 1);
-    TAILQ_INIT(&service->backlog);
     err = start(service, config, bind);
     if (err)
         free(service);

@@ -16,23 +16,23 @@
 
 /* A copy of a sent message, kept until the endpoint releases it. */
 struct txmsg {
-    LIST_ENTRY(txmsg) link;
+    struct list_link link;
     size_t len;
     uint8_t bytes[];
 };
 
 struct rdt_socket {
     struct service *service;
-    TAILQ_ENTRY(rdt_socket) link; /* in the backlog */
-    LIST_ENTRY(rdt_socket) attached;
+    struct list_link link; /* in the backlog */
+    struct list_link attached;
     struct rdt_conn conn;
     struct rdt_addr peer;
     struct rxqueue rx;
     struct waitlist receivers; /* each message notifies one of them */
     struct waitlist senders;   /* they wait for capacity */
     struct waitlist
-        observers; /* they wait for the handshake, the last acknowledgement or the end */
-    LIST_HEAD(, txmsg) unacked;
+        observers;       /* they wait for the handshake, the last acknowledgement or the end */
+    struct list unacked; /* of struct txmsg */
     uint64_t unacked_bytes;
     uint64_t sent_count;
     enum rdt_closed reason;
@@ -49,10 +49,10 @@ struct service {
     uint64_t buffer_bytes;
     uint64_t message_max;
     atomic_uint references; /* the listener and the sockets that the program holds */
-    TAILQ_HEAD(, rdt_socket) backlog;
+    struct list backlog;    /* of struct rdt_socket */
     uint32_t backlog_count;
     struct waitlist acceptors; /* each connection notifies one of them */
-    LIST_HEAD(, rdt_socket) sockets;
+    struct list sockets;       /* of struct rdt_socket */
     struct loop_mode mode;
     bool adapts_timeouts;          /* TCP may be used, and the program has not set dead_ns */
     uint64_t review_ns;            /* when to adapt them next */

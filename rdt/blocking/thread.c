@@ -25,7 +25,7 @@ enum { DEFERRED_MAX = 64 }; /* any further waiters are woken with the lock held 
 
 /* An entry of a waitlist, on the stack of the thread that waits. */
 struct waiting {
-    LIST_ENTRY(waiting) link;
+    struct list_link link;
     struct waiter waiter;
     bool is_listed;
 };
@@ -119,22 +119,22 @@ void thread_wake_now(struct rdt_thread *t)
 
 void thread_notify_one(struct rdt_thread *t, struct waitlist *list)
 {
-    struct waiting *first = LIST_FIRST(list);
+    struct waiting *newest = list_last(&list->threads);
 
-    if (!first)
+    if (!newest)
         return;
-    LIST_REMOVE(first, link);
-    first->is_listed = false;
-    waiter_release(&first->waiter);
+    list_remove(&list->threads, &newest->link);
+    newest->is_listed = false;
+    waiter_release(&newest->waiter);
     if (t->deferred_count < DEFERRED_MAX)
-        t->deferred[t->deferred_count++] = &first->waiter;
+        t->deferred[t->deferred_count++] = &newest->waiter;
     else
-        waiter_wake(&first->waiter);
+        waiter_wake(&newest->waiter);
 }
 
 void thread_notify_all(struct rdt_thread *t, struct waitlist *list)
 {
-    while (!LIST_EMPTY(list))
+    while (!list_is_empty(&list->threads))
         thread_notify_one(t, list);
 }
 
@@ -160,7 +160,7 @@ static int wait_on(struct rdt_thread *t, struct waitlist *list, uint64_t until_n
         return RDT_EINTR;
     if (rdt_thread_now(t) >= until_ns)
         return RDT_ETIMEDOUT;
-    LIST_INSERT_HEAD(list, &self, link);
+    list_append(&list->threads, &self.link, &self);
     rdt_thread_unlock(t);
     if (is_interruptible)
         err = interrupt_sleep(&self.waiter, until_ns);
@@ -168,7 +168,7 @@ static int wait_on(struct rdt_thread *t, struct waitlist *list, uint64_t until_n
         waiter_sleep(&self.waiter, until_ns);
     rdt_thread_lock(t);
     if (self.is_listed)
-        LIST_REMOVE(&self, link);
+        list_remove(&list->threads, &self.link);
     else if (err)
         thread_notify_one(t, list); /* this thread will not act on its notification */
     return err;
@@ -297,6 +297,24 @@ static int open_endpoint(struct rdt_thread *t)
     return err;
 }
 
+/* musl's default stack of 128 KiB is too small for a `step` with a few buffers of its own. */
+static int create_with_stack(pthread_t *id, void *(*function)(void *), void *arg)
+{
+    enum { STACK_BYTES_MIN = 1 << 20 };
+    pthread_attr_t attributes;
+    size_t stack_bytes = 0;
+    int failure = pthread_attr_init(&attributes);
+
+    if (failure)
+        return failure;
+    pthread_attr_getstacksize(&attributes, &stack_bytes);
+    if (stack_bytes < STACK_BYTES_MIN)
+        pthread_attr_setstacksize(&attributes, STACK_BYTES_MIN);
+    failure = pthread_create(id, &attributes, function, arg);
+    pthread_attr_destroy(&attributes);
+    return failure;
+}
+
 int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg)
 {
     static const int faults[] = {SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS};
@@ -308,7 +326,7 @@ int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg)
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
         sigdelset(&blocked, faults[i]);
     pthread_sigmask(SIG_SETMASK, &blocked, &before);
-    failure = pthread_create(id, NULL, function, arg);
+    failure = create_with_stack(id, function, arg);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     errno = failure;
     return failure ? RDT_ESYS : 0;

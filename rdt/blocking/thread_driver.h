@@ -5,13 +5,15 @@
 /* What the blocking interface needs of a thread beyond rdt/thread.h. */
 
 #include "../uring/loop.h"
+#include "list.h"
 
 #include <pthread.h>
 #include <rdt/thread.h>
-#include <sys/queue.h>
 
 /* The threads that wait for one condition.  It starts as all zero, and the lock guards it. */
-LIST_HEAD(waitlist, waiting);
+struct waitlist {
+    struct list threads;
+};
 
 /* As pthread_create, with asynchronous signals blocked in the new thread.  RDT_ESYS. */
 int thread_spawn(pthread_t *id, void *(*function)(void *), void *arg);

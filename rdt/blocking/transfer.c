@@ -47,7 +47,7 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
     err = rdt_send(ep, s->conn, &message, rdt_thread_now(s->service->thread));
     if (err)
         return err == RDT_ECONN ? RDT_EAGAIN : err; /* RDT_EV_CLOSED will bring the reason */
-    LIST_INSERT_HEAD(&s->unacked, m, link);
+    list_append(&s->unacked, &m->link, m);
     s->unacked_bytes += m->len;
     s->sent_count++;
     rdt_thread_wake(s->service->thread);
@@ -118,11 +118,13 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
     if (cap > 0 && !buf)
         return cause_record(RDT_EINVAL, "buf is NULL, but cap is %zu", cap);
     rdt_thread_lock(t);
-    while (!err && TAILQ_EMPTY(&s->rx.ready))
+    while (!err && list_is_empty(&s->rx.ready))
         err = s->error ? s->error : thread_wait(t, &s->receivers, until_ns);
     explain(s, err);
     if (!err) {
-        *len = TAILQ_FIRST(&s->rx.ready)->len;
+        const struct rxmsg *first = s->rx.ready.head->item;
+
+        *len = first->len;
         if (*len <= cap) {
             m = take_message(s);
         } else {
@@ -146,7 +148,7 @@ int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns)
     if (is_inherited(s))
         return cause_from_code(RDT_EFORKED);
     rdt_thread_lock(s->service->thread);
-    while (!err && !LIST_EMPTY(&s->unacked))
+    while (!err && !list_is_empty(&s->unacked))
         err = thread_wait(s->service->thread, &s->observers, until_ns);
     if (s->has_undelivered)
         err = RDT_ABORTED;

@@ -10,6 +10,16 @@
 
 enum { TEXT_MAX = 96 };
 
+/* glibc's strerror_r returns the text, and POSIX's returns a status. */
+static const char *describe(int error, char text[TEXT_MAX])
+{
+#ifdef __GLIBC__
+    return strerror_r(error, text, TEXT_MAX);
+#else
+    return strerror_r(error, text, TEXT_MAX) == 0 ? text : "unknown error";
+#endif
+}
+
 /* kernel.io_uring_disabled: 0 where the kernel has no such setting. */
 static long disabled_setting(void)
 {
@@ -91,7 +101,7 @@ static void explain_ring(char *why, size_t cap, int error)
         explain_memory(why, cap);
         break;
     default:
-        snprintf(why, cap, "io_uring: %s", strerror_r(error, text, sizeof text));
+        snprintf(why, cap, "io_uring: %s", describe(error, text));
         break;
     }
 }
@@ -111,18 +121,17 @@ void refusal_explain(char *why, size_t cap, enum refusal what, int error,
         break;
     case REFUSAL_SOCKET:
         rdt_addr_format(bind, addr);
-        snprintf(why, cap, "cannot listen at %s: %s", addr, strerror_r(error, text, sizeof text));
+        snprintf(why, cap, "cannot listen at %s: %s", addr, describe(error, text));
         break;
     case REFUSAL_TCP:
         rdt_addr_format(bind, addr);
-        snprintf(why, cap, "cannot listen at %s on TCP: %s", addr,
-                 strerror_r(error, text, sizeof text));
+        snprintf(why, cap, "cannot listen at %s on TCP: %s", addr, describe(error, text));
         break;
     case REFUSAL_RING:
         explain_ring(why, cap, error);
         break;
     case REFUSAL_EPOLL:
-        snprintf(why, cap, "epoll: %s", strerror_r(error, text, sizeof text));
+        snprintf(why, cap, "epoll: %s", describe(error, text));
         break;
     }
 }
