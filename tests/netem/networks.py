@@ -230,7 +230,7 @@ def speed():
 
 
 def crash():
-    """The holder is killed: what ran in the network is ended by the next `up`, and the name is free."""
+    """The holder is killed: what ran in the network is ended, and the next `up` frees the name."""
     with Yard() as yard:
         yard.net("up", "a")
         pid = yard.show("a")["pid"]
@@ -342,9 +342,73 @@ def run_killed():
         run.kill()
         run.wait()
         wait_until(lambda: not any(map(is_running, [holder, *commands])), "all have ended")
-        check(yard.left() == [f"run-{run.pid}.net"], "the note is still there")
-        yard.net("up", "next")
-        check(yard.left() == ["next.net"], "and is swept away by the next one")
+        wait_until(lambda: yard.left() == [], "the record is removed")
+
+
+def run_shows_output():
+    with Yard() as yard:
+        out, error = yard.net("run", "--nodes", 3, "--grace", "inf", "--", "printf", "raw", "--", "sh", "-c",
+                              "seq 20000; echo problem >/dev/stderr; printf end")
+        for label in ("[node 1] ", "[node 2] "):
+            lines = [line.removeprefix(label) for line in error.splitlines() if line.startswith(label)]
+            check(lines == [*map(str, range(1, 20001)), "problem", "end"], error[-500:])
+        check(out == "raw" and "net:" not in error, out + error[-500:])
+        os.mkfifo(yard.path / "fifo")
+        _, error = yard.net("run", "--label-all", "--grace", 0, "--", "cat", "fifo", "--", "sh", "-c",
+                            "printf partial; echo go >fifo; exec sleep 600", cwd=yard.path)
+        for text in ("[node 0] go\n", "[node 1] partial\n", "net: ending sh on node 1: it still runs 0 s after"):
+            check(text in error, error)
+
+
+def daemons_end():
+    """One daemon clears its environment, and one leaves the namespace.  A different network is not affected."""
+    def script(setup=""):
+        daemon = f"setsid -f sh -c '{setup} echo $$; exec sleep 600'"
+        return "--", "sh", "-c", f"env -i {daemon}; unshare -n {daemon}; read line"
+
+    def start(*words):
+        process = yard.start(*words, stdin=subprocess.PIPE, start_new_session=True)
+        return process, [int(process.stdout.readline()) for _ in range(2)]
+
+    with Yard() as yard:
+        yard.net("up", "other")
+        _, others = start("exec", "other", 1, *script('trap "" TERM;'))
+        for engine, number in (("ours", None), ("kernel", signal.SIGINT), ("ours", signal.SIGHUP),
+                               ("kernel", signal.SIGKILL)):
+            run, daemons = start("run", "--engine", engine, *script(), "--", "true")
+            if number:
+                os.killpg(run.pid, number)
+            else:
+                run.stdin.close()
+            run.wait(LIMIT_S)
+            if number == signal.SIGKILL:
+                wait_until(lambda: yard.left() == ["other.net"], "the watcher has finished")
+            check(not any(map(is_running, daemons)) and yard.left() == ["other.net"], f"left over after {number}")
+        check(all(map(is_running, others)), "the processes of a different network were ended")
+        watcher = yard.show("other")["watcher"]["pid"]
+        yard.net("down", "other")
+        check(not any(map(is_running, [watcher, *others])), "left over after down")
+
+
+def mtu_drops():
+    """The last datagram fits exactly, and its echo ends the test."""
+    ask = """if True:
+        import os, socket
+        os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # veth keeps the order on one CPU
+        udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        for size in (3000, 1173, 1172):
+            udp.sendto(bytes(size), ("10.77.0.2", 7000))
+        while (size := len(udp.recv(4000))) != 1172:
+            print(size)"""
+    for engine in ("ours", "kernel"):
+        for link, larger, fragments in (("mtu=1200", [], 5), ("", ["3000", "1173"], 0)):
+            with Yard() as yard:
+                yard.net("up", "a", "--engine", engine, "--link", link)
+                cpu = min(os.sched_getaffinity(0))
+                yard.start("exec", "a", 1, "--", "taskset", "-c", cpu, sys.executable, "-c", ECHO).stdout.readline()
+                out, _ = yard.net("exec", "a", 0, "--", sys.executable, "-c", ask)
+                row = yard.show("a")["counters"][0]
+                check((out.split(), row.get("too_big", 0)) == (larger, fragments), f"{engine} {link}: {out} {row}")
 
 
 # ---------- what is missing, said in one line ----------
@@ -559,21 +623,52 @@ def study_with_standby():
               done.stdout + done.stderr)
 
 
+def stand_in(place, weights, before=""):
+    """Makes a build directory with scripts in place of our programs."""
+    (place.path / "bin").mkdir()
+    (place.path / "bin-tools").mkdir()
+    (place.path / "bin-tools/linkemu").symlink_to(LINKEMU)
+    for name, text in (("node", "exit 0"), ("coordinator", f"""
+        while [ "$1" != --out ]; do shift; done
+        mkdir "$2" || exit
+        {before}
+        touch "$2/events.log"
+        echo '{{"seconds": 1, "samples_per_s": 1, "bytes_sent": 1, "bytes_retransmitted": 0,' \
+             '"test_accuracy": 0.5, "weights_xxh3": "'{weights}'"}}' >"$2/summary.json" """)):
+        program = place.path / "bin" / f"gradwire-{name}"
+        program.write_text(f"#!/bin/sh\n{text}\n")
+        program.chmod(0o755)
+
+
+def study_continues():
+    """The first attempt at the second row hangs until the study gets a signal."""
+    for send, number, code in ((os.killpg, signal.SIGINT, 130), (os.kill, signal.SIGTERM, 143),
+                               (os.kill, signal.SIGKILL, -signal.SIGKILL)):
+        with Place(train=1, test=1) as place, Yard() as yard:
+            stand_in(place, "same", 'echo "$2" >>calls; [ $2 = study/loss-20 ] && mkdir hung && exec sleep 600')
+            words = [ROOT / "tools/netem/study", "run.json", "--loss", "0,20", "--out", "study", "--no-plot"]
+            keys = {"cwd": place.path, "env": {**yard.env, "GRADWIRE_BUILD": str(place.path)}, "text": True,
+                    "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+            first = subprocess.Popen(words, start_new_session=True, **keys)
+            yard.started.append(first)
+            wait_until((place.path / "hung").exists, "the second row has begun")
+            send(first.pid, number)
+            said = first.communicate(timeout=LIMIT_S)[0]
+            check(first.returncode == code and yard.left() == [], f"{first.returncode} {yard.left()} {said}")
+            table = (place.path / "study/study.md").read_text()
+            check("| 0 % |" in table and (table in said or number == signal.SIGKILL), said)
+            done = subprocess.run([*words, "--nodes", "2"], timeout=LIMIT_S, check=False, **keys)
+            check(done.returncode == 2 and "with --nodes 3, not 2" in done.stdout, done.stdout)
+            done = subprocess.run(words, timeout=LIMIT_S, check=False, **keys)
+            check(done.returncode == 0 and table + "| 20 % |" in done.stdout, done.stdout)
+            calls = (place.path / "calls").read_text().split()
+            check(calls == ["study/alone", "study/loss-0", "study/loss-20", "study/loss-20"], str(calls))
+
+
 def study_of_different_weights():
     """Programs that stand in for ours, and whose every training ends otherwise."""
     with Place(train=1, test=1) as place, Yard() as yard:
-        (place.path / "bin").mkdir()
-        (place.path / "bin-tools").mkdir()
-        (place.path / "bin-tools/linkemu").symlink_to(LINKEMU)
-        for name, text in (("node", "exit 0"), ("coordinator", """
-            while [ "$1" != --out ]; do shift; done
-            mkdir -p "$2"
-            touch "$2/events.log"
-            echo '{"seconds": 1, "samples_per_s": 1, "bytes_sent": 1, "bytes_retransmitted": 0,' \
-                 '"test_accuracy": 0.5, "weights_xxh3": "'$$'"}' >"$2/summary.json" """)):
-            program = place.path / "bin" / f"gradwire-{name}"
-            program.write_text(f"#!/bin/sh\n{text}\n")
-            program.chmod(0o755)
+        stand_in(place, "$$")
         done = study_of(place, yard, GRADWIRE_BUILD=str(place.path))
         check(done.returncode == 1 and "DIFFERENT WEIGHTS" in done.stdout, done.stdout + done.stderr)
 
@@ -590,5 +685,5 @@ if __name__ == "__main__":
         up_exec_down, two_at_once, loss_counts, links_are_as_asked, readme, speed, crash, holder_frozen,
         damaged_note, not_ours, run_to_the_end, run_interrupted, run_killed, bad_usage, without_rights,
         without_programs, profiles_parse, marks_need_our_engine, set_links, set_command, fractions_warn,
-        study_with_standby,
+        study_with_standby, run_shows_output, daemons_end, mtu_drops, study_continues,
         kernel_topology, training, product, t05_narrow_path, study, study_of_different_weights)})

@@ -22,7 +22,8 @@ set(full ${CMAKE_INSTALL_FULL_LIBEXECDIR}/gradwire)
 install(TARGETS linkemu RUNTIME DESTINATION ${private})
 install(PROGRAMS net compare study DESTINATION ${private})
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/version "gradwire VERSION ${PROJECT_VERSION}\n")
-install(FILES kernel.py links.py measured.py network.py probe.py qdiscs.py profiles
+install(FILES interruption.py kernel.py links.py measured.py network.py output.py probe.py
+  processes.py qdiscs.py study_record.py watcher.py profiles
   ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
 install_link(gradwire-net ${CMAKE_INSTALL_BINDIR} ${full}/net)
 install_link(gradwire-net-compare ${CMAKE_INSTALL_BINDIR} ${full}/compare)

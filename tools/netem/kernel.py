@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 
 import qdiscs
 from links import Failure, Link
@@ -17,6 +18,15 @@ from links import Failure, Link
 QUIET = "/proc/sys/net/ipv6/conf/all/disable_ipv6"  # whose chatter the counters would show
 TOOLS = ("ip", "tc", "ethtool")
 NO_OFFLOADS = "tso off gso off gro off tx-udp-segmentation off"
+# Classic BPF on an Ethernet frame, as "opcode jump-if-true jump-if-false operand".
+DROP_FRAGMENTS = (
+    "40 0 0 12",  # load the EtherType
+    "21 0 3 2048",  # pass all but IPv4
+    "40 0 0 20",  # load the flags and the fragment offset
+    "69 0 1 16383",  # pass if there are no more fragments and the offset is 0
+    "6 0 0 2",  # TC_ACT_SHOT
+    "6 0 0 0",  # TC_ACT_OK
+)
 
 
 def environment():
@@ -129,6 +139,21 @@ class Builder:
                     self.impair(f"{stage}{i}", qdisc)
         for namespace in self.scripts:
             self.run(namespace)
+        for i, link in enumerate(self.links):
+            if link.has_mtu:
+                drop_fragments(self.enter(self.hub), i)
+
+
+def drop_fragments(enter_hub: list[str], i: int) -> None:
+    """A node's kernel splits a datagram that exceeds the device's MTU, which would let it pass."""
+    program = ",".join([str(len(DROP_FRAGMENTS)), *DROP_FRAGMENTS])
+    batch = (f"qdisc add dev port{i} ingress\n"
+             f'filter add dev port{i} ingress bpf direct-action bytecode "{program}"\n')
+    done = subprocess.run([*enter_hub, "tc", "-batch", "-"], input=batch, text=True,
+                          capture_output=True, env=environment(), check=False)
+    if done.returncode != 0:
+        print(f"net: warning: node {i} will fragment datagrams above its MTU, because dropping them needs "
+              "sch_ingress and cls_bpf in the kernel; use --engine ours", file=sys.stderr)
 
 
 def change(enter_hub: list[str], i: int, old: Link, new: Link, switched: bool) -> None:
@@ -156,7 +181,9 @@ def counters(enter, hub, count):
             raise Failure(f"{' '.join(words)}: {done.stderr.strip()}")
         return json.loads(done.stdout or "[]")
 
-    drops = {q["dev"]: q["drops"] for q in ask("tc", "-s", "-j", "qdisc", "show") if q.get("root")}
+    found = ask("tc", "-s", "-j", "qdisc", "show")
+    drops = {q["dev"]: q["drops"] for q in found if q.get("root")}
+    fragments = {q["dev"]: q["drops"] for q in found if q["kind"] == "ingress"}
     devices = {d["ifname"]: d["stats64"] for d in ask("ip", "-s", "-j", "link", "show")}
     table = []
     for i in range(count):
@@ -166,6 +193,8 @@ def counters(enter, hub, count):
                       "lost": drops.get(f"loss{i}", 0), "queue_dropped": overflow,
                       "bytes": put["bytes"] - qdiscs.ETHERNET * put["packets"],
                       "switch_dropped": drops.get(f"trunk{i}", 0)})
+        if f"port{i}" in fragments:
+            table[-1]["too_big"] = fragments[f"port{i}"]
     return table
 
 

@@ -58,6 +58,7 @@ struct node {
     struct place place;
     char address[24];
     int mtu;
+    bool drops_fragments;                   /* mtu= was given */
     struct rdt_link *up;                    /* what it sends */
     struct rdt_link *down;                  /* what the switch sends it; NULL: a cable */
     struct medium_queue *air_up, *air_down; /* NULL: it has never been on the shared medium */
@@ -111,6 +112,12 @@ static bool is_cut_off(struct node *node, uint64_t now)
     return is_out;
 }
 
+/* Whether an IPv4 header has the flag "more fragments" or a fragment offset (RFC 791, 3.1). */
+static bool is_fragment(const uint8_t *header)
+{
+    return (header[6] & 0x3f) != 0 || header[7] != 0;
+}
+
 /* The addressee travels beside the bytes: damage on the way must not change it. */
 static void put_packet(struct node *from, void *packet, size_t len, uint64_t now)
 {
@@ -126,6 +133,12 @@ static void put_packet(struct node *from, void *packet, size_t len, uint64_t now
     one.from.port = to[3] - 1;
     if (is_cut_off(from, now))
         return;
+    /* The node's kernel splits a datagram that exceeds the device's MTU, which would let it pass.
+     */
+    if (from->drops_fragments && is_fragment(packet)) {
+        from->too_big++;
+        return;
+    }
     if (from->is_shared)
         medium_put(from->air_up, &one, now);
     else
@@ -364,6 +377,7 @@ static void configure_node(int i, const struct settings *settings, uint64_t now)
     struct node *node = &nodes[i];
     struct rdt_link_config config = settings->link;
 
+    node->drops_fragments = node->drops_fragments || config.mtu > 0;
     config.mtu = 0;            /* the device sees to that */
     config.overhead_bytes = 0; /* the headers are among the bytes here */
     config.seed ^= (uint64_t)i * UINT64_C(0x5851f42d4c957f2d);

@@ -77,6 +77,7 @@ class Link:
         self.reorder_delay = number(keys.get("reorder", "").partition(":")[2] or "1ms", TIMES)
         self.rate = number(keys.get("rate", "0bit"), RATES)
         self.mtu = int(float(keys.get("mtu", MTU_DEFAULT)) + 0.5)
+        self.has_mtu = "mtu" in keys
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
         self.ecn = "ecn" in keys
         # The settings that the kernel's netem cannot emulate.

@@ -2,9 +2,8 @@
 """A network of namespaces: made, found again, looked at, taken down.
 
 Everything there is hangs on one process, the holder (linkemu): namespaces, devices and qdiscs are in
-its descriptors and go with it, even when it is killed.  What is left after a crash is a directory
-and perhaps programs that somebody started in the namespaces.  A program is known by its process id
-and the time it was started, so a number that was given to somebody else is never signalled.
+its descriptors and go with it, even when it is killed.  A second process (watcher.py) then ends
+the programs that were started in the network.
 
     DIR/lock                 held while anything is made, changed or taken down
     DIR/NAME.net/state.json  the network; written last
@@ -12,24 +11,23 @@ and the time it was started, so a number that was given to somebody else is neve
     DIR/NAME.net/exec-PID    the start time of a program that runs in it
 """
 import contextlib
-import ctypes
 import fcntl
 import json
 import os
 import pathlib
 import re
-import select
 import shutil
 import signal
 import socket
 import struct
 import subprocess
 import sys
-import time
+import uuid
 from collections.abc import Iterable, Iterator
 
 import kernel
-from links import MTU_DEFAULT, Failure, Link, join, split
+from links import Failure, Link, join, split
+from processes import PATIENCE, Members, Process, started
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -37,7 +35,6 @@ INSTALLED = (HERE / "linkemu").exists()
 NET = "gradwire-net" if INSTALLED else "tools/netem/net"
 NODES_MAX = 64
 SUFFIX = ".net"  # of what is ours in the directory
-PATIENCE = 3.0  # seconds between asking a program to end and ending it
 REFUSED = 77
 STATE = {"name": str, "engine": str, "pid": int, "start": int, "user": str, "nodes": list,
          "hub": str, "links": list}  # what state.json has
@@ -80,66 +77,6 @@ def program(name, folder="bin"):
 
 def emulator():
     return program("linkemu", "bin-tools")
-
-
-# ---------- processes that may be somebody else's by now ----------
-
-
-def started(pid):
-    """When this process was started, in the kernel's ticks; None: there is none, or it is over."""
-    try:
-        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except OSError:
-        return None
-    return None if fields[0] in "ZX" else int(fields[19])
-
-
-# Conda's Python has no wrappers for these.  The numbers are the same on x86-64 and AArch64.
-SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN = 424, 434
-
-
-def syscall(*arguments):
-    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
-    if result < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return result
-
-
-class Process:
-    """A process of ours: the handle is taken first and compared after, so it cannot change hands."""
-
-    def __init__(self, pid, start):
-        self.handle = None
-        try:
-            self.handle = syscall(SYS_PIDFD_OPEN, pid, 0)
-        except OSError:
-            return
-        if start is None or started(pid) != start:
-            self.close()
-
-    def close(self):
-        if self.handle is not None:
-            os.close(self.handle)
-        self.handle = None
-
-    def send(self, number):
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            syscall(SYS_PIDFD_SEND_SIGNAL, self.handle, number, 0, 0)
-
-    def wait(self, seconds):
-        return bool(select.select([self.handle], [], [], seconds)[0])
-
-    def end(self):
-        """Asks it to end, and ends it when it does not."""
-        if self.handle is None:
-            return False
-        self.send(signal.SIGTERM)
-        self.send(signal.SIGCONT)  # one that is stopped could not hear it
-        if not self.wait(PATIENCE):
-            self.send(signal.SIGKILL)
-            self.wait(PATIENCE)
-        self.close()
-        return True
 
 
 # ---------- one network ----------
@@ -290,7 +227,7 @@ class Network:
         settings = split(text)
         if "mtu" in settings and Link(text).mtu != mtu:
             raise Failure(f"mtu={settings['mtu']}: the MTU of node {i} cannot change while it is up; use mtu={mtu}", 2)
-        return text if mtu == MTU_DEFAULT else join({**settings, "mtu": mtu})
+        return join({**settings, "mtu": mtu}) if Link(self.state["links"][i]).has_mtu else text
 
     def set_qdiscs(self, i: int, text: str) -> None:
         old, new = Link(self.state["links"][i]), Link(text)
@@ -300,6 +237,8 @@ class Network:
         except Failure:
             kernel.change(hub, i, new, old, switched)  # tc may have accepted some of the stages
             raise
+        if new.has_mtu and not old.has_mtu:
+            kernel.drop_fragments(hub, i)
 
     def set_links(self, nodes: Iterable[int], text: str) -> None:
         """Replaces the settings of these nodes' links.  All are checked before the first one changes."""
@@ -317,13 +256,56 @@ class Network:
                     self.command(f"set {i} {text}")
                 self.state["links"][i] = new_text
 
+    def environment(self, i: int) -> dict[str, str]:
+        """The environment of a command on a node."""
+        mark = {self.state["variable"]: "1"} if "variable" in self.state else {}
+        return {**os.environ, **mark, "NET_NODE": str(i), "NET_ADDRESS": self.address(i)}
+
+    @contextlib.contextmanager
+    def namespaces(self) -> Iterator[list[int]]:
+        """Opens the nodes' namespaces through the holder, or else the watcher.  There are none if both have died."""
+        with contextlib.ExitStack() as stack:
+            for owner in filter(None, (self.state, self.state and self.state.get("watcher"))):
+                process = Process(owner["pid"], owner["start"])
+                if not process.is_running():
+                    continue
+                try:
+                    files = [stack.enter_context(open(path, "rb", buffering=0)) for path in owner["nodes"]]
+                except OSError:
+                    continue
+                if process.is_running():  # so the paths were still its own
+                    yield [file.fileno() for file in files]
+                    return
+            yield []
+
+    def start_watcher(self, is_temporary: bool) -> None:
+        """The record of a network that should stay is kept, so that `show` can report the holder's death."""
+        with self.namespaces() as descriptors:
+            request = {key: self.state[key] for key in ("pid", "start", "variable")}
+            request.update(namespaces=descriptors, remove=str(self.path.resolve()) if is_temporary else "")
+            with open(self.path / "log", "ab") as log:
+                pid = subprocess.Popen([sys.executable, "-BES", HERE / "watcher.py", json.dumps(request)], cwd="/",
+                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=descriptors,
+                                       start_new_session=True).pid
+        self.state["watcher"] = {"pid": pid, "start": started(pid),
+                                 "nodes": [f"/proc/{pid}/fd/{descriptor}" for descriptor in descriptors]}
+
+    def end_processes(self) -> dict[int, str]:
+        """Ends all that was started in it, and returns the names by process ID."""
+        noted, state = {}, self.state or {}
+        for note in self.path.glob("exec-*"):
+            with contextlib.suppress(ValueError, OSError):
+                noted[int(note.name[5:])] = int(note.read_text())
+        with self.namespaces() as descriptors:
+            return Members(descriptors, state.get("variable", ""), noted, spared=state.get("pid", 0)).end()
+
     def down(self):
         """Ends what was started in it, then the holder, and with it all the rest."""
-        for note in sorted(self.path.glob("exec-*")):
-            with contextlib.suppress(ValueError):
-                Process(int(note.name[5:]), int(note.read_text())).end()
         self.load()
+        self.end_processes()
         if self.state:
+            if watcher := self.state.get("watcher"):
+                Process(watcher["pid"], watcher["start"]).end()
             Process(self.state["pid"], self.state["start"]).end()
         if self.is_damaged:
             pid = self.listener()
@@ -431,10 +413,12 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
                 "user": f"/proc/{holder.pid}/ns/user" if os.geteuid() else "",
                 "nodes": [places[str(i)] for i in range(count)], "hub": places.get("hub", ""),
                 "links": [texts[min(i, len(texts) - 1)] for i in range(count)],
+                "variable": f"NET_ID_{uuid.uuid4().hex}",
             }
             if engine == "kernel":
                 all_stages = network.state["all_stages"] = stay and kernel.has_netem()
                 kernel.Builder(network.enter, network.state["nodes"], places["hub"], links, all_stages).build()
+            network.start_watcher(is_temporary=not stay)
             network.save()
             if stay and network.ask("stay") != "ok\n":
                 raise Failure("the holder process does not respond")

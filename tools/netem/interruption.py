@@ -1,0 +1,27 @@
+# SPDX-License-Identifier: MIT
+"""Turns the first signal into an exception, and keeps later ones from interrupting the cleanup."""
+
+import signal
+
+from links import Failure
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def ignore() -> None:
+    for number in _SIGNALS:
+        signal.signal(number, lambda *_: None)  # children would inherit SIG_IGN
+
+
+def _on_signal(number: int, _: object) -> None:
+    ignore()
+    if number == signal.SIGINT:
+        raise KeyboardInterrupt
+    raise Failure(f"terminated by signal {number}", 128 + number)
+
+
+def raise_once() -> None:
+    """Leaves a signal alone if the parent has had it ignored, as nohup does."""
+    for number in _SIGNALS:
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, _on_signal)

@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: MIT
+"""Shows the output of several nodes on stderr, in whole lines that start with the node's name."""
+
+import contextlib
+import io
+import os
+import select
+import sys
+import threading
+from typing import IO
+
+_LINE_MAX = 65536  # a longer line is shown in parts
+_writing = threading.Lock()
+
+
+def _write(data: bytes) -> None:
+    """A closed terminal or pipe must stop neither the commands nor the cleanup."""
+    with _writing, contextlib.suppress(OSError):
+        while data:
+            select.select([], [sys.stderr], [])  # a command may have made it non-blocking
+            data = data[os.write(sys.stderr.fileno(), data) :]
+
+
+def say(text: str) -> None:
+    _write(os.fsencode(f"net: {text}\n"))
+
+
+class Labeller(threading.Thread):
+    """Copies one node's pipe until all its writers have closed it."""
+
+    def __init__(self, node: int, pipe: IO[bytes]) -> None:
+        super().__init__(daemon=True)
+        self.last_line = ""
+        self._node, self._pipe = node, pipe
+        self.start()
+
+    def run(self) -> None:
+        # Latin-1 keeps every byte. A carriage return ends a line too, or it would overwrite the label.
+        with io.TextIOWrapper(self._pipe, encoding="latin-1") as reader:
+            while text := reader.readline(_LINE_MAX):
+                line = text.removesuffix("\n").encode("latin-1")
+                self.last_line = os.fsdecode(line)
+                _write(b"[node %d] %s\n" % (self._node, line))
+
+    def finish(self, seconds: float) -> None:
+        """Waits for the rest, however slowly stderr is read, but only for `seconds` if the pipe still has a writer."""
+        poller = select.poll()
+        with contextlib.suppress(ValueError):  # the thread has closed the pipe
+            poller.register(self._pipe, select.POLLHUP)
+            if not poller.poll(seconds * 1000):
+                return
+        self.join()
