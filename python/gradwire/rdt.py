@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import logging
+import numbers
 import os
 import threading
 import time
@@ -42,6 +43,8 @@ _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: Inp
                                    -16: Interrupted}
 _TEXT_MAX = 256
 _LINGER_S = 5
+_FOREVER_NS = 2**64 - 1
+_SILENCE_MIN_S = 0.1
 _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
 _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
@@ -49,11 +52,34 @@ _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a conge
 
 class _Config(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("why", c_char_p), ("why_cap", c_size_t), ("buffer_bytes", c_uint64),
-                ("message_max", c_uint64), ("endpoint", c_void_p), ("driver", c_void_p), ("key_file", c_char_p)]
+                ("message_max", c_uint64), ("endpoint", c_void_p), ("driver", c_void_p), ("key_file", c_char_p),
+                ("dead_ns", c_uint64)]
 
-    def __init__(self, key_file: KeyFile, message_max: int) -> None:
+    def __init__(self, key_file: KeyFile, message_max: int, silence_timeout: float | None = None) -> None:
         super().__init__(ctypes.sizeof(self), ctypes.cast(ctypes.create_string_buffer(_TEXT_MAX), c_char_p), _TEXT_MAX)
         self.key_file, self.message_max = key_path(key_file), message_max
+        if silence_timeout is not None:
+            if not (isinstance(silence_timeout, numbers.Real) and silence_timeout >= _SILENCE_MIN_S):
+                raise InputError(f"silence_timeout is {silence_timeout!r}; expected seconds, at least "
+                                 f"{_SILENCE_MIN_S}, or None")
+            self.dead_ns = round(min(float(silence_timeout) * 1e9, _FOREVER_NS))
+
+
+class _Stats(ctypes.Structure):
+    """struct rdt_stats. Some of its fields count only for a whole endpoint of the C library."""
+
+    NAMES = ("datagrams_sent", "datagrams_received", "bytes_sent", "bytes_received", "payload_sent",
+             "payload_retransmitted", "payload_received", "datagrams_retransmitted", "lost", "spurious", "duplicate",
+             "reordered", "corrupt", "malformed", "stray", "pool_full", "ptos", "messages_sent", "messages_received",
+             "connections", "rtt_min_ns", "rtt_smoothed_ns", "cwnd_bytes", "in_flight_bytes", "pacing_bps",
+             "datagram_bytes", "cookies_sent", "versions_sent", "resets_sent", "resets_received", "half_open",
+             "paths_changed", "mtu_probes", "mtu_falls", "marks_received", "marks_reported", "ecn_capable",
+             "payload_given_up", "payload_missing", "messages_gapped", "messages_lost", "gaps_full", "unplaced",
+             "cipher", "key_exchanges", "handshakes_rejected", "silent_ns", "batching_stops", "drops_batches",
+             "payload_delivered", "delivery_ns", "delivery_bytes_per_s")
+    ENDPOINT_ONLY = ("connections", "cookies_sent", "versions_sent", "resets_sent", "resets_received", "half_open",
+                     "key_exchanges", "handshakes_rejected")
+    _fields_ = [("size", c_size_t), ("values", c_uint64 * len(NAMES))]
 
 
 class _Path(ctypes.Structure):
@@ -87,7 +113,8 @@ def _check(status: int, action: str, why: bytes = b"") -> None:
     if status < 0:
         describe = _function("last_error")
         describe.restype = c_char_p
-        message = why.decode(errors="replace") or f"cannot {action}: {describe().decode(errors='replace')}"
+        cause = describe().decode(errors="replace").replace("dead_ns", "silence_timeout")
+        message = why.decode(errors="replace") or f"cannot {action}: {cause}"
         raise _ERRORS.get(status, Error)(message)
 
 
@@ -96,6 +123,13 @@ def _address(getter: str, handle: c_void_p) -> str:
     _function(getter)(handle, address)
     _function("addr_format")(address, text)
     return text.value.decode()
+
+
+def _stats(socket: c_void_p) -> dict[str, int]:
+    stats = _Stats(ctypes.sizeof(_Stats))
+    _check(_function("socket_last_stats")(socket, byref(stats)), "read the statistics")
+    fields = zip(_Stats.NAMES, stats.values, strict=True)
+    return {name: value for name, value in fields if name not in _Stats.ENDPOINT_ONLY}
 
 
 def _dial_tcp(address: str, timeout: float | None, config: _Config, name: str = "dial_tcp") -> c_void_p:
@@ -154,8 +188,10 @@ class Interrupt:
 class _Handle:
     """A C object that several threads may use, and that is freed only when none does."""
 
-    def __init__(self, pointer: c_void_p, free: Callable[[], object]) -> None:
+    def __init__(self, pointer: c_void_p, free: Callable[[], object],
+                 before_close: Callable[[], object] = lambda: None) -> None:
         self.closed = False
+        self._before_close = before_close
         self._pointer, self._free, self._pid = pointer, free, os.getpid()
         self._users: set[object] = set()
         self._changed = threading.Condition()
@@ -212,6 +248,7 @@ class _Handle:
     def _close_own(self) -> None:
         if not self.is_inherited:
             with self._changed:
+                self._before_close()
                 self.closed = True
                 self._changed.wait_for(lambda: not self._users)
             self._free()
@@ -222,17 +259,23 @@ class Endpoint:
 
     def __init__(self, pointer: c_void_p) -> None:
         self.peer = _address("socket_peer", pointer)
-        self._handle = _Handle(pointer, lambda: _function("socket_close")(pointer, _nanoseconds(_LINGER_S)))
+        final_stats: dict[str, int] = {}  # a reference from the handle to `self` would keep the endpoint open
+        self._final_stats = final_stats
+        self._handle = _Handle(pointer, lambda: _function("socket_close")(pointer, _nanoseconds(_LINGER_S)),
+                               before_close=lambda: final_stats.update(_stats(pointer)))
         self._close = self._handle.closer(self)
 
     @classmethod
     def connect(cls, address: str, timeout: float | None = 10, *, key_file: KeyFile = None,
-                message_max: int = 0, tcp: bool = False) -> Self:
+                message_max: int = 0, tcp: bool = False, silence_timeout: float | None = None) -> Self:
         """Receiving a message of more than `message_max` bytes ends the connection; 0 stands for 1 GiB.
 
         With `tcp`, the connection uses TCP whenever UDP does not pass, and a timeout raises `Unreachable`.
+
+        The connection ends after `silence_timeout` without a packet from the peer. The default is 2.5 s, or 15 s on
+        TCP, and `math.inf` has no limit. To outlast an outage, both sides need about 2 s more than its length.
         """
-        pointer, config = c_void_p(), _Config(key_file, message_max)
+        pointer, config = c_void_p(), _Config(key_file, message_max, silence_timeout)
         if tcp:
             return cls(_dial_tcp(address, timeout, config))
         for wait_s in slices(timeout, _DIAL_S):
@@ -255,6 +298,19 @@ class Endpoint:
         """Whether the peer has closed after all its messages had arrived, and has not aborted. Ask before `close`."""
         _function("socket_peer_finished").restype = ctypes.c_bool
         return bool(self._handle.call_once("socket_peer_finished"))
+
+    def stats(self) -> dict[str, int]:
+        """Returns counters and round-trip times, named as in `struct rdt_stats` of rdt/rdt.h.
+
+        They stay readable after the connection has ended, and after `close`.
+        """
+        try:
+            with self.borrowed() as pointer:
+                return _stats(pointer)
+        except Error:
+            if not self._handle.closed:
+                raise
+        return dict(self._final_stats)
 
     def _remote(self) -> str | None:
         """Unlike `peer`, it follows the peer's moves. None if that is unknown."""
@@ -317,11 +373,13 @@ class Endpoint:
 class Listener:
     """Accepts connections at "HOST:PORT" or ":PORT". Port 0 picks a free port; `address` says which.
 
-    With `tcp`, it also listens on the TCP port of the same number.
+    With `tcp`, it also listens on the TCP port of the same number. `message_max` and `silence_timeout` apply to each
+    accepted connection, as in `Endpoint.connect`.
     """
 
-    def __init__(self, address: str, *, key_file: KeyFile = None, message_max: int = 0, tcp: bool = False) -> None:
-        self._open("listen_tcp" if tcp else "listen", address, _Config(key_file, message_max))
+    def __init__(self, address: str, *, key_file: KeyFile = None, message_max: int = 0, tcp: bool = False,
+                 silence_timeout: float | None = None) -> None:
+        self._open("listen_tcp" if tcp else "listen", address, _Config(key_file, message_max, silence_timeout))
 
     def _open(self, name: str, address: str, config: _Config, *further: int) -> None:
         pointer = c_void_p()

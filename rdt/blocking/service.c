@@ -21,6 +21,8 @@ enum {
     RECENT_NS = 1000000000, /* two keep-alive intervals */
 };
 
+static const uint64_t default_dead_ns = 2500000000;
+
 /* It covers a stalled stream and two attempts to replace it. */
 static const uint64_t tcp_dead_ns = 15000000000;
 
@@ -51,6 +53,10 @@ struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *
     s->peer = service_path(service, &s->peer).remote;
     list_append(&service->sockets, &s->attached, s);
     rdt_set_user(ep, conn, s);
+    /* Unlike a long dead_ns of the endpoint, this keeps PINGs frequent, so that little of the time
+     * has passed when an outage begins. */
+    if (service->dead_ns > 0)
+        rdt_set_dead(ep, conn, service->dead_ns, rdt_thread_now(service->thread));
     return s;
 }
 
@@ -67,6 +73,13 @@ bool service_is_tcp(const struct rdt_socket *s)
     struct rdt_addr peer;
 
     return rdt_peer(s->rx.ep, s->conn, &peer) == 0 && service_path(s->service, &peer).is_tcp;
+}
+
+uint64_t service_dead_ns(const struct rdt_socket *s)
+{
+    if (s->service->dead_ns > 0)
+        return s->service->dead_ns;
+    return s->has_tcp_timeout ? tcp_dead_ns : s->service->endpoint_dead_ns;
 }
 
 static void notify_of_end(struct rdt_socket *s)
@@ -141,6 +154,8 @@ static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now
 
     s->has_ended = true;
     s->reason = reason;
+    s->final_stats.size = sizeof s->final_stats;
+    rdt_closed_stats(s->rx.ep, &s->final_stats);
     if (!s->error)
         s->error = is_orderly ? RDT_ECLOSED : RDT_ECONN;
     rxqueue_on_closed(&s->rx, now_ns);
@@ -263,7 +278,12 @@ static int start(struct service *service, const struct rdt_socket_config *config
         return sized_reject("rdt_uring_config", config->why, config->why_cap);
     endpoint.listen = bind != NULL;
     endpoint.send_fifo = true;
-    service->adapts_timeouts = service->mode.tcp != TCP_MODE_OFF && endpoint.dead_ns == 0;
+    service->adapts_timeouts =
+        service->mode.tcp != TCP_MODE_OFF && endpoint.dead_ns == 0 && config->dead_ns == 0;
+    if (endpoint.dead_ns == 0)
+        endpoint.dead_ns = default_dead_ns;
+    service->endpoint_dead_ns = endpoint.dead_ns;
+    service->dead_ns = config->dead_ns;
     if (!bind)
         driver.icmp_errors = true; /* to tell a closed port from silence */
     if (endpoint.pool_bytes == 0)

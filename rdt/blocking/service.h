@@ -35,6 +35,7 @@ struct rdt_socket {
     struct list unacked; /* of struct txmsg */
     uint64_t unacked_bytes;
     uint64_t sent_count;
+    struct rdt_stats final_stats; /* valid once has_ended */
     enum rdt_closed reason;
     int error; /* what calls return; set when the connection ends or is aborted */
     bool is_connected;
@@ -48,6 +49,8 @@ struct service {
     struct rdt_thread *thread;
     uint64_t buffer_bytes;
     uint64_t message_max;
+    uint64_t dead_ns; /* of rdt_socket_config; 0: the endpoint's applies */
+    uint64_t endpoint_dead_ns;
     atomic_uint references; /* the listener and the sockets that the program holds */
     struct list backlog;    /* of struct rdt_socket */
     uint32_t backlog_count;
@@ -79,6 +82,9 @@ struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *
 
 struct rdt_path service_path(const struct service *service, const struct rdt_addr *peer);
 bool service_is_tcp(const struct rdt_socket *s);
+
+/* For how long the peer may be silent. */
+uint64_t service_dead_ns(const struct rdt_socket *s);
 
 /* Ends the connection; later calls return `error` unless it had ended before. */
 void service_abort(struct rdt_socket *s, int error);

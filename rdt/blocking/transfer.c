@@ -31,6 +31,13 @@ static int explain(const struct rdt_socket *s, int err)
     if (s->has_peer_aborted)
         return cause_record(err, "%s%s, which aborted it; its last messages may be missing", loss,
                             cause_of_end(s->reason));
+    if (s->reason == RDT_CLOSED_DEAD)
+        return cause_record(err,
+                            "%s%s; dead_ns allows %g s of silence, and both sides can raise it",
+                            loss, cause_of_end(s->reason), (double)service_dead_ns(s) / 1e9);
+    if (s->reason == RDT_CLOSED_RESET)
+        return cause_record(err, "%s%s; dead_ns on its side may be too short for an outage", loss,
+                            cause_of_end(s->reason));
     return cause_record(err, "%s%s", loss, cause_of_end(s->reason));
 }
 
@@ -277,4 +284,18 @@ int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out)
     explain(s, err);
     rdt_thread_unlock(s->service->thread);
     return err;
+}
+
+int rdt_socket_last_stats(struct rdt_socket *s, struct rdt_stats *out)
+{
+    if (is_inherited(s))
+        return cause_from_code(RDT_EFORKED);
+    if (rdt_conn_stats(rdt_thread_lock(s->service->thread), s->conn, out) == RDT_ECONN) {
+        const size_t size = out->size < sizeof *out ? out->size : sizeof *out;
+
+        memcpy(out, &s->final_stats, size);
+        out->size = size;
+    }
+    rdt_thread_unlock(s->service->thread);
+    return 0;
 }

@@ -13,6 +13,8 @@ rdt_conn_stats - statistics, traces and packet captures
 
 int rdt_conn_stats(const struct rdt_endpoint *ep,
         struct rdt_conn conn, struct rdt_stats *out);
+void rdt_closed_stats(const struct rdt_endpoint *ep,
+        struct rdt_stats *out);
 void rdt_endpoint_stats(const struct rdt_endpoint *ep,
         struct rdt_stats *out);
 size_t rdt_unreached_peers(const struct rdt_endpoint *ep,
@@ -32,6 +34,8 @@ int rdt_pcap_close(struct rdt_pcap *pcap);
 # DESCRIPTION
 
 *rdt_conn_stats*() reads a connection's counters, RTT and window.
+*rdt_closed_stats*() gives their final values for the connection whose
+*RDT_EV_CLOSED* was taken last.
 *rdt_endpoint_stats*() sums the counters of all past and present connections.
 Set _size_ first.
 

@@ -35,6 +35,8 @@ void rdt_socket_peer(const struct rdt_socket *s,
 bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
 bool rdt_socket_peer_finished(struct rdt_socket *s);
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+int rdt_socket_last_stats(struct rdt_socket *s,
+        struct rdt_stats *out);
 const char *rdt_last_error(void);
 ```
 
@@ -74,6 +76,12 @@ must still be closed.
 
 *rdt_socket_peer*(), *rdt_socket_stats*() and *rdt_socket_ended*() give the
 peer's address, the counters, and whether and why the connection has ended.
+After the end, *rdt_socket_stats*() fails with *RDT_ECONN*.
+*rdt_socket_last_stats*() works at any time, and then gives the final values.
+
+A connection is lost when the peer is silent for the _dead_ns_ of _config_,
+2.5 s by default. To outlast an outage, both sides need about 2 s more than its
+length. *RDT_FOREVER* has no limit.
 
 *rdt_socket_peer_finished*() tells a complete stream from a truncated one, since
 both end with *RDT_ECLOSED*. It is true once the peer has closed after all its

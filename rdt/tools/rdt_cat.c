@@ -163,8 +163,7 @@ int main(int argc, char **argv)
 {
     char why[400] = "";
     const struct options o = parse(argc, argv);
-    const struct rdt_config endpoint = {
-        .size = sizeof endpoint, .connections_max = 4, .dead_ns = o.timeout_ns};
+    const struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 4};
     const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o.impair};
     const struct rdt_socket_config config = {.size = sizeof config,
                                              .why = why,
@@ -172,7 +171,8 @@ int main(int argc, char **argv)
                                              .message_max = RELAY_MESSAGE_MAX,
                                              .endpoint = &endpoint,
                                              .driver = &driver,
-                                             .key_file = o.key_file};
+                                             .key_file = o.key_file,
+                                             .dead_ns = o.timeout_ns};
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
         .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),

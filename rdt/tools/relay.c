@@ -79,12 +79,19 @@ static void *send_input(void *arg)
     return NULL;
 }
 
-static const char *describe_end(int err)
+static const char *describe_end(struct relay *r, int err)
 {
+    enum rdt_closed reason = RDT_CLOSED_LOCAL;
+
     if (err == RDT_ECLOSED)
         return "the peer closed the connection early";
     if (err == RDT_ELIMIT)
         return "the peer sent a message of more than 65536 bytes";
+    rdt_socket_ended(r->socket, &reason);
+    if (reason == RDT_CLOSED_DEAD)
+        return "the peer stopped responding; to wait longer, raise --timeout on both sides";
+    if (reason == RDT_CLOSED_RESET)
+        return "connection reset: the peer has restarted, or its --timeout has passed";
     return rdt_last_error();
 }
 
@@ -96,7 +103,7 @@ static size_t receive(struct relay *r, uint8_t *buf)
 
     do {
         err = rdt_socket_receive(r->socket, buf, RELAY_MESSAGE_MAX, &len, PROGRESS_INTERVAL_NS);
-        if (r->config.shows_progress && rdt_socket_stats(r->socket, &stats) == 0) {
+        if (r->config.shows_progress && rdt_socket_last_stats(r->socket, &stats) == 0) {
             r->progress.sent_bytes = stats.payload_sent;
             progress_draw(&r->progress, false);
         }
@@ -104,7 +111,7 @@ static size_t receive(struct relay *r, uint8_t *buf)
     if (r->input_errno)
         fail(r, "cannot read standard input", strerror(r->input_errno));
     if (err)
-        fail(r, "transfer incomplete", describe_end(err));
+        fail(r, "transfer incomplete", describe_end(r, err));
     return len;
 }
 

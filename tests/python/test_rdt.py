@@ -2,6 +2,7 @@
 """gradwire.rdt over loopback."""
 import contextlib
 import errno
+import math
 import multiprocessing
 import pickle
 import signal
@@ -40,6 +41,44 @@ class EndpointTest(unittest.TestCase):
         self.assertTrue(self.server.peer_finished)
         self.assertRaisesRegex(gradwire.PeerError, "closed by the peer", self.server.send, b"late")
         self.assertRaisesRegex(gradwire.Error, "closed", self.client.send, b"late")
+
+    def test_statistics_outlive_the_connection(self):
+        self.client.send(bytes(5000))
+        self.client.close()
+        self.assertEqual(len(list(self.server)), 1)
+        sent, received = self.client.stats(), self.server.stats()
+        self.assertEqual((sent["payload_delivered"], sent["messages_sent"]), (5000, 1))
+        self.assertEqual((received["payload_received"], received["messages_received"]), (5000, 1))
+        self.server.close()
+        self.assertEqual(self.server.stats(), received)
+
+    def test_silence_timeout_is_checked(self):
+        for wrong in (0, -1, math.nan, "5"):
+            with self.assertRaisesRegex(gradwire.InputError, "silence_timeout is .* at least 0.1"):
+                rdt.Listener("127.0.0.1:0", silence_timeout=wrong)
+
+    def test_silence_ends_only_the_connection_with_the_short_timeout(self):
+        """The default has passed when the short timeout does."""
+        script = """if True:
+            import math, sys
+            from gradwire import rdt
+            listener = rdt.Listener("127.0.0.1:0", silence_timeout=math.inf)
+            print(listener.address, flush=True)
+            first = listener.accept()
+            first.send(first.receive())
+            sys.stdin.read()"""
+        peer = self.enterContext(
+            subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.addCleanup(peer.kill)
+        address = peer.stdout.readline().strip()
+        with rdt.Endpoint.connect(address, 60, silence_timeout=600) as patient:
+            with rdt.Endpoint.connect(address, 60, silence_timeout=3.5) as hasty:
+                peer.send_signal(signal.SIGSTOP)
+                self.assertRaisesRegex(gradwire.PeerError, "silence_timeout allows 3.5 s", hasty.receive)
+                self.assertGreater(hasty.stats()["datagrams_sent"], 0)
+            peer.send_signal(signal.SIGCONT)
+            patient.send(b"still there")
+            self.assertEqual(patient.receive(), b"still there")
 
     def test_an_abort_differs_from_a_close(self):
         self.client.abort()

@@ -223,6 +223,25 @@ START_TEST(socket__bad_input_is_explained)
 }
 END_TEST
 
+START_TEST(socket__statistics_outlive_the_connection)
+{
+    struct rdt_stats stats = {.size = offsetof(struct rdt_stats, lost), .lost = 77};
+
+    start(0, 0);
+    ck_assert_int_eq(rdt_socket_send(client, pattern, 5000, RDT_FOREVER), 0);
+    ck_assert_int_eq(rdt_socket_close(client, RDT_FOREVER), 0);
+    client = NULL;
+    expect(server, pattern, 5000);
+    expect_end(server, RDT_ECLOSED, RDT_CLOSED_PEER);
+
+    ck_assert_int_eq(rdt_socket_stats(server, &stats), RDT_ECONN);
+    ck_assert_int_eq(rdt_socket_last_stats(server, &stats), 0);
+    ck_assert_uint_eq(stats.payload_received, 5000);
+    ck_assert_uint_eq(stats.lost, 77); /* it lies beyond the caller's size */
+    stop();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("socket");
@@ -238,6 +257,7 @@ int main(void)
     tcase_add_test(tcase, socket__abort_ends_a_call_in_another_thread);
     tcase_add_test(tcase, socket__a_closed_listener_keeps_only_accepted_connections);
     tcase_add_test(tcase, socket__bad_input_is_explained);
+    tcase_add_test(tcase, socket__statistics_outlive_the_connection);
     suite_add_tcase(suite, tcase);
     if (can_run)
         srunner_run_all(runner, CK_NORMAL);

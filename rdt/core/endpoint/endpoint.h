@@ -75,6 +75,8 @@ struct rdt_endpoint {
     struct rdt_train held_train; /* a datagram that waits for the next train; len 0: none */
     uint8_t held[CONN_BRIEF_MAX];
     struct rdt_stats stats; /* of connections that are gone, and of what belonged to none */
+
+    struct rdt_stats closed_stats; /* see rdt_closed_stats */
 };
 
 /* ---------- endpoint.c; for endpoint_calls.c ---------- */

@@ -325,6 +325,8 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
         out->reason = (enum rdt_closed)note->detail;
         out->status = c->has_peer_aborted ? RDT_ABORTED : RDT_OK;
         out->version = c->peer_version;
+        ep->closed_stats.size = sizeof ep->closed_stats;
+        rdt_conn_stats(ep, out->conn, &ep->closed_stats);
         c->closed_taken = true;
         break;
     }
@@ -430,6 +432,11 @@ static void give_stats(const struct rdt_stats *stats, struct rdt_stats *out)
 
     memcpy(out, stats, size);
     out->size = size;
+}
+
+void rdt_closed_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)
+{
+    give_stats(&ep->closed_stats, out);
 }
 
 void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)

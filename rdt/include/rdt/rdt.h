@@ -668,6 +668,9 @@ RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats 
 RDT_API int rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
                            struct rdt_stats *out);
 
+/* The final values of the connection whose RDT_EV_CLOSED was taken last; zeros before the first. */
+RDT_API void rdt_closed_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);
+
 /* Peers that keep repeating their handshake although it was answered: their packets arrive, and
  * ours apparently do not.  Writes at most `cap` addresses, which may be forged, and returns their
  * count. */

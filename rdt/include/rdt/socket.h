@@ -35,6 +35,9 @@ struct rdt_socket_config {
     const struct rdt_config *endpoint; /* tuning; `listen` and `send_fifo` are overridden */
     const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
     const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
+    /* endpoint->dead_ns, or else 2.5 s: a peer that is silent for this long is lost.  To outlast an
+     * outage, both sides need about 2 s more than its length.  RDT_FOREVER has no limit. */
+    uint64_t dead_ns;
 };
 
 /*
@@ -104,6 +107,9 @@ RDT_API bool rdt_socket_peer_finished(struct rdt_socket *s);
 
 /* RDT_ECONN after the connection has ended. */
 RDT_API int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
+
+/* The same, but after the end it gives the final values.  Its only error is RDT_EFORKED. */
+RDT_API int rdt_socket_last_stats(struct rdt_socket *s, struct rdt_stats *out);
 
 /*
  * An interrupt ends the waits of the threads that have attached it.  Unlike an abort, it leaves

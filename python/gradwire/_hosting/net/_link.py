@@ -24,14 +24,13 @@ class Range(ctypes.Structure):
     _fields_ = [("offset", c_uint64), ("len", c_uint64)]
 
 
-class _Stats(ctypes.Structure):
-    """The start of struct rdt_stats."""
-
-    _fields_ = [("size", ctypes.c_size_t), ("earlier_counters", c_uint64 * 6), ("payload_received", c_uint64)]
-
-
 class Unusable(PeerError):
     """This peer cannot supply a file. Asking it again will not help."""
+
+
+def _disconnected(error: Error) -> Disconnected:
+    """Leaves out the advice on a setting that the commands do not have."""
+    return Disconnected(str(error).partition("; silence_timeout")[0])
 
 
 class Link:
@@ -56,7 +55,7 @@ class Link:
         try:
             self._endpoint.send(data)
         except Error as error:
-            raise Disconnected(str(error)) from None
+            raise _disconnected(error) from None
 
     def poll(self, timeout: float, *expected: str) -> Message | None:
         try:
@@ -64,7 +63,7 @@ class Link:
         except Timeout:
             return None
         except Error as error:
-            raise Disconnected(str(error)) from None
+            raise _disconnected(error) from None
         if data is None:
             raise Disconnected(f"{self.peer} has closed the connection")
         return decode(data, *expected)
@@ -81,7 +80,7 @@ class Link:
             with self._endpoint.borrowed() as socket:
                 return int(getattr(library(), f"gradwire_files_{name}")((c_void_p * 3)(socket, *calls), *arguments))
         except Error as error:
-            raise Disconnected(str(error)) from None
+            raise _disconnected(error) from None
 
     def _check(self, status: int) -> None:
         if status == _EWRITE:
@@ -107,11 +106,8 @@ class Link:
         threading.Thread(target=serve, daemon=True).start()
 
     def arrived_bytes(self) -> int:
-        """Counts parts of messages too. It is 0 once the connection has ended."""
-        stats = _Stats(size=ctypes.sizeof(_Stats))
-        with contextlib.suppress(Error), self._endpoint.borrowed() as socket:
-            library("rdt").rdt_socket_stats(socket, byref(stats))
-        return int(stats.payload_received)
+        """Counts parts of messages too."""
+        return self._endpoint.stats()["payload_received"]
 
     def ask(self, digest: str, wanted: Range) -> None:
         self._check(self._call("ask", bytes.fromhex(digest), byref(wanted)))
