@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# A foreign project; `run` puts the program of rdt/README.md beside it.  With RDT_DIRECTORY it takes
+# A foreign project; `run` puts rdt/examples/message.c beside it.  With RDT_DIRECTORY it takes
 # rdt's source in, with RDT_GIT it fetches it, else it finds the installed one.
 cmake_minimum_required(VERSION 3.22)
 project(embed LANGUAGES C CXX)
