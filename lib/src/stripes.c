@@ -143,11 +143,12 @@ static bool await_pauses(struct stripes *stripes, uint64_t *first_call)
         if (stage >= GROWTH_PAUSED)
             return stage == GROWTH_PAUSED;
         pthread_mutex_lock(&stripes->submit_lock);
-        for (const struct gradwire_request *at = stripes->held.head; at; at = at->next)
+        for (const struct gradwire_request *at = stripes->held.head; at; at = at->next) {
             if (at->timeout_ms > 0 && held_ms >= at->timeout_ms)
                 fail(stripes, GRADWIRE_ETIMEOUT,
                      "a collective timed out: a rank stopped answering while the group was adding "
                      "I/O threads");
+        }
         held_ms += stripes->held.head ? HELD_CHECK_MS : 0;
         pthread_mutex_unlock(&stripes->submit_lock);
     }

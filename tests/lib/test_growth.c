@@ -133,8 +133,7 @@ START_TEST(reports__may_be_reordered_but_not_malformed)
     ck_assert_int_eq(links.failure.code, 0);
     ck_assert_int_eq(growth_common_stage(&growth, 2), GROWTH_PAUSED);
     ck_assert_uint_eq(growth_first_call(&growth, 2), 7);
-    growth_on_message(&growth, &links, 1, _i == 1 ? unknown : paused,
-                      (size_t)(REPORT_LEN - 1 + _i));
+    growth_on_message(&growth, &links, 1, _i == 1 ? unknown : paused, REPORT_LEN - 1 + (size_t)_i);
     ck_assert_int_lt(links.failure.code, 0);
     links_close(&links);
 }
