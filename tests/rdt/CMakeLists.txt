@@ -103,6 +103,7 @@ gradwire_test(NAME test_rdt_case_incast SOURCES test_case_incast.c LIBS rdt_harn
 # One peer stalls, another does not.  It compares CPU times, so it runs alone.
 gradwire_test(NAME test_rdt_case_stall SOURCES test_case_stall.c LIBS rdt_core LABELS rdt serial
   TIMEOUT 120)
+target_compile_definitions(test_rdt_case_stall PRIVATE _GNU_SOURCE)
 
 # Large messages, and small ones that do not wait for them.
 gradwire_test(NAME test_rdt_case_urgent SOURCES test_case_urgent.c LIBS rdt_harness rdt_core

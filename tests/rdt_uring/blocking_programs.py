@@ -114,6 +114,7 @@ class Programs(unittest.TestCase):
                 (["-l", address], 3, "in use"), (["-w", "0.1", address], 3, "no response")):
             self.ends(self.start(*CAT, *arguments), status, error)
 
+    @unittest.skipIf("RDT_TEST_NO_LIBUV" in os.environ, "tools/test-musl does not build libuv")
     def test_libuv_example_on_both_backends(self):
         for wrapper in ([], [BUILD / "bin-tests/without_io_uring"]):
             server, address = self.listen(*wrapper, BUILD / "bin-examples/uv_echo", "127.0.0.1:0")

@@ -71,7 +71,7 @@ START_TEST(open__bad_configurations_are_refused)
     ck_assert_int_eq(rdt_uring_open(&u, &config), RDT_ESYS);
     ck_assert_int_eq(errno, EADDRINUSE);
     rdt_addr_format(&config.bind, text);
-    snprintf(expected, sizeof expected, "cannot listen at %s: Address already in use", text);
+    snprintf(expected, sizeof expected, "cannot listen at %s: %s", text, strerror(EADDRINUSE));
     ck_assert_str_eq(why, expected);
     ck_assert_ptr_null(u);
     rdt_uring_free(taken);
@@ -368,9 +368,12 @@ END_TEST
 
 static int open_with_nothing(void)
 {
+    char expected[96];
+
+    snprintf(expected, sizeof expected, "epoll: %s", strerror(ENOMEM));
     if (!filter_forbid(__NR_io_uring_setup, EPERM) || !filter_forbid(__NR_epoll_create1, ENOMEM))
         return 1;
-    return is_refused(RDT_BACKEND_AUTO, ENOMEM, "epoll: Cannot allocate memory") ? 0 : 2;
+    return is_refused(RDT_BACKEND_AUTO, ENOMEM, expected) ? 0 : 2;
 }
 
 START_TEST(open__neither_backend_is_an_error)
