@@ -11,8 +11,9 @@
 static const uint64_t linger_ns = 500000000;
 
 enum {
-    SHARED_SIZE_MIN = 32,   /* a shared endpoint has the buffers of a group this large */
-    BATCH_BYTES = 512 << 10 /* less needs more system calls and ACKs; more gains nothing */
+    SHARED_SIZE_MIN = 32, /* a shared endpoint has the buffers of a group this large */
+    BATCH_BYTES =
+        128 << 10 /* with the kernel's copies, an iteration's data stays in the L2 cache */
 };
 
 static pthread_once_t shared_once = PTHREAD_ONCE_INIT;
