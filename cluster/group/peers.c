@@ -28,7 +28,24 @@ static void set_state(struct peer_link *link, enum link_state next)
 
 static uint64_t rtt_of(const struct peers *peers, struct rdt_conn conn)
 {
-    return peers->transport.rtt_ns(peers->transport.context, conn);
+    return peers->transport.stats(peers->transport.context, conn).rtt_min_ns;
+}
+
+/* Takes a reading of the peer's link.  Its growth `counts` only while messages of the view are in
+ * flight on it, which leaves out handshakes and other traffic. */
+static void read_link(const struct peers *peers, struct peer *peer, bool counts)
+{
+    struct peer_traffic *traffic = &peer->traffic;
+
+    if (!peer->link)
+        return;
+    const struct deliveries reading =
+        deliveries_of(peers->transport.stats(peers->transport.context, peer->link->conn));
+
+    if (counts)
+        traffic->delivered =
+            deliveries_plus(traffic->delivered, deliveries_since(reading, traffic->link_reading));
+    traffic->link_reading = reading;
 }
 
 /* ---------- the view ---------- */
@@ -46,6 +63,7 @@ static void use_link(struct peers *peers, struct peer_link *link)
             peers->hub = link->conn;
     }
     peer->link = link;
+    read_link(peers, peer, false);
     peer->addr = link->addr;
     peer->has_connected = peer->has_settled = true;
 }
@@ -645,8 +663,10 @@ static uint8_t *send_counted(struct peers *peers, const struct peers_message *me
         return NULL;
     if (link)
         count_on_link(link);
-    if (traffic->unacknowledged++ == 0)
-        traffic->busy_since_ns = traffic->delivery_since_ns = peers->now_ns;
+    if (traffic->unacknowledged++ == 0) {
+        traffic->busy_since_ns = traffic->receipt_since_ns = peers->now_ns;
+        read_link(peers, message->to, false);
+    }
     traffic->bytes += message->len;
     window_on_sent(&peers->window, message->len);
     return body;
@@ -693,11 +713,26 @@ void peers_on_forwarded(struct peers *peers, struct rdt_conn conn)
     count_release(peers, conn);
 }
 
+static void count_arrival(const struct peers *peers, struct peer *to)
+{
+    struct peer_traffic *traffic = &to->traffic;
+
+    if (traffic->unacknowledged == 0)
+        return;
+    traffic->receipt_since_ns = peers->now_ns;
+    if (--traffic->unacknowledged == 0) {
+        traffic->busy_ns += peers->now_ns - traffic->busy_since_ns;
+        read_link(peers, to, true);
+    }
+}
+
 void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *to, size_t len)
 {
     count_release(peers, conn);
     window_on_released(&peers->window, len);
-    if (to)
+    if (to && to->link && to->link == peers_link(peers, conn))
+        count_arrival(peers, to); /* the transport has timed it */
+    else if (to)
         peers_on_delivered(peers, to, len);
 }
 
@@ -708,10 +743,8 @@ void peers_on_delivered(const struct peers *peers, struct peer *to, size_t len)
     if (traffic->unacknowledged == 0)
         return;
     traffic->delivered.bytes += len;
-    traffic->delivered.taken_ns += peers->now_ns - traffic->delivery_since_ns;
-    traffic->delivery_since_ns = peers->now_ns;
-    if (--traffic->unacknowledged == 0)
-        traffic->busy_ns += peers->now_ns - traffic->busy_since_ns;
+    traffic->delivered.taken_ns += peers->now_ns - traffic->receipt_since_ns;
+    count_arrival(peers, to);
 }
 
 bool peers_has_capacity(struct peers *peers)
@@ -730,6 +763,13 @@ bool peers_has_capacity(struct peers *peers)
     return window_has_capacity(&peers->window);
 }
 
+struct deliveries peers_deliveries(const struct peers *peers, struct peer *peer)
+{
+    if (peer->traffic.unacknowledged > 0)
+        read_link(peers, peer, true);
+    return peer->traffic.delivered;
+}
+
 /* The links share this member's uplink, and a slow peer slows only its own link.  The fastest link,
  * times the number in use, therefore estimates this member's rate and not that of its peers. */
 uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
@@ -739,21 +779,22 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
 
     *bytes = 0;
     for (uint32_t i = 0; i < peers->count; i++) {
-        struct peer_traffic *traffic = &peers->list[i].traffic;
-        const double seconds =
-            (double)(traffic->delivered.taken_ns + traffic->carried.taken_ns) / 1e9;
-        const double timed_bytes = (double)(traffic->delivered.bytes + traffic->carried.bytes);
-        const double rate = seconds > 0 ? timed_bytes / seconds : 0;
+        struct peer *peer = &peers->list[i];
+        struct peer_traffic *traffic = &peer->traffic;
+        const struct deliveries fresh =
+            deliveries_since(peers_deliveries(peers, peer), traffic->rated);
+        const struct deliveries timed = deliveries_plus(fresh, traffic->carried);
+        const double rate = deliveries_bytes_per_s(timed);
 
-        used += timed_bytes > 0;
-        *bytes += traffic->delivered.bytes;
+        used += timed.bytes > 0;
+        *bytes += fresh.bytes;
         fastest = rate > fastest ? rate : fastest;
         traffic->bytes = traffic->busy_ns = 0;
         if (traffic->unacknowledged == 0)
             traffic->carried = (struct deliveries){0};
-        else if (2 * traffic->delivered.bytes >= traffic->carried.bytes) /* a few say less */
-            traffic->carried = traffic->delivered;
-        traffic->delivered = (struct deliveries){0};
+        else if (2 * fresh.bytes >= traffic->carried.bytes) /* a few say less */
+            traffic->carried = fresh;
+        traffic->rated = traffic->delivered;
         traffic->busy_since_ns = peers->now_ns;
     }
     return (uint64_t)(fastest * used);

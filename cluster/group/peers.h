@@ -17,6 +17,7 @@
 
 #include <cluster/collective/route.h>
 #include <cluster/group/candidates.h>
+#include <cluster/group/deliveries.h>
 #include <cluster/group/hello.h>
 #include <cluster/group/trial.h>
 #include <cluster/group/window.h>
@@ -94,13 +95,15 @@ struct peer {
     struct peer_traffic {
         uint32_t unacknowledged;                /* messages */
         uint64_t bytes, busy_ns, busy_since_ns; /* sent; time with unacknowledged messages */
-        /* The time of a delivery counts from the previous one, or from the end of a pause. */
-        uint64_t delivery_since_ns;
-        /* Messages in flight share the link, so the time of one may have been counted for another.
-         * If peers_take_rate finds any, it therefore uses its deliveries again in the next call. */
-        struct deliveries {
-            uint64_t bytes, taken_ns;
-        } delivered, carried;
+        struct deliveries delivered;    /* in this view; peers_deliveries brings it up to date */
+        struct deliveries rated;        /* the part of that before the latest peers_take_rate */
+        struct deliveries link_reading; /* the link's counters, as far as they are accounted for */
+        /* A relayed path is two connections, so only receipts can time it.  The time of one counts
+         * from the previous one, or from the end of a pause. */
+        uint64_t receipt_since_ns;
+        /* Acknowledgements come in bursts, so the time of bytes in flight may have been counted for
+         * others.  If peers_take_rate finds any, it uses its deliveries again in the next call. */
+        struct deliveries carried;
     } traffic;
 };
 
@@ -118,7 +121,7 @@ struct peers_transport {
     uint8_t *(*message)(void *context, const struct peers_message *message);
     /* With `flush`, first delivers what is queued.  peers_on_closed follows. */
     void (*close)(void *context, struct rdt_conn conn, bool flush);
-    uint64_t (*rtt_ns)(void *context, struct rdt_conn conn); /* 0: unknown */
+    struct rdt_stats (*stats)(void *context, struct rdt_conn conn); /* zeroed if unknown */
     void *context;
 };
 
@@ -234,14 +237,17 @@ void peers_on_forwarded(struct peers *peers, struct rdt_conn conn);
  * or if the user will report its delivery itself. */
 void peers_on_released(struct peers *peers, struct rdt_conn conn, struct peer *to, size_t len);
 
-/* A message of this view has reached the peer. */
+/* A message of this view has reached the peer by a path other than its link. */
 void peers_on_delivered(const struct peers *peers, struct peer *to, size_t len);
 
 /* Whether the window allows more bulk data. */
 bool peers_has_capacity(struct peers *peers);
 
+/* What has reached the peer in this view, on any path, and the time that it took. */
+struct deliveries peers_deliveries(const struct peers *peers, struct peer *peer);
+
 /* Returns this member's sending rate in bytes a second, and stores the bytes delivered.  Both
- * cover the time since the previous call or view.  Messages in flight count in the next call. */
+ * cover the time since the previous call or view.  Bytes in flight count in the next call. */
 uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes);
 
 #endif

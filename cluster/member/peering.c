@@ -50,11 +50,11 @@ static void close_connection(void *context, struct rdt_conn conn, bool flush)
     action->flush_ns = handshake_ns;
 }
 
-static uint64_t rtt_of(void *context, struct rdt_conn conn)
+static struct rdt_stats stats_of(void *context, struct rdt_conn conn)
 {
     const struct uplink *uplink = context;
 
-    return step_conn_stats(uplink->ep, conn).rtt_min_ns;
+    return step_conn_stats(uplink->ep, conn);
 }
 
 void peering_init(struct peering *peering, struct uplink *uplink)
@@ -62,7 +62,7 @@ void peering_init(struct peering *peering, struct uplink *uplink)
     struct peers *peers = &peering->peers;
 
     peering->uplink = uplink;
-    peers->transport = (struct peers_transport){new_message, close_connection, rtt_of, uplink};
+    peers->transport = (struct peers_transport){new_message, close_connection, stats_of, uplink};
     peers->handshake_ns = handshake_ns;
     peers->dials_max = (PEERING_CONNECTIONS_MAX - ROUTE_FULL_MAX) / 2;
     peers->window.min_len = WINDOW_LEN_MIN;
@@ -370,6 +370,7 @@ void peering_report(struct peering *peering, struct status *status)
         status->links_count++;
         status->links[i].id = peers->list[i].id;
         if (link)
-            status->links[i].rtt_us = (uint32_t)(rtt_of(peering->uplink, link->conn) / 1000 + 1);
+            status->links[i].rtt_us =
+                (uint32_t)(stats_of(peering->uplink, link->conn).rtt_min_ns / 1000 + 1);
     }
 }

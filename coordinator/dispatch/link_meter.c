@@ -14,30 +14,42 @@ enum {
     SAMPLE_NS = 250000000
 };
 
-void link_on_sent(struct link_meter *link, uint64_t now_ns)
+/* Returns what the endpoint has delivered since the previous sample began. */
+static struct deliveries begin_sample(struct link_meter *link, const struct rdt_endpoint *ep,
+                                      uint64_t now_ns)
 {
-    if (link->in_flight++ > 0)
-        return;
+    const struct deliveries before = link->reading;
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    if (ep)
+        rdt_endpoint_stats(ep, &stats);
+    link->reading = deliveries_of(stats);
     link->delivered = 0;
     link->since_ns = now_ns;
+    return deliveries_since(link->reading, before);
 }
 
-void link_on_delivered(struct link_meter *link, uint64_t now_ns)
+void link_on_sent(struct link_meter *link, const struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    if (link->in_flight++ == 0)
+        begin_sample(link, ep, now_ns);
+}
+
+void link_on_delivered(struct link_meter *link, const struct rdt_endpoint *ep, uint64_t now_ns)
 {
     const uint64_t taken_ns = now_ns - link->since_ns;
     const bool is_enough = ++link->delivered >= SAMPLE_PARTS_MIN;
-    const double bytes = (double)link->delivered * PANEL_PART_LEN;
     const bool is_due = is_enough && (taken_ns >= SAMPLE_NS || link->peak <= 0);
 
     if (--link->in_flight > 0 && !is_due)
         return;
+    const struct deliveries sample = begin_sample(link, ep, now_ns);
+
     if (is_enough) {
-        rate_sample(&link->rate, bytes, taken_ns);
-        link->peak = fmax(link->peak, bytes / (1 + (double)taken_ns));
+        rate_sample(&link->rate, (double)sample.bytes, sample.taken_ns);
+        link->peak = fmax(link->peak, deliveries_bytes_per_s(sample) / 1e9);
     }
     link->busy_ns += taken_ns;
-    link->delivered = 0;
-    link->since_ns = now_ns;
 }
 
 /* The window is no larger than the link needs, because a node's blocks queue behind its panels. */

@@ -256,7 +256,7 @@ static bool send_part(struct panel_supply *supply, struct panel_transfer *transf
     transfer->operation->bytes_sent += len;
     supply->unsent_bytes -= len;
     if (len >= PULLED_LEN_MIN) {
-        link_on_sent(&network->link, now_of(supply));
+        link_on_sent(&network->link, network->members->ep, now_of(supply));
         network->receivers += supply->in_flight++ == 0;
         action->user = supply;
     }
@@ -300,7 +300,7 @@ bool panel_supply_send(struct panel_supply *supply)
 void panel_supply_on_released(struct panel_supply *supply)
 {
     supply->network->receivers -= --supply->in_flight == 0;
-    link_on_delivered(&supply->network->link, now_of(supply));
+    link_on_delivered(&supply->network->link, supply->network->members->ep, now_of(supply));
 }
 
 /* NULL: it has ended. */

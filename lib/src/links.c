@@ -81,12 +81,14 @@ static void close_connection(void *context, struct rdt_conn conn, bool flush)
         rdt_abort(links->ep, conn, links->peers.now_ns);
 }
 
-static uint64_t rtt_of(void *context, struct rdt_conn conn)
+static struct rdt_stats stats_of(void *context, struct rdt_conn conn)
 {
     const struct links *links = context;
     struct rdt_stats stats = {.size = sizeof stats};
 
-    return links->ep && rdt_conn_stats(links->ep, conn, &stats) == 0 ? stats.rtt_min_ns : 0;
+    if (links->ep)
+        rdt_conn_stats(links->ep, conn, &stats);
+    return stats;
 }
 
 void links_open(struct links *links, const struct identity *self, uint64_t handshake_ns)
@@ -99,7 +101,7 @@ void links_open(struct links *links, const struct identity *self, uint64_t hands
     assert(self->size <= GRADWIRE_RANKS_MAX);
     links->rank = self->id;
     links->size = self->size;
-    peers->transport = (struct peers_transport){new_message, close_connection, rtt_of, links};
+    peers->transport = (struct peers_transport){new_message, close_connection, stats_of, links};
     peers->self = *self;
     peers->handshake_ns = handshake_ns;
     peers->dials_max = (links_connections_max(links->size) - links->size) / 2;
@@ -130,7 +132,7 @@ uint64_t links_rtt_ns(struct links *links, uint32_t rank)
 {
     const struct peer_link *link = links_peer(links, rank)->link;
 
-    return link ? rtt_of(links, link->conn) : 0;
+    return link ? stats_of(links, link->conn).rtt_min_ns : 0;
 }
 
 bool links_is_silent(struct links *links, uint32_t rank)

@@ -69,16 +69,23 @@ static double loss_between(struct link_counts first, struct link_counts last)
     return received < sent ? (double)(sent - received) / (double)sent : 0;
 }
 
-static void end_phase(struct link_test *test, uint64_t now_ns)
+static void end_phase(struct link_test *test, const struct uplink *uplink)
 {
+    const uint64_t now_ns = uplink->now;
+    const struct deliveries delivered = deliveries_of(step_conn_stats(uplink->ep, uplink->conn));
+
     if (test->phase == LINK_LOSS) {
         for (size_t i = 0; i < LINK_DIRECTIONS; i++)
             test->loss[i] = loss_between(test->before_loss[i], test->latest[i]);
-    } else if (test->phase != LINK_MTU) {
-        test->bytes_per_s[test->phase == LINK_RATE_OUT ? LINK_OUT : LINK_IN] =
+    } else if (test->phase == LINK_RATE_OUT) {
+        test->bytes_per_s[LINK_OUT] =
+            deliveries_bytes_per_s(deliveries_since(delivered, test->before_phase));
+    } else if (test->phase == LINK_RATE_IN) { /* the transport times only what it sends */
+        test->bytes_per_s[LINK_IN] =
             1e9 * PROBE_LEN_MAX * test->answered / (double)(now_ns - test->began_ns + 1);
     }
     test->phase++;
+    test->before_phase = delivered;
     test->sent = test->answered = 0;
     test->began_ns = test->next_ns = now_ns;
 }
@@ -108,7 +115,7 @@ void link_test_on_answer(struct link_test *test, const struct uplink *uplink,
 uint64_t link_test_advance(struct link_test *test, struct uplink *uplink)
 {
     if (test->phase != LINK_DONE && test->answered == test->sent && !wants_more(test, uplink->now))
-        end_phase(test, uplink->now);
+        end_phase(test, uplink);
     while (wants_more(test, uplink->now) && test->sent - test->answered < window(test)) {
         if (uplink->now < test->next_ns)
             return test->next_ns;

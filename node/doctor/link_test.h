@@ -9,6 +9,7 @@
  * a slow stream of small probes, since the rate tests may overflow a queue by themselves.
  */
 
+#include <cluster/group/deliveries.h>
 #include <cluster/member/uplink.h>
 
 enum link_direction { LINK_OUT, LINK_IN, LINK_DIRECTIONS };
@@ -30,6 +31,7 @@ struct link_test {
 
     uint32_t sent, answered; /* probes of this phase */
     uint64_t began_ns, next_ns;
+    struct deliveries before_phase;
     uint64_t mtu_attempts;  /* by both transports */
     uint32_t settled_count; /* answers since the last attempt */
     struct link_counts before_loss[LINK_DIRECTIONS], latest[LINK_DIRECTIONS];

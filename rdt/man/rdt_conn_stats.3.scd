@@ -60,7 +60,8 @@ _payload_delivered_
 _delivery_ns_
 	The time that those bytes took. It runs only while a message is
 	unacknowledged. The rate between two readings is the growth of
-	_payload_delivered_ divided by the growth of this field.
+	_payload_delivered_ divided by the growth of this field. Acknowledgements can
+	arrive in bursts, so take the readings while idle or several round trips apart.
 
 _delivery_bytes_per_s_
 	That ratio over the latest one to two intervals, each of at least 50 ms, four

@@ -34,11 +34,15 @@ static void close_connection(void *context, struct rdt_conn conn, bool flush)
     closed_count++;
 }
 
-static uint64_t rtt_of(void *context, struct rdt_conn conn)
+static struct deliveries transported;
+
+static struct rdt_stats stats_of(void *context, struct rdt_conn conn)
 {
     (void)context;
     (void)conn;
-    return path_rtt_ns;
+    return (struct rdt_stats){.rtt_min_ns = path_rtt_ns,
+                              .payload_delivered = transported.bytes,
+                              .delivery_ns = transported.taken_ns};
 }
 
 static struct rdt_addr address_of(uint32_t id)
@@ -54,7 +58,7 @@ static void observe(struct peer *peer, struct rdt_addr addr)
 static void set_up(void)
 {
     memset(&peers, 0, sizeof peers);
-    peers.transport = (struct peers_transport){new_message, close_connection, rtt_of, NULL};
+    peers.transport = (struct peers_transport){new_message, close_connection, stats_of, NULL};
     peers.self = self;
     peers.handshake_ns = (uint64_t)HANDSHAKE_MS * MS;
     peers.dials_max = 4;
@@ -335,6 +339,30 @@ START_TEST(peers__the_rate_counts_only_delivered_bytes)
 }
 END_TEST
 
+START_TEST(peers__a_direct_path_has_the_rate_that_the_transport_reports)
+{
+    const struct peer_link *link = open_link(1, 1);
+    uint64_t bytes;
+
+    transported = (struct deliveries){100, MS}; /* the handshake */
+    peers_send(&peers, lower, PEERS_TAG_USER, 5000);
+    transported = deliveries_plus(transported, (struct deliveries){2000, MS});
+    ck_assert_uint_eq(peers_take_rate(&peers, &bytes), 2000000);
+    ck_assert_uint_eq(bytes, 2000);
+
+    transported = deliveries_plus(transported, (struct deliveries){3000, MS});
+    peers_on_released(&peers, link->conn, lower, 5000);
+    transported = deliveries_plus(transported, (struct deliveries){100, MS}); /* not of the view */
+    ck_assert_uint_eq(peers_take_rate(&peers, &bytes), 2500000); /* over the whole message */
+    ck_assert_uint_eq(bytes, 3000);
+
+    peers_send(&peers, lower, PEERS_TAG_USER, 5000);
+    transported = (struct deliveries){0}; /* the connection has closed */
+    peers_on_released(&peers, link->conn, lower, 5000);
+    ck_assert_uint_eq(peers_take_rate(&peers, &bytes), 0);
+}
+END_TEST
+
 START_TEST(window__counts_early_data_only_while_ahead)
 {
     struct window window = {0};
@@ -417,6 +445,7 @@ int main(void)
     tcase_add_test(tcase, peers__an_unfinished_handshake_expires);
     tcase_add_test(tcase, peers__the_window_follows_the_round_trip_time);
     tcase_add_test(tcase, peers__the_rate_counts_only_delivered_bytes);
+    tcase_add_test(tcase, peers__a_direct_path_has_the_rate_that_the_transport_reports);
     tcase_add_test(tcase, window__counts_early_data_only_while_ahead);
     tcase_add_test(tcase, relay__takes_only_messages_that_name_their_true_path);
     tcase_add_test(tcase, relay__a_peer_has_left_when_its_last_connection_closes);

@@ -43,10 +43,10 @@ static void close_connection(void *context, struct rdt_conn conn, bool flush)
     assert(peers_link(&peers, conn));
 }
 
-static uint64_t rtt_of(void *context, struct rdt_conn conn)
+static struct rdt_stats stats_of(void *context, struct rdt_conn conn)
 {
     (void)context;
-    return conn.slot;
+    return (struct rdt_stats){.rtt_min_ns = conn.slot};
 }
 
 static void on_link(struct relay *relay, struct peer_link *link, unsigned op,
@@ -113,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct rdt_addr addr = {0};
 
     memset(&peers, 0, sizeof peers);
-    peers.transport = (struct peers_transport){new_message, close_connection, rtt_of, NULL};
+    peers.transport = (struct peers_transport){new_message, close_connection, stats_of, NULL};
     peers.self = (struct identity){.version = 1, .size = IDS, .id = IDS - 1};
     peers.handshake_ns = (uint64_t)20 * TICK_NS;
     peers.dials_max = SLOTS;

@@ -52,10 +52,12 @@ static bool has_more_to_send(const struct probe *probe, uint64_t now_ns)
 
 static void note_pause(struct probe *probe, uint64_t acknowledged, uint64_t now_ns)
 {
-    if (now_ns - probe->latest.at_ns > probe->longest_pause_ns)
-        probe->longest_pause_ns = now_ns - probe->latest.at_ns;
-    if (acknowledged > probe->latest.acknowledged)
-        probe->latest = (struct probe_mark){acknowledged, now_ns};
+    if (now_ns - probe->acknowledged_ns > probe->longest_pause_ns)
+        probe->longest_pause_ns = now_ns - probe->acknowledged_ns;
+    if (acknowledged > probe->acknowledged) {
+        probe->acknowledged = acknowledged;
+        probe->acknowledged_ns = now_ns;
+    }
 }
 
 static bool has_stalled(const struct probe *probe, uint64_t now_ns)
@@ -81,35 +83,38 @@ static uint64_t slow_start_ns(const struct uplink *uplink, const struct peer *pe
 static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
 {
     const uint64_t now = peering->uplink->now;
-    const struct peer *peer = peers_by_rank(&peering->peers, probe->rank);
+    struct peer *peer = peers_by_rank(&peering->peers, probe->rank);
 
     if (!probe_is_running(probe) || !peer || (probe->sent == 0 && !peering_is_settled(peering)))
         return 0;
     /* The rest of an earlier attempt would count against this one. */
     if (probe->sent == 0 && probe->repeats > 0 && peer->traffic.unacknowledged > 0)
         return 0;
+    const struct deliveries delivered = peers_deliveries(&peering->peers, peer);
+
     if (probe->sent == 0) {
-        probe->began_ns = now;
+        probe->began_ns = probe->acknowledged_ns = now;
         probe->rtt_ns = probe_rtt_ns(peering->uplink, peer);
         probe->slow_start_end_ns = now + slow_start_ns(peering->uplink, peer);
         probe->end_ns = now + (peer->link ? duration_ns : long_duration_ns);
-        probe->older.at_ns = probe->newer.at_ns = probe->latest.at_ns = now;
+        probe->older.delivered = probe->newer.delivered = delivered;
     }
     const uint64_t in_flight = peer->traffic.unacknowledged;
     const uint64_t acknowledged = probe->sent > in_flight ? probe->sent - in_flight : 0;
 
     note_pause(probe, acknowledged, now);
     if (acknowledged >= MARKED_MIN && acknowledged > 2 * probe->newer.acknowledged &&
-        now > probe->newer.at_ns) {
+        delivered.taken_ns > probe->newer.delivered.taken_ns) {
         probe->older = probe->newer;
-        probe->newer = (struct probe_mark){acknowledged, now};
+        probe->newer = (struct probe_mark){acknowledged, delivered};
     }
     /* It ends while the link is still busy, since a lost last packet takes long to notice. */
     if (!has_more_to_send(probe, now) && acknowledged >= MESSAGES_MIN &&
         2 * acknowledged >= probe->sent && acknowledged > probe->older.acknowledged) {
-        return 1 +
-               (uint64_t)(1e9 * MESSAGE_LEN * (double)(acknowledged - probe->older.acknowledged) /
-                          (double)(now - probe->older.at_ns + 1));
+        struct deliveries timed = deliveries_since(delivered, probe->older.delivered);
+
+        timed.taken_ns++; /* a path that has taken no time is fast, and not unknown */
+        return 1 + (uint64_t)deliveries_bytes_per_s(timed);
     }
     for (; has_more_to_send(probe, now) && probe->sent < 2 * (acknowledged + 1) &&
            probe->sent < acknowledged + IN_FLIGHT_MAX;

@@ -21,9 +21,10 @@ struct probe {
     /* Taken whenever the acknowledged messages have doubled.  The older one starts the measurement.
      */
     struct probe_mark {
-        uint64_t acknowledged, at_ns;
+        uint64_t acknowledged;
+        struct deliveries delivered;
     } older, newer;
-    struct probe_mark latest; /* of any acknowledgement */
+    uint64_t acknowledged, acknowledged_ns; /* messages, and when the latest was */
     uint64_t longest_pause_ns, rtt_ns;
     uint32_t repeats;
     uint64_t best_bps; /* of the earlier attempts */

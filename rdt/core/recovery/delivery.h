@@ -9,8 +9,8 @@
  * unacknowledged.  The samples of rate.h serve congestion control instead: they include headers and
  * retransmissions, and those of connections that take turns on one link cannot be added up.
  *
- * Time is counted only together with the bytes that end it.  The ratio is therefore right between
- * any two readings, even if acknowledgements are rare.
+ * Time is counted only together with the bytes that end it.  A reading between two
+ * acknowledgements therefore does not lower the rate.
  */
 
 #include <stdbool.h>
