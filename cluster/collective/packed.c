@@ -106,8 +106,10 @@ static size_t bitset_count(const struct bitset *set)
 {
     size_t count = 0;
 
+    if ((set->parts[0] | set->parts[1] | set->parts[2] | set->parts[3]) == 0)
+        return 0;
     for (size_t i = 0; i < BLOCK / 64; i++)
-        count += set->parts[i] ? (size_t)__builtin_popcountll(set->parts[i]) : 0;
+        count += (size_t)__builtin_popcountll(set->parts[i]);
     return count;
 }
 
@@ -421,10 +423,10 @@ VECTORISED static size_t estimate_block_len(const uint8_t *values)
 bool packed_pays(const void *values, size_t count, uint64_t rate_bytes_per_s)
 {
     const double relative_rate = (double)rate_bytes_per_s / codec_bytes_per_s();
-    const double product_max = 0.25; /* of s (1 - s) */
-    const double share_min = 0.25;   /* A smaller share is due to zeros, which take less time. */
+    const double relative_rate_max = 0.2; /* Beyond it, the gain is within the error of C. */
+    const double share_min = 0.25; /* A smaller share is due to zeros, which take less time. */
 
-    if (rate_bytes_per_s == 0 || relative_rate >= product_max || count < PACKED_COUNT_MIN)
+    if (rate_bytes_per_s == 0 || relative_rate >= relative_rate_max || count < PACKED_COUNT_MIN)
         return false;
     const uint8_t *sample = (const uint8_t *)values + count / 2 * WORD_LEN;
     const double share = (double)estimate_block_len(sample) / BLOCK_LEN;

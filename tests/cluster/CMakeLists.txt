@@ -23,6 +23,7 @@ gradwire_test(NAME test_options SOURCES test_options.c LIBS cluster LABELS clust
 gradwire_test(NAME test_collective SOURCES test_collective.c LIBS collective LABELS cluster)
 gradwire_test(NAME test_peer_group SOURCES test_peer_group.c LIBS peer_group LABELS cluster)
 gradwire_test(NAME test_packed SOURCES test_packed.c LIBS collective m LABELS cluster)
+gradwire_test(NAME test_packing_rate SOURCES test_packing_rate.c LIBS peer_group LABELS cluster)
 gradwire_test(NAME test_rotated SOURCES test_rotated.c LIBS collective m LABELS cluster)
 gradwire_test(NAME test_encoded_sums SOURCES test_encoded_sums.c LIBS collective LABELS cluster)
 gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)
