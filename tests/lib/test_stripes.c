@@ -434,8 +434,14 @@ static void interfere(void *context, struct member *member)
 {
     struct growth_report *own = &member->growth->reports[member->links.rank];
 
-    if (withholds_pause && member->links.rank == 1 && own->stage == GROWTH_PAUSED)
+    if (withholds_pause && member->links.rank == 1 && own->stage == GROWTH_PAUSED &&
+        member->growth->sent_stage < GROWTH_PAUSED) {
+        /* The rank may have passed the previous stage since its last step. */
+        own->stage = GROWTH_CONNECTED;
+        growth_send(member->growth, &member->links);
+        own->stage = GROWTH_PAUSED;
         member->growth->sent_stage = GROWTH_PAUSED;
+    }
     if (blocked_port)
         own->sockets[0].port = blocked_port;
     library_hook(context, member);
