@@ -405,6 +405,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
     for (const struct piece *piece = chunk->pieces; piece; piece = piece->next)
         c->terms[count++] = (struct partial){piece->header.span, piece->bytes, piece->header.loss};
     chunk->state = CHUNK_AWAITING_TOTAL;
+    op->overtaken_count += !chunk->is_started;
     route_find(&op->group, chunk->owner, &route);
     if (operation_is_weighted(op))
         add_in_leaf_order(c, op, chunk, count);
@@ -508,6 +509,8 @@ static void start_chunk(struct collective *c, struct operation *op, struct chunk
 {
     chunk->is_started = true;
     if (operation_reduces(op)) {
+        if (chunk->state == CHUNK_DONE && op->overtaken_count > 0)
+            op->overtaken_count--;
         start_reduction(c, op, chunk);
     } else if (chunk->owner == op->group.rank) {
         deliver(c, op, chunk, chunk->in, 0);
@@ -646,6 +649,15 @@ bool collective_advance(struct collective *collective)
         if (op->unfinished == 0)
             remove_operation(at);
         return true;
+    }
+    return false;
+}
+
+bool collective_is_behind(const struct collective *collective)
+{
+    for (const struct operation *op = collective->pending; op; op = op->next) {
+        if (op->overtaken_count > 0 && op->call.kind == COLLECTIVE_ALL_REDUCE)
+            return true;
     }
     return false;
 }

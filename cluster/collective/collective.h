@@ -118,6 +118,11 @@ int collective_start(struct collective *collective, const struct collective_call
 /* Starts one chunk, or takes one message that came early.  false: neither is left. */
 bool collective_advance(struct collective *collective);
 
+/* Whether this rank has sent totals for a later part of an all-reduce than its own terms have
+ * reached.  It should then advance even if those totals fill its window.  Otherwise the other ranks
+ * run out of terms to send while they have nothing to sum, and their links idle. */
+bool collective_is_behind(const struct collective *collective);
+
 /* collective_start, then collective_advance until nothing is left. */
 int collective_start_now(struct collective *collective, const struct collective_call *call);
 

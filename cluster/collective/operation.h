@@ -32,6 +32,7 @@ struct operation {
     uint64_t cursor;
     bool has_caught_up; /* all chunks are started and all early messages received */
     uint32_t chunks_count, unfinished;
+    size_t overtaken_count; /* chunks that this rank has summed, but not yet started */
     struct chunk chunks[];
 };
 

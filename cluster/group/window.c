@@ -38,6 +38,11 @@ bool window_has_capacity(const struct window *window)
     return window->unacknowledged_len < window->len;
 }
 
+bool window_allows_catch_up(const struct window *window)
+{
+    return window->unacknowledged_len < 2 * window->len;
+}
+
 void window_set_ahead(struct window *window, bool is_ahead)
 {
     window->is_ahead = is_ahead;

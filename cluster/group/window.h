@@ -30,6 +30,9 @@ void window_on_sent(struct window *window, size_t len);
 void window_on_released(struct window *window, size_t len);
 bool window_has_capacity(const struct window *window);
 
+/* A member whose replies crowd out its own data may use twice the window. */
+bool window_allows_catch_up(const struct window *window);
+
 /* Whether some peer is not known to have started this member's latest operation. */
 void window_set_ahead(struct window *window, bool is_ahead);
 bool window_allows_early(const struct window *window);

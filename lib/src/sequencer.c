@@ -157,9 +157,11 @@ static bool may_send(struct sequencer *sequencer)
     struct links *links = sequencer->links;
     struct window *window = &links->peers.window;
     const struct requests *active = &sequencer->active;
+    const bool catches_up = links->failure.code == 0 && collective_is_behind(sequencer->engine) &&
+                            window_allows_catch_up(window);
 
     window_set_ahead(window, active->head && active->tail->matched_count < links->size);
-    return active->head && links_has_capacity(links) &&
+    return active->head && (links_has_capacity(links) || catches_up) &&
            (active->head->matched_count == links->size || window_allows_early(window));
 }
 

@@ -320,6 +320,34 @@ START_TEST(collective__a_duplicate_is_an_error)
 }
 END_TEST
 
+START_TEST(collective__a_rank_is_behind_until_its_terms_reach_its_totals)
+{
+    enum { CHUNKS_EACH = 8, AHEAD = 3 };
+
+    open_group(ROUTE_TREE, 2, (size_t)2 * CHUNKS_EACH * COLLECTIVE_CHUNK_LEN / sizeof(float),
+               false);
+    struct collective *late = ranks[1].collective;
+    struct collective_block blocks[] = {{values, ranks[0].floats, count},
+                                        {values, ranks[1].floats, count}};
+    struct collective_call call = {.schedule = ROUTE_TREE, .blocks = &blocks[0]};
+
+    ck_assert_int_eq(collective_start_now(ranks[0].collective, &call), 0);
+    const size_t terms_count = packets_count;
+
+    call.blocks = &blocks[1];
+    ck_assert_int_eq(collective_start(late, &call), 0);
+    ck_assert(!collective_is_behind(late));
+    for (size_t i = 0; i < AHEAD; i++)
+        ck_assert_int_eq(collective_on_message(late, packets[i].bytes, packets[i].len), 0);
+    ck_assert_uint_eq(packets_count, terms_count + AHEAD);
+    while (collective_is_behind(late))
+        ck_assert(collective_advance(late));
+    ck_assert_uint_eq(packets_count, terms_count + AHEAD + AHEAD);
+    ck_assert(!collective_is_behind(ranks[0].collective));
+    close_group();
+}
+END_TEST
+
 static bool linked[ROUTE_RANKS_MAX][ROUTE_RANKS_MAX];
 
 static bool reaches(uint32_t rank, const struct route_ranks *list)
@@ -380,6 +408,7 @@ int main(void)
     tcase_add_loop_test(tcase, collective__a_rank_sends_twice_the_vector_less_its_own_slice, 0, 3);
     tcase_add_loop_test(tcase, collective__a_barrier_waits_for_the_last_rank_behind_a_pending_sum,
                         0, ROUTE_SCHEDULES);
+    tcase_add_test(tcase, collective__a_rank_is_behind_until_its_terms_reach_its_totals);
     tcase_add_test(tcase, collective__a_chunk_has_its_golden_bytes);
     tcase_add_test(tcase, collective__a_malformed_message_is_a_lasting_error);
     tcase_add_loop_test(tcase, collective__a_duplicate_is_an_error, 0, 2);
