@@ -181,6 +181,13 @@ uint32_t granter_share(const struct granter *g, uint32_t slot)
     return e->share > GRANTER_ALL - e->extra ? GRANTER_ALL : e->share + e->extra;
 }
 
+bool granter_exceeds_buffer(const struct granter *g, uint32_t slot)
+{
+    const struct grantee *e = &g->grantees[slot];
+
+    return is_bounded(g) && (e->share == GRANTER_ALL || e->extra > 0);
+}
+
 /* ---------- what happens ---------- */
 
 /* Who waits long enough has nothing. */
@@ -189,9 +196,12 @@ static uint32_t little_of(const struct grantee *e)
     return e->turn < GRANTER_PATIENCE ? GRANTER_BASE : 0;
 }
 
-static bool is_far(const struct grantee *e)
+/* The path is so long that the budget would hold a sender below GRANTER_NEAR_BYTES_PER_US. */
+static bool is_far(const struct granter *g, const struct grantee *e)
 {
-    return e->rtt_ns >= GRANTER_FAR_NS;
+    const uint64_t covered_ns = g->budget * 1000 / GRANTER_NEAR_BYTES_PER_US;
+
+    return e->rtt_ns >= GRANTER_FAR_NS && e->rtt_ns >= least(covered_ns, GRANTER_PAUSE_NS);
 }
 
 static void count_round_trip(struct grantee *e, uint64_t bytes, uint64_t now_ns)
@@ -233,10 +243,10 @@ void granter_moved(struct granter *g, uint32_t slot, uint64_t bytes, uint64_t rt
     e->rtt_ns = rtt_ns;
     e->moved_ns = now_ns;
     e->turn += bytes;
-    if (is_far(e))
+    if (is_far(g, e))
         count_round_trip(e, bytes, now_ns);
-    else if (e->share == GRANTER_ALL) /* it only seemed so at first */
-        set_share(g, slot, in_buffer(g, GRANTER_ALL), 0);
+    else if (e->share == GRANTER_ALL || e->extra > 0) /* it only seemed so at first */
+        set_share(g, slot, in_buffer(g, e->share), 0);
     count_tick(g, bytes, now_ns);
     if (g->count == 1 && e->state == GRANTEE_RESTING && e->rtt_ns >= GRANTER_PAUSE_NS)
         set_share(g, slot, GRANTER_ALL, 0); /* asking would cost it a long round trip */
@@ -273,7 +283,7 @@ void granter_want(struct granter *g, uint32_t slot, bool more)
     case GRANTEE_SERVED:
         if (!more)
             rest(g, slot);
-        else if (!is_far(e))
+        else if (!is_far(g, e))
             return; /* it is said again with every flight */
         break;
     case GRANTEE_NONE:
@@ -417,7 +427,7 @@ static bool serve(struct granter *g, uint32_t slot, uint64_t part)
     const uint64_t room = others < g->budget ? g->budget - others : 0;
     uint64_t share = least(part, room);
 
-    if (g->served_count == 1 && g->waiting_count == 0 && is_far(e)) {
+    if (g->served_count == 1 && g->waiting_count == 0 && is_far(g, e)) {
         set_share(g, slot, GRANTER_ALL, 0);
         return true;
     }

@@ -25,6 +25,9 @@
  * GRANTER_PAUSE_NS would fill the buffer.  (When it is slower, a path with a shorter round trip
  * than that needs no more than the buffer.  On a busy machine all round trips are long.)
  *
+ * A pause of the program overflows the buffer wherever the bound is lifted.  So a path counts as
+ * long only from GRANTER_PAUSE_NS on, or where the budget would not carry a gigabit link.
+ *
  * A turn is long: of 32 messages of 1 MiB that come at once all are there after 38 ms with any
  * length, but on average after 24 ms with turns of 1 MiB, 35 with 256 KiB and 37 with 64 KiB
  * (tests/rdt/test_case_incast.c).  Road not taken: serving the shortest message first.  It needs
@@ -53,7 +56,8 @@ enum {
     GRANTER_SILENCE_RTTS = 4,
     GRANTER_RTT_MAX = 250 * 1000 * 1000, /* longer ones count as this: a peer chooses its own */
     GRANTER_CHECK_NS = 1000 * 1000,
-    GRANTER_FAR_NS = 200 * 1000, /* a longer round trip is a path that holds something */
+    GRANTER_FAR_NS = 200 * 1000,     /* a shorter round trip is never a long path */
+    GRANTER_NEAR_BYTES_PER_US = 200, /* 1.6 Gbit/s, which leaves gigabit a margin */
     GRANTER_PAUSE_NS = 2 * 1000 * 1000,
     GRANTER_FADE = 64, /* so many of them until the most is forgotten, or most of it */
     GRANTER_GAIN = 4,  /* times what arrives in a round trip may be under way on a far path */
@@ -123,6 +127,9 @@ void granter_remove(struct granter *g, uint32_t slot);
 
 /* What its peer is to be told. */
 uint32_t granter_share(const struct granter *g, uint32_t slot);
+
+/* Whether that share relies on a long path to hold a part of it. */
+bool granter_exceeds_buffer(const struct granter *g, uint32_t slot);
 
 /* So much came; `rtt_ns` is the shortest round trip, 0: unknown. */
 void granter_moved(struct granter *g, uint32_t slot, uint64_t bytes, uint64_t rtt_ns,

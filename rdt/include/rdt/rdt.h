@@ -222,8 +222,9 @@ struct rdt_config {
     uint64_t receive_buffer_bytes; /* 212992; what the socket holds for this endpoint before the
                                       kernel drops: rdt_uring_receive_buffer, or SO_RCVBUF as
                                       getsockopt tells it.  Peers are kept from having more under
-                                      way together than half of it.  UINT64_MAX:
-                                      no bound */
+                                      way together than half of it, except on a long path: one
+                                      whose shortest round trip is 2 ms, or from 200 us on if that
+                                      half would not carry 1.6 Gbit/s.  UINT64_MAX: no bound */
     uint32_t loss_permille; /* 20: RDT_CC_BBR takes a round trip for congested that loses so many
                                thousandths more than the path does by itself and waits longer, too;
                                at most 500 */
