@@ -44,6 +44,10 @@ gradwire_test(NAME test_rdt_fair SOURCES test_fair.c LIBS rdt_harness rdt_core L
 gradwire_test(NAME test_rdt_streams SOURCES test_streams.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
+# Large messages in both directions at once.
+gradwire_test(NAME test_rdt_duplex SOURCES test_duplex.c LIBS rdt_harness rdt_core LABELS rdt slow
+  TIMEOUT 120)
+
 # Figures by hand; no test.
 add_executable(rdt-explore explore.c)
 target_include_directories(rdt-explore PRIVATE ${PROJECT_SOURCE_DIR})

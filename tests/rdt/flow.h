@@ -22,6 +22,7 @@ struct flow_config {
     uint64_t measure_from_ns; /* start-up is left out */
     uint64_t black_from_ns;   /* nothing gets through either way */
     uint64_t black_until_ns;
+    uint64_t peer_bytes_per_s; /* of data from the peer, on a way back without a queue */
     uint64_t seed;
 };
 

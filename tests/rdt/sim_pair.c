@@ -14,6 +14,7 @@
 enum {
     BUF_BYTES = 65536,
     DATAGRAM = 1452,
+    HEADER_BYTES = 42, /* Ethernet, IPv4 and UDP */
     TURNS_MAX = 10000, /* at one instant: more is a loop */
 };
 
@@ -153,8 +154,27 @@ static bool deliver(struct sim_pair *sim, int from)
     return any;
 }
 
+/* When the batch leaves the shaper; UINT64_MAX: it is dropped. */
+static uint64_t shape(struct sim_shaper *shaper, const struct rdt_train *train, uint64_t now_ns)
+{
+    if (shaper->mbit_per_s == 0)
+        return now_ns;
+    const uint64_t count = (train->len + train->segment_len - 1) / train->segment_len;
+    const uint64_t cost_ns = (train->len + count * HEADER_BYTES) * 8000 / shaper->mbit_per_s;
+    const uint64_t burst_ns = shaper->burst_bytes * 8000 / shaper->mbit_per_s;
+    const uint64_t full_ns = (shaper->full_ns > now_ns ? shaper->full_ns : now_ns) + cost_ns;
+    const uint64_t wait_ns = full_ns > now_ns + burst_ns ? full_ns - now_ns - burst_ns : 0;
+
+    if (wait_ns > shaper->latency_ns)
+        return UINT64_MAX;
+    shaper->full_ns = full_ns;
+    return now_ns + wait_ns;
+}
+
 static void put(struct sim_pair *sim, int side, const struct rdt_train *train)
 {
+    const uint64_t leaves_ns = shape(&sim->shaper[side], train, sim->now_ns);
+
     for (size_t at = 0; at < train->len; at += train->segment_len) {
         size_t left = train->len - at;
         struct rdt_arrival datagram = {.from = sim->addr[side],
@@ -168,7 +188,8 @@ static void put(struct sim_pair *sim, int side, const struct rdt_train *train)
         sim->datagrams++;
         if (sim->app.on_datagram && !sim->app.on_datagram(sim, side, &datagram, sim->app.ctx))
             continue;
-        rdt_link_put(sim->link[side], &datagram, sim->now_ns);
+        if (leaves_ns != UINT64_MAX)
+            rdt_link_put(sim->link[side], &datagram, leaves_ns);
     }
 }
 

@@ -30,6 +30,14 @@ struct sim_app {
     void *ctx;
 };
 
+/* A token bucket before a link, as tc-tbf(8) on Ethernet: it delays or drops whole batches. */
+struct sim_shaper {
+    uint64_t mbit_per_s; /* 0: there is no shaper */
+    uint64_t burst_bytes;
+    uint64_t latency_ns; /* a batch that would wait longer is dropped */
+    uint64_t full_ns;    /* when the bucket will be full again */
+};
+
 struct sim_config {
     /* size 0: defaults; entropy and listen are filled in.  datagram_max 0: 1452 and fixed, so that
      * a test that is not about sizes need not think of them. */
@@ -56,6 +64,7 @@ struct sim_pair {
     uint64_t lent;       /* of these, how many had their body elsewhere */
     bool is_deaf[2];     /* this side's program does not run: no events, no turns */
     uint64_t tick_ns[2]; /* not 0: this endpoint runs only at multiples of it */
+    struct sim_shaper shaper[2];
     uint8_t *buf;
 };
 

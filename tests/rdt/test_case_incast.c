@@ -3,6 +3,7 @@
  * Many send to one whose socket buffer is small.
  */
 #include "funnel.h"
+#include "sim_bulk.h"
 #include "suite.h"
 
 /* A fast network, and a receiver that is slower than it. */
@@ -94,6 +95,77 @@ START_TEST(incast__a_receiver_that_pauses)
 }
 END_TEST
 
+/* The receiver has a quarter of a CPU and Linux's default buffer, on a LAN of any usual delay. */
+START_TEST(incast__a_busy_receiver_loses_nothing)
+{
+    struct funnel_config config = lan;
+
+    config.message_bytes = 8 << 20;
+    config.buffer_bytes = 425984;
+    config.pause_every_ns = FUNNEL_MS(16);
+    config.pause_ns = FUNNEL_MS(12);
+    for (config.senders = 1; config.senders <= 4; config.senders *= 2) {
+        for (unsigned delay_us = 25; delay_us <= 400; delay_us *= 4) {
+            config.delay_ns = FUNNEL_US(delay_us);
+            ck_assert_double_lt(play(&config).again, 0.02); /* probes repeat a little */
+        }
+    }
+}
+END_TEST
+
+static uint64_t in_flight_after(struct sim_pair *sim, uint64_t wait_ns)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    sim_run(sim, sim->now_ns + wait_ns);
+    ck_assert_int_eq(rdt_conn_stats(sim->ep[0], sim->conn[0], &stats), RDT_OK);
+    return stats.in_flight_bytes;
+}
+
+/* The first round trips take 4 ms, as when a program waits for its CPU. */
+START_TEST(incast__a_path_that_only_seemed_long_is_bounded_again)
+{
+    enum { BUFFER_BYTES = 425984 };
+    const struct rdt_link_config slow = {.delay_ns = SIM_MS(2)};
+    const struct rdt_link_config fast = {.delay_ns = SIM_US(240)};
+    struct bulk *bulk = bulk_make();
+
+    bulk->config.endpoint[0].cc = RDT_CC_FIXED;
+    bulk->config.endpoint[1].receive_buffer_bytes = BUFFER_BYTES;
+    bulk->config.link[0] = bulk->config.link[1] = slow;
+    bulk_open(bulk);
+    bulk_add(bulk, 32 << 20);
+    ck_assert(!bulk_run(bulk, SIM_MS(1)));
+    ck_assert_uint_gt(in_flight_after(&bulk->sim, SIM_MS(14)), BUFFER_BYTES);
+    for (int side = 0; side < 2; side++)
+        rdt_link_set(bulk->sim.link[side], &fast);
+    ck_assert_uint_le(in_flight_after(&bulk->sim, SIM_MS(10)), BUFFER_BYTES / 2);
+    ck_assert_uint_eq(bulk->delivered, 0);
+    bulk_free(bulk);
+}
+END_TEST
+
+/* The receiver runs every 10 ms, which is more than three probe timeouts of this path. */
+START_TEST(incast__a_pause_of_the_receiver_does_not_collapse_the_window)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+    struct bulk *bulk = bulk_make();
+    struct sim_pair *sim = &bulk->sim;
+
+    bulk->config.link[0] =
+        (struct rdt_link_config){.delay_ns = SIM_US(100), .rate_bps = 1000000000};
+    bulk_open(bulk);
+    bulk_add(bulk, 8 << 20);
+    ck_assert(!bulk_run(bulk, SIM_MS(20) - sim->now_ns % SIM_MS(10)));
+    sim->tick_ns[1] = SIM_MS(10);
+    sim_run(sim, sim->now_ns + SIM_MS(9));
+    ck_assert_int_eq(rdt_conn_stats(sim->ep[0], sim->conn[0], &stats), RDT_OK);
+    ck_assert_uint_ge(stats.ptos, 3);
+    ck_assert_uint_gt(stats.cwnd_bytes, 25000); /* two BDP */
+    bulk_free(bulk);
+}
+END_TEST
+
 /* What carries the news of a share is lost like all else. */
 START_TEST(incast__with_loss)
 {
@@ -164,6 +236,9 @@ int main(int argc, char **argv)
         incast__thirty_two_send_as_fast_as_one,
         incast__pooled_messages,
         incast__a_receiver_that_pauses,
+        incast__a_busy_receiver_loses_nothing,
+        incast__a_path_that_only_seemed_long_is_bounded_again,
+        incast__a_pause_of_the_receiver_does_not_collapse_the_window,
         incast__with_loss,
         incast__the_shares_of_the_dead_come_back,
         incast__who_is_done_holds_nobody_up,

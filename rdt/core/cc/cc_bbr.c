@@ -37,7 +37,7 @@
  * min_rtt is not always what a busy path needs: Wi-Fi, a scheduler, or jitter that keeps the order
  * stretch the round trip without a queue.  Where the window and not the pacer holds the sender
  * back, up to some milliseconds of rate more are let out, little by little; congestion takes them
- * away again.
+ * away again.  cc_duplex.h adds what a short path needs when the peer sends bulk data too.
  */
 
 #include "cc.h"
@@ -289,6 +289,7 @@ static void reduce(struct cc *cc, const struct cc_ack *ack, uint64_t gain, uint6
     const uint64_t bound = cc_most(cc_scaled(flight, gain), cc_datagrams(cc, WINDOW_LEAST));
 
     cc_bounds_keep(&b->bounds, lost_bytes);
+    cc_duplex_on_congestion(&b->duplex);
     b->undo_slack_ns = b->slack_ns;
     if (b->mode == CC_BBR_UP || b->mode == CC_BBR_DOWN || !b->filled || is_clean(b))
         b->bounds.hi_bytes = cc_least(b->bounds.hi_bytes, cc_most(bound, bdp(cc)));
@@ -643,7 +644,7 @@ static void set_pacing(struct cc *cc)
     if (rate > 0)
         rate = cc_most(cc_scaled(made_up(cc, rate), pacing_gain(b)),
                        rate_per_second(cc->datagram_bytes, pause_max_ns));
-    cc->pacing_bps = rate;
+    cc->pacing_bps = cc_duplex_pacing(&b->duplex, &cc->model, rate);
 }
 
 /* A train shows the rate of the path a round trip after the start.  When all that there is to send
@@ -680,7 +681,7 @@ static void set_window(struct cc *cc, const struct cc_ack *ack)
         b->window_held = true;
     cc->cwnd_bytes += ack->sample->acked_bytes;
     if (rate > 0)
-        cc->cwnd_bytes = cc_least(cc->cwnd_bytes, target);
+        cc->cwnd_bytes = cc_least(cc->cwnd_bytes, cc_duplex_window(&b->duplex, &cc->model, target));
     cc->cwnd_bytes = cc_least(cc->cwnd_bytes, cc_least(b->bounds.hi_bytes, b->bounds.lo_bytes));
     if (b->mode == CC_BBR_PROBE_RTT)
         cc->cwnd_bytes = cc_least(cc->cwnd_bytes, bdp(cc) / 2);
@@ -706,6 +707,7 @@ static void bbr_on_ack(struct cc *cc, const struct cc_ack *ack)
 {
     cc->bbr.noise.datagram_bytes = cc->datagram_bytes; /* a path may carry more one day */
     count_all(cc, ack);
+    cc_duplex_on_ack(&cc->bbr.duplex, &cc->model, ack);
     if (cc->model.round_started)
         end_round(cc, ack);
     update_mode(cc, ack);
@@ -738,6 +740,7 @@ static void bbr_on_persistent_congestion(struct cc *cc, uint64_t now_ns)
 
     set_mode(cc, CC_BBR_STARTUP, now_ns);
     b->filled = false;
+    b->duplex = (struct cc_duplex){.rate = 0};
     b->growth = (struct cc_growth){.rate = 0};
     cc_bounds_lift(&b->bounds);
     cc->cwnd_bytes = cc_datagrams(cc, WINDOW_LEAST);

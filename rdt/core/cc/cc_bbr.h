@@ -7,6 +7,7 @@
  * modes and the numbers are explained there.
  */
 
+#include "cc_duplex.h"
 #include "cc_noise.h"
 
 struct cc;
@@ -86,6 +87,7 @@ struct cc_bbr {
 
     struct cc_growth growth; /* of a start-up */
     struct cc_noise noise;
+    struct cc_duplex duplex;
     struct cc_bounds bounds;
     uint32_t longer_rounds; /* in a row, that were much longer than the shortest */
     uint64_t longer_rate;   /* the highest in those that had enough to send; 0: there are none */

@@ -61,7 +61,8 @@ enum {
     CONN_DELAY_RTT = 8,       /* an ACK may wait for this part of a round trip ... */
     CONN_LONG_DELAY = 5,      /* ... or so many times its promised delay */
     CONN_LATE_ACK = 50,       /* times its promised delay: an ACK repeats one that was lost */
-    CONN_PERSISTENT_PTOS = 3, /* PTOs in a row that mean persistent congestion */
+    CONN_PERSISTENT_PTOS = 3, /* PTOs in a row that mean persistent congestion, */
+    CONN_PERSISTENT_NS = 20000000, /* if they also took this long */
     CONN_PTO_WAIT_MAX = 250000000, /* ns between probes, unless one PTO is longer */
     CONN_ABSENCE_NS = 10000000,    /* so late a timer is when the program was away */
     CONN_ANSWER_NS = 200000,       /* what a program may take to run and answer what asks for it */
@@ -135,6 +136,8 @@ struct conn {
     bool is_half_open;          /* endpoint's: it is counted as such */
     bool is_roaming;            /* `local` is in doubt, see try_other_source */
     bool was_unpinned;          /* the last train left from whichever address the route has */
+    uint8_t path_checks;        /* round trips that were measured only to verify the share */
+    bool is_collapsed;          /* the current run of PTOs was declared persistent congestion */
     bool is_loud;               /* a probe left that a peer which has forgotten us answers */
     bool is_echo;               /* what goes next goes the second time, see echo_tail */
     bool is_last;               /* nothing was to follow the newest packet in flight */
@@ -187,6 +190,7 @@ struct conn {
     uint64_t hold_end_ns; /* in a share of nothing a packet leaves again */
     uint64_t pto_from_ns; /* the PTO runs from here: a packet left, or the PTO before ended */
     uint64_t acked_ns;    /* the newest acknowledgement of something new came */
+    uint64_t silence_ns;  /* the longest time between two packets since then */
     uint64_t asked_ns;    /* a PING left that nobody keeps a record of */
     uint64_t ask_again_ns;
     uint32_t asked_count;  /* such PINGs in a row */

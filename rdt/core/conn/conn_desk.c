@@ -52,6 +52,7 @@ void conn_clear_desk(struct conn *c)
     ranges_take_back(&c->received);
     c->probes = 0;
     c->pto_count = 0;
+    c->is_collapsed = false;
     c->loss.deadline_ns = UINT64_MAX;
     c->desk = NULL;
 }

@@ -196,6 +196,7 @@ static void on_progress(struct conn *c, uint64_t rtt_ns, struct rate_sample *sam
 
     if (sample->has_packet) {
         c->pto_count = 0;
+        c->is_collapsed = false;
         c->probes = 0;
         c->acked_ns = now_ns;
         rate_finish(&c->rate, sample, c->rtt.min_ns);
@@ -208,7 +209,10 @@ static void on_progress(struct conn *c, uint64_t rtt_ns, struct rate_sample *sam
                                            .rtt_ns = rtt_ns,
                                            .smoothed_rtt_ns = rtt_smoothed_ns(&c->rtt),
                                            .pending_bytes = c->outbox.pending_bytes,
+                                           .received = c->stats.bytes_received,
+                                           .silence_ns = c->silence_ns,
                                            .sample = sample});
+        c->silence_ns = 0;
     } else if (loss.lost_bytes > 0) {
         cc_on_loss(&c->cc, &loss);
     }
@@ -471,6 +475,19 @@ static void note_want(struct conn *c, const struct frame *frame)
         c->ping_due = true;
 }
 
+/* A receiver has few samples of the round trip, and on a busy machine they may all include a wait
+ * for the CPU.  While the share relies on them, it takes another whenever the received bytes have
+ * doubled: the peer acknowledges a flow-control update at once. */
+static void verify_long_path(struct conn *c)
+{
+    const bool has_doubled = c->stats.bytes_received >> c->path_checks >= GRANTER_FIRST;
+
+    if (!has_doubled || !granter_exceeds_buffer(&c->env->granter, c->slot))
+        return;
+    c->path_checks++;
+    news_hurry(&c->news);
+}
+
 static void on_close(struct conn *c, uint64_t now_ns)
 {
     if (c->state == CONN_CLOSING)
@@ -520,6 +537,7 @@ static void on_open_packet(struct conn *c, const struct frame *frame, struct rea
     c->valid_ns = now_ns;
     granter_moved(&c->env->granter, c->slot, body.left + conn_prefix(c), c->rtt.min_ns, now_ns);
     note_want(c, frame);
+    verify_long_path(c);
     conn_note_packet(c, frame, body.left + conn_prefix(c), c->inbox.messages_whole != whole,
                      now_ns);
     if (frame->type == FRAME_CLOSE) {
@@ -552,6 +570,8 @@ void conn_on_packet(struct conn *c, const struct frame *frame, struct reader bod
         return;
     case CONN_OPEN:
     case CONN_FLUSHING:
+        if (now_ns > c->valid_ns + c->silence_ns)
+            c->silence_ns = now_ns - c->valid_ns;
         on_open_packet(c, frame, body, now_ns);
         return;
     case CONN_CLOSING:

@@ -213,6 +213,15 @@ static void probe(struct conn *c, struct sent_span span)
     outbox_probe(&c->outbox, span);
 }
 
+/* On a LAN, three probe timeouts pass while the peer waits for a CPU, or while its first
+ * acknowledgement waits behind its own data.  Neither is a reason to forget the path. */
+static bool is_persistent(const struct conn *c, uint64_t now_ns)
+{
+    const uint64_t since_ns = later(sent_oldest(&c->sent)->sent_ns, c->acked_ns);
+
+    return c->pto_count >= CONN_PERSISTENT_PTOS && now_ns - since_ns >= CONN_PERSISTENT_NS;
+}
+
 /* Nothing was heard for a probe timeout: sends the oldest bytes again, without calling them lost.
  */
 static void on_pto(struct conn *c, uint64_t now_ns)
@@ -238,7 +247,8 @@ static void on_pto(struct conn *c, uint64_t now_ns)
     }
     c->probes = has_bytes || c->pto_count < CONN_PERSISTENT_PTOS ? CONN_PROBES : 1;
     ecn_on_pto(&c->ecn, c->pto_count >= CONN_PERSISTENT_PTOS);
-    if (c->pto_count == CONN_PERSISTENT_PTOS) {
+    if (!c->is_collapsed && is_persistent(c, now_ns)) {
+        c->is_collapsed = true;
         rtt_on_persistent_congestion(&c->rtt);
         cc_on_persistent_congestion(&c->cc, now_ns);
     }

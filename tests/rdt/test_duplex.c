@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Large messages in both directions at once, as in an all-reduce, with small ones beside them.
+ * DUPLEX_SHOW=1 prints the figures.
+ */
+#include "flow.h"
+#include "sim_load.h"
+#include "suite.h"
+
+enum {
+    CONNECTIONS = 3,
+    EXCHANGES = 5, /* on each connection, from its first on */
+    SAMPLES = CONNECTIONS * EXCHANGES,
+    WIRE_MS = 80, /* that an exchange needs at the rate of its links */
+    DATAGRAM = 1472,
+    PAYLOAD = 1424,
+    FRAME = 1514,
+    SMALL_CHANNEL = 0,
+    LARGE_CHANNEL = 1,
+    SMALL_EVERY_US = 7300,
+};
+
+struct scene {
+    unsigned mbit_per_s;
+    unsigned delay_us;    /* one way */
+    uint64_t burst_bytes; /* of a token bucket; 0: a wire, which sends packet by packet */
+    uint64_t queue_us;
+    double loss;
+    uint64_t tick_us; /* added to the time between two runs of side 1 */
+};
+
+struct outcome {
+    double median; /* of the exchanges' times, divided by WIRE_MS and the delay */
+    double slowest;
+    double small_ms; /* the mean delay of small messages */
+};
+
+struct exchange {
+    uint8_t *body;
+    uint8_t *landing;
+    size_t len;
+    bool has_begun[2];  /* that side has sent its large message */
+    unsigned missing;   /* large messages */
+    uint64_t due_ns[2]; /* of its next message */
+    uint64_t small_sum_ns;
+    uint64_t small_count;
+};
+
+static void on_event(struct sim_pair *sim, int side, const struct rdt_event *event, void *ctx)
+{
+    struct exchange *x = ctx;
+
+    if (event->kind != RDT_EV_MESSAGE)
+        return;
+    if (event->channel == LARGE_CHANNEL) {
+        x->missing--;
+    } else {
+        x->small_sum_ns += sim->now_ns - event->tag;
+        x->small_count++;
+    }
+    if (event->pooled)
+        rdt_release(sim->ep[side], event->bytes, sim->now_ns);
+}
+
+static uint64_t on_turn(struct sim_pair *sim, int side, void *ctx)
+{
+    struct exchange *x = ctx;
+    const struct rdt_message large = {
+        .body = x->body, .body_len = x->len, .channel = LARGE_CHANNEL};
+    const struct rdt_message small = {
+        .head = x->body, .head_len = 32, .channel = SMALL_CHANNEL, .tag = sim->now_ns};
+
+    if (x->missing == 0)
+        return UINT64_MAX;
+    if (sim->now_ns >= x->due_ns[side]) {
+        const struct rdt_message *next = x->has_begun[side] ? &small : &large;
+
+        ck_assert_int_eq(rdt_send(sim->ep[side], sim->conn[side], next, sim->now_ns), RDT_OK);
+        x->has_begun[side] = true;
+        x->due_ns[side] = sim->now_ns + SIM_US(SMALL_EVERY_US);
+    }
+    return x->due_ns[side];
+}
+
+static void open_pair(struct sim_pair *sim, const struct scene *scene, struct exchange *x,
+                      uint64_t seed)
+{
+    struct sim_config config = {.seed = seed,
+                                .start_ns = SIM_S(1),
+                                .app = {.on_event = on_event, .on_turn = on_turn, .ctx = x}};
+
+    for (int side = 0; side < 2; side++) {
+        config.endpoint[side] = (struct rdt_config){
+            .datagram_max = DATAGRAM, .datagram_fixed = true, .receive_buffer_bytes = 8 << 20};
+        config.link[side] = (struct rdt_link_config){
+            .rate_bps = scene->burst_bytes > 0 ? 0 : scene->mbit_per_s * UINT64_C(1000000),
+            .queue_bytes = scene->mbit_per_s * scene->queue_us / 8,
+            .overhead_bytes = FRAME - DATAGRAM,
+            .delay_ns = SIM_US(scene->delay_us),
+            .jitter_ns = SIM_US(30),
+            .loss = scene->loss};
+    }
+    sim_open(sim, &config);
+    for (int side = 0; side < 2; side++) {
+        sim->tick_ns[side] =
+            SIM_US(side == 0 ? 37 : 43 + scene->tick_us); /* a program handles packets in batches */
+        if (scene->burst_bytes > 0)
+            sim->shaper[side] = (struct sim_shaper){.mbit_per_s = scene->mbit_per_s,
+                                                    .burst_bytes = scene->burst_bytes,
+                                                    .latency_ns = SIM_US(scene->queue_us)};
+    }
+    sim_connected(sim);
+}
+
+static bool is_done(void *ctx)
+{
+    return ((const struct exchange *)ctx)->missing == 0;
+}
+
+/* Side 0 begins lead_ns earlier.  Returns the time from the start of side 1. */
+static uint64_t exchange(struct sim_pair *sim, struct exchange *x, uint64_t lead_ns)
+{
+    const uint64_t start_ns = sim->now_ns + SIM_MS(50);
+
+    for (int side = 0; side < 2; side++) {
+        const struct rdt_landing landing = {
+            .buf = x->landing, .cap = x->len, .channel = LARGE_CHANNEL};
+
+        ck_assert_int_eq(rdt_post(sim->ep[side], sim->conn[side], &landing, sim->now_ns), RDT_OK);
+        x->has_begun[side] = false;
+        x->due_ns[side] = sim->app_next_ns[side] = side == 0 ? start_ns - lead_ns : start_ns;
+    }
+    x->missing = 2;
+    ck_assert(sim_run_until(sim, start_ns + SIM_S(10), is_done, x));
+    return sim->now_ns - start_ns;
+}
+
+static struct outcome play(const struct scene *scene)
+{
+    const double least_ns = (double)(SIM_MS(WIRE_MS) + SIM_US(scene->delay_us));
+    struct exchange x = {.missing = 0};
+    uint64_t took_ns[SAMPLES];
+    struct outcome out;
+
+    x.len = (size_t)scene->mbit_per_s * 1000 / 8 * WIRE_MS * PAYLOAD / FRAME;
+    x.body = calloc(1, x.len);
+    x.landing = malloc(x.len);
+    ck_assert(x.body && x.landing);
+    for (unsigned i = 0; i < CONNECTIONS; i++) {
+        struct sim_pair sim;
+
+        open_pair(&sim, scene, &x, suite_seed(i));
+        for (unsigned k = 0; k < EXCHANGES; k++)
+            took_ns[i * EXCHANGES + k] = exchange(&sim, &x, SIM_US((i + k) % 3 * 400));
+        sim_close(&sim);
+    }
+    free(x.landing);
+    free(x.body);
+    out.median = (double)load_quantile(took_ns, SAMPLES, 0.5) / least_ns;
+    out.slowest = (double)load_quantile(took_ns, SAMPLES, 1) / least_ns;
+    out.small_ms = (double)x.small_sum_ns / (double)x.small_count / 1e6;
+    if (getenv("DUPLEX_SHOW"))
+        fprintf(stderr, "median %.3f, slowest %.2f, small messages %.2f ms\n", out.median,
+                out.slowest, out.small_ms);
+    return out;
+}
+
+static void check(struct scene scene, struct outcome most)
+{
+    const struct outcome out = play(&scene);
+
+    ck_assert_msg(out.median <= most.median && out.slowest <= most.slowest &&
+                      out.small_ms <= most.small_ms,
+                  "%u Mbit/s, delay %u us: median %.3f, slowest %.2f, small messages %.2f ms",
+                  scene.mbit_per_s, scene.delay_us, out.median, out.slowest, out.small_ms);
+}
+
+/* Each limit on small messages is about their delay without cc_duplex.c, or less. */
+
+START_TEST(duplex__a_token_bucket_is_filled_from_the_first_exchange)
+{
+    check(
+        (struct scene){.mbit_per_s = 1000, .delay_us = 30, .burst_bytes = 262144, .queue_us = 7000},
+        (struct outcome){1.0, 1.1, 2.0});
+    check(
+        (struct scene){.mbit_per_s = 2500, .delay_us = 30, .burst_bytes = 262144, .queue_us = 5800},
+        (struct outcome){1.01, 1.1, 1.2});
+}
+END_TEST
+
+START_TEST(duplex__a_wire_is_filled_from_the_first_exchange)
+{
+    check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 10000},
+          (struct outcome){1.02, 1.1, 1.1});
+    check((struct scene){.mbit_per_s = 1000, .delay_us = 1000, .queue_us = 10000},
+          (struct outcome){1.02, 1.2, 3.9});
+}
+END_TEST
+
+START_TEST(duplex__a_shallow_queue_or_random_loss_costs_little)
+{
+    check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 1000},
+          (struct outcome){1.08, 1.3, 0.65});
+    check((struct scene){.mbit_per_s = 1000, .delay_us = 100, .queue_us = 5000, .loss = 0.01},
+          (struct outcome){1.1, 1.3, 1.7});
+}
+END_TEST
+
+START_TEST(duplex__the_window_bridges_the_pauses_of_a_peer)
+{
+    check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 20000, .tick_us = 3000},
+          (struct outcome){1.35, 1.6, 4.2});
+}
+END_TEST
+
+/* The part of a link that CUBIC gets beside a flow whose peer sends at this rate. */
+static double cubic_share(const char *link, uint64_t peer_bytes_per_s, unsigned first)
+{
+    struct flow_config configs[2];
+    struct flow_result results[2];
+
+    for (unsigned i = 0; i < 2; i++)
+        configs[i] = (struct flow_config){.forward = link,
+                                          .back = "delay=100us",
+                                          .algorithm = i == 0 ? RDT_CC_CUBIC : RDT_CC_AUTO,
+                                          .start_ns = SIM_MS(i == first ? 1000 : 1200),
+                                          .measure_from_ns = SIM_MS(1200),
+                                          .duration_ns = SIM_S(6),
+                                          .peer_bytes_per_s = peer_bytes_per_s,
+                                          .seed = suite_seed(i)};
+    flow_run_all(configs, 2, results);
+    return results[0].received_bps / (results[0].received_bps + results[1].received_bps);
+}
+
+/* The peer's direction is free, so matching its rate would take the whole link from CUBIC. */
+START_TEST(duplex__cubic_keeps_its_part_of_a_shared_direction)
+{
+    const char *const links[] = {"rate=1gbit,delay=100us,queue=128k",
+                                 "rate=1gbit,delay=100us,queue=500k",
+                                 "rate=1gbit,delay=2ms,queue=300k"};
+
+    for (size_t i = 0; i < sizeof links / sizeof links[0]; i++) {
+        double one_way = 0;
+        double two_way = 0;
+
+        for (unsigned first = 0; first < 2; first++) {
+            one_way += cubic_share(links[i], 0, first) / 2;
+            two_way += cubic_share(links[i], 120000000, first) / 2;
+        }
+        if (getenv("DUPLEX_SHOW"))
+            fprintf(stderr, "%s: CUBIC has %.2f, or %.2f one way\n", links[i], two_way, one_way);
+        ck_assert_double_ge(two_way, one_way - 0.05);
+    }
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    const TTest *const tests[] = {
+        duplex__a_token_bucket_is_filled_from_the_first_exchange,
+        duplex__a_wire_is_filled_from_the_first_exchange,
+        duplex__a_shallow_queue_or_random_loss_costs_little,
+        duplex__the_window_bridges_the_pauses_of_a_peer,
+        duplex__cubic_keeps_its_part_of_a_shared_direction,
+    };
+
+    return SUITE_MAIN(argc, argv, "duplex", tests);
+}
