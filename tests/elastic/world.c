@@ -167,6 +167,7 @@ static void start(struct machine *machine)
     config.transport.datagram_max = 8000;
     config.transport.busy_max = 2 * MACHINES;
     config.transport.pool_bytes = 16 << 20;
+    config.transport.receive_buffer_bytes = 425984; /* what Linux grants an ordinary user */
     config.transport.allocator = regions_allocator();
     close_member(machine);
     if (machine == &world.machines[HUB])
