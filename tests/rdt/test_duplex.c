@@ -219,7 +219,7 @@ static double cubic_share(const char *link, uint64_t peer_bytes_per_s, unsigned 
     struct flow_config configs[2];
     struct flow_result results[2];
 
-    for (unsigned i = 0; i < 2; i++)
+    for (unsigned i = 0; i < 2; i++) {
         configs[i] = (struct flow_config){.forward = link,
                                           .back = "delay=100us",
                                           .algorithm = i == 0 ? RDT_CC_CUBIC : RDT_CC_AUTO,
@@ -228,6 +228,7 @@ static double cubic_share(const char *link, uint64_t peer_bytes_per_s, unsigned 
                                           .duration_ns = SIM_S(6),
                                           .peer_bytes_per_s = peer_bytes_per_s,
                                           .seed = suite_seed(i)};
+    }
     flow_run_all(configs, 2, results);
     return results[0].received_bps / (results[0].received_bps + results[1].received_bps);
 }
