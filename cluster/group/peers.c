@@ -770,11 +770,26 @@ struct deliveries peers_deliveries(const struct peers *peers, struct peer *peer)
     return peer->traffic.delivered;
 }
 
-/* The links share this member's uplink, and a slow peer slows only its own link.  The fastest link,
- * times the number in use, therefore estimates this member's rate and not that of its peers. */
+/* The links share this member's uplink, and a slow peer slows only its own link.  If several links
+ * have each reached a rate, the uplink has at least that many times this rate.  That holds whether
+ * they were served together or in turn. */
+static double uplink_rate(const double *rates, uint32_t count)
+{
+    double highest = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        double total = 0;
+
+        for (uint32_t other = 0; other < count; other++)
+            total += rates[other] >= rates[i] ? rates[i] : 0;
+        highest = total > highest ? total : highest;
+    }
+    return highest;
+}
+
 uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
 {
-    double fastest = 0;
+    double rates[PEERS_MAX] = {0};
     uint32_t used = 0;
 
     *bytes = 0;
@@ -784,11 +799,10 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
         const struct deliveries fresh =
             deliveries_since(peers_deliveries(peers, peer), traffic->rated);
         const struct deliveries timed = deliveries_plus(fresh, traffic->carried);
-        const double rate = deliveries_bytes_per_s(timed);
 
-        used += timed.bytes > 0;
+        if (timed.bytes > 0)
+            rates[used++] = deliveries_bytes_per_s(timed);
         *bytes += fresh.bytes;
-        fastest = rate > fastest ? rate : fastest;
         traffic->bytes = traffic->busy_ns = 0;
         if (traffic->unacknowledged == 0)
             traffic->carried = (struct deliveries){0};
@@ -797,5 +811,5 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
         traffic->rated = traffic->delivered;
         traffic->busy_since_ns = peers->now_ns;
     }
-    return (uint64_t)(fastest * used);
+    return (uint64_t)uplink_rate(rates, used);
 }
