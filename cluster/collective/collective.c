@@ -70,6 +70,7 @@ struct collective {
     uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
     uint64_t packing_rate_bytes_per_s;
+    size_t saved_len;                                         /* since collective_take_saved_len */
     uint8_t packed[COLLECTIVE_CHUNK_LEN + PACKED_GROWTH_MAX]; /* the message being sent */
     uint32_t unpacked[PACKED_COUNT_MAX];                      /* the message in hand */
 };
@@ -109,6 +110,14 @@ void collective_free(struct collective *collective)
 void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s)
 {
     collective->packing_rate_bytes_per_s = rate_bytes_per_s;
+}
+
+size_t collective_take_saved_len(struct collective *collective)
+{
+    const size_t len = collective->saved_len;
+
+    collective->saved_len = 0;
+    return len;
 }
 
 /* ---------- flow control ---------- */
@@ -206,6 +215,7 @@ static void send_bytes(struct collective *c, const struct operation *op,
                        const struct route_ranks *ranks, struct header header, struct body body)
 {
     const uint32_t cost = cost_of(&header, body.len);
+    const size_t unpacked_len = body.len;
 
     header.is_packed = ranks->count > 0 && carries_float32(op, &header) && pack(c, op, &body);
     for (uint32_t i = 0; i < ranks->count; i++) {
@@ -217,6 +227,7 @@ static void send_bytes(struct collective *c, const struct operation *op,
             return;
         }
         c->sent_len += cost;
+        c->saved_len += unpacked_len - body.len;
         memcpy(bytes, &header, sizeof header);
         if (body.is_stable && c->config.lend && body.len >= LEND_LEN_MIN)
             c->config.lend(c->config.context, bytes, body.bytes, header.sequence);

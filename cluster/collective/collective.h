@@ -46,6 +46,9 @@ void collective_free(struct collective *collective);
  * With 0, as at first, it packs none.  Ranks need not agree, since all accept packed chunks. */
 void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s);
 
+/* The bytes by which packing has shortened this rank's messages since the previous call. */
+size_t collective_take_saved_len(struct collective *collective);
+
 /* With the blocks that each takes.  Buffers that a rank does not use are NULL. */
 enum collective_kind {
     COLLECTIVE_ALL_REDUCE,     /* one */

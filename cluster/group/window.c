@@ -54,3 +54,9 @@ bool window_allows_early(const struct window *window)
 {
     return window->early_len < WINDOW_EARLY_MAX;
 }
+
+void window_on_packed(struct window *window, size_t saved_len)
+{
+    if (window->is_ahead)
+        window->early_len += saved_len;
+}

@@ -37,4 +37,8 @@ bool window_allows_catch_up(const struct window *window);
 void window_set_ahead(struct window *window, bool is_ahead);
 bool window_allows_early(const struct window *window);
 
+/* Peers store early data unpacked, so the bytes that packing saved count too.  Report them before
+ * either of the two calls above. */
+void window_on_packed(struct window *window, size_t saved_len);
+
 #endif

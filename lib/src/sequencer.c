@@ -160,6 +160,7 @@ static bool may_send(struct sequencer *sequencer)
     const bool catches_up = links->failure.code == 0 && collective_is_behind(sequencer->engine) &&
                             window_allows_catch_up(window);
 
+    window_on_packed(window, collective_take_saved_len(sequencer->engine));
     window_set_ahead(window, active->head && active->tail->matched_count < links->size);
     return active->head && (links_has_capacity(links) || catches_up) &&
            (active->head->matched_count == links->size || window_allows_early(window));

@@ -293,6 +293,32 @@ START_TEST(a_late_rank__gets_a_bounded_amount_of_early_data)
 }
 END_TEST
 
+START_TEST(a_late_rank__stores_no_more_when_early_data_is_packed)
+{
+    enum { LEN = WINDOW_EARLY_MAX + (4 << 20), FLOATS = LEN / sizeof(float) };
+    float *values = calloc(2, LEN);
+    struct gradwire_args args = {.out = values, .count = FLOATS, .dtype = GRADWIRE_F32};
+    struct sequencer *sender = &ranks[0].member.sequencer;
+    struct gradwire_request *early;
+
+    network_open(2, true);
+    network_connect();
+    sender->packing =
+        (struct packing){.is_allowed = true, .rate_bytes_per_s = 1000000, .review_ns = UINT64_MAX};
+    values[FLOATS - 1] = 7;
+    early = network_start(0, CALL_BROADCAST, &args);
+    network_run_ms(2000);
+    ck_assert_uint_lt(ranks[0].sent_len[1], LEN / 10);
+    ck_assert_uint_gt(collective_sent_len(sender->engine), WINDOW_EARLY_MAX - (1 << 20));
+    ck_assert_uint_lt(collective_sent_len(sender->engine), WINDOW_EARLY_MAX + (1 << 20));
+    args.out = values + FLOATS;
+    network_expect(network_start(1, CALL_BROADCAST, &args), 0, "");
+    network_expect(early, 0, "");
+    ck_assert_float_eq(values[2 * FLOATS - 1], 7);
+    free(values);
+}
+END_TEST
+
 static const struct {
     const char *codec;
     double
@@ -391,6 +417,7 @@ int main(void)
     tcase_add_test(tcase, a_rank_that_never_answers__is_named_on_all_ranks);
     tcase_add_loop_test(tcase, a_listed_rank__may_start_late, 0, 6);
     tcase_add_test(tcase, a_late_rank__gets_a_bounded_amount_of_early_data);
+    tcase_add_test(tcase, a_late_rank__stores_no_more_when_early_data_is_packed);
     tcase_add_loop_test(tcase, compressed_totals__take_fewer_bytes, 0, 3);
     tcase_add_loop_test(tcase, compressed_totals__feed_their_error_back, 0, 6);
     tcase_add_test(tcase, a_topk_total__keeps_three_times_the_fraction);

@@ -548,10 +548,17 @@ static bool advance_buckets(struct exchange *exchange)
     return true;
 }
 
+static void count_packed(struct exchange *exchange)
+{
+    window_on_packed(&exchange->peering->peers.window,
+                     collective_take_saved_len(exchange->collective));
+}
+
 static bool may_send(struct exchange *exchange)
 {
     const struct window *window = &exchange->peering->peers.window;
 
+    count_packed(exchange);
     return peering_has_capacity(exchange->peering) && window_allows_early(window);
 }
 
@@ -586,6 +593,7 @@ bool exchange_advance(struct exchange *exchange)
     const bool has_moved = advance_buckets(exchange);
     bool has_more = true;
 
+    count_packed(exchange);
     /* With overlap, contributions come last.  The window of buckets then bounds what is early. */
     window_set_ahead(&exchange->peering->peers.window,
                      !exchange->view->overlaps && !are_all_present(exchange));
