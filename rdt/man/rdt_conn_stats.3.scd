@@ -51,8 +51,8 @@ received datagram and *rdt_pcap_put_train*() a sent batch.
 
 # DELIVERY RATE
 
-Since librdt 0.5.0, three fields describe how fast outgoing messages arrive, with
-any congestion control and also over TCP.
+Since librdt 0.5.0 (Gradwire 0.6.0), three fields describe how fast outgoing
+messages arrive, with any congestion control and also over TCP.
 
 _payload_delivered_
 	Message bytes that the peer has acknowledged, without headers or duplicates.

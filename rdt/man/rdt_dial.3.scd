@@ -80,8 +80,8 @@ After the end, *rdt_socket_stats*() fails with *RDT_ECONN*.
 *rdt_socket_last_stats*() works at any time, and then gives the final values.
 
 A connection is lost when the peer is silent for the _dead_ns_ of _config_,
-2.5 s by default. To outlast an outage, both sides need about 2 s more than its
-length. *RDT_FOREVER* has no limit.
+by default 2.5 s, or 15 s while it is on TCP. To outlast an outage, both sides
+need about 2 s more than its length. *RDT_FOREVER* has no limit.
 
 *rdt_socket_peer_finished*() tells a complete stream from a truncated one, since
 both end with *RDT_ECLOSED*. It is true once the peer has closed after all its

@@ -35,8 +35,9 @@ struct rdt_socket_config {
     const struct rdt_config *endpoint; /* tuning; `listen` and `send_fifo` are overridden */
     const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
     const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
-    /* endpoint->dead_ns, or else 2.5 s: a peer that is silent for this long is lost.  To outlast an
-     * outage, both sides need about 2 s more than its length.  RDT_FOREVER has no limit. */
+    /* endpoint->dead_ns, or else 2.5 s (15 s while on TCP): a peer that is silent for this long is
+     * lost.  To outlast an outage, both sides need about 2 s more than its length.
+     * RDT_FOREVER has no limit. */
     uint64_t dead_ns;
 };
 
