@@ -541,8 +541,19 @@ def federated():
 
 
 def segments():
-    for kind, name in enumerate(("sync", "local", "ssp", "auto", "plain")):
-        put("exchange", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24) for codec in (0, 3, 4)})
+    put("exchange", {f"{name}-{codec}": bytes([kind, codec, codec + 4]) + bytes(24)
+                     for kind, name in enumerate(("sync", "local", "ssp", "auto", "plain")) for codec in (0, 3, 4)})
+
+
+def library():
+    def growth(stage):
+        choice = 18  # makes fuzz_library.c parse the message as GROWTH
+        cores = struct.pack("<IQ4I", 1, 0xFFFF, 16000, 14000, 0xFFFFFFFF, 1000)
+        sockets = b"".join(struct.pack("<QH", 1 + i, 7172 + i) for i in range(3))
+        report = bytes([stage]) + cores + sockets + struct.pack("<Q", 9)
+        return bytes([choice, len(report)]) + report
+
+    put("library", {"growth-measured": growth(1), "growth-paused": growth(4), "growth-bad-stage": growth(6)})
 
 
 def feeds():
@@ -674,7 +685,8 @@ def decisions() -> None:
 def main():
     for write in (decisions, frame, framing, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
-                  arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg):
+                  arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg,
+                  library):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 
