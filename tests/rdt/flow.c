@@ -196,7 +196,10 @@ static void on_ack(struct flow *f, const struct ack *ack)
     }
     rate_finish(&f->rate, &sample, f->rtt.min_ns);
     loss = take_losses(f);
-    news.received = rate_bytes_in(f->config->peer_bytes_per_s, f->now_ns);
+    news.received = f->config->peer_keeps_level
+                        ? f->rate.delivered
+                        : rate_bytes_in(f->config->peer_bytes_per_s, f->now_ns);
+    news.payload_received = news.received;
     news.lost_bytes = loss.lost_bytes;
     news.lost_sent_ns = loss.lost_sent_ns;
     news.delivered = f->rate.delivered;

@@ -23,6 +23,7 @@ struct flow_config {
     uint64_t black_from_ns;   /* nothing gets through either way */
     uint64_t black_until_ns;
     uint64_t peer_bytes_per_s; /* of data from the peer, on a way back without a queue */
+    bool peer_keeps_level; /* instead, it sends as much as it receives, as with an equal window */
     uint64_t seed;
 };
 

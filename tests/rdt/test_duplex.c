@@ -4,6 +4,7 @@
  * DUPLEX_SHOW=1 prints the figures.
  */
 #include "flow.h"
+#include "rdt/core/endpoint/endpoint.h"
 #include "sim_load.h"
 #include "suite.h"
 
@@ -27,6 +28,8 @@ struct scene {
     uint64_t queue_us;
     double loss;
     uint64_t tick_us; /* added to the time between two runs of side 1 */
+    uint64_t jitter_us;
+    uint64_t foreign_queue_us; /* that others add from side 0, after the first exchange */
 };
 
 struct outcome {
@@ -82,6 +85,25 @@ static uint64_t on_turn(struct sim_pair *sim, int side, void *ctx)
     return x->due_ns[side];
 }
 
+static struct rdt_link_config link_of(const struct scene *scene)
+{
+    return (struct rdt_link_config){
+        .rate_bps = scene->burst_bytes > 0 ? 0 : scene->mbit_per_s * UINT64_C(1000000),
+        .queue_bytes = scene->mbit_per_s * scene->queue_us / 8,
+        .overhead_bytes = FRAME - DATAGRAM,
+        .delay_ns = SIM_US(scene->delay_us),
+        .jitter_ns = SIM_US(30 + scene->jitter_us),
+        .loss = scene->loss};
+}
+
+static void add_foreign_queue(struct sim_pair *sim, const struct scene *scene)
+{
+    struct rdt_link_config link = link_of(scene);
+
+    link.delay_ns += SIM_US(scene->foreign_queue_us);
+    rdt_link_set(sim->link[0], &link);
+}
+
 static void open_pair(struct sim_pair *sim, const struct scene *scene, struct exchange *x,
                       uint64_t seed)
 {
@@ -92,13 +114,7 @@ static void open_pair(struct sim_pair *sim, const struct scene *scene, struct ex
     for (int side = 0; side < 2; side++) {
         config.endpoint[side] = (struct rdt_config){
             .datagram_max = DATAGRAM, .datagram_fixed = true, .receive_buffer_bytes = 8 << 20};
-        config.link[side] = (struct rdt_link_config){
-            .rate_bps = scene->burst_bytes > 0 ? 0 : scene->mbit_per_s * UINT64_C(1000000),
-            .queue_bytes = scene->mbit_per_s * scene->queue_us / 8,
-            .overhead_bytes = FRAME - DATAGRAM,
-            .delay_ns = SIM_US(scene->delay_us),
-            .jitter_ns = SIM_US(30),
-            .loss = scene->loss};
+        config.link[side] = link_of(scene);
     }
     sim_open(sim, &config);
     for (int side = 0; side < 2; side++) {
@@ -150,8 +166,11 @@ static struct outcome play(const struct scene *scene)
         struct sim_pair sim;
 
         open_pair(&sim, scene, &x, suite_seed(i));
-        for (unsigned k = 0; k < EXCHANGES; k++)
+        for (unsigned k = 0; k < EXCHANGES; k++) {
+            if (k == 1 && scene->foreign_queue_us > 0)
+                add_foreign_queue(&sim, scene);
             took_ns[i * EXCHANGES + k] = exchange(&sim, &x, SIM_US((i + k) % 3 * 400));
+        }
         sim_close(&sim);
     }
     free(x.landing);
@@ -213,8 +232,45 @@ START_TEST(duplex__the_window_bridges_the_pauses_of_a_peer)
 }
 END_TEST
 
-/* The part of a link that CUBIC gets beside a flow whose peer sends at this rate. */
-static double cubic_share(const char *link, uint64_t peer_bytes_per_s, unsigned first)
+/* Without cc_duplex.c, the medians are 1.13 and 1.09. */
+START_TEST(duplex__fast_ethernet_is_filled)
+{
+    check((struct scene){.mbit_per_s = 100, .delay_us = 100, .queue_us = 20000},
+          (struct outcome){1.05, 1.4, 3.6});
+    check(
+        (struct scene){.mbit_per_s = 100, .delay_us = 30, .burst_bytes = 32768, .queue_us = 20000},
+        (struct outcome){1.06, 1.5, 5.2});
+}
+END_TEST
+
+/* Without cc_duplex.c, the medians are 1.06 and 1.22. */
+START_TEST(duplex__the_jitter_of_wifi_costs_little)
+{
+    check((struct scene){.mbit_per_s = 100, .delay_us = 500, .queue_us = 20000, .jitter_us = 4000},
+          (struct outcome){1.12, 1.7, 7.7});
+    check((struct scene){.mbit_per_s = 300,
+                         .delay_us = 1000,
+                         .queue_us = 20000,
+                         .loss = 0.01,
+                         .jitter_us = 3000},
+          (struct outcome){1.3, 2.4, 6.0});
+}
+END_TEST
+
+/* The median is 6.5 without cc_duplex.c, and 4.0 if the common rate always bounds the window. */
+START_TEST(duplex__the_windows_grow_behind_the_queue_of_others)
+{
+    check(
+        (struct scene){
+            .mbit_per_s = 1000, .delay_us = 50, .queue_us = 10000, .foreign_queue_us = 4000},
+        (struct outcome){3.0, 6.0, 2.2});
+}
+END_TEST
+
+enum peer { PEER_SILENT, PEER_GIGABIT, PEER_LEVEL };
+
+/* The part of a link that CUBIC gets beside a flow with such a peer. */
+static double cubic_share(const char *link, enum peer peer, unsigned first)
 {
     struct flow_config configs[2];
     struct flow_result results[2];
@@ -226,7 +282,8 @@ static double cubic_share(const char *link, uint64_t peer_bytes_per_s, unsigned 
                                           .start_ns = SIM_MS(i == first ? 1000 : 1200),
                                           .measure_from_ns = SIM_MS(1200),
                                           .duration_ns = SIM_S(6),
-                                          .peer_bytes_per_s = peer_bytes_per_s,
+                                          .peer_bytes_per_s = peer == PEER_GIGABIT ? 120000000 : 0,
+                                          .peer_keeps_level = peer == PEER_LEVEL,
                                           .seed = suite_seed(i)};
     }
     flow_run_all(configs, 2, results);
@@ -245,12 +302,63 @@ START_TEST(duplex__cubic_keeps_its_part_of_a_shared_direction)
         double two_way = 0;
 
         for (unsigned first = 0; first < 2; first++) {
-            one_way += cubic_share(links[i], 0, first) / 2;
-            two_way += cubic_share(links[i], 120000000, first) / 2;
+            one_way += cubic_share(links[i], PEER_SILENT, first) / 2;
+            two_way += cubic_share(links[i], PEER_GIGABIT, first) / 2;
         }
         if (getenv("DUPLEX_SHOW"))
             fprintf(stderr, "%s: CUBIC has %.2f, or %.2f one way\n", links[i], two_way, one_way);
         ck_assert_double_ge(two_way, one_way - 0.05);
+    }
+}
+END_TEST
+
+/* CUBIC starts later, so its queue is not in the minimum RTT.  cc_duplex.c does nothing for a
+ * silent peer. */
+START_TEST(duplex__cubic_does_not_starve_two_way_data)
+{
+    const char *const links[] = {
+        "rate=1gbit,delay=100us,queue=250k", "rate=1gbit,delay=100us,queue=500k",
+        "rate=100mbit,delay=100us,queue=128k", "rate=100mbit,delay=1ms,jitter=4ms,queue=256k"};
+
+    for (size_t i = 0; i < sizeof links / sizeof links[0]; i++) {
+        const double one_way = 1 - cubic_share(links[i], PEER_SILENT, 1);
+        const double two_way = 1 - cubic_share(links[i], PEER_LEVEL, 1);
+
+        if (getenv("DUPLEX_SHOW"))
+            fprintf(stderr, "%s: BBR has %.2f, or %.2f one way\n", links[i], two_way, one_way);
+        ck_assert_double_ge(two_way, 0.7 * one_way);
+    }
+}
+END_TEST
+
+/* Whether the sender of a one-way transfer has taken the acknowledgements for bulk data. */
+static bool mistakes_acks(struct scene scene)
+{
+    enum { LEN = 2 << 20 };
+    static uint8_t body[LEN], buf[LEN];
+    const struct rdt_landing landing = {.buf = buf, .cap = LEN, .channel = LARGE_CHANNEL};
+    struct exchange x = {.body = body, .len = LEN, .due_ns = {0, UINT64_MAX}};
+    struct sim_pair sim;
+
+    open_pair(&sim, &scene, &x, suite_seed(0));
+    ck_assert_int_eq(rdt_post(sim.ep[1], sim.conn[1], &landing, sim.now_ns), RDT_OK);
+    x.missing = 1;
+    sim.app_next_ns[0] = sim.now_ns;
+    ck_assert(sim_run_until(&sim, sim.now_ns + SIM_S(10), is_done, &x));
+    const bool has_tried = endpoint_find(sim.ep[0], sim.conn[0])->cc.bbr.duplex.trial_count > 0;
+
+    sim_close(&sim);
+    return has_tried;
+}
+
+START_TEST(duplex__acknowledgements_are_not_bulk_data)
+{
+    for (unsigned rate = 10; rate <= 1000; rate *= 10) {
+        struct scene scene = {.mbit_per_s = rate, .delay_us = 500, .queue_us = 20000};
+
+        ck_assert_msg(!mistakes_acks(scene), "%u Mbit/s", rate);
+        scene.loss = 0.05;
+        ck_assert_msg(!mistakes_acks(scene), "%u Mbit/s with loss", rate);
     }
 }
 END_TEST
@@ -262,7 +370,12 @@ int main(int argc, char **argv)
         duplex__a_wire_is_filled_from_the_first_exchange,
         duplex__a_shallow_queue_or_random_loss_costs_little,
         duplex__the_window_bridges_the_pauses_of_a_peer,
+        duplex__fast_ethernet_is_filled,
+        duplex__the_jitter_of_wifi_costs_little,
+        duplex__the_windows_grow_behind_the_queue_of_others,
         duplex__cubic_keeps_its_part_of_a_shared_direction,
+        duplex__cubic_does_not_starve_two_way_data,
+        duplex__acknowledgements_are_not_bulk_data,
     };
 
     return SUITE_MAIN(argc, argv, "duplex", tests);

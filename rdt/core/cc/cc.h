@@ -39,6 +39,7 @@ struct cc_ack {
     uint64_t smoothed_rtt_ns;
     uint64_t pending_bytes;           /* that the application wants sent, in flight or not */
     uint64_t received;                /* bytes that have come from the peer so far */
+    uint64_t payload_received;        /* of these, new bytes of messages */
     uint64_t silence_ns;              /* the longest wait for a packet since the previous ACK */
     const struct rate_sample *sample; /* finished */
 };

@@ -31,7 +31,7 @@ static bool is_two_way(const struct cc_duplex_interval *interval)
 {
     const bool is_backlogged = interval->limited_bytes <= interval->tx_bytes / 2;
 
-    return is_backlogged && interval->rx_bytes > interval->tx_bytes / TWO_WAY_RATIO;
+    return is_backlogged && interval->rx_payload_bytes > interval->tx_bytes / TWO_WAY_RATIO;
 }
 
 static uint64_t faster_rate(const struct cc_duplex_interval *interval)
@@ -90,10 +90,12 @@ void cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m, const struc
 {
     const uint64_t tx_bytes = ack->sample->acked_bytes;
     const uint64_t rx_bytes = ack->received - d->received;
+    const uint64_t rx_payload_bytes = ack->payload_received - d->payload_received;
     const uint64_t elapsed_ns = ack->now_ns - d->acked_ns;
     const bool was_idle = ack->sample->newest_sent_ns > d->acked_ns + IDLE_NS;
 
     d->received = ack->received;
+    d->payload_received = ack->payload_received;
     d->acked_ns = ack->now_ns;
     if (m->min_rtt_ns > SHORT_RTT_NS)
         d->rate = 0;
@@ -106,6 +108,7 @@ void cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m, const struc
     d->interval.tx_bytes += tx_bytes;
     d->interval.limited_bytes += ack->pending_bytes <= ack->in_flight_before_bytes ? tx_bytes : 0;
     d->interval.rx_bytes += rx_bytes;
+    d->interval.rx_payload_bytes += rx_payload_bytes;
     if (d->interval.busy_ns >= INTERVAL_NS)
         end_interval(d);
     else if (d->trial_count == 0 && d->interval.busy_ns >= FIRST_ESTIMATE_NS)
@@ -121,13 +124,25 @@ void cc_duplex_on_congestion(struct cc_duplex *d)
     d->lag_bytes = 0;
 }
 
+/* A long round trip alone may be our own queue, which only the bound on the window drains. */
+static bool is_behind_others(const struct cc_duplex *d, const struct cc_model *m,
+                             uint64_t flight_ns)
+{
+    const bool has_long_rtt = m->last.rtt_ns != UINT64_MAX && m->last.rtt_ns > 2 * flight_ns;
+    const bool has_slowed = d->rate < cc_scaled(cc_most(d->tx_peak, d->rx_peak), SIMILAR);
+
+    return has_long_rtt && (has_slowed || d->backoff_count > 0);
+}
+
 uint64_t cc_duplex_window(const struct cc_duplex *d, const struct cc_model *m, uint64_t bytes)
 {
     const uint64_t flight_ns = 2 * m->min_rtt_ns + cc_most(QUEUE_NS, 2 * d->silence_ns);
 
     if (d->rate == 0)
         return bytes;
-    return cc_least(bytes, rate_bytes_in(d->rate, flight_ns) + HEADROOM_BYTES) + d->lag_bytes;
+    if (!is_behind_others(d, m, flight_ns))
+        bytes = cc_least(bytes, rate_bytes_in(d->rate, flight_ns) + HEADROOM_BYTES);
+    return bytes + d->lag_bytes;
 }
 
 uint64_t cc_duplex_pacing(const struct cc_duplex *d, const struct cc_model *m, uint64_t rate)

@@ -18,7 +18,8 @@
  * That the link is symmetric is an assumption.  After a short trial it holds only while the peak
  * rates of the two directions are similar, and congestion lowers our peak to the current rate.
  * Repeated congestion leaves only the upper bounds for up to a second, so other flows get their
- * part.
+ * part.  Behind their queue, the common rate and the window would lower each other, so the window
+ * is not bounded there.
  *
  * One large, constant window at both ends would also fill the link, but small messages would wait
  * behind all of it.
@@ -35,6 +36,7 @@ struct cc_duplex_interval {
     uint64_t tx_bytes;      /* acknowledged by the peer */
     uint64_t limited_bytes; /* of these, sent while the application had no more */
     uint64_t rx_bytes;
+    uint64_t rx_payload_bytes; /* of these, in messages; ACKs alone can be a large part */
 };
 
 /* All zero at first.  Rates are in bytes per second. */
@@ -44,8 +46,9 @@ struct cc_duplex {
     uint64_t silence_ns; /* the longest recent time without a packet, which the window bridges */
     uint64_t tx_peak;
     uint64_t rx_peak;
-    uint64_t acked_ns; /* of the previous ACK */
-    uint64_t received; /* cc_ack.received at that time */
+    uint64_t acked_ns;         /* of the previous ACK */
+    uint64_t received;         /* cc_ack.received at that time */
+    uint64_t payload_received; /* likewise */
     struct cc_duplex_interval interval;
     uint16_t backoff_count; /* intervals until recent congestion is forgotten */
     uint8_t trial_count;    /* intervals in which symmetry was assumed without evidence */

@@ -210,6 +210,7 @@ static void on_progress(struct conn *c, uint64_t rtt_ns, struct rate_sample *sam
                                            .smoothed_rtt_ns = rtt_smoothed_ns(&c->rtt),
                                            .pending_bytes = c->outbox.pending_bytes,
                                            .received = c->stats.bytes_received,
+                                           .payload_received = c->inbox.bytes_new,
                                            .silence_ns = c->silence_ns,
                                            .sample = sample});
         c->silence_ns = 0;
