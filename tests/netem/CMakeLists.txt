@@ -25,7 +25,7 @@ foreach(case two_at_once readme speed crash holder_frozen damaged_note not_ours 
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
-foreach(case run_shows_output daemons_end mtu_drops study_continues)
+foreach(case run_shows_output run_in_a_terminal daemons_end mtu_drops study_continues)
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()

@@ -7,6 +7,7 @@
 Needs root and TUN; exit 77 without.  Every network is noted in a temporary directory.
 """
 import contextlib
+import fcntl
 import os
 import pathlib
 import re
@@ -16,6 +17,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import termios
 import time
 from unittest import mock
 
@@ -334,6 +336,34 @@ def run_interrupted():
             os.killpg(run.pid, number)
             check(run.wait(LIMIT_S) == code, f"exit {run.returncode} after {number}")
             check(not any(map(is_running, [holder, *commands])) and yard.left() == [], "left over")
+
+
+def run_in_a_terminal():
+    """Node 1 shares the session but not the terminal, and gets Ctrl-C when node 0 has ended."""
+    program = """if True:
+        import os, signal
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+        has_terminal = os.system("exec 2>/dev/null </dev/tty") == 0
+        print(os.getsid(0), has_terminal, flush=True)
+        signal.sigwait([signal.SIGINT])
+        print("summary")"""
+    keyboard, terminal = os.openpty()
+
+    def log_in():
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+
+    with Yard() as yard, open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
+        counters = yard.path / "counters"
+        run = yard.start("run", "--counters", counters, "--", sys.executable, "-c", program,
+                         stdin=stdin, start_new_session=True, preexec_fn=log_in)
+        lines = [run.stdout.readline(), run.stderr.readline()]
+        check(lines == [f"{run.pid} True\n", f"[node 1] {run.pid} False\n"], str(lines))
+        keys.write(b"\x03")
+        out, error = run.communicate(timeout=LIMIT_S)
+        check((run.returncode, out) == (130, "summary\n"), f"exit {run.returncode}: {out}{error}")
+        check(error.startswith("[node 1] summary\nlink from"), error)
+        check(len(json.loads(counters.read_text())) == 2, counters.read_text())
 
 
 def run_killed():
@@ -685,5 +715,5 @@ if __name__ == "__main__":
         up_exec_down, two_at_once, loss_counts, links_are_as_asked, readme, speed, crash, holder_frozen,
         damaged_note, not_ours, run_to_the_end, run_interrupted, run_killed, bad_usage, without_rights,
         without_programs, profiles_parse, marks_need_our_engine, set_links, set_command, fractions_warn,
-        study_with_standby, run_shows_output, daemons_end, mtu_drops, study_continues,
+        study_with_standby, run_shows_output, run_in_a_terminal, daemons_end, mtu_drops, study_continues,
         kernel_topology, training, product, t05_narrow_path, study, study_of_different_weights)})

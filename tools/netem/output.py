@@ -13,7 +13,7 @@ _LINE_MAX = 65536  # a longer line is shown in parts
 _writing = threading.Lock()
 
 
-def _write(data: bytes) -> None:
+def write_stderr(data: bytes) -> None:
     """A closed terminal or pipe must stop neither the commands nor the cleanup."""
     with _writing, contextlib.suppress(OSError):
         while data:
@@ -22,7 +22,7 @@ def _write(data: bytes) -> None:
 
 
 def say(text: str) -> None:
-    _write(os.fsencode(f"net: {text}\n"))
+    write_stderr(os.fsencode(f"net: {text}\n"))
 
 
 class Labeller(threading.Thread):
@@ -40,7 +40,7 @@ class Labeller(threading.Thread):
             while text := reader.readline(_LINE_MAX):
                 line = text.removesuffix("\n").encode("latin-1")
                 self.last_line = os.fsdecode(line)
-                _write(b"[node %d] %s\n" % (self._node, line))
+                write_stderr(b"[node %d] %s\n" % (self._node, line))
 
     def finish(self, seconds: float) -> None:
         """Waits for the rest, however slowly stderr is read, but only for `seconds` if the pipe still has a writer."""

@@ -8,9 +8,11 @@ so both are only compared while a descriptor keeps them from changing hands.
 
 import contextlib
 import ctypes
+import fcntl
 import os
 import select
 import signal
+import termios
 import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -41,6 +43,17 @@ def bound_to_us(signal_name: str) -> list[str]:
         'test "$PPID" = "$0" && exec "$@"',
         str(os.getpid()),
     ]
+
+
+def leave_terminal() -> None:
+    """Gives a new child its own process group and no terminal, which would stop it if it asked for input.
+
+    setsid does both, but a new session is a new scheduler autogroup, with a share of the CPU that ignores `nice`.
+    """
+    os.setpgid(0, 0)
+    with contextlib.suppress(OSError):  # there may be no terminal
+        terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK)  # exec closes it
+        fcntl.ioctl(terminal, termios.TIOCNOTTY)
 
 
 def _syscall(*arguments: int) -> int:
