@@ -26,9 +26,10 @@ def key_path(key_file: KeyFile) -> bytes | None:
     return os.fsencode(path)
 
 
-def warn_if_exposed(bind: bytes | None, key_file: bytes | None) -> None:
+def warn_if_exposed(bind: bytes | None, key_file: bytes | None,
+                    loopback_advice: str = "set GRADWIRE_BIND to 127.0.0.1:0") -> None:
     if key_file is None and not (bind or b"").startswith((b"127.", b"[::1]:", b"localhost:")):
         warnings.warn("gradwire is listening beyond loopback without a key: any host can connect, and data can be read "
                       "and altered in transit. Set GRADWIRE_KEY_FILE to a file from `gradwire-coordinator keygen`, "
-                      "or on a single machine GRADWIRE_BIND to 127.0.0.1:0",
+                      f"or on a single machine {loopback_advice}",
                       stacklevel=2)

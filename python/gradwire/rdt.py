@@ -383,7 +383,7 @@ class Listener:
 
     def _open(self, name: str, address: str, config: _Config, *further: int) -> None:
         pointer = c_void_p()
-        warn_if_exposed(address.encode(), config.key_file)
+        warn_if_exposed(address.encode(), config.key_file, loopback_advice="listen at 127.0.0.1")
         status = _function(name)(byref(pointer), address.encode(), byref(config), *further)
         _check(status, f"listen at {address}", config.why)
         self.address = _address("listener_address", pointer)
