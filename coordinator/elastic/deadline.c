@@ -228,6 +228,9 @@ static double delay_ns(const struct roles_config *config, const struct punctual 
     if (is_cut_off(config, who) && config->running->is_local &&
         silence_ns(config, who) <= reaction_ns)
         return punctual->idle_ns - ROUNDS_IN_FLIGHT * config->running->exchange_ns;
+    /* On a link that is slow for all, any member's report may be a little overdue. */
+    if (is_cut_off(config, who) && !config->running->is_local && !pace->lacks_state)
+        return fmin(punctual->idle_ns, silence_ns(config, who) + reaction_ns);
     if (is_cut_off(config, who))
         return silence_ns(config, who) > reaction_ns && config->running->is_local
                    ? caused_ns(config, punctual, silence_ns(config, who) + report_every_ns)
