@@ -92,11 +92,11 @@ static float limited_gain(double gain, const float *values, size_t count, double
 
 void round_rule_add_delta(const struct round_result *result, float *scratch, float *residual)
 {
-    const struct equalizer equalizer = {
-        .strip = STRIP, .blend = 1, .scratch = scratch, .is_reproducible = true};
+    struct equalizer equalizer = {.strip = STRIP, .blend = 1, .is_reproducible = true};
     const double gain = fmin(gain_per_worker * result->mode->workers, gain_max);
     const double part = allowed_part(delta_limit, result->model, result->steps);
 
+    equalizer.scratch = scratch;
     for (uint32_t idx = 0; idx < nn_model_tensors(result->model); idx++) {
         const struct nn_tensor tensor = nn_model_tensor(result->model, idx);
         const float *delta = result->delta + tensor.offset;

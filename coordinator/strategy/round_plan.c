@@ -26,9 +26,9 @@ static const double worth_other_workers = 1.15; /* speed-up, since their state r
 static const double worth_another_period = 1.3; /* factor by which it changes at least */
 
 enum { LOCAL_STEPS_MIN = 2, BATCH_SCALE_MIN = 2 };
-enum {
-    BALANCED_BATCHES = 6
-}; /* for each worker: enough for train/exchange/shares.c to divide them */
+
+/* For each worker and round: enough for train/exchange/shares.c to divide them by speed. */
+enum { BALANCED_BATCHES = 6 };
 
 /* A worker's steps are noisier than one node's by the inverse of its part of a batch.  So it takes
  * half of a batch, or a quarter if the further steps are cheap, and at least a leaf.  Plain SGD has

@@ -184,6 +184,7 @@ static void log_plan(const struct group *group, uint64_t step)
 static void log_standby(const struct group *group, const struct roster_node *node,
                         const char *reason)
 {
+    const char *surplus = "the other nodes finish the virtual workers as soon without it";
     const char *unit = group->rounds ? "worker" : "leaf";
     const char *finer =
         group->rounds ? "raise train.workers" : "lower train.leaf or raise train.batch";
@@ -193,9 +194,7 @@ static void log_standby(const struct group *group, const struct roster_node *nod
 
     node->member->plan.standby = STANDBY_SURPLUS;
     if (group->has_workers)
-        text_format(why, sizeof why, "%s",
-                    reason ? reason
-                           : "the other nodes finish the virtual workers as soon without it");
+        text_format(why, sizeof why, "%s", reason ? reason : surplus);
     else if (group->plan.size == group->problem.leaves)
         text_format(why, sizeof why, "every %s already has a node; to use it, %s", unit, finer);
     else if (leaf_ms * worthwhile >= compute_ms) {
