@@ -47,7 +47,8 @@ bool watch_arrival(struct watch *watch, struct rdt_endpoint *ep, const struct rd
     rdt_input(ep, arrival, now_ns);
     if (!watch->all_valid && valid_datagrams(ep) == before)
         return false;
-    if (shows_life)
+    /* With `all_valid`, it may be meant for an earlier connection in that slot. */
+    if (shows_life && slot < ep->touched && ep->conns[slot].cid == cid)
         watch->heard_ns[slot] = now_ns;
     return true;
 }
