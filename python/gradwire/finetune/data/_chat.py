@@ -18,6 +18,7 @@ from ..._terminal import printable
 from ...errors import InputError
 from ._answers import ANSWER, PLACEHOLDER, QUESTION, AnswerFinder, Render, Span, shared_len
 from ._render_cache import RenderCache
+from ._reply import Markup, ReplyParser
 from ._template_gaps import HIDDEN_END, REASONING, REASONING_END, REASONING_START, TemplateGaps
 from ._values import BadRecord, Conversation, Message, check_length, has_surrogate
 from ._word_cache import WordCache
@@ -198,6 +199,29 @@ class Chat:
     def with_separate_reasoning(self, conversation: Conversation) -> Conversation:
         """Returns a conversation with the same tokens that does not depend on --fields."""
         return conversation._replace(messages=list(map(self._gaps.with_separate_reasoning, conversation.messages)))
+
+    def as_trained(self, conversation: Conversation) -> Conversation:
+        """Returns the answers that a model with this template learns to give, with their calls still as objects."""
+        messages = list(map(self._without_own_tokens, conversation.messages))
+        return self._gaps.with_possible_calls(self.with_separate_reasoning(conversation._replace(messages=messages)))
+
+    def _markup(self) -> Markup:
+        prompt = self._finder.probe([QUESTION], prompts=True)
+        before = self._finder.probe([QUESTION, ANSWER]).partition(PLACEHOLDER)[0]
+        opening = before.removeprefix(prompt) if before.startswith(prompt) else ""
+        closing = self._special.split(self._finder.closing)[0].strip()
+        parts = self._finder.probe([QUESTION, {**ANSWER, **dict.fromkeys(REASONING, PLACEHOLDER)}]).split(PLACEHOLDER)
+        tags = None
+        if len(parts) == 3 and parts[0].startswith(prompt):
+            start, end = parts[0].removeprefix(prompt).strip(), parts[1].strip()
+            tags = (start, end) if start and end else None
+        return Markup(tags, opening, (self._turn_end, closing))
+
+    def reply_parser(self) -> ReplyParser:
+        try:
+            return ReplyParser(self._tokenizer, self._markup())
+        except BadRecord:  # The template refuses the probes.
+            return ReplyParser(self._tokenizer)
 
     def prompt(self, system: str, turns: list[str]) -> str:
         """Returns the text after which an answer is trained. `turns` alternate, and begin and end with a question."""

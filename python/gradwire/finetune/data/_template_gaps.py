@@ -175,11 +175,16 @@ class TemplateGaps:
             yield part._replace(answers=sorted(set(answers) - set(dropped)))
             answers = dropped
 
+    def with_possible_calls(self, conversation: Conversation) -> Conversation:
+        """Gives each call an answer of its own, if the template takes only one."""
+        has_several = any(len(message.get("tool_calls", ())) > 1 for message in conversation.messages)
+        return _with_single_calls(conversation) if has_several and not self._has_several_calls else conversation
+
     def _with_usable_tools(self, conversation: Conversation, notes: set[str]) -> Conversation:
         calling = [message for message in conversation.messages if "tool_calls" in message]
-        if not self._has_several_calls and any(len(message["tool_calls"]) > 1 for message in calling):
+        if (divided := self.with_possible_calls(conversation)) is not conversation:
             notes.add(_ONE_CALL)
-            conversation = _with_single_calls(conversation)
+            conversation = divided
         if not self._has_call_text and any(message["content"] for message in calling):
             notes.add(_NO_CALL_TEXT)
         if calling and self._call_form is _with_calls_as_text:
