@@ -36,8 +36,9 @@ static const char help_set[] =
     "  --set KEY=VALUE      override a key, e.g. train.optimizer.lr=0.05; repeatable.\n"
     "                       resume accepts only cluster.*, train.checkpoint_*,\n"
     "                       train.federated.deadline_s and data file paths;\n"
-    "                       init only data.csv.*, data.columns.*,\n"
-    "                       data.train.arrays, data.validation and train.seed\n";
+    "                       init only data.csv.*, data.columns.*, data.image.*,\n"
+    "                       data.train.image_*, data.train.arrays, data.validation\n"
+    "                       and train.seed\n";
 
 static const char help_http[] =
     "  --http ADDR:PORT     address of the dashboard, /metrics and inference; :PORT\n"
