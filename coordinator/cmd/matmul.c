@@ -37,7 +37,7 @@ static void compute(struct matmul *matmul, struct standalone *nodes, struct dash
     if (!matmul_open(matmul, &given))
         return;
     command_catch_signals(matmul->args,
-                          "saving the finished blocks; press Ctrl-C again to exit immediately");
+                          "saving the finished tiles; press Ctrl-C again to exit immediately");
     if (!matmul_prepare(matmul))
         return;
     dashboard->board = monitor_board(matmul->monitor);
@@ -101,7 +101,7 @@ const struct command matmul_command = {
             "  --header-b yes|no    the same for B\n"
             "  --op OP              mul (default), or element-wise add, sub or avg\n"
             "  --weights X,Y        weights of A and B for avg (default 1,1)\n"
-            "  --check              verify each block (Freivalds) and report faulty nodes\n"
+            "  --check              verify each tile (Freivalds) and report faulty nodes\n"
             "  --wait SECONDS       time to wait for nodes at the start, or after all have\n"
             "                       failed (default 60)\n",
     .runs_job = true,
@@ -129,7 +129,7 @@ const struct command nearest_command = {
             "  --transpose-b        the same for B\n"
             "  --header-a yes|no    whether A's first CSV row holds names (default auto)\n"
             "  --header-b yes|no    the same for B\n"
-            "  --check              verify each block and report faulty nodes\n"
+            "  --check              verify each tile and report faulty nodes\n"
             "  --wait SECONDS       time to wait for nodes at the start, or after all have\n"
             "                       failed (default 60)\n",
     .runs_job = true,

@@ -126,7 +126,7 @@ static int stop(const struct status_source *source, char *why, size_t cap)
         text_format(line, sizeof line, "%s finished before it could stop; the result is written",
                     source->command);
     else if (source->is_product)
-        text_format(line, sizeof line, "stopped before any block was saved; nothing was written");
+        text_format(line, sizeof line, "stopped before any tile was saved; nothing was written");
     json_decref(document);
     printf("%s%s\n", was_running ? "" : "nothing to stop; ", line);
     text_format(why, cap, "the run did not stop cleanly; see the coordinator's output");

@@ -712,7 +712,7 @@ static void on_interrupt(void *job, enum exit_code code, const char *text)
     if (code == EXIT_NODES) {
         text_format(line, sizeof line,
                     "no node is left, and none joined within %" PRIu64 " s: %" PRIu64 " of %" PRIu64
-                    " blocks done",
+                    " tiles done",
                     d->config.lifecycle.wait_ns / 1000000000, d->first->done, d->first->blocks);
     } else {
         text_format(line, sizeof line, "%s", text);

@@ -5,7 +5,7 @@
 
 enum { QUICK_COST = 1 << 26 };
 
-const char operation_no_memory[] = "not enough memory for the blocks";
+const char operation_no_memory[] = "not enough memory for the tiles";
 
 bool operation_needs_hash(const struct operation *operation, enum block_side side)
 {

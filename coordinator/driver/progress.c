@@ -187,7 +187,7 @@ static void show_product(struct progress *progress, const struct product_status 
 {
     char line[ACTION_TEXT_MAX];
 
-    text_format(line, sizeof line, "%" PRIu64 " of %" PRIu64 " blocks", product->done,
+    text_format(line, sizeof line, "%" PRIu64 " of %" PRIu64 " tiles", product->done,
                 product->blocks);
     if (product->nodes > 0)
         text_append(line, sizeof line, ", %u node%s", product->nodes,

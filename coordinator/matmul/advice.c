@@ -60,7 +60,7 @@ static struct product_limit explain_compute(const struct product_load *load, dou
     return limit_of("compute", "The nodes' arithmetic takes", share,
                     (double)load->tiles > load->nodes
                         ? "add nodes or threads to go faster"
-                        : "there are too few blocks for more nodes to help");
+                        : "there are too few tiles for more nodes to help");
 }
 
 static struct product_limit explain_link(const struct product_load *load, double share)

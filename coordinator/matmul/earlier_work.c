@@ -88,7 +88,7 @@ static bool plan(struct earlier_work *work, const struct block *block)
     work->resumed = work->store_len = 0;
     work->rounded = false;
     if (err < 0 || !work->was_stored)
-        return failure_set(work->failure, EXIT_OTHER, "not enough memory for the blocks");
+        return failure_set(work->failure, EXIT_OTHER, "not enough memory for the tiles");
     return true;
 }
 
@@ -218,7 +218,7 @@ static const char *read_records(struct earlier_work *work, FILE *journal)
     }
     if (work->resumed > 0 || has_unchecked) {
         text_format(work->note, sizeof work->note,
-                    "resuming from %.400s: %" PRIu64 " of %" PRIu64 " blocks are done%s",
+                    "resuming from %.400s: %" PRIu64 " of %" PRIu64 " tiles are done%s",
                     work->dir->path, work->resumed, work->head.tiles,
                     has_unchecked ? "; those from a run without --check are computed again" : "");
     }

@@ -276,7 +276,7 @@ int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     text_format(why, MATMUL_WHY_MAX, "%s", matmul->failure.text);
     if (product->saved > 0) {
         text_append(why, MATMUL_WHY_MAX,
-                    "; run the same command to resume from %" PRIu64 " of %" PRIu64 " blocks in %s",
+                    "; run the same command to resume from %" PRIu64 " of %" PRIu64 " tiles in %s",
                     product->saved, product->tiles, matmul->dir.path);
         status->done = product->saved;
         status->progress = (double)product->saved / (double)product->tiles;

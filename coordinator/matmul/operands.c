@@ -217,7 +217,7 @@ static bool check_search_blocks(const struct block *block, struct failure *failu
     return blocks <= SEARCH_BLOCKS_MAX ||
            failure_set(failure, EXIT_USAGE,
                        "the search is too large: it has %" PRIu64
-                       " blocks (allowed: %d); split A into several files%s",
+                       " tiles (allowed: %d); split A into several files%s",
                        blocks, SEARCH_BLOCKS_MAX, block->search.top > 0 ? ", or lower --top" : "");
 }
 

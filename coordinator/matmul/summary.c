@@ -84,7 +84,7 @@ static void print_line(const struct matmul *matmul)
         printf("%u node%s", nodes, nodes == 1 ? "" : "s");
     else
         printf("in this process");
-    printf(", %" PRIu64 " block%s\n", status->blocks, status->blocks == 1 ? "" : "s");
+    printf(", %" PRIu64 " tile%s\n", status->blocks, status->blocks == 1 ? "" : "s");
 }
 
 static void compare_with_local(struct matmul *matmul)

@@ -224,7 +224,7 @@ static bool check_size(const struct block *block, struct service_reply *reply)
     if (tiles > TILES_MAX) {
         reply_fail(reply, SERVICE_INVALID,
                    "the search needs %" PRIu64
-                   " blocks; the maximum is %d, so search for fewer rows at a time",
+                   " tiles; the maximum is %d, so search for fewer rows at a time",
                    tiles, TILES_MAX);
     }
     return tiles <= TILES_MAX;

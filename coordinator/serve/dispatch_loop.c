@@ -445,7 +445,7 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
 {
     struct dispatch_loop *loop = *out = calloc(1, sizeof *loop);
 
-    text_format(why, cap, "not enough memory for the blocks");
+    text_format(why, cap, "not enough memory for the tiles");
     if (!loop)
         return EXIT_OTHER;
     loop->config = *config;

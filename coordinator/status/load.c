@@ -92,7 +92,7 @@ static json_t *read_files(const struct status_source *source, bool in_use, char 
 
     if (!document) {
         const char *missing = source->is_product
-                                  ? "no matmul or search is in progress, and no blocks are saved"
+                                  ? "no matmul or search is in progress, and no tiles are saved"
                                   : "not a run directory, and no service is running there";
 
         explain(source, errno == ENOENT ? missing : strerror(errno), why, cap);

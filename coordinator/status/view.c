@@ -71,7 +71,7 @@ static void write_progress(const json_t *document, int width, char *out)
     if (strcmp(status_text(document, "job"), "serve") == 0)
         append_known(rest, "  ", step, 0, " operations");
     else
-        append_known(rest, is_product ? "  block " : "  step ", step, 0, "");
+        append_known(rest, is_product ? "  tile " : "  step ", step, 0, "");
     append_known(rest, "/", steps, 0, "");
     append_known(rest, "  ", floor(100 * status_number(document, "progress")), 0, " %");
     const bool is_fractional = status_number(document, "epochs_done") >= 0;

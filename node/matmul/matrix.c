@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char no_memory[] = "not enough memory for a block";
+static const char no_memory[] = "not enough memory for a tile";
 
 /* Smaller slices share a job of the compute thread, since handing one over takes time too. */
 static const double thread_cost_min = 0x1p26;
@@ -306,7 +306,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     if (device_error != 0 && !matrix->warned) {
         matrix->warned = true;
         actions_event(matrix->uplink->out, EVENT_WARNING_TEXT,
-                      "OpenCL error %d; the CPU computes the blocks that the device cannot",
+                      "OpenCL error %d; the CPU computes the tiles that the device cannot",
                       device_error);
     }
     if (matrix->failed && matrix->tasks[0].block.op != BLOCK_INFER)

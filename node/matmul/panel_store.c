@@ -70,7 +70,7 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
     if (!panel || !bytes || !grow_to(store, place.slot)) {
         free(panel);
         free(allocation);
-        return "not enough memory for a block";
+        return "not enough memory for a tile";
     }
     panel->place = place;
     panel->bytes = bytes;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char no_memory[] = "not enough memory for a block";
+static const char no_memory[] = "not enough memory for a tile";
 
 void tile_queue_init(struct tile_queue *queue)
 {
@@ -108,12 +108,12 @@ const char *tile_queue_add(struct tile_queue *queue, const struct panel_store *s
         .operands = {panel_store_at(store, head->first), panel_store_at(store, head->count)}};
 
     if (!decode(&slice.block, input) || !is_expected(queue, tile, head, &slice.block, store->limit))
-        return "received an unexpected block";
+        return "received an unexpected slice";
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
         const struct stored_panel *panel = slice.operands[side];
 
         if (!panel || panel->received < panel->len || panel->len != block_len(&slice.block, side))
-            return "received a block without its operands";
+            return "received a slice without its operands";
     }
     if (!tile)
         tile = add_tile(queue, input, &slice.block);

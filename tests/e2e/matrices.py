@@ -166,7 +166,7 @@ def loss_and_death():
                                 "--check", "--impair", "loss=5%,delay=2ms,rate=3mbit,seed=3",
                                 preexec_fn=lambda: os.dup2(theirs, 2))
         os.close(theirs)
-        error = read_until(ours, r"[1-9]\d* of \d+ blocks, 3 nodes")
+        error = read_until(ours, r"[1-9]\d* of \d+ tiles, 3 nodes")
         children = pathlib.Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text().split()
         os.kill(int(children[1]), signal.SIGKILL)
         error = read_until(ours, None, error)
@@ -202,7 +202,7 @@ def two_thousand():
                                 "--impair", "loss=5%,delay=1ms,rate=20mbit,seed=6",
                                 preexec_fn=lambda: os.dup2(theirs, 2))
         os.close(theirs)
-        said = read_until(ours, r"[1-9]\d* of \d+ blocks, 3 nodes")
+        said = read_until(ours, r"[1-9]\d* of \d+ tiles, 3 nodes")
         children = pathlib.Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text().split()
         os.kill(int(children[1]), signal.SIGKILL)
         said = read_until(ours, None, said)

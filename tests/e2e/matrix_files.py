@@ -326,7 +326,7 @@ def stopped_while_printing():
         run = place.coordinator("matmul", "a.npy", "b.npy", "-o", "c.csv", "--standalone", 0)
         wait_until((place.path / "c.csv.partial/scratch").exists, "the start of the CSV file")
         run.terminate()
-        one_line(finish(run, 4)[1], r"resume from (\d+) of \1 blocks")
+        one_line(finish(run, 4)[1], r"resume from (\d+) of \1 tiles")
         place.matmul("a.npy", "b.npy", "--standalone", 1, out="c.csv")
         assert_equal(np.loadtxt(place.path / "c.csv", delimiter=","), a @ b)
 
@@ -336,10 +336,10 @@ def monitored():
         place.save(a=integers(100000, 512), b=integers(512, 4))
         run = place.start_slowly("--http", "127.0.0.1:0", nodes=2)
         address = wait_for(run, r"dashboard at (\S+)")[1]
-        wait_for(run, r"[1-9]\d* of \d+ blocks, 2 nodes .* ETA \d:\d\d:\d\d\n")
+        wait_for(run, r"[1-9]\d* of \d+ tiles, 2 nodes .* ETA \d:\d\d:\d\d\n")
         shown = watch(place, "c.npy", lambda shown: shown["bottleneck"]["kind"] == "network")
         assert shown["job"] == "matmul" and 0 < shown["progress"] < 1 and shown["eta_s"] > 0, shown
-        assert re.match(r"c.npy: running  block \d+/\d+ .* ETA", command(place, "status", "c.npy"))
+        assert re.match(r"c.npy: running  tile \d+/\d+ .* ETA", command(place, "status", "c.npy"))
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(address + "metrics") as reply:
             assert b"\ngradwire_remaining_seconds " in reply.read()
 
@@ -354,7 +354,7 @@ def monitored():
 
         assert command(place, "drain", "c.npy", "n2") == "n2 has left\n"
         reply = command(place, "stop", "c.npy")
-        assert reply.startswith(f"c.npy: stopped  block {place.recorded()}/"), reply
+        assert reply.startswith(f"c.npy: stopped  tile {place.recorded()}/"), reply
         finish(run, 4)
         shown = command(place, "status", "c.npy")
         assert re.search(r"n1 +ended", shown) and "To resume, run the same matmul" in shown, shown
@@ -444,7 +444,7 @@ def partly_hashed():
             run.terminate()
             return finish(run, 4)[1]
 
-        assert "not completely hashed" in stopped_after(r"[1-9]\d* of \d+ blocks")
+        assert "not completely hashed" in stopped_after(r"[1-9]\d* of \d+ tiles")
         assert "resuming from" in stopped_after("resuming|discarding", env=new_mount)
         before = os.stat(place.path / "a.npy")
         np.load(place.path / "a.npy", mmap_mode="r+")[-1000, 0] = 1
@@ -591,7 +591,7 @@ def check_stale_matches(goal):
             limits = (len(expected) - 1,) * 2
             _, log = place.nearest(f"{search} {words}", expect=1,
                                    preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, limits))
-            one_line(log, r"cannot be written.*resume from (\d+) of \1 blocks")
+            one_line(log, r"cannot be written.*resume from (\d+) of \1 tiles")
 
         def completes(saying, words=""):
             out, log = place.nearest(f"{search} {words}")

@@ -34,8 +34,8 @@ static const struct family serve_metrics[] = {
     {0}};
 
 static const struct family matmul_metrics[] = {
-    {"blocks_completed", "step", 1, "Blocks of the result that are written."},
-    {"blocks_planned", "steps", 1, "Blocks in the whole product."},
+    {"blocks_completed", "step", 1, "Tiles of the result that are written."},
+    {"blocks_planned", "steps", 1, "Tiles in the whole product."},
     {"progress_ratio", "progress", 1, "Share of the product that is computed."},
     {"remaining_seconds", "eta_s", 1, "Estimated time until the product is complete."},
     {"flops", "throughput", 1e9, "Recent floating-point operations per second."},

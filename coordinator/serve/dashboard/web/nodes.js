@@ -23,7 +23,7 @@ const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 /** @type {Column[]} */
 const COLUMNS = [
   { key: "gflops", label: "GFLOP/s", help: "Speed while computing", format: compact, worse: "low" },
-  { key: "step_p50_s", label: "Step p50", help: "Median time of a step, or of a slice of a matrix block", format: shortTime, worse: "high" },
+  { key: "step_p50_s", label: "Step p50", help: "Median time of a step, or of a slice of a matrix tile", format: shortTime, worse: "high" },
   { key: "step_p99_s", label: "Step p99", help: "99th percentile of step or slice time", format: shortTime, worse: "high" },
   { key: "wait_share", label: "Wait", help: "Share of time not computing", format: percent, floor: 1 },
   { key: "cpu_cores", label: "CPU", help: "100% is one core", format: percent, floor: 1 },

@@ -57,7 +57,7 @@ function progressTiles(run) {
   if (run.isService) return [tile("Operations", count(run.step)), tile("Uptime", duration(run.seconds))];
   if (!run.isProduct) return trainingTiles(run);
   return [
-    tile("Progress", percent(run.progress), `${count(run.step)} of ${count(run.steps)} blocks`),
+    tile("Progress", percent(run.progress), `${count(run.step)} of ${count(run.steps)} tiles`),
     tile("Time", duration(run.seconds), Number.isFinite(run.secondsLeft) ? `about ${duration(run.secondsLeft)} left` : ""),
   ];
 }
