@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The inputs of the robust encoding, against values worked out from docs/guide/data.md. */
+/* The inputs of the robust encoding, against values from docs/reference/preprocessing.md. */
 #include "disk.h"
 #include "nn/data.h"
 #include "nn/src/data/packed.h"

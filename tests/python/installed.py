@@ -113,7 +113,7 @@ class Installed(unittest.TestCase):
     def test_the_example_trains_the_same_adapter_with_and_without_split(self):
         self.make_model_and_text()
         (self.dir / "examples").symlink_to(manual.ROOT / "examples")
-        split = [*manual.command("split", "torchrun", {"node 3": "node 2", "openai-community/gpt2": "base"}),
+        split = [*"torchrun --nproc-per-node 2 examples/finetune.py base book.txt --split".split(),
                  *f"--context {CONTEXT} --steps 12 --lr 0.02 --device cpu".split()]
         whole = [word for word in split if word != "--split"]
         outputs = {"whole": self.launch(*whole, "--mode", "sync", "--out", "whole")}

@@ -231,7 +231,8 @@ class Example(Case):
         os.symlink(MODELS, "openai-community")
         os.rename("text", "book.txt")
         address = f"=127.0.0.1 MASTER_PORT={free_port(socket.SOCK_STREAM)}"
-        ranks = [start_script(self, [*manual.command("split", "RANK=", {"=0": f"={rank}", "=host": address}),
+        changes = {"=host": address, "train.py": "examples/finetune.py openai-community/gpt2 book.txt --split"}
+        ranks = [start_script(self, [*manual.command("split", "RANK=", {"=0": f"={rank}", **changes}),
                                      "--context", "8", "--device", "cpu"]) for rank in range(3)]
         for rank in ranks:
             rank.result()
