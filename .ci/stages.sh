@@ -8,6 +8,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
 exec </dev/null
 # Debian's python3 comes first, because it has the Debian modules that the tests import.
 export PATH=/usr/bin:/bin:$PATH:$test_env/bin GRADWIRE_PYTHON=$test_env/bin/python
+export CCACHE_DIR=$PWD/build/ccache CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 
 durations=$(mktemp)
 background_log=$(mktemp)

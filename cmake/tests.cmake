@@ -7,6 +7,7 @@
 # In its environment: GRADWIRE_BIN, the directory of the programs; GRADWIRE_SOURCE, the
 # root of the tree; GRADWIRE_CACHE=off, which spares the user's cache of images.
 # TIMEOUT is what is ample on an idle machine, 60 by default.  The test is ended at ten times that.
+# The labels decide when it runs: see tools/passes.py and docs/testing.md.
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
@@ -20,8 +21,11 @@ target_link_libraries(gradwire_marks PRIVATE gradwire_options PUBLIC PkgConfig::
 target_link_options(gradwire_marks INTERFACE LINKER:--wrap=_mark_point)
 target_link_libraries(gradwire_test_options INTERFACE gradwire_marks)
 
-# What the tests labelled "threads" need, for the thread sanitizer's pass.
+# What the scripts labelled "threads" need, for the thread sanitizer's pass.
 add_custom_target(tests_with_threads)
+
+# A C test program is a unit test, unless it has one of these labels.
+set(GRADWIRE_NOT_UNIT "(^|;)(heavy|slow|long|serial|integration|e2e|netns)(;|$)")
 
 function(gradwire_test)
   cmake_parse_arguments(PARSE_ARGV 0 T "" "NAME;TIMEOUT" "SOURCES;LIBS;ARGS;LABELS")
@@ -34,15 +38,31 @@ function(gradwire_test)
     gradwire_test_options PkgConfig::CHECK Threads::Threads m rt)
   if(GRADWIRE_TESTS_WERROR)
     target_compile_options(${T_NAME} PRIVATE -O1 -Werror)
+  elseif(GRADWIRE_SANITIZE)
+    target_compile_options(${T_NAME} PRIVATE -Og) # it compiles in three quarters of the time
   endif()
   # Beside build/bin, not in it: a user looking for the programs should see only those.
   set_target_properties(${T_NAME} PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-  if("threads" IN_LIST T_LABELS)
-    add_dependencies(tests_with_threads ${T_NAME})
+  gradwire_program_test(NAME ${T_NAME} PROGRAM ${T_NAME} ARGS ${T_ARGS} LABELS ${T_LABELS}
+    TIMEOUT ${T_TIMEOUT})
+endfunction()
+
+# Registers a run of a C test program that is already defined:
+# gradwire_program_test(NAME n PROGRAM target [ARGS a...] [ENVIRONMENT name=value...]).
+function(gradwire_program_test)
+  cmake_parse_arguments(PARSE_ARGV 0 T "" "NAME;PROGRAM;TIMEOUT" "ARGS;ENVIRONMENT;LABELS")
+  if(T_UNPARSED_ARGUMENTS OR NOT T_NAME OR NOT T_PROGRAM)
+    message(FATAL_ERROR "gradwire_program_test: bad arguments: ${ARGV}")
   endif()
-  add_test(NAME ${T_NAME} COMMAND ${T_NAME} ${T_ARGS})
-  gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" ${T_LABELS})
+  if(NOT "${T_LABELS}" MATCHES "${GRADWIRE_NOT_UNIT}")
+    list(APPEND T_LABELS unit)
+  endif()
+  add_test(NAME ${T_NAME} COMMAND ${T_PROGRAM} ${T_ARGS})
+  gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" program ${T_LABELS})
+  set_property(TEST ${T_NAME} APPEND PROPERTY ENVIRONMENT ${T_ENVIRONMENT})
+  set_property(TEST ${T_NAME} PROPERTY REQUIRED_FILES $<TARGET_FILE:${T_PROGRAM}>)
+  set_property(TARGET ${T_PROGRAM} PROPERTY GRADWIRE_IS_TEST ON)
 endfunction()
 
 # The same frame for a test that is a script: gradwire_script_test(NAME n COMMAND cmd arg...).
@@ -53,6 +73,38 @@ function(gradwire_script_test)
   endif()
   add_test(NAME ${T_NAME} COMMAND ${T_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
   gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" ${T_LABELS})
+  list(GET T_COMMAND 0 program)
+  if(TARGET ${program})
+    set_property(TEST ${T_NAME} PROPERTY REQUIRED_FILES $<TARGET_FILE:${program}>)
+  endif()
+endfunction()
+
+# gradwire_label(LABELS TEST...) adds a list of labels to tests of this folder.
+function(gradwire_label added)
+  foreach(test ${ARGN})
+    get_property(labels TEST ${test} PROPERTY LABELS)
+    if("${added}" MATCHES "${GRADWIRE_NOT_UNIT}")
+      list(REMOVE_ITEM labels unit)
+    endif()
+    set_property(TEST ${test} PROPERTY LABELS ${labels} ${added})
+  endforeach()
+endfunction()
+
+# Makes a target depend on all that a folder builds by default, except for the C test programs.
+# A pass builds only those that its tests name as REQUIRED_FILES.
+function(gradwire_depend_on_all_but_tests dependent folder)
+  get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
+  foreach(target ${targets})
+    get_target_property(is_test ${target} GRADWIRE_IS_TEST)
+    get_target_property(is_excluded ${target} EXCLUDE_FROM_ALL)
+    if(NOT is_test AND NOT is_excluded)
+      add_dependencies(${dependent} ${target})
+    endif()
+  endforeach()
+  get_directory_property(subfolders DIRECTORY ${folder} SUBDIRECTORIES)
+  foreach(subfolder ${subfolders})
+    gradwire_depend_on_all_but_tests(${dependent} ${subfolder})
+  endforeach()
 endfunction()
 
 # ctest -j counts halves of a processor: a test that computes takes two of them, one that mostly
@@ -71,6 +123,7 @@ function(gradwire_test_properties name timeout)
   if("e2e" IN_LIST ARGN OR "netns" IN_LIST ARGN)
     set(halves 1)
   endif()
+  set(labels ${ARGN} ${GRADWIRE_FOLDER_LABELS})
   # Check ends a single test after 4 s by default, which a sanitizer run exceeds.  What may take long
   # begins first (COST), or it would be left over when all else is done.
   set_tests_properties(${name} PROPERTIES
@@ -78,7 +131,7 @@ function(gradwire_test_properties name timeout)
     COST ${timeout}
     SKIP_RETURN_CODE 77
     PROCESSORS ${halves}
-    LABELS "${ARGN}"
+    LABELS "${labels}"
     ENVIRONMENT "CK_DEFAULT_TIMEOUT=${timeout};CK_TIMEOUT_MULTIPLIER=${slowdown};GRADWIRE_CACHE=off;GRADWIRE_BIN=${PROJECT_BINARY_DIR}/bin;GRADWIRE_SOURCE=${PROJECT_SOURCE_DIR};XDG_STATE_HOME=${PROJECT_BINARY_DIR}/state")
   if("serial" IN_LIST ARGN)
     set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)

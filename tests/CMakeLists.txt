@@ -1,4 +1,35 @@
 # SPDX-License-Identifier: MIT
-foreach(area rdt rdt_uring nn cluster lib train coordinator node sim matmul federated membership elastic fuzz e2e python serve dashboard compat netem packaging checks)
-  add_subdirectory(${area})
-endforeach()
+#
+# A label that ends in a slash is a folder that the test concerns, for `tools/test quick FOLDER`.
+function(test_folder name)
+  set(GRADWIRE_FOLDER_LABELS tests/${name}/ ${ARGN})
+  add_subdirectory(${name})
+endfunction()
+
+set(matrix_folders blocks/ coordinator/dispatch/ coordinator/matmul/ coordinator/search/ node/matmul/)
+
+test_folder(rdt rdt/)
+test_folder(rdt_uring rdt/)
+test_folder(nn nn/)
+test_folder(cluster cluster/)
+test_folder(lib lib/)
+test_folder(train train/ node/)
+test_folder(coordinator coordinator/)
+test_folder(node node/)
+test_folder(sim cluster/ coordinator/ node/ train/)
+test_folder(matmul ${matrix_folders})
+test_folder(federated coordinator/federated/ node/federated/)
+test_folder(membership cluster/ coordinator/ node/)
+test_folder(elastic cluster/ coordinator/elastic/ lib/)
+test_folder(fuzz)
+test_folder(e2e coordinator/)
+test_folder(python python/)
+test_folder(serve coordinator/serve/ python/ ${matrix_folders})
+test_folder(dashboard coordinator/serve/)
+test_folder(compat)
+test_folder(netem tools/netem/)
+test_folder(packaging packaging/)
+test_folder(checks docs/ tools/)
+
+add_custom_target(all_but_tests)
+gradwire_depend_on_all_but_tests(all_but_tests ${PROJECT_SOURCE_DIR})

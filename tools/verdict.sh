@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: MIT
 #
-# Runs ctest and counts its results for tools/test.  Source tools/lib.sh first.
+# Builds and runs selections of tests, and counts the results.  Source tools/lib.sh first.
 
 passed=0 failed=0 skipped=0
 
@@ -28,7 +28,8 @@ run_tests() {
     local report result name status=0 failed_before=$failed
     report=$(realpath "$1")/junit.xml
     rm -f "$report"
-    ctest --test-dir "$@" --output-on-failure --no-tests=error --output-junit "$report" || status=$?
+    ctest --test-dir "$@" --output-on-failure --no-tests=error --no-label-summary \
+        --output-junit "$report" || status=$?
     [ -s "$report" ] || die "ctest wrote no report in $1"
     while read -r result name; do
         if [ "$result" = skipped ] && can_run_everything; then
@@ -44,7 +45,23 @@ run_tests() {
     [ "$status" -eq 0 ] || [ "$failed" -gt "$failed_before" ] || die "ctest exited with $status in $1"
 }
 
-# run_script NAME COMMAND...: runs a test that ctest does not know, and adds it to the totals.
+# build_selection DIR SELECTION [FOLDER]: builds its test programs, and the targets in $goal.
+build_selection() {
+    local targets
+    targets=$(python3 tools/passes.py targets "$@")
+    # shellcheck disable=SC2086 # lists of names
+    ninja -C "$1" -j "$jobs" $targets ${goal:-}
+}
+
+# run_selection DIR SLOTS SELECTION [FOLDER]
+run_selection() {
+    local lines options
+    lines=$(python3 tools/passes.py options "$1" "${@:3}")
+    mapfile -t options <<<"$lines"
+    run_tests "$1" -j "$2" "${options[@]}"
+}
+
+# run_script NAME COMMAND...: runs a test without ctest, and adds it to the totals.
 run_script() {
     if "${@:2}"; then
         passed=$((passed + 1))

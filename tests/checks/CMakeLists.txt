@@ -6,15 +6,15 @@ set(tools ${PROJECT_SOURCE_DIR}/tools)
 gradwire_script_test(NAME check_layers LABELS checks COMMAND ${tools}/layers.py)
 gradwire_script_test(NAME check_style LABELS checks COMMAND ${tools}/style.py)
 gradwire_script_test(NAME check_symbols LABELS checks COMMAND ${tools}/symbols.sh ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_cases LABELS checks
+gradwire_script_test(NAME check_cases LABELS checks quick
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cases.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_configuration LABELS checks
+gradwire_script_test(NAME check_configuration LABELS checks quick
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/configuration.py)
 gradwire_script_test(NAME check_readme LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/readme.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME check_cli_reference LABELS checks COMMAND ${tools}/cli_reference.py --check)
-gradwire_script_test(NAME check_chart LABELS checks COMMAND ${tools}/bench/chart --check)
-gradwire_script_test(NAME check_links LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
+gradwire_script_test(NAME check_cli_reference LABELS checks quick COMMAND ${tools}/cli_reference.py --check)
+gradwire_script_test(NAME check_chart LABELS checks quick COMMAND ${tools}/bench/chart --check)
+gradwire_script_test(NAME check_links LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)
 gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
@@ -23,12 +23,12 @@ gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
 gradwire_script_test(NAME check_uv_settings LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/uv_settings.py)
 gradwire_script_test(NAME check_verdict LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/verdict)
-gradwire_script_test(NAME check_usage LABELS checks COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
+gradwire_script_test(NAME check_usage LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage)
 gradwire_script_test(NAME check_cycles_tool LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cycles_tool.py)
 gradwire_script_test(NAME check_cycles LABELS checks
   COMMAND ${tools}/cycles.py ${PROJECT_BINARY_DIR} cluster coordinator lib node train blocks)
-if(CMAKE_GENERATOR STREQUAL "Ninja" AND NOT GRADWIRE_SANITIZE)
-  gradwire_script_test(NAME check_quick_selection LABELS checks
-    COMMAND python3 tests/checks/quick_selection.py ${PROJECT_BINARY_DIR})
+if(NOT GRADWIRE_SANITIZE)
+  gradwire_script_test(NAME check_passes LABELS checks quick
+    COMMAND python3 tests/checks/selection.py ${PROJECT_BINARY_DIR})
 endif()

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 gradwire_test(NAME test_message SOURCES test_message.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_body SOURCES test_body.c LIBS cluster LABELS cluster)
-gradwire_test(NAME test_blocks SOURCES test_blocks.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_blocks SOURCES test_blocks.c LIBS cluster LABELS cluster ${matrix_folders})
 gradwire_test(NAME test_tree SOURCES test_tree.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_codec SOURCES test_codec.c LIBS collective nn LABELS cluster)
 gradwire_test(NAME test_secagg SOURCES test_secagg.c LIBS secagg m LABELS cluster)

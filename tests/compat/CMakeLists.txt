@@ -7,7 +7,7 @@ function(compat_test case)
 endfunction()
 
 function(compat_torch_test case)
-  gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat integration ${ARGN}
+  gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND tests/python/with-torch ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
 endfunction()
 
@@ -22,6 +22,10 @@ endforeach()
 foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0 headers_0_4_0 headers_0_5_0)
   compat_test(${case} checks)
 endforeach()
+gradwire_label(quick compat_headers_0_5_0)
+gradwire_label("quick;rdt/" compat_wire)
+gradwire_label("quick;train/" compat_resume)
+gradwire_label("quick;${matrix_folders}" compat_matmul)
 # Programs built without a sanitizer cannot load libraries built with one.
 if(NOT GRADWIRE_SANITIZE)
   foreach(case libgradwire blocking_rdt python elastic_c group_directory elastic_c_0_3_0 tickets flags
@@ -29,18 +33,20 @@ if(NOT GRADWIRE_SANITIZE)
       matrix_service python_0_5_0 flags_0_5_0 stored_status_0_5_0)
     compat_test(${case} e2e)
   endforeach()
+  gradwire_label("quick;python/" compat_python_0_5_0 compat_matrix_service)
+  gradwire_label("lib/;coordinator/serve/;${matrix_folders}" compat_matrix_service)
   foreach(case tickets_0_4_0 tickets_0_5_0 elastic_c_0_5_0 group_directory_0_5_0)
     compat_test(${case} e2e long)
   endforeach()
   foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4
       run_and_join trainer elastic_0_3_0 split_0_3_0 finetune_nf4_0_4_0)
-    compat_torch_test(${case})
+    compat_torch_test(${case} pytorch)
   endforeach()
   foreach(case finetune_elastic_0_4_0 finetune_split_0_4_0 finetune_full chat merge continued_adapter
       pool elastic_0_4_0 run_and_join_0_4_0 trainer_0_4_0 split_0_4_0
       finetune_elastic_0_5_0 finetune_split_0_5_0 finetune_nf4_0_5_0 finetune_full_0_5_0 held_out
       pool_0_5_0 elastic_0_5_0 run_and_join_0_5_0 trainer_0_5_0 split_0_5_0)
-    compat_torch_test(${case} long)
+    compat_torch_test(${case} integration)
   endforeach()
 endif()
-gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn)
+gradwire_test(NAME compat_fingerprint SOURCES test_fingerprint.c LIBS nn LABELS compat nn nn/)

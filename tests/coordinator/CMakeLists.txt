@@ -40,3 +40,5 @@ target_compile_definitions(test_matmul_command PRIVATE _GNU_SOURCE)
 gradwire_test(NAME test_command SOURCES test_command.c LIBS coordinator_cmd LABELS coordinator)
 gradwire_test(NAME test_decision_log SOURCES test_decision_log.c LIBS coordinator_decisions LABELS coordinator)
 target_compile_definitions(test_decision_log PRIVATE _GNU_SOURCE)
+gradwire_label("${matrix_folders}" test_block_plan test_local_task test_match_store test_matmul_command
+  test_matrix_file test_product_members test_survey)

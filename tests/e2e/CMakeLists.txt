@@ -277,3 +277,9 @@ set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any
 if(TEST e2e_mixed_cpus_matmul)
   set_property(TEST e2e_mixed_cpus_matmul APPEND PROPERTY LABELS long)
 endif()
+
+gradwire_label("quick;node/" e2e_quickstart)
+gradwire_label(quick e2e_json_lines e2e_usage e2e_launch_runs_once e2e_user_files_init_and_predict)
+gradwire_label("quick;${matrix_folders}" e2e_matmul_any_nodes_same_bits e2e_matmul_b20_bad_files
+  e2e_matmul_transposes e2e_matmul_precision e2e_matmul_search_outputs)
+gradwire_label(portability e2e_photos_pixels e2e_photos_bad_files)

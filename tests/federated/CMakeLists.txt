@@ -21,3 +21,4 @@ foreach(case one_node_equals_local fedprox_equals_numpy tables image_folders ref
     COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/e2e/federated.py ${case})
 endforeach()
 set_property(TEST e2e_federated_nodes_come_and_go APPEND PROPERTY LABELS threads)
+gradwire_label(quick sim_federated e2e_federated_one_node_equals_local)

@@ -16,7 +16,6 @@ endforeach()
 gradwire_script_test(NAME test_nn_bench COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/nn_bench.py
   LABELS nn slow)
 set_property(TEST test_leaf test_gemm test_dataset APPEND PROPERTY LABELS threads)
-add_dependencies(tests_with_threads test_leaf test_gemm test_dataset)
 
 # For who opens the same models again and again.
 add_library(fingerprint_once INTERFACE)

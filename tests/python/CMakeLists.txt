@@ -27,6 +27,8 @@ gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEO
 gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_join.py)
 gradwire_script_test(NAME python_fuzz_eval LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_eval.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
+gradwire_label("quick;lib/" python_group)
+gradwire_label(quick python_phases python_hosting_sim python_fuzz_join python_fuzz_eval)
 
 if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
   add_custom_command(OUTPUT standin.stamp DEPENDS standin.h standin.cpp standin_kernels.cpp standin.py
@@ -35,20 +37,62 @@ if(EXISTS "$ENV{GRADWIRE_PYTHON}" AND NOT CMAKE_CROSSCOMPILING)
   add_custom_target(standin ALL DEPENDS standin.stamp)
 endif()
 
-# A test with the label "pytorch" must be in ./pytorch-tests too, through which .ci/run runs them.
 set(with_torch ${with_package} tests/python/with-torch)
-gradwire_script_test(NAME python_torch LABELS python pytorch integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/backend.py)
-# test_elastic_NAME.py becomes python_elastic_NAME.
-file(GLOB files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} test_elastic*.py test_finetune*.py test_split*.py
-  test_eval*.py test_generation.py test_run_kind.py
-  test_trainer*.py test_lm*.py test_check*.py test_defaults*.py test_machine*.py test_standin*.py test_shipping.py)
-list(REMOVE_ITEM files test_finetune_gpu.py) # it needs the installed package: tools/test finetune
-foreach(file IN LISTS files)
-  string(REGEX REPLACE "^test_(.*)\\.py$" "python_\\1" name ${file})
-  gradwire_script_test(NAME ${name} LABELS python pytorch integration TIMEOUT 400
-    COMMAND ${with_torch} tests/python/${file})
+
+# torch_test(NAME [FILE file] [ARGS a...] LABELS l...) registers test_NAME.py as python_NAME.
+function(torch_test name)
+  cmake_parse_arguments(PARSE_ARGV 1 T "" "FILE" "ARGS;LABELS")
+  if(NOT T_FILE)
+    set(T_FILE test_${name}.py)
+  endif()
+  gradwire_script_test(NAME python_${name} LABELS python ${T_LABELS} TIMEOUT 400
+    COMMAND ${with_torch} tests/python/${T_FILE} ${T_ARGS})
+endfunction()
+
+# The gate runs test_NAME.py with these arguments, and the integration pass runs all of it.
+function(partly_in_gate name)
+  torch_test(${name}_short FILE test_${name}.py ARGS ${ARGN} LABELS pytorch imports_transformers)
+  torch_test(${name} LABELS integration)
+endfunction()
+
+# together.py starts the tests that share an import in this order, so the longest come first.
+torch_test(torch FILE backend.py LABELS pytorch imports_torch)
+# It gives the hub's client the address of a mock, which that reads when it is imported.
+torch_test(finetune_host LABELS pytorch imports_torch)
+foreach(part home auto coordinator data device endings faulty guards guide lineage main_state merge
+    newcomer overlap pace state steps stored)
+  torch_test(elastic_${part} LABELS pytorch imports_torch)
 endforeach()
+foreach(name elastic split_launch machine standin)
+  torch_test(${name} LABELS pytorch imports_torch)
+endforeach()
+torch_test(conformance FILE conformance.py ARGS --short LABELS pytorch imports_torch)
+
+foreach(name split_group lm lm_rows finetune defaults run_kind finetune_choice finetune_progress
+    finetune_sources)
+  torch_test(${name} LABELS pytorch imports_transformers)
+endforeach()
+partly_in_gate(lm_families -k Quantized -k _that_ -k refused -k llama -k qwen3_5 -k gemma4)
+partly_in_gate(trainer Group.test_three_members_lose_the_main_one)
+partly_in_gate(finetune_tuning Parts Basics)
+partly_in_gate(finetune_data HeldOut Input Caches Watching)
+foreach(name lm_experts lm_hybrids finetune_result eval generation shipping)
+  partly_in_gate(${name} Quick)
+endforeach()
+
+gradwire_label("versions;imports_transformers" python_trainer)
+foreach(name elastic_memory split split_files split_losses split_memory split_models)
+  torch_test(${name} LABELS integration versions imports_transformers)
+endforeach()
+foreach(name check eval_training finetune_overlap)
+  torch_test(${name} LABELS integration)
+endforeach()
+
+# These need the installed package, so ctest only lists them.
+torch_test(finetune_gpu LABELS installed finetune)
+torch_test(installed FILE installed.py LABELS installed versions imports_transformers)
+set_tests_properties(python_finetune_gpu python_installed PROPERTIES DISABLED ON)
+
 gradwire_script_test(NAME python_join_network LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_network.py)
 gradwire_script_test(NAME python_pretrained_trainer LABELS python integration long TIMEOUT 900
@@ -59,11 +103,9 @@ gradwire_script_test(NAME python_project_killed_host LABELS python integration l
   COMMAND ${with_torch} tests/python/test_project_copy.py KilledHostTest)
 gradwire_script_test(NAME python_join_ssh LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_ssh.py)
-gradwire_script_test(NAME python_conformance LABELS python pytorch integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/conformance.py --short)
 gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 400
   COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate
     ElasticRecipeTest)
 # One process, which imports pandas, scikit-learn and ONNX once.
-gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
+gradwire_script_test(NAME python_data_science LABELS python pytorch TIMEOUT 400
   COMMAND ${with_torch} -m unittest tests/python/test_frames.py tests/python/test_onnx.py tests/python/test_sklearn.py)

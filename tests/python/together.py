@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: MIT
 """Runs test files, each in a process of its own that is forked after the slow imports.
 
-  together.py JOBS LOGS 'FILE [ARGUMENT...]'... [--transformers 'FILE [ARGUMENT...]'...]
+  together.py BUILD_DIR SELECTION JOBS LOGS
 
-The files start in this order, JOBS at a time. Only those after --transformers find transformers and peft imported.
+Runs a selection of tools/passes.py with this Python and the package that is installed there, JOBS tests at a time.
+The label imports_torch lets a test find PyTorch imported, and imports_transformers adds transformers and peft.
 The output of each goes to the directory LOGS, and is shown if it fails.
 """
 import contextlib
@@ -14,6 +15,11 @@ import signal
 import sys
 import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
+import passes  # noqa: E402
+
+sys.path.pop()  # its folders "datasets" and "bench" must not be found as packages
 
 LIMIT_S = 3000  # only ends a hang
 
@@ -39,10 +45,9 @@ class Tests:
     def __init__(self, logs):
         self._logs, self._running, self.has_failed = logs, {}, False
 
-    def start(self, file, *arguments):
+    def start(self, name, file, *arguments):
         """The child exits as a script does, so that its exit handlers run."""
         gc.freeze()  # a collection would otherwise copy every page that holds an object of the libraries
-        name = Path(file).name
         log = self._logs / f"{name}.log"
         if pid := os.fork():
             self._running[pid] = name, log, time.monotonic()
@@ -58,7 +63,12 @@ class Tests:
 
     def wait_until_at_most(self, count):
         while len(self._running) > count:
-            pid, status, usage = os.wait4(-1, 0)
+            try:
+                pid, status, usage = os.wait4(-1, 0)
+            except KeyboardInterrupt:  # the terminal does not signal the tests' process groups
+                for pid in self._running:
+                    os.killpg(pid, signal.SIGINT)
+                raise
             name, log, start = self._running.pop(pid)
             if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
                 with contextlib.suppress(ProcessLookupError):
@@ -71,15 +81,25 @@ class Tests:
                   f"CPU {usage.ru_utime + usage.ru_stime:.0f} s)", flush=True)
 
 
-def main(jobs, logs, *commands):
-    tests = Tests(Path(logs))
-    import_torch()
-    for command in commands:
+def imports_of(test):
+    if "imports_transformers" in test.labels:
+        return [import_torch, import_transformers]
+    return [import_torch] if "imports_torch" in test.labels else []
+
+
+def main(build, selection, jobs, logs):
+    selected = passes.selected(Path(build), passes.SELECTIONS[selection])
+    if not selected:
+        return f"together.py: '{selection}' selects no test in {build}"
+    os.makedirs(logs, exist_ok=True)
+    tests, imported = Tests(Path(logs)), []
+    for test in sorted(selected, key=lambda test: len(imports_of(test))):
         tests.wait_until_at_most(int(jobs) - 1)
-        if command == "--transformers":
-            import_transformers()
-        else:
-            tests.start(*command.split())
+        for load in imports_of(test)[len(imported):]:
+            load()
+            imported.append(load)
+        script_index = test.command.index("tests/python/with-torch") + 1
+        tests.start(test.name, *test.command[script_index:])
     tests.wait_until_at_most(0)
     gc.unfreeze()  # or Triton would list its objects as leaks
     return tests.has_failed

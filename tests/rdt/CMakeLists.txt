@@ -94,9 +94,8 @@ gradwire_test(NAME test_rdt_case_outage SOURCES test_case_outage.c LIBS rdt_harn
 gradwire_test(NAME test_rdt_encryption SOURCES test_encryption.c LIBS rdt_harness rdt_core LABELS rdt)
 target_compile_definitions(test_rdt_encryption PRIVATE
   HAS_IPSEC_MB=$<AND:$<BOOL:${RDT_IPSEC_MB}>,$<BOOL:${RDT_HAS_IPSEC_MB}>>)
-add_test(NAME test_rdt_pair_encrypted COMMAND test_rdt_pair --seeds 100)
-gradwire_test_properties(test_rdt_pair_encrypted 120 rdt)
-set_property(TEST test_rdt_pair_encrypted APPEND PROPERTY ENVIRONMENT RDT_TEST_ENCRYPTED=1)
+gradwire_program_test(NAME test_rdt_pair_encrypted PROGRAM test_rdt_pair ARGS --seeds 100
+  ENVIRONMENT RDT_TEST_ENCRYPTED=1 LABELS rdt TIMEOUT 120)
 gradwire_script_test(NAME rdt_dissononce LABELS rdt TIMEOUT 120
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/noise_peer.py ${PROJECT_BINARY_DIR})
 
@@ -152,9 +151,8 @@ foreach(cc fixed bbr cubic lan)
     if(program STREQUAL pair)
       set(arguments --seeds 100)
     endif()
-    add_test(NAME ${name} COMMAND test_rdt_${program} ${arguments})
-    gradwire_test_properties(${name} 120 rdt slow)
-    set_property(TEST ${name} APPEND PROPERTY ENVIRONMENT RDT_TEST_CC=${cc})
+    gradwire_program_test(NAME ${name} PROGRAM test_rdt_${program} ARGS ${arguments}
+      ENVIRONMENT RDT_TEST_CC=${cc} LABELS rdt slow TIMEOUT 120)
   endforeach()
 endforeach()
 
@@ -168,3 +166,5 @@ set_property(TEST test_rdt_algorithms test_rdt_paths test_rdt_fair test_rdt_boun
 foreach(cc fixed bbr cubic lan)
   set_property(TEST test_rdt_case_idle_${cc} test_rdt_case_busy_${cc} APPEND PROPERTY LABELS long)
 endforeach()
+
+gradwire_label(ciphers test_rdt_encryption test_rdt_pair_encrypted test_rdt_runs rdt_wireshark)

@@ -8,9 +8,8 @@ endif()
 # Once more on epoll, as where io_uring is refused.
 function(with_epoll name)
   get_test_property(${name} LABELS labels)
-  add_test(NAME ${name}_epoll COMMAND ${name})
-  gradwire_test_properties(${name}_epoll "${ARGV1}" ${labels})
-  set_property(TEST ${name}_epoll APPEND PROPERTY ENVIRONMENT RDT_BACKEND=epoll)
+  gradwire_program_test(NAME ${name}_epoll PROGRAM ${name} ENVIRONMENT RDT_BACKEND=epoll
+    LABELS ${labels} TIMEOUT ${ARGN})
 endfunction()
 
 # They assert on real sleep times, kernel drop counts or short timeouts.
@@ -30,9 +29,8 @@ target_link_options(test_uring_server PRIVATE LINKER:--wrap=getaddrinfo)
 
 # T26 under the other algorithms; what else they owe is shown in tests/rdt.
 foreach(cc fixed bbr cubic lan)
-  add_test(NAME test_uring_crowd_${cc} COMMAND test_uring_crowd)
-  gradwire_test_properties(test_uring_crowd_${cc} 120 e2e slow)
-  set_property(TEST test_uring_crowd_${cc} APPEND PROPERTY ENVIRONMENT RDT_TEST_CC=${cc})
+  gradwire_program_test(NAME test_uring_crowd_${cc} PROGRAM test_uring_crowd
+    ENVIRONMENT RDT_TEST_CC=${cc} LABELS e2e slow TIMEOUT 120)
 endforeach()
 
 set(sources_kernel netns.c peers.c)
@@ -56,15 +54,22 @@ with_epoll(test_uring_port)
 gradwire_test(NAME test_uring_sharing SOURCES test_sharing.c backend.c LIBS rdt_inside LABELS e2e threads)
 target_compile_definitions(test_uring_sharing PRIVATE _GNU_SOURCE)
 with_epoll(test_uring_sharing)
-gradwire_test(NAME test_uring_coalesce SOURCES test_coalesce.c LIBS rdt_inside LABELS unit)
+gradwire_test(NAME test_uring_coalesce SOURCES test_coalesce.c LIBS rdt_inside)
 foreach(name sender receiver)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c fake_port.c LIBS rdt_inside LABELS e2e)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)
 endforeach()
 
+# These use real sockets, but are as short as unit tests.
+gradwire_label(unit test_uring_sender test_uring_receiver)
+foreach(name driver open socket port sharing segments)
+  gradwire_label(unit test_uring_${name} test_uring_${name}_epoll)
+endforeach()
+
 get_target_property(rdt_driver_sources rdt_uring_objects SOURCES)
 if("uring/ring_absent.c" IN_LIST rdt_driver_sources)
-  gradwire_test(NAME test_uring_ring_absent SOURCES test_ring_absent.c LIBS rdt::rdt LABELS e2e)
+  gradwire_test(NAME test_uring_ring_absent SOURCES test_ring_absent.c LIBS rdt::rdt
+    LABELS e2e portability)
 else()
   # Once more as on a kernel without IORING_ENTER_NO_IOWAIT, where the driver sleeps differently.
   foreach(name driver sleep server)
@@ -100,5 +105,5 @@ gradwire_script_test(NAME rdt_benchmarks LABELS slow serial TIMEOUT 120
   COMMAND ${here}/benchmarks.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME rdt_t49_clocks LABELS netns
   COMMAND ${here}/clocks.py ${PROJECT_BINARY_DIR})
-gradwire_script_test(NAME rdt_blocking_programs LABELS e2e TIMEOUT 180
+gradwire_script_test(NAME rdt_blocking_programs LABELS e2e musl TIMEOUT 180
   COMMAND ${here}/blocking_programs.py ${PROJECT_BINARY_DIR})

@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: MIT
+"""usage: passes.py names | options | targets  BUILD_DIR SELECTION [FOLDER]
+
+Defines which labels each pass selects, and prints one item a line for a configured build:
+  names    the selected tests
+  options  the options with which ctest selects them
+  targets  the C test programs that they run
+With a FOLDER, only the tests that concern it are selected.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[1]
+
+
+class Selection(NamedTuple):
+    """A test needs one label of each group in `required`, and none of `excluded`. A `|` separates labels."""
+
+    required: tuple[str, ...] = ()
+    excluded: str = ""
+
+    def options(self) -> list[str]:
+        options = [word for group in self.required for word in ("-L", f"^({group})$")]
+        return [*options, "-LE", f"^({self.excluded})$"] if self.excluded else options
+
+
+SHARED_IMPORTS = "imports_torch|imports_transformers"
+SELECTIONS = {
+    # The gate
+    "asan-unit": Selection(("unit",)),
+    "release": Selection(excluded="unit|pytorch|installed|long|serial|integration"),
+    "finetune": Selection(("finetune",)),
+    "pytorch": Selection(("pytorch",), excluded=SHARED_IMPORTS),
+    "pytorch-shared": Selection(("pytorch", SHARED_IMPORTS)),
+    # What the gate does not run on the optimized build
+    "long": Selection(("long|unit",), excluded="serial|integration"),
+    "realtime": Selection(("serial",)),
+    "integration": Selection(("integration",)),
+    # Other builds and libraries
+    "asan": Selection(excluded="unit|slow|checks|pytorch|integration"),
+    "tsan": Selection(("threads",)),
+    "versions": Selection(("pytorch|versions", SHARED_IMPORTS)),
+    "ciphers": Selection(("ciphers",)),
+    "portability": Selection(("portability",)),
+    "musl": Selection(("program|musl",), excluded="slow|long|serial"),
+    "quick": Selection(("unit|quick",)),
+}
+
+
+class Test(NamedTuple):
+    name: str
+    labels: list[str]
+    command: list[str]  # empty if its program is not built yet
+    targets: list[str]
+
+
+def selected(build: Path, selection: Selection) -> list[Test]:
+    """Asks ctest from a different folder, because it would replace the log of a ctest that runs in `build`."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "CTestTestfile.cmake").write_text(f"subdirs([=[{build.resolve()}]=])\n")
+        listing = subprocess.check_output(["ctest", "--show-only=json-v1", *selection.options()], cwd=folder)
+    tests = []
+    for test in json.loads(listing)["tests"]:
+        properties = {entry["name"]: entry["value"] for entry in test["properties"]}
+        targets = [Path(file).name for file in properties.get("REQUIRED_FILES", [])]
+        tests.append(Test(test["name"], properties.get("LABELS", []), test.get("command", []), targets))
+    return tests
+
+
+def narrowed(build: Path, selection: Selection, given: str) -> Selection:
+    """Also requires the label of this folder or of one in it. A folder without a label takes its parent's."""
+    labels = sorted({label for test in selected(build, selection) for label in test.labels if label.endswith("/")})
+    top_folders = sorted({Path(label).parts[0] for label in labels})
+    choices = f"choose one of these, or a folder in it: {' '.join(top_folders)}"
+    folder = Path(os.path.relpath((ROOT / given).resolve(), ROOT))
+    if not (ROOT / folder).is_dir():
+        sys.exit(f"test: unknown folder '{given}'; {choices}")
+    nearest = next((path for path in (folder, *folder.parents) if f"{path}/" in labels), folder)
+    inside = [label for label in labels if Path(label).is_relative_to(nearest)]
+    if not inside:
+        sys.exit(f"test: no quick test concerns '{given}'; run tools/test, or {choices}")
+    return Selection((*selection.required, "|".join(inside)), selection.excluded)
+
+
+def main() -> None:
+    if len(sys.argv) not in (4, 5):
+        sys.exit(__doc__)
+    query, build, name = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
+    if name not in SELECTIONS:
+        sys.exit(f"passes.py: unknown selection '{name}'; choose from: {' '.join(SELECTIONS)}")
+    selection = narrowed(build, SELECTIONS[name], sys.argv[4]) if len(sys.argv) == 5 else SELECTIONS[name]
+    tests = selected(build, selection)
+    if not tests:
+        sys.exit(f"passes.py: '{name}' selects no test in {build}, which must be a configured build")
+    match query:
+        case "names":
+            lines = [test.name for test in tests]
+        case "options":
+            lines = selection.options()
+        case "targets":
+            lines = sorted({target for test in tests for target in test.targets})
+        case _:
+            sys.exit(__doc__)
+    print("\n".join(lines))
+
+
+if __name__ == "__main__":
+    main()
