@@ -56,6 +56,8 @@ complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l memory -r
 complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l url -r
 complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l model -r
 complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l server-only
+complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l request-field -r
+complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l drop-field -x -a 'temperature max_tokens max_completion_tokens reasoning_effort tools model stream'
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l out -r
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l dtype -x -a 'float16 bfloat16 float32'
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l like-base

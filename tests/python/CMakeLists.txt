@@ -84,7 +84,7 @@ gradwire_label("versions;imports_transformers" python_trainer)
 foreach(name elastic_memory split split_files split_losses split_memory split_models)
   torch_test(${name} LABELS integration versions imports_transformers)
 endforeach()
-foreach(name check eval_training finetune_overlap)
+foreach(name check eval_answers eval_training finetune_overlap)
   torch_test(${name} LABELS integration)
 endforeach()
 

@@ -20,6 +20,7 @@ import torch
 from gradwire import _devices
 from gradwire.finetune.data import _prepare
 from gradwire.finetune.data._held_out import HELD_OUT
+from gradwire.finetune.data._reply import ReplyParser
 from gradwire.finetune.data._tokens import VALIDATION, TokenSamples
 from gradwire.finetune.evaluation._comparison import _agreement
 from gradwire.finetune.evaluation._measures import Answer, Loss, Measured, Outcome, Share, answer_shares, mean_loss
@@ -44,21 +45,28 @@ def entries(model, path="out/eval-answers.jsonl"):
     return [entry for entry in map(json.loads, Path(path).read_bytes().splitlines()) if entry["model"] == model]
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
-    """Repeats the question, unless the server has a `fault`."""
+def outcome(expected, generated, is_cut_off=False):
+    return Outcome([Answer(*map(ReplyParser().parse_text, (expected, generated)), is_cut_off)])
 
-    def reply(self, status, value):
-        self.send_response(status)
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    """Repeats the question, unless the server has a `fault`, or its `script` returns a reply to the request."""
+
+    def reply(self, status, value, headers=()):
+        self.send_response_only(status)
+        for header in headers:
+            self.send_header(*header)
         self.end_headers()
         self.wfile.write(json.dumps(value).encode())
 
     def do_GET(self):
-        self.reply(200, {"data": [{"id": name} for name in self.server.models]})
+        self.reply(200, {"data": [{"id": name, **self.server.details} for name in self.server.models]})
 
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append({**request, "path": self.path, "key": self.headers["Authorization"]})
-        self.reply(*self.server.fault or (200, {"choices": [{"message": request["messages"][-1]}]}))
+        echo = 200, {"choices": [{"message": request["messages"][-1]}]}
+        self.reply(*self.server.fault or self.server.script(request) or echo)
 
     def log_message(self, *_):
         pass
@@ -95,6 +103,7 @@ class EvalCase(results.ResultCase):
     def serve(self, *models):
         server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
         server.models, server.requests, server.fault = models, [], None
+        server.script, server.details = lambda _: None, {}
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         self.addCleanup(server.shutdown)
         return server, f"127.0.0.1:{server.server_port}"
@@ -105,15 +114,15 @@ class Quick(EvalCase):
         # Wilson's bounds are the shares from which the observed one is 1.96 standard errors away.
         for bound in Share(8, 10).interval:
             self.assertAlmostEqual(abs(0.8 - bound) / (bound * (1 - bound) / 10) ** 0.5, 1.96)
-        loss = mean_loss([Outcome(None, (Loss(2.0 * value, 2),)) for value in range(1, 11)])
+        loss = mean_loss([Outcome([], (Loss(2.0 * value, 2),)) for value in range(1, 11)])
         self.assertEqual([round(value, 2) for value in (loss.value, *loss.interval)], [5.5, 3.33, 7.67])
 
     def test_json_is_strict_and_long_answers_have_no_accuracy(self):
         expected = '{"a": 1, "b": 2}'
         texts = [f"<think>x</think>\n{expected}", '{"b":2,"a":1}', '{"a": true, "b": 2}', "[NaN]", "7", "[" * 10**5]
-        shares = answer_shares([Answer(expected, text) for text in texts])
+        shares = answer_shares([outcome(expected, text) for text in texts])
         self.assertEqual(shares, {"exact match": (1, 6), "valid JSON": (3, 6), "equal JSON": (2, 6)})
-        self.assertEqual(answer_shares([Answer("word " * 100, "")]), {})
+        self.assertEqual(answer_shares([outcome("word " * 100, "")]), {})
 
     def test_the_base_the_result_and_a_server_answer_the_held_out_records(self):
         self.train(system="w7")
@@ -136,13 +145,13 @@ class Quick(EvalCase):
 
     def test_a_right_tool_call_agrees_in_either_spelling(self):
         served, local = (
-            Measured("", [Outcome(Answer(form % "a", form % name)) for name in names])
-            for form, names in (('{"name": "%s"}', "aab"), ("<call>%s</call>", "abc"))
+            Measured("", [outcome(form % "a", form % name) for name in names])
+            for form, names in (("[TOOL_CALLS]%s[ARGS]{}", "aab"), ("<function=%s>{}</function>", "abc"))
         )
         self.assertIn("for 1 of 3", _agreement(served, local))
 
     def test_answers_that_are_cut_off_after_different_reasoning_do_not_agree(self):
-        served, local = (Measured("", [Outcome(Answer("a", f"{text}</think>", True))]) for text in "xy")
+        served, local = (Measured("", [outcome("a", f"{text}</think>", True)]) for text in "xy")
         self.assertIn("for 0 of 1", _agreement(served, local))
 
     def test_a_failing_server_gets_one_error_and_keeps_the_earlier_answers(self):

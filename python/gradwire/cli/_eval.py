@@ -2,7 +2,9 @@
 """`gradwire eval`: its arguments. See docs/guide/finetune-eval.md."""
 
 import argparse
+import json
 from pathlib import Path
+from typing import Any
 
 from .._hosting.local._gpus import usable_gpus
 from ..errors import InputError
@@ -15,6 +17,27 @@ from ._memory import add_memory_argument, apply_memory_limit
 
 # A directory with one of these is an OUT, and any other one is DATA.
 _RESULT_FILES = ("gradwire.json", ".gradwire", "adapter_config.json", "config.json", "adapter", "model/config.json")
+_OPTIONAL_FIELDS = (
+    "temperature",
+    "max_tokens",
+    "max_completion_tokens",
+    "reasoning_effort",
+    "tools",
+    "model",
+    "stream",
+)
+
+
+def _request_field(text: str) -> tuple[str, Any]:
+    name, separator, given = text.partition("=")
+    if not (name and separator) or name in ("messages", "model", "stream"):
+        raise argparse.ArgumentTypeError(f"got {text!r}; expected NAME=VALUE, but not for messages, model or stream")
+    try:
+        return name, json.loads(given)
+    except (ValueError, RecursionError):
+        if given.lstrip().startswith(("{", "[", '"')):
+            raise argparse.ArgumentTypeError(f"{name} is {given!r:.80}; expected valid JSON or a word") from None
+        return name, given
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -41,6 +64,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--url", help="also ask an OpenAI-style server, such as http://localhost:11434; a key goes in GRADWIRE_API_KEY")
     add("--model", metavar="NAME", help="the server's model (default: its only one, or the one that is named like OUT)")
     add("--server-only", action="store_true", help="load no model here; OUT only gives the records and the instruction")
+    add(
+        "--request-field",
+        type=_request_field,
+        action="append",
+        metavar="NAME=VALUE",
+        help="set a field of each request to JSON or a word, as in reasoning_effort=low; can be repeated",
+    )
+    add(
+        "--drop-field",
+        choices=_OPTIONAL_FIELDS,
+        action="append",
+        metavar="NAME",
+        help="leave a field out of each request, such as temperature; can be repeated",
+    )
 
 
 def _is_result(path: Path) -> bool:
@@ -52,6 +89,8 @@ def main(args: argparse.Namespace) -> int:
     check_text("--system", args.system or "")
     if args.url is None and (args.model or args.server_only):
         raise InputError("--model and --server-only are for a served model; give its address with --url")
+    if args.url is None and (args.request_field or args.drop_field):
+        raise InputError("--request-field and --drop-field are for a served model; give its address with --url")
     outs = [path for path in dict.fromkeys(args.paths) if _is_result(path)]
     if not outs and args.url is None:
         outs = args.paths[:1]  # opening it reports what it lacks
@@ -67,6 +106,8 @@ def main(args: argparse.Namespace) -> int:
         measures_results=not args.server_only,
         url=args.url,
         served_model=args.model,
+        added_fields=tuple(args.request_field or ()),
+        dropped_fields=tuple(args.drop_field or ()),
     )
     apply_memory_limit(args)
     usable_gpus()  # hides the others from PyTorch

@@ -29,7 +29,7 @@ def _open_bytes(path: Path) -> Any:
     return next((opener for magic, opener in _COMPRESSED.items() if head.startswith(magic)), open)(path, "rb")
 
 
-def _eight_bit_encoding(path: Path) -> str:
+def _eight_bit_encoding(path: Path, likely: str) -> str:
     """UTF-8 if most of what is not ASCII is valid in it. Western text has few such bytes in a row."""
     decoder, valid, invalid, has_runs = codecs.getincrementaldecoder("utf-8")("surrogateescape"), 0, 0, False
     with _open_bytes(path) as file:
@@ -42,13 +42,16 @@ def _eight_bit_encoding(path: Path) -> str:
             has_runs |= bool(re.search(rb"[\x80-\xff]{5}", piece))
     if valid >= invalid:
         return "utf-8"
+    if likely:
+        return likely
     if has_runs:
         raise InputError(f"{path} is not UTF-8; save it as that, or name its encoding, as in --encoding cp1251")
     log(f"warning: {path} is not UTF-8, and is read as Windows-1252; --encoding names a different one")
     return "cp1252"
 
 
-def find_encoding(path: Path) -> str:
+def find_encoding(path: Path, likely: str = "") -> str:
+    """`likely` is taken for a file that is not in a Unicode encoding."""
     with _open_bytes(path) as file:
         head = file.read(_HEAD_LEN)
     for magic, kind in _REFUSED.items():
@@ -62,7 +65,7 @@ def find_encoding(path: Path) -> str:
         return "utf-16-be" if even > odd else "utf-16-le"
     if b"\0" in head.rstrip(b"\0"):
         raise InputError(f"{path} is a binary file; expected text, JSON, JSON Lines, CSV or Parquet")
-    return _eight_bit_encoding(path)
+    return _eight_bit_encoding(path, likely)
 
 
 def open_text(path: Path, encoding: str) -> TextIO:

@@ -6,6 +6,7 @@ from typing import Any
 from ..._terminal import log
 from ...torch._lm._files import GENERATION, read_object
 from ._chat import Chat
+from ._reply import CALL_ENDS
 from ._values import BadRecord, Conversation
 
 _EXCHANGE = Conversation([{"role": "user", "content": "a"}, {"role": "assistant", "content": "b"}], [1], None)
@@ -38,6 +39,12 @@ def stop_tokens(tokenizer: Any, ends: list[int]) -> list[int]:
     """Returns the base model's `ends`, after the token that the result's tokenizer has adopted."""
     token = answer_end(tokenizer)
     return [token, *ends] if token is not None and token == tokenizer.eos_token_id and token not in ends else ends
+
+
+def generation_stops(tokenizer: Any, ends: list[int]) -> set[int]:
+    """Returns all tokens that end an answer, including one that calls a tool."""
+    call_ends = [token for text, token in tokenizer.get_added_vocab().items() if text in CALL_ENDS]
+    return {*stop_tokens(tokenizer, ends), *call_ends, tokenizer.eos_token_id} - {None}
 
 
 def adopt_end_token(tokenizer: Any, ends: list[int]) -> None:

@@ -19,6 +19,7 @@ from ._records import Layouts
 from ._tools import without_padding
 from ._values import TOO_DEEP, BadRecord, OverLimit, key_of, quoted
 
+READ_ERRORS = (EOFError, OSError, UnicodeError, zlib.error, lzma.LZMAError)
 Placed = tuple[str, Any]  # "line 7" and the record there, or a BadRecord
 
 _PIECE_LEN, _HEAD_LEN, _RECORD_MAX = 1 << 16, 1 << 20, 1 << 26  # characters
@@ -215,7 +216,7 @@ class DataFile:
     def _explaining(self, *, prefix: bool = True) -> Iterator[None]:
         try:
             yield
-        except (EOFError, OSError, UnicodeError, zlib.error, lzma.LZMAError) as error:
+        except READ_ERRORS as error:
             raise InputError(f"cannot read {self.path}: {error}") from None
         except InputError as error:
             raise InputError(f"{self.path}: {error}" if prefix else str(error)) from None
@@ -280,7 +281,7 @@ class DataFile:
                 yield piece
 
 
-def _file_with_layout(path: Path, layouts: Layouts, encoding: str | None) -> DataFile | None:
+def file_with_layout(path: Path, layouts: Layouts, encoding: str | None) -> DataFile | None:
     """Returns None if the file does not begin with such records. Reading it again then reports the cause."""
     with contextlib.suppress(InputError):
         data = DataFile(path, layouts, encoding)
@@ -294,8 +295,8 @@ def open_files(paths: Sequence[Path], layouts: Layouts, encoding: str | None) ->
     """If only some of the files have the fields that the user has chosen, the others may have a known layout."""
     files: list[DataFile | None] = [None] * len(paths)
     if layouts.has_choice and len(paths) > 1:
-        files = [_file_with_layout(path, layouts, encoding) for path in paths]
+        files = [file_with_layout(path, layouts, encoding) for path in paths]
     if any(files):
         known = layouts.without_choice()
-        files = [data or _file_with_layout(path, known, encoding) for data, path in zip(files, paths, strict=True)]
+        files = [data or file_with_layout(path, known, encoding) for data, path in zip(files, paths, strict=True)]
     return [data or DataFile(path, layouts, encoding) for data, path in zip(files, paths, strict=True)]

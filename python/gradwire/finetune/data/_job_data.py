@@ -31,6 +31,7 @@ class JobData(NamedTuple):
     system: str = ""  # the instruction that all conversations begin with
     needs: list[str] = []
     validation: int | None = -1  # as the option gave it; -1 for the split of release 0.4.0 or an earlier one
+    filled_fields: list[str] = []  # that a test file must have too
 
 
 def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
@@ -57,6 +58,7 @@ def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, di
         system=report.system,
         needs=report.needs,
         validation=options.validation,
+        filled_fields=report.filled_fields,
     )
 
 

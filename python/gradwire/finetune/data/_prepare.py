@@ -60,6 +60,7 @@ class Report(NamedTuple):
     longest: int  # the context that would cut no conversation, as far as `Reading` allows it
     system: str  # the instruction that all conversations begin with
     needs: list[str]  # what the prompts have that a request to the result must bring
+    filled_fields: list[str]  # that a test file must have too
 
 
 def text_pieces(text: str) -> Iterator[str]:
@@ -412,7 +413,7 @@ def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], toke
     first_sample = words[writer.spans[0]:writer.spans[1]].tolist()
     lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
              preview(tokenizer, first_sample)]
-    return Report(lines, reminders, min(writer.longest, context), system, needs)
+    return Report(lines, reminders, min(writer.longest, context), system, needs, layouts.always_filled())
 
 
 def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,

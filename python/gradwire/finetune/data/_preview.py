@@ -20,6 +20,10 @@ def preview(tokenizer: Any, words: list[int]) -> str:
         text = decode(previous + tokens).removeprefix(decode(previous))
         lines.append(f"  {'trained' if is_trained else 'context'}  {printable(text)}")
         previous = tokens[-1:]
+    return first_sample(lines)
+
+
+def first_sample(lines: list[str]) -> str:
     if len(lines) > _LINES_MAX:
         lines[_LINES_MAX - 2:-2] = [f"  ({len(lines) - _LINES_MAX} further lines)"]
     return "\n".join(["the first sample:", *lines])

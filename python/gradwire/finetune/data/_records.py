@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Turns a record of any known layout into a conversation or a document."""
+import collections
 import contextlib
 import re
 from collections.abc import Iterable, Mapping
@@ -54,6 +55,10 @@ class MarkedBad(BadRecord):
     """The record is valid, but the field that this names marks its answer as one not to imitate."""
 
 
+def is_chat_field(name: str) -> bool:
+    return name in _CHATS
+
+
 def _bad_mark(fields: dict[str, Any], marks: Mapping[str, tuple[str, ...]]) -> str | None:
     return next((name for name, value in fields.items() if name in marks and key_of(value) in marks[name]), None)
 
@@ -102,6 +107,7 @@ class Layouts:
         self._calls = read_literal_calls if is_literal else read_calls
         self._takes_documents = True
         self._found: set[str] = set()
+        self.filled: collections.Counter[str] = collections.Counter()  # the records with content in each used field
         self._latest: tuple[object, Selection | None] = None, None
         self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
         self.unused = UnusedFields()
@@ -110,6 +116,7 @@ class Layouts:
         """Returns a reader that corrects nothing, but still leaves out bad answers and reports unused fields here."""
         other = Layouts((), self._system, is_literal=True)
         other._chosen, other._found, other.unused, other._obeys_marks = self._chosen, self._found, self.unused, True
+        other.filled = self.filled
         return other
 
     @property
@@ -124,6 +131,15 @@ class Layouts:
         other = Layouts((), self._system, is_literal=self.is_literal)
         other.unused, other._takes_documents = self.unused, len(self._chosen) < 2
         return other
+
+    @property
+    def found(self) -> set[str]:
+        """The fields that have been read, with or without content."""
+        return self._found
+
+    def always_filled(self) -> list[str]:
+        """Returns the fields that have had content in every record of the commonest layout."""
+        return [name for name, count in self.filled.items() if count == max(self.filled.values())]
 
     def never_found(self) -> list[str]:
         """Returns the chosen fields that no record has had."""
@@ -334,5 +350,8 @@ class Layouts:
             texts = [sample]
         if not sample:
             raise BadRecord(f"{'+'.join(used)} is empty")
+        for name in dict.fromkeys(used):
+            if not is_empty(fields[name]) or name in selection.answer:
+                self.filled[name] += 1
         self.unused.add(rest, selection, texts)
         return sample

@@ -88,6 +88,10 @@ class UnusedFields:
             if name not in self._original and not _repeats(value, texts):
                 self._original.add(name)
 
+    @property
+    def names(self) -> list[str]:
+        return list(self._counts)
+
     def add_of_message(self, name: str) -> None:
         if len(self._in_messages) < _NAMES_MAX:
             self._in_messages.add(name)
@@ -100,7 +104,7 @@ class UnusedFields:
             roles[unknown[0]] = "the answer"  # a text and one further column, whatever its name
         return roles
 
-    def report(self, *, is_chosen: bool) -> tuple[list[str], list[str]]:
+    def report(self, *, is_chosen: bool, reader: str = "training") -> tuple[list[str], list[str]]:
         """Returns notes, and warnings about the fields that probably matter. With --fields, all are notes."""
         notes, warnings = [], []
         for selection in dict.fromkeys(self._selections.values()):
@@ -109,7 +113,7 @@ class UnusedFields:
             if probable:
                 guesses = ", ".join(f"`{name}` (probably {role})" for name, role in probable.items())
                 records = counted(max(self._counts[name] for name in probable), "record")
-                warnings.append(f"warning: in {records}, training leaves out {guesses}; to use that, give "
+                warnings.append(f"warning: in {records}, {reader} leaves out {guesses}; to use that, give "
                                 f"{_option(selection, probable)}")
             if others := [name for name in roles if name not in probable]:
                 notes.append(f"fields that are not used: {', '.join(others)}; to use one, give "

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""The JSON Lines file with each model's answer to each record."""
+"""The JSON Lines file with each model's answer to each record.
 
+Until the command ends, a server's answers are lines with the key `pending`, from which the next command can resume.
+"""
+
+import collections
 import contextlib
 import json
 import math
@@ -9,23 +13,43 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from ..._terminal import counted, log
 from ...errors import Error, InputError
 from ...torch._common._checkpointing import replacing
-from ._measures import Measured, Outcome, mean_loss
+from ._measures import Answer, Measured, Outcome, mean_loss
 from ._records import Record
+from ._server import Completion, parse_pending
 
 ANSWERS = "eval-answers.jsonl"
 _START = b'{"record": "'  # of every line
+
+
+def _answer_entry(answer: Answer) -> dict[str, Any]:
+    expected, generated = answer.texts or (answer.expected.text, answer.generated.text)
+    entry: dict[str, Any] = {"prompt": answer.prompt, "expected": expected, "generated": generated}
+    entry |= {"match": answer.is_match, "cut_off": answer.is_cut_off}
+    if answer.generated.reasoning:
+        entry |= {"reasoning": answer.generated.reasoning, "content": answer.generated.content}
+    for name, reply in (("expected_calls", answer.expected), ("calls", answer.generated)):
+        if reply.calls:
+            entry[name] = [call._asdict() for call in reply.calls]
+    return entry
+
+
+def _line(entry: dict[str, Any]) -> bytes:
+    line = json.dumps(entry, ensure_ascii=False, default=str)
+    return f"{line}\n".encode(errors="backslashreplace")  # which gives JSON's own escapes
 
 
 def _entry(model: str, record: Record, outcome: Outcome) -> dict[str, Any]:
     entry: dict[str, Any] = {"record": record.place, "model": model}
     if isinstance(record.sample, str):
         entry["text"] = record.sample
-    elif answer := outcome.answer:
-        entry["prompt"] = record.sample.messages[: record.sample.answers[-1]]
-        entry |= {"expected": answer.expected, "generated": answer.generated}
-        entry |= {"match": answer.is_match, "cut_off": answer.is_cut_off}
+    else:
+        *earlier, last = outcome.answers
+        entry |= _answer_entry(last) | {"match": outcome.is_match}
+        if earlier:  # Their prompts are the first messages of the last one's.
+            entry["earlier"] = [_answer_entry(answer) | {"prompt": len(answer.prompt)} for answer in earlier]
     if loss := mean_loss([outcome]):
         entry |= {"loss": loss.value if math.isfinite(loss.value) else None, "tokens": loss.tokens}
     return entry
@@ -44,6 +68,9 @@ class AnswersFile:
         """Refuses a path that cannot be written, before any work is done."""
         self.path = path
         self._lines: list[bytes] = []
+        self._pending: list[bytes] = []
+        self._served: list[bytes] = []  # the lines that replace the pending ones at the end
+        self._is_replaced = False  # The file of an earlier command stays until there is a new answer.
         if path.exists() and not _is_answers_file(path):
             raise InputError(f"{path} is not a file of earlier answers, and is kept; name a new one with --answers")
         with self._explaining(InputError):
@@ -56,10 +83,51 @@ class AnswersFile:
         except OSError as error:
             raise kind(f"cannot write {self.path}: {error.strerror}; name a different file with --answers") from None
 
-    def add(self, model: Measured, records: Sequence[Record]) -> None:
-        """Writes the file at once, so that a later model's failure loses nothing."""
-        for record, outcome in zip(records, model.outcomes, strict=True):
-            line = json.dumps(_entry(model.name, record, outcome), ensure_ascii=False, default=str)
-            self._lines.append(f"{line}\n".encode(errors="backslashreplace"))  # which gives JSON's own escapes
+    def _write(self, lines: list[bytes]) -> None:
         with self._explaining(Error), replacing(self.path.resolve()) as file:
-            file.writelines(self._lines)
+            file.writelines(lines)
+        self._is_replaced = True
+
+    def resume(self, keys: Sequence[str]) -> dict[int, Completion]:
+        """Returns the pending answers that have one of the keys, by its index."""
+        stored = collections.defaultdict(list)
+        with self._explaining(InputError), contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
+            for line in file:
+                if line.endswith(b"\n") and (pending := parse_pending(line)):
+                    key, completion = pending
+                    stored[key].append((line, completion))
+        kept = {}
+        for index, key in enumerate(keys):
+            if stored[key]:
+                line, kept[index] = stored[key].pop()
+                self._pending.append(line)
+        if kept:
+            log(f"continuing with {counted(len(kept), 'answer')} from {self.path}; delete that file to ask again")
+        if count := sum(map(len, stored.values())):
+            log(f"not using {counted(count, 'answer')} in {self.path}: the model, the request or the record differs")
+        return kept
+
+    def keep(self, place: str, model: str, answer: Answer, key: str, completion: Completion) -> None:
+        """Adds a pending line."""
+        pending = {"key": key, **completion._asdict()}
+        self._pending.append(_line({"record": place, "model": model, **_answer_entry(answer), "pending": pending}))
+        if not self._is_replaced:
+            self._write(self._pending)
+            return
+        with self._explaining(Error), self.path.open("ab") as file:
+            file.write(self._pending[-1])
+
+    def add(self, model: Measured, records: Sequence[Record], *, is_served: bool) -> None:
+        """Writes the file at once, so that a later model's failure loses nothing."""
+        pairs = zip(records, model.outcomes, strict=True)
+        lines = [_line(_entry(model.name, record, outcome)) for record, outcome in pairs]
+        if is_served:
+            self._served = lines
+        else:
+            self._lines += lines
+            self._write(self._pending + self._lines)
+
+    def finish(self) -> None:
+        """The next command asks the server again, whose model may have changed under the same name."""
+        if self._served:
+            self._write(self._served + self._lines)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Measures each model in turn, with one of them in memory at a time. See docs/guide/finetune-eval.md."""
 
+import contextlib
 import gc
 import hashlib
 from collections.abc import Sequence
@@ -11,6 +12,8 @@ from ..._terminal import counted, log, plain
 from ...errors import InputError
 from ...torch._lm._files import ModelFiles
 from ...torch._lm._whole import WholeModel
+from ..data._chat import Chat
+from ..data._reply import ReplyParser, normalized
 from ..data._values import BadRecord
 from ..inference._inference import Workload, explaining_memory, load_for_generation
 from ..inference._saved import SavedResult
@@ -19,13 +22,14 @@ from ..result._usage import merged_directory, ollama_name
 from ._answers_file import ANSWERS, AnswersFile
 from ._encoding import Encoder, Example
 from ._local import PASS_SAMPLES, measure
-from ._measures import Answer, Measured, Outcome, final_answer
+from ._measures import Answer, Measured
 from ._options import EvalOptions
-from ._progress import with_progress
+from ._questions import questions_of
 from ._records import Record, Skipped
 from ._selection import choose_records, instructed
+from ._served import measure_served
 from ._server import Server
-from ._table import label_table, model_table
+from ._table import footnotes, label_table, model_table
 
 _SPARE_TOKENS_MIN = 8  # by which an answer may exceed the longest expected one
 
@@ -61,10 +65,11 @@ def _candidates(results: Sequence[SavedResult], records: list[Record], system: s
 
 
 def _default_max_tokens(candidates: list[_Candidate], records: list[Record]) -> int:
-    lengths = [len(example.expected) for candidate in candidates for example in candidate.examples]
+    lengths = [len(turn.expected) for each in candidates for example in each.examples for turn in example.turns]
     if not lengths:  # there is no tokenizer, but a token has at least a byte
         conversations = (record.sample for record in records if not isinstance(record.sample, str))
-        lengths = [len(repr(each.messages[each.answers[-1]]).encode()) for each in conversations]
+        questions = (question for each in conversations for question in questions_of("", each, ReplyParser()))
+        lengths = [len(repr(question.conversation.messages[-1]).encode()) for question in questions]
     longest = max(lengths, default=0)
     return longest + max(_SPARE_TOKENS_MIN, longest // 2)
 
@@ -90,25 +95,37 @@ def _load(files: ModelFiles, adapter: EarlierAdapter | None, candidate: _Candida
     return load_for_generation(files, adapter, prefers_4_bits=in_4_bits, workload=workload, origin=origin)
 
 
+def _chat_of(result: SavedResult | None) -> Chat | None:
+    """A server can be measured without the result's tokenizer."""
+    with contextlib.suppress(InputError):
+        if result and (not result.adapter or result.adapter.has_tokenizer()):
+            return Chat(result.load_tokenizer())
+    return None
+
+
 class _Comparison:
     def __init__(self, answers: AnswersFile, max_tokens: int, *, measures_base: bool) -> None:
         self._answers, self._max_tokens, self._measures_base = answers, max_tokens, measures_base
         self._bases: set[tuple[Path, bool, bytes]] = set()  # that are measured, with their precision and their inputs
 
-    def _finish(self, model: Measured, records: list[Record]) -> Measured:
-        self._answers.add(model, records)
+    def _finish(self, model: Measured, records: list[Record], *, is_served: bool = False) -> Measured:
+        self._answers.add(model, records, is_served=is_served)
         if count := sum(answer.is_cut_off for answer in model.answers):
             log(f"{model.name}: {counted(count, 'answer')} did not end within {self._max_tokens} tokens (--max-tokens)")
         return model
 
-    def ask(self, server: Server, records: list[Record]) -> Measured:
-        conversations = [record.sample for record in records if not isinstance(record.sample, str)]
-        if not conversations:
+    def ask(self, server: Server, records: list[Record], result: SavedResult | None, chat: Chat | None) -> Measured:
+        parser = chat.reply_parser() if chat else ReplyParser()
+        questions = [
+            questions_of(place, chat.as_trained(sample) if chat else sample, parser)
+            for place, sample, _ in records
+            if not isinstance(sample, str)
+        ]
+        if not questions:
             raise InputError("the data has only text, of which a server gives no loss; --url needs conversations")
-        answers = server.answers(conversations, self._max_tokens)
-        outcomes = list(map(Outcome, with_progress(answers, f"{server.name}: answers", len(conversations))))
+        outcomes = measure_served(server, questions, parser, self._answers, repr(result.origin) if result else "")
         asked = [record for record in records if not isinstance(record.sample, str)]
-        return self._finish(Measured(server.name, outcomes), asked)
+        return self._finish(Measured(server.name, outcomes), asked, is_served=True)
 
     def _measure(self, whole: WholeModel, candidate: _Candidate, name: str) -> Measured:
         if whole.planner and whole.planner.precision == "nf4":
@@ -162,17 +179,16 @@ def _served_names(result: SavedResult | None, home: Path) -> list[str]:
 
 
 def _are_alike(served: Answer, local: Answer) -> bool:
-    if served.is_match and local.is_match:  # A server spells the call of a tool differently than the model does.
-        return True
-    if local.is_cut_off and not final_answer(local.generated):  # There is only reasoning to compare.
-        return served.generated == local.generated
-    return final_answer(served.generated) == final_answer(local.generated)
+    if served.generated.is_only_reasoning and local.generated.is_only_reasoning:
+        return normalized(served.generated.reasoning) == normalized(local.generated.reasoning)
+    return served.generated.is_same_answer(local.generated)
 
 
 def _agreement(served: Measured, local: Measured) -> str:
-    pairs = zip(served.answers, local.answers, strict=True)
-    same = sum(_are_alike(first, second) for first, second in pairs)
-    return plain(f"{served.name} gives the same answer as {local.name} for {same} of {len(served.answers)} records")
+    asked = [outcome for outcome in local.outcomes if outcome.answers]
+    pairs = zip(served.outcomes, asked, strict=True)
+    same = sum(all(map(_are_alike, first.answers, second.answers)) for first, second in pairs)
+    return plain(f"{served.name} gives the same answer as {local.name} for {same} of {len(asked)} records")
 
 
 def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
@@ -181,18 +197,24 @@ def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
     home = (first.run or first.place) if first else Path()
     records = choose_records(results, options)
     answers = AnswersFile(options.answers or home / ANSWERS)
-    server = Server(options.url, options.served_model, _served_names(first, home)) if options.url is not None else None
     candidates = _candidates(results if options.measures_results else [], records, options.system)
     records = candidates[0].records if candidates else instructed(records, first, options.system)
     max_tokens = options.max_tokens or _default_max_tokens(candidates, records)
     comparison = _Comparison(answers, max_tokens, measures_base=options.measures_base)
 
-    served = [comparison.ask(server, records)] if server else []  # first, since it is the likeliest to fail
+    log(records[0].preview())
+    served = []
+    if options.url is not None:  # first, since it is the likeliest to fail
+        server = Server(options.url, options, _served_names(first, home), max_tokens)
+        has_conversations = any(example.turns for each in candidates for example in each.examples)
+        chat = candidates[0].encoder.chat if has_conversations else _chat_of(first)
+        served.append(comparison.ask(server, records, first, chat))
     with explaining_memory("leave out the longest records"):
         by_result = list(map(comparison.measure, candidates))
     models = [model for group in (*by_result, served) for model in group]
+    answers.finish()
     log(f"every prompt and answer is in {answers.path}")
 
     title = f"{counted(len(records), 'record' if options.data else 'held-out record')}; 95% intervals in parentheses"
     agreement = _agreement(served[0], by_result[0][-1]) if served and by_result else ""
-    return "\n\n".join(filter(None, [title, label_table(models), model_table(models), agreement]))
+    return "\n\n".join(filter(None, [title, label_table(models), model_table(models), footnotes(models), agreement]))

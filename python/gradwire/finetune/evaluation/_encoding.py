@@ -12,24 +12,40 @@ from ..._terminal import log
 from ...torch._lm._files import context_max, vocabulary
 from ...torch._lm._loss import IGNORED
 from ...torch._lm._scoring import last_answer
-from ..data._chat import Chat
-from ..data._ending import end_tokens, stop_tokens
+from ..data._chat import Chat, Encoded
+from ..data._ending import end_tokens, generation_stops
 from ..data._held_out import Window
 from ..data._prepare import RECORD_CONTEXT, TEXT_CONTEXT, added_tokens, text_pieces, text_tokens
+from ..data._reply import Reply, ReplyParser
 from ..data._tokens import Pair
 from ..data._values import BadRecord, Conversation
 from ..inference._saved import SavedResult
-from ._measures import Answer, final_answer
+from ._measures import Answer
+from ._questions import Question, questions_of
 from ._records import Record
+
+_AS_TEXT = "with calls compared as text, since their values cannot be read back from the chat template's format"
+
+
+class Turn(NamedTuple):
+    """A question as tokens."""
+
+    question: Question
+    prompt: list[int]
+    expected: list[int]  # with its end token
+    sample: int | None  # the index of the record's sample that has the same tokens
 
 
 class Example(NamedTuple):
     """A record as tokens. A text has only samples."""
 
     samples: list[Pair]
-    prompt: list[int] = []
-    expected: list[int] = []  # the last answer, with its end token
-    content: str = ""  # that answer without what the chat template adds; empty if it calls a tool
+    turns: list[Turn] = []
+
+    @property
+    def prompt(self) -> list[int]:
+        """That of the last answer."""
+        return self.turns[-1].prompt if self.turns else []
 
 
 class Encoder:
@@ -39,28 +55,42 @@ class Encoder:
         config, self._tokenizer = self.files.read_config(), result.load_tokenizer()
         self.files.find_companions()
         ends = end_tokens(self.files.find_config().parent, config)
-        self.stops = {*stop_tokens(self._tokenizer, ends), self._tokenizer.eos_token_id} - {None}
+        self.stops = generation_stops(self._tokenizer, ends)
         self.context = context_max(config) or sys.maxsize
         self._vocabulary, self._window, self._place = vocabulary(config), window, result.place
 
     @functools.cached_property
-    def _chat(self) -> Chat:
+    def chat(self) -> Chat:
         chat = Chat(self._tokenizer)
         if not chat.has_own_template:
             log(f"{self._place} has no chat template, so it gets the plain one of `gradwire finetune`")
         return chat
 
-    def _conversation(self, conversation: Conversation) -> Example:
-        samples = []
-        for encoded in self._chat.samples(conversation):
-            tokens = torch.tensor(encoded.tokens.tolist())
-            if len(tokens) - 1 > self.context:
-                raise BadRecord(f"it has {len(tokens) - 1:,} tokens, and {self._place} allows {self.context:,}")
-            samples.append((tokens[:-1], tokens.where(torch.tensor(encoded.is_target), IGNORED)[1:]))
-        inputs, targets = samples[-1]
-        expected, message = last_answer(targets), conversation.messages[conversation.answers[-1]]
-        prompt = inputs[: len(inputs) + 1 - len(expected)].tolist()
-        return Example(samples, prompt, expected, "" if "tool_calls" in message else message["content"])
+    @functools.cached_property
+    def _parser(self) -> ReplyParser:
+        return self.chat.reply_parser()
+
+    def _pair(self, encoded: Encoded) -> Pair:
+        tokens = torch.tensor(encoded.tokens.tolist())
+        if len(tokens) - 1 > self.context:
+            raise BadRecord(f"it has {len(tokens) - 1:,} tokens, and {self._place} allows {self.context:,}")
+        return tokens[:-1], tokens.where(torch.tensor(encoded.is_target), IGNORED)[1:]
+
+    def _conversation(self, place: str, conversation: Conversation) -> Example:
+        """Each question is rendered on its own, since a template may write an answer differently once more follow."""
+        samples, turns = list(map(self._pair, self.chat.samples(conversation))), []
+        for question in questions_of(place, self.chat.as_trained(conversation), self._parser):
+            is_whole = question.conversation == conversation
+            inputs, targets = samples[0] if is_whole else self._pair(self.chat.samples(question.conversation)[0])
+            expected = last_answer(targets)
+            alike = (
+                index
+                for index, (own_inputs, own_targets) in enumerate(samples)
+                if torch.equal(own_inputs, inputs) and last_answer(own_targets) == expected
+            )
+            prompt = inputs[: len(inputs) + 1 - len(expected)].tolist()
+            turns.append(Turn(question, prompt, expected, next(alike, None)))
+        return Example(samples, turns)
 
     def _text(self, text: str, *, is_plain: bool) -> Example:
         """Windows overlap by a token, so that each is a target once."""
@@ -85,7 +115,7 @@ class Encoder:
         if isinstance(record.sample, str):
             example = self._text(record.sample, is_plain=record.is_plain_text)
         else:
-            example = self._conversation(record.sample)
+            example = self._conversation(record.place, record.sample)
         largest = max(int(tokens.max()) for sample in example.samples for tokens in sample)
         if largest >= self._vocabulary:
             raise BadRecord(f"it has the token {largest}, and those of {self._place} end at {self._vocabulary - 1}")
@@ -95,10 +125,18 @@ class Encoder:
         body = tokens[:-1] if tokens[-1] in self.stops else tokens
         return str(self._tokenizer.decode(body, clean_up_tokenization_spaces=False))
 
-    def decode(self, example: Example, tokens: list[int]) -> Answer:
-        """Removes what the chat template writes around an answer, such as the name of a channel."""
-        expected, generated = self._decoded(example.expected), self._decoded(tokens)
-        if example.content and example.content in expected and final_answer(expected) != final_answer(example.content):
-            opening, expected, closing = expected.rpartition(example.content)
-            generated = generated.removeprefix(opening).removesuffix(closing)
-        return Answer(expected, generated, is_cut_off=tokens[-1] not in self.stops)
+    def _parsed(self, turn: Turn, prompt: str, tokens: list[int]) -> tuple[Reply, str]:
+        """Also returns the text for the file of answers, which has markup only if it has reasoning or calls."""
+        text = self._decoded(tokens)
+        reply = self._parser.parse_text(text, prompt, turn.question.tools)
+        return reply, text if reply.reasoning or reply.calls else reply.content
+
+    def decode(self, turn: Turn, tokens: list[int]) -> Answer:
+        prompt, expected = self._decoded(turn.prompt), turn.question.expected
+        rendered, expected_text = self._parsed(turn, prompt, turn.expected)
+        generated, generated_text = self._parsed(turn, prompt, tokens)
+        is_unreadable = bool(expected.calls) and not rendered.is_same_answer(expected)
+        if is_unreadable and generated.is_same_answer(rendered):
+            generated = generated._replace(content=expected.content, calls=expected.calls)
+        is_cut_off, remarks = tokens[-1] not in self.stops, [_AS_TEXT] if is_unreadable else []
+        return Answer(expected, generated, is_cut_off, turn.question.prompt, remarks, (expected_text, generated_text))

@@ -8,35 +8,51 @@ import statistics
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
+from ..data._reply import Reply, canonical
+from ..data._values import Message
+
+EXACT_MATCH = "exact match"
 _Z = 1.96
 _STUDENT_T = (12.706, 4.303, 3.182, 2.776)  # for 1 to 4 degrees of freedom
 _SHORT_LEN, _LABEL_LEN = 200, 80  # characters
 _LABELS_MAX, _DISTINCT_SHARE_MAX = 200, 0.9
-_REASONING_END = "</think>"
-
-
-def final_answer(text: str) -> str:
-    """Returns the part of an answer that is compared."""
-    return text.rpartition(_REASONING_END)[2].strip()
 
 
 def canonical_json(text: str) -> str | None:
     """Returns None unless the text is a JSON object or array."""
     try:
         value = json.loads(text)
-        return json.dumps(value, sort_keys=True, allow_nan=False) if isinstance(value, dict | list) else None
+        json.dumps(value, allow_nan=False)  # refuses NaN and Infinity
+        return canonical(value) if isinstance(value, dict | list) else None
     except (ValueError, RecursionError):
         return None
 
 
 class Answer(NamedTuple):
-    expected: str
-    generated: str
+    expected: Reply
+    generated: Reply
     is_cut_off: bool = False
+    prompt: Sequence[Message] = ()
+    remarks: Sequence[str] = ()  # The table counts the answers with each.
+    texts: tuple[str, str] | None = None  # both answers as a local model writes them
 
     @property
     def is_match(self) -> bool:
-        return not self.is_cut_off and final_answer(self.generated) == final_answer(self.expected)
+        if self.expected.is_only_reasoning:
+            return not self.is_cut_off and canonical(self.generated) == canonical(self.expected)
+        return not self.is_cut_off and self.generated.is_same_answer(self.expected)
+
+    @property
+    def is_unanswered(self) -> bool:
+        return self.generated.is_only_reasoning and not self.expected.is_only_reasoning
+
+    def count_right_calls(self, *, with_arguments: bool) -> int:
+        """Each generated call can stand for one expected call. A client would run none of a cut-off answer."""
+        wanted, found = (
+            collections.Counter(canonical(call if with_arguments else call.name) for call in reply.calls)
+            for reply in (self.expected, self.generated)
+        )
+        return 0 if self.is_cut_off else (wanted & found).total()
 
 
 class Loss(NamedTuple):
@@ -47,8 +63,12 @@ class Loss(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    answer: Answer | None  # a text has none
+    answers: Sequence[Answer]  # to the record's questions; a text has none
     losses: tuple[Loss, ...] = ()  # a server gives none
+
+    @property
+    def is_match(self) -> bool:
+        return all(answer.is_match for answer in self.answers)
 
 
 class Mean(NamedTuple):
@@ -82,7 +102,11 @@ class Measured(NamedTuple):
 
     @property
     def answers(self) -> list[Answer]:
-        return [outcome.answer for outcome in self.outcomes if outcome.answer]
+        return [answer for outcome in self.outcomes for answer in outcome.answers]
+
+    @property
+    def only_thinks(self) -> bool:
+        return bool(self.answers) and all(answer.is_unanswered for answer in self.answers)
 
 
 def _student_t(freedom: int) -> float:
@@ -106,13 +130,19 @@ def mean_loss(outcomes: Sequence[Outcome]) -> Mean | None:
     return Mean(mean, (max(0.0, mean - radius), mean + radius), tokens)
 
 
-def answer_shares(answers: Sequence[Answer]) -> dict[str, Share]:
+def answer_shares(outcomes: Sequence[Outcome]) -> dict[str, Share]:
     """Returns the measures that apply to the expected answers, by their titles."""
-    texts = [(final_answer(answer.expected), final_answer(answer.generated)) for answer in answers]
+    answers = [answer for outcome in outcomes for answer in outcome.answers]
+    texts = [(answer.expected.final, answer.generated.final) for answer in answers if not answer.expected.calls]
     values = [(wanted, canonical_json(found)) for expected, found in texts if (wanted := canonical_json(expected))]
+    are_long = bool(texts) and statistics.median(len(expected) for expected, _ in texts) > _SHORT_LEN
     shares = {}
-    if values or (texts and statistics.median(len(expected) for expected, _ in texts) <= _SHORT_LEN):
-        shares["exact match"] = Share.of(answer.is_match for answer in answers)
+    if values or (answers and not are_long):
+        shares[EXACT_MATCH] = Share.of(outcome.is_match for outcome in outcomes if outcome.answers)
+    if call_count := sum(len(answer.expected.calls) for answer in answers):
+        for title, with_arguments in (("right tool", False), ("right call", True)):
+            hits = sum(answer.count_right_calls(with_arguments=with_arguments) for answer in answers)
+            shares[title] = Share(hits, call_count)
     if values:
         shares["valid JSON"] = Share.of(found is not None for _, found in values)
         shares["equal JSON"] = Share.of(found == wanted for wanted, found in values)
@@ -121,9 +151,10 @@ def answer_shares(answers: Sequence[Answer]) -> dict[str, Share]:
 
 def label_shares(answers: Sequence[Answer]) -> dict[str, Share]:
     """Returns the accuracy for each expected answer, if those are labels: short lines that recur."""
+    answers = [answer for answer in answers if not answer.expected.calls]
     matches = collections.defaultdict(list)
     for answer in answers:
-        matches[final_answer(answer.expected)].append(answer.is_match)
+        matches[answer.expected.final].append(answer.is_match)
     are_few = len(matches) <= min(_LABELS_MAX, _DISTINCT_SHARE_MAX * len(answers))
     are_short = all(len(label) <= _LABEL_LEN and "\n" not in label for label in matches)
     return {label: Share.of(flags) for label, flags in sorted(matches.items())} if are_few and are_short else {}

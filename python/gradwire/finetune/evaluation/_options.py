@@ -2,7 +2,7 @@
 """What the user has asked `gradwire eval` to compare."""
 
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class EvalOptions(NamedTuple):
@@ -17,3 +17,5 @@ class EvalOptions(NamedTuple):
     measures_results: bool = True
     url: str | None = None
     served_model: str | None = None
+    added_fields: tuple[tuple[str, Any], ...] = ()  # of each request to the server
+    dropped_fields: tuple[str, ...] = ()

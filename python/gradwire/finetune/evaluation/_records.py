@@ -7,12 +7,16 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-from ..._terminal import counted, log
+from ..._terminal import counted, log, printable
 from ...errors import InputError
-from ..data._formats import DataFile, open_files
+from ..data._call_syntax import UNREADABLE
+from ..data._formats import DataFile
 from ..data._held_out import IS_WINDOW, Window
+from ..data._preview import first_sample
 from ..data._records import Layouts, MarkedBad
+from ..data._reply import message_parts
 from ..data._values import BadRecord, Conversation
+from ._fields import Fields
 
 _Item = TypeVar("_Item")
 _NAMED_MAX = 5  # skipped records
@@ -29,6 +33,12 @@ class Record(NamedTuple):
         if isinstance(self.sample, str) or self.sample.messages[0]["role"] != "system":
             return ""
         return str(self.sample.messages[0]["content"])
+
+    def preview(self) -> str:
+        if isinstance(self.sample, str):
+            return first_sample([f"  text  {printable(self.sample)}"])
+        messages = self.sample.messages[: self.sample.answers[-1] + 1]
+        return first_sample([f"  {each['role']:9}  {printable(message_parts(each).text)}" for each in messages])
 
     def with_instruction(self, text: str) -> "Record":
         if isinstance(self.sample, str) or text == self.instruction:
@@ -73,9 +83,12 @@ def _sample_of(value: object, layouts: Layouts) -> Conversation | str:
         raise BadRecord(f"`{mark}` marks its answer as bad") from None
     except BadRecord as fault:
         try:
-            return layouts.literal().read(value)
-        except BadRecord:
+            sample = layouts.literal().read(value)
+            for message in [] if isinstance(sample, str) else sample.messages:
+                message_parts(message)  # A literal call may have no name, and then cannot be scored.
+        except UNREADABLE:
             raise fault from None
+        return sample
 
 
 def _records_of(data: DataFile, skipped: Skipped) -> Iterator[Record]:
@@ -90,15 +103,16 @@ def _records_of(data: DataFile, skipped: Skipped) -> Iterator[Record]:
             skipped.add(f"{data.path}, {place}", error)
 
 
-def read_records(paths: Sequence[Path], fields: Sequence[str] = (), encoding: str | None = None) -> Iterator[Record]:
-    layouts, skipped, count = Layouts(fields), Skipped(), 0
-    for data in open_files(paths, layouts, encoding):
+def read_records(paths: Sequence[Path], fields: Fields | None = None, encoding: str | None = None) -> Iterator[Record]:
+    """With `fields`, it checks those, and reports the unused ones."""
+    for path in paths:
+        data, skipped, count = (fields or Fields()).open(path, encoding), Skipped(), 0
         for record in _records_of(data, skipped):
             count += 1
             yield record
-    skipped.report(count)
-    if missing := layouts.never_found():
-        raise InputError(f"no record of {paths[0]} has {', '.join(missing)}; name the fields with --fields")
+        skipped.report(count)
+        if fields:
+            fields.check(data, count)
 
 
 def at_most(items: Iterable[_Item], limit: int | None) -> list[_Item]:

@@ -4,14 +4,17 @@
 Each result gets the same records, but with the instruction that it was trained with.
 """
 
-import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from ..._terminal import counted, log
 from ...errors import InputError
+from ..data._formats import file_with_layout
+from ..data._held_out import HELD_OUT
+from ..data._records import Layouts
 from ..data._sources import Source, file_hash
-from ..inference._saved import SavedResult
+from ..inference._saved import SavedResult, is_run
+from ._fields import Fields, encoding_like
 from ._options import EvalOptions
 from ._records import Record, at_most, read_records
 
@@ -26,20 +29,37 @@ def _data_files(options: EvalOptions) -> list[Path]:
     return list(dict.fromkeys(paths))
 
 
-def _read_data(paths: list[Path], results: Sequence[SavedResult], options: EvalOptions) -> list[Record]:
-    """The fields of training apply if the files have them."""
+def _trained_fields(result: SavedResult) -> Fields:
+    """Releases up to 0.5.0 have recorded only the option."""
+    filled = result.origin.data.get("fields")
+    return Fields(result.origin.fields, list(map(str, filled)) if isinstance(filled, list) else ())
 
-    def read(fields: Sequence[str]) -> list[Record]:
-        return at_most(read_records(paths, fields, options.encoding), options.limit)
 
-    trained = list(dict.fromkeys(tuple(result.origin.fields) for result in results if result.origin.fields))
-    for fields in [] if options.fields else trained:
-        with contextlib.suppress(InputError):
-            records = read(fields)
-            remark = "; the results were trained with different ones" if len(trained) > 1 else ", as in training"
-            log(f"reading the fields {','.join(fields)}{remark}")
-            return records
-    return read(options.fields)
+def _choose_fields(encodings: dict[Path, str | None], results: Sequence[SavedResult], options: EvalOptions) -> Fields:
+    """All results get the same records, so these are read with the first --fields that a file has."""
+    all_fields = [Fields(options.fields, are_given=True)] if options.fields else list(map(_trained_fields, results))
+    for fields in all_fields:
+        files = (file_with_layout(path, Layouts(fields.chosen), encoding) for path, encoding in encodings.items())
+        if not (fields.chosen and any(files)):
+            continue
+        if not fields.are_given:
+            log(f"reading the fields {','.join(fields.chosen)}, as in training")
+            for result in results:
+                if result.origin.data and result.origin.fields != fields.chosen:
+                    own = ",".join(result.origin.fields) or "the usual ones"
+                    log(f"warning: {result.place} gets these fields too, but was trained with {own}")
+        return fields._replace(allows_mixture=len(encodings) > 1)
+    return max(all_fields, key=lambda fields: (bool(fields.chosen), len(fields.trained)), default=Fields())
+
+
+def _read_data(paths: list[Path], results: Sequence[SavedResult], options: EvalOptions) -> Iterator[Record]:
+    trained_encoding = results[0].origin.encoding if results else ""
+    encodings = {path: options.encoding or encoding_like(trained_encoding, path) for path in paths}
+    fields = _choose_fields(encodings, results, options)
+    for path, encoding in encodings.items():
+        # In the records that a run has saved, its fields are already joined.
+        is_saved = path.name == HELD_OUT and is_run(path.parent) and not options.fields
+        yield from read_records([path], None if is_saved else fields, encoding)
 
 
 def _trained_hashes(identity: object) -> str:
@@ -98,9 +118,7 @@ def choose_records(results: Sequence[SavedResult], options: EvalOptions) -> list
         return at_most(_common_held_out(results), options.limit)
     paths = _data_files(options)
     _warn_of_training_data(paths, results)
-    if results and results[0].origin.encoding and not options.encoding:
-        log(f"warning: training read its data with --encoding {results[0].origin.encoding}; give that if DATA needs it")
-    return _read_data(paths, results, options)
+    return at_most(_read_data(paths, results, options), options.limit)
 
 
 def instructed(records: list[Record], result: SavedResult | None, system: str | None) -> list[Record]:

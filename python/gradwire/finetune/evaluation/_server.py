@@ -1,147 +1,165 @@
 # SPDX-License-Identifier: MIT
-"""Asks a model behind a server with OpenAI's interface, such as Ollama or llama-server.
-
-The records and the key go only to the address that the user has given: no redirect or proxy is followed.
-"""
+"""Asks a model behind a server with OpenAI's interface, such as Ollama or llama-server."""
 
 import contextlib
-import http.client
+import hashlib
 import json
-import os
-import re
-import urllib.parse
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from http import HTTPStatus
-from multiprocessing.pool import ThreadPool
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..._terminal import printable
 from ...errors import InputError, PeerError
-from ..data._values import Conversation, Message
-from ._measures import Answer, canonical_json
+from ..data._call_syntax import UNREADABLE
+from ..data._reply import ReplyParser, message_parts
+from ..data._values import Message, check_depth
+from ._dispatch import Dispatcher, TransientError
+from ._endpoint import COMPLETIONS, KEY_VARIABLE, Endpoint, NoReply, Response
+from ._options import EvalOptions
+from ._questions import Question
+from ._request import Change, RequestForm
 
-_KEY_VARIABLE = "GRADWIRE_API_KEY"
-_COMPLETIONS = "/chat/completions"
-_PARALLEL_REQUESTS = 4
-_CONNECT_S, _REPLY_S = 10, 600  # a server may have to load the model first
-_REPLY_BYTES_MAX = 8 << 20
-_MALFORMED = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
-
-
-def parse_url(text: str) -> urllib.parse.SplitResult:
-    """The result's path is the root of the interface, usually /v1."""
-    with contextlib.suppress(ValueError):
-        url = urllib.parse.urlsplit(text if "://" in text else f"http://{text}")
-        has_address = url.hostname and url.hostname.encode("idna") and url.port != 0 and url.username is None
-        if re.fullmatch(r"[!-~]+", text) and url.scheme in ("http", "https") and has_address and not url.query:
-            path = url.path.rstrip("/")
-            return url._replace(path=path.removesuffix(_COMPLETIONS) if path else "/v1", fragment="")
-    raise InputError(
-        "--url is not valid; expected an address such as http://localhost:11434, without a query or a password "
-        f"(a key goes in {_KEY_VARIABLE})"
-    )
+_TRANSIENT = (408, 409, 425, 429, 500, 502, 503, 504, 520, 522, 524, 529)
+_INVALID = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
+_ADVICE: dict[int, str] = {
+    HTTPStatus.UNAUTHORIZED: f"; give its key in {KEY_VARIABLE}",
+    **dict.fromkeys(_INVALID, "; --request-field and --drop-field change the request"),
+}
 
 
-def _text_of(message: Message) -> str:
-    """A call of a tool becomes a line of JSON, in one spelling."""
-    lines = [] if message.get("content") in (None, "") else [message["content"]]
-    for call in message.get("tool_calls") or ():
-        function = call.get("function", call)
-        arguments = function.get("arguments")
-        if isinstance(arguments, str) and canonical_json(arguments):
-            arguments = json.loads(arguments)
-        lines.append(json.dumps({"name": function.get("name"), "arguments": arguments}, sort_keys=True))
-    return "\n".join(lines)
+class Completion(NamedTuple):
+    message: Message
+    is_cut_off: bool
+    remarks: Sequence[str] = ()  # on how it was requested
 
 
 def _excerpt(body: bytes) -> str:
     return printable(body.decode(errors="replace").strip())
 
 
-def parse_completion(body: bytes) -> tuple[str, bool]:
-    """Returns the answer, and whether it was cut off."""
+def parse_completion(body: bytes) -> Completion:
     try:
-        choice = json.loads(body)["choices"][0]
-        return _text_of(choice["message"]), choice.get("finish_reason") == "length"
-    except _MALFORMED:
+        reply = json.loads(body)
+        choice = reply["choices"][0]
+        message, reason = choice["message"], choice.get("finish_reason")
+        check_depth(message)
+        parts = message_parts(message)
+    except UNREADABLE:
         raise PeerError(f"the server replied `{_excerpt(body)}`; expected JSON with choices[0].message") from None
+    if reason in ("error", "abort"):
+        raise TransientError(f"the server gave up its answer: `{_excerpt(body)}`")
+    with contextlib.suppress(*UNREADABLE):
+        if not parts.reasoning and reply["usage"]["completion_tokens_details"]["reasoning_tokens"]:
+            message["reasoning_content"] = "(hidden by the server)"
+    return Completion(message, reason in ("length", "model_length"))
 
 
-def parse_models(body: bytes) -> list[str]:
-    """Returns nothing for a server that does not list its models."""
-    try:
-        return [model["id"] for model in json.loads(body)["data"] if isinstance(model["id"], str)]
-    except _MALFORMED:
-        return []
+def parse_pending(line: bytes) -> tuple[str, Completion] | None:
+    """Returns the key and the completion in a line of the file of answers, unless it has none or is damaged."""
+    with contextlib.suppress(*UNREADABLE):
+        match json.loads(line)["pending"]:
+            case {"key": str(key), "message": dict(message), "is_cut_off": bool(is_cut_off), "remarks": list(remarks)}:
+                message_parts(message)
+                return key, Completion(message, is_cut_off, list(map(str, remarks)))
+    return None
 
 
-def _for_request(message: Message) -> Message:
-    """Chat templates take a call's arguments as an object, and the interface as text."""
-    sent: Message = {name: message[name] for name in ("role", "content", "name", "tool_call_id") if name in message}
-    for call in message.get("tool_calls", ()):
-        function = call.get("function", call)
-        as_text = {"name": function.get("name"), "arguments": json.dumps(function.get("arguments"))}
-        sent.setdefault("tool_calls", []).append({"id": call.get("id"), "type": "function", "function": as_text})
-    return sent
+def parse_models(body: bytes) -> dict[str, list[Any]]:
+    """Returns the names, each with what distinguishes its versions. A server may list none."""
+    models = {}
+    with contextlib.suppress(*UNREADABLE):
+        for model in json.loads(body)["data"]:
+            check_depth(model)
+            # Ollama gives the time at which the model was created. Others give that of the request.
+            created = model.get("created") if model.get("owned_by") == "library" else None
+            if isinstance(model["id"], str):
+                models[model["id"]] = [created, model.get("root"), model.get("meta")]
+    return models
+
+
+def _status_of(response: Response) -> int:
+    """A gateway that has already sent 200 reports its provider's status in the body."""
+    with contextlib.suppress(*UNREADABLE):
+        if response.status == HTTPStatus.OK and (code := json.loads(response.body)["error"]["code"]) in _TRANSIENT:
+            return int(code)
+    return response.status
+
+
+def _choose_model(listed: Sequence[str], likely: Sequence[str]) -> str:
+    names = listed or [likely[0]]
+    matching = [name for wanted in likely for name in names if name.removesuffix(":latest") == wanted]
+    chosen = names if len(names) == 1 else matching
+    if not chosen:
+        raise InputError(f"the server has the models {printable(', '.join(names))}; choose one with --model")
+    return chosen[0]
 
 
 class Server:
-    def __init__(self, url: str, model: str | None, likely_models: Sequence[str]) -> None:
-        """Without `model`, it takes the server's only one, or else the first of `likely_models` that it has."""
-        self._url = parse_url(url)
-        self._headers = {"Content-Type": "application/json"}
-        if key := os.environ.get(_KEY_VARIABLE):
-            if not re.fullmatch(r"[!-~]+", key):
-                raise InputError(f"{_KEY_VARIABLE} is not valid; expected printable ASCII without spaces")
-            self._headers["Authorization"] = f"Bearer {key}"
-        self._model = model or self._choose_model(likely_models)
-        self.name = f"{printable(self._model)} at {self._url.netloc}"
+    def __init__(self, url: str, options: EvalOptions, likely_models: Sequence[str], max_tokens: int) -> None:
+        """Without --model, it takes the server's only one, or else the first of `likely_models` that it has."""
+        self._endpoint = Endpoint(url)
+        models = self._list_models(is_needed=not options.served_model)
+        model = options.served_model or _choose_model(list(models), likely_models)
+        self._version = models.get(model) or models.get(f"{model}:latest")
+        self._form = RequestForm(model, max_tokens, dict(options.added_fields), options.dropped_fields)
+        self._changes: set[Change] = set()  # that have led to an answer, and apply to all further requests
+        self.name = f"{printable(model)} at {self._endpoint.url.netloc}"
 
-    def _request(self, path: str, body: bytes | None = None) -> tuple[int, bytes]:
-        url = self._url
-        kind = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
+    def _list_models(self, *, is_needed: bool) -> dict[str, list[Any]]:
+        def send(_: int) -> bytes:
+            response = self._request("/models")
+            if response.status in _TRANSIENT:
+                raise self._refusal("/models", response)
+            return response.body
+
         try:
-            with contextlib.closing(kind(url.netloc, timeout=_CONNECT_S)) as connection:
-                connection.connect()
-                connection.sock.settimeout(_REPLY_S if body else _CONNECT_S)
-                connection.request("POST" if body else "GET", url.path + path, body, self._headers)
-                with connection.getresponse() as response:
-                    status, reply = response.status, response.read(_REPLY_BYTES_MAX + 1)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            reason = printable(str(error))
-            raise PeerError(f"no reply from {url.geturl()}{path}: {reason}; check --url and the server") from None
-        if len(reply) > _REPLY_BYTES_MAX:
-            raise PeerError(f"the reply of {url.geturl()}{path} exceeds the limit of {_REPLY_BYTES_MAX >> 20} MiB")
-        return status, reply
+            return parse_models(dict(Dispatcher(send, [0]).results())[0])
+        except PeerError:
+            if is_needed or not self._endpoint.has_connected:
+                raise
+            return {}
 
-    def _choose_model(self, likely: Sequence[str]) -> str:
-        names = parse_models(self._request("/models")[1]) or [likely[0]]
-        matching = [name for wanted in likely for name in names if name.removesuffix(":latest") == wanted]
-        chosen = names if len(names) == 1 else matching
-        if not chosen:
-            raise InputError(f"the server has the models {printable(', '.join(names))}; choose one with --model")
-        return chosen[0]
+    def _request(self, path: str, body: bytes | None = None) -> Response:
+        try:
+            response = self._endpoint.request(path, body)
+        except NoReply as error:
+            if not self._endpoint.has_connected:  # The address is probably wrong.
+                raise
+            raise TransientError(str(error)) from None
+        return response._replace(status=_status_of(response))
 
-    def _ask(self, conversation: Conversation, max_tokens: int) -> Answer:
-        *prompt, expected = conversation.messages[: conversation.answers[-1] + 1]
-        request: dict[str, Any] = {
-            "model": self._model,
-            "messages": list(map(_for_request, prompt)),
-            "temperature": 0,
-            "max_tokens": max_tokens,
-            "stream": False,
-        }
-        if conversation.tools:
-            request["tools"] = conversation.tools
-        status, reply = self._request(_COMPLETIONS, json.dumps(request, default=str).encode())
-        if status != HTTPStatus.OK:
-            advice = f"; give its key in {_KEY_VARIABLE}" if status == HTTPStatus.UNAUTHORIZED else ""
-            raise PeerError(
-                f"{self._url.geturl()}{_COMPLETIONS} replied with HTTP {status} `{_excerpt(reply)}`{advice}"
-            )
-        return Answer(_text_of(expected), *parse_completion(reply))
+    def _refusal(self, path: str, response: Response, subject: str = "") -> PeerError:
+        status, body, retry_after_s = response
+        text = f"{self._endpoint.url.geturl()}{path} replied with HTTP {status} `{_excerpt(body)}`{subject}"
+        return (
+            TransientError(text, retry_after_s) if status in _TRANSIENT else PeerError(text + _ADVICE.get(status, ""))
+        )
 
-    def answers(self, conversations: Sequence[Conversation], max_tokens: int) -> Iterator[Answer]:
-        """Yields the last answer of each conversation, in order."""
-        with ThreadPool(_PARALLEL_REQUESTS) as pool:  # unlike an executor's threads, these do not delay Ctrl-C
-            yield from pool.imap(lambda conversation: self._ask(conversation, max_tokens), conversations)
+    def key(self, question: Question, result: str) -> str:
+        """A kept answer is used only under the same key. `result` describes the run that the model is from."""
+        file = question.place.rpartition(", ")[0]
+        parts = [self._endpoint.url, self._version, result, file, question.expected, self._form.build(question)]
+        return hashlib.sha256(ascii(parts).encode()).hexdigest()
+
+    def ask(self, question: Question, parser: ReplyParser) -> Completion:
+        """Several threads may call it at once. The loop ends, because each iteration adds one of the few changes."""
+        form, changes = self._form, self._changes.copy()
+        if question.expected.reasoning:
+            changes.discard(Change.NO_THINKING)
+        while True:
+            response = self._request(COMPLETIONS, json.dumps(form.build(question, changes), default=str).encode())
+            if response.status != HTTPStatus.OK:
+                remedy = form.remedy(response.body.decode(errors="replace"), question, changes)
+                if response.status not in _INVALID or not remedy:
+                    raise self._refusal(COMPLETIONS, response, f" for {question.place}")
+                changes.add(remedy)
+                continue
+            completion = parse_completion(response.body)
+            only_thinks = parser.parse_message(completion.message, question.tools).is_only_reasoning
+            can_turn_off = not question.expected.reasoning and form.is_changed_by(Change.NO_THINKING, question, changes)
+            if not (only_thinks and can_turn_off):
+                break
+            changes.add(Change.NO_THINKING)
+        self._changes |= changes - {Change.NO_LIMIT}  # That one depends on the prompt's length.
+        effective = [change for change in changes if form.is_changed_by(change, question, changes - {change})]
+        return completion._replace(remarks=sorted(change.value for change in effective))

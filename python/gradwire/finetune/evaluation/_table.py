@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """The tables that `gradwire eval` prints."""
 
+import collections
 import json
 from collections.abc import Sequence
 from typing import Any
 
-from ..._terminal import plain
-from ._measures import Mean, Measured, Share, answer_shares, label_shares, mean_loss
+from ..._terminal import counted, plain
+from ._measures import EXACT_MATCH, Mean, Measured, Share, answer_shares, label_shares, mean_loss
 
 _ABSENT, _UNKNOWN = "-", "?"
 _SETTING_LEN = 40  # characters
@@ -56,7 +57,9 @@ def _figures(model: Measured) -> dict[str, str]:
     figures = {"records": str(len(model.outcomes))}
     if loss := mean_loss(model.outcomes):
         figures["loss"] = _loss_text(loss)
-    return figures | {title: _share_text(share) for title, share in answer_shares(model.answers).items()}
+    for title, share in answer_shares(model.outcomes).items():
+        figures[title] = "only reasoning" if model.only_thinks else _share_text(share)
+    return figures
 
 
 def model_table(models: Sequence[Measured]) -> str:
@@ -69,9 +72,43 @@ def model_table(models: Sequence[Measured]) -> str:
     return _aligned([["model", *titles, *settings], *rows])
 
 
+def _unchecked(model: Measured) -> list[str]:
+    """Returns the parts of the records that no share covers."""
+    expected = [answer.expected for answer in model.answers]
+    conversations = [outcome.answers for outcome in model.outcomes if outcome.answers]
+    earlier_count = sum(message["role"] == "assistant" for own in conversations for message in own[-1].prompt)
+    asked_earlier_count = len(expected) - len(conversations)
+    long_count = 0 if EXACT_MATCH in answer_shares(model.outcomes) else sum(not each.calls for each in expected)
+    parts = [
+        ("{} without an expected call", earlier_count - asked_earlier_count, "earlier answer"),
+        ("the wording of {}, since most are long", long_count, "answer"),
+        ("the reasoning of {}", sum(bool(each.reasoning and each.text) for each in expected), "answer"),
+        ("the text beside the calls of {}", sum(bool(each.calls and each.final) for each in expected), "answer"),
+    ]
+    return [form.format(counted(count, noun)) for form, count, noun in parts if count]
+
+
+def _remarks(model: Measured) -> list[str]:
+    counts = collections.Counter(remark for answer in model.answers for remark in answer.remarks)
+    counts["with more calls than expected"] = sum(
+        len(answer.generated.calls) > len(answer.expected.calls) for answer in model.answers
+    )
+    verdict = "so it is not scored" if model.only_thinks else "counted as wrong"
+    thinking = f"in which the model only thinks, {verdict}; raise --max-tokens, or turn its reasoning off"
+    counts[thinking] = sum(answer.is_unanswered for answer in model.answers)
+    return [f"{model.name}: {counted(count, 'answer')} {remark}" for remark, count in counts.items() if count]
+
+
+def footnotes(models: Sequence[Measured]) -> str:
+    unchecked = _unchecked(models[0])
+    lines = [f"not checked: {'; '.join(unchecked)}"] if unchecked else []
+    lines += [line for model in models for line in _remarks(model)]
+    return "\n".join(map(plain, lines))
+
+
 def label_table(models: Sequence[Measured]) -> str:
     """Returns "" unless the answers are labels."""
-    all_shares = [label_shares(model.answers) for model in models]
+    all_shares = [{} if model.only_thinks else label_shares(model.answers) for model in models]
     rows = [
         [label, *(_share_text(shares[label]) if label in shares else _ABSENT for shares in all_shares)]
         for label in sorted({label for shares in all_shares for label in shares})

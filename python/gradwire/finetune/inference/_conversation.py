@@ -12,6 +12,7 @@ from ..._terminal import log, plain, write
 from ...errors import InputError
 
 if TYPE_CHECKING:
+    from ..data._reply import Reply
     from ._dialogue import Dialogue
 
 _CLEAR, _QUOTES = "/clear", '"""'
@@ -52,12 +53,29 @@ def show(pieces: Iterable[str]) -> None:
         print(text.encode(encoding, "backslashreplace").decode(encoding), end="", flush=True)
 
 
+def _show_reply(versions: Iterable["Reply"]) -> None:
+    """Shows what each version adds: its reasoning on standard error, and its content on standard output."""
+    reasoning = content = ""
+    reply = None
+    for reply in versions:
+        if not content and reply.reasoning.startswith(reasoning):
+            write(plain(reply.reasoning.removeprefix(reasoning), _KEPT))
+            reasoning = reply.reasoning
+            write("\n" if reasoning and reply.content else "")
+        if reply.content.startswith(content):
+            show([reply.content.removeprefix(content)])
+            content = reply.content
+    if reply and reply.content != content:  # Some of what was shown has turned out not to be content.
+        is_shown = content.startswith(reply.content.rstrip())
+        show(["\n", "" if is_shown else reply.content])
+
+
 def _respond(dialogue: "Dialogue", line: str, limit: int) -> None:
     check_text("the question", line)
     if line == _CLEAR:
         dialogue.clear()
     else:
-        show(dialogue.answer(line, limit))
+        _show_reply(dialogue.answer(line, limit))
 
 
 def _talk_in_terminal(dialogue: "Dialogue", limit: int) -> None:

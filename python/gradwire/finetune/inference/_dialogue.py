@@ -8,7 +8,8 @@ from ...errors import InputError
 from ...torch._lm._files import context_max
 from ...torch._lm._generation import Generation, Request
 from ..data._chat import Chat
-from ..data._ending import end_tokens, is_for_chat, stop_tokens
+from ..data._ending import end_tokens, generation_stops, is_for_chat
+from ..data._reply import Reply
 from ..data._values import BadRecord, check_length
 from ..result._origin import warn_of_needs
 from ._inference import load_for_generation
@@ -32,7 +33,8 @@ class Dialogue:
             if system:
                 raise InputError(f"--system needs a model for conversations, and {result.place} is one for text")
             log("the model was not trained on conversations, so it continues each line")
-        self._stops = {*stop_tokens(self._tokenizer, ends), self._tokenizer.eos_token_id}
+        self._stops = generation_stops(self._tokenizer, ends)
+        self._parser = self._chat.reply_parser() if self._chat else None
         self._system = result.instruction(system)
         warn_of_needs(result.origin)
         self._context = context_max(config) or sys.maxsize
@@ -63,22 +65,22 @@ class Dialogue:
         self._turns = turns
         return tokens
 
-    def answer(self, question: str, limit: int) -> Iterator[str]:
-        """Yields the text as it is generated, and then a line break. An interrupted exchange is forgotten."""
+    def answer(self, question: str, limit: int) -> Iterator[Reply]:
+        """Yields all of the answer so far, and at last with a line break. An interrupted exchange is forgotten."""
         prompt = self._fitting_prompt(question, limit)
         count_max = min(limit, self._context - len(prompt) + 1)
-        tokens, text, shown_len = [], "", 0
+        tokens, text, prompt_text = [], "", self._tokenizer.decode(prompt, clean_up_tokenization_spaces=False)
         for token in Generation(self._whole, [Request(prompt, count_max)], self._stops).tokens():
             if token in self._stops:
                 break
             tokens.append(token)
             text = self._tokenizer.decode(tokens, clean_up_tokenization_spaces=False)
-            new_text = text.rstrip(_INCOMPLETE)[shown_len:]
-            shown_len += len(new_text)
-            yield new_text
-        yield text[shown_len:] + "\n"
+            settled = text.rstrip(_INCOMPLETE)
+            yield self._parser.split_unfinished(settled, prompt_text) if self._parser else Reply(content=settled)
+        reply = self._parser.split(text, prompt_text) if self._parser else Reply(content=text)
+        yield Reply(reply.reasoning, reply.text + "\n")
         if len(tokens) == count_max:
             cause = "--max-tokens" if count_max == limit else "the model's context"
             log(f"the answer was cut off after {counted(count_max, 'token')} by {cause}")
         if self._chat:
-            self._turns += [question, text]
+            self._turns += [question, reply.text]
