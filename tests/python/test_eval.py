@@ -232,6 +232,15 @@ class Results(EvalCase):
             self.assertEqual(entry["tokens"], 8)
             self.assertAlmostEqual(entry["loss"], loss.item(), delta=1e-3)
 
+    def test_an_earlier_call_is_generated_from_its_own_prompt(self):
+        self.train()
+        call = {"role": "assistant", "tool_calls": [{"name": "w5", "arguments": {}}]}
+        write("data.jsonl", [[*chat(question, ""), call, *chat("w2", "w3")] for question in QUESTIONS])
+        self.assertIn("right call", self.eval("out data.jsonl --no-base"))
+        model = plain_peft("base")
+        for entry, question in zip(entries("out/adapter"), QUESTIONS, strict=True):
+            self.assertEqual([each["generated"] for each in entry["earlier"]], results.answers(model, "", question))
+
     def test_a_hybrid_of_an_earlier_release(self):
         self.train("lfm2")
         for path in list(Path("out").rglob(ORIGIN)):

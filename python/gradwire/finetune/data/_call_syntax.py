@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ._values import check_depth
+from ._values import as_structure, check_depth
 
 UNREADABLE = (ValueError, SyntaxError, TypeError, LookupError, AttributeError, RecursionError, MemoryError)
 _FAILURES_MAX = 100  # Each may read to the end of the text, so the search stops after so many.
@@ -105,7 +105,7 @@ def _typed(text: str, tools: Tools, name: str, parameter: str) -> Any:
             if function["name"] == name and "string" in function["parameters"]["properties"][parameter]["type"]:
                 return text
     with contextlib.suppress(ValueError):
-        return json.loads(text)
+        return as_structure(parameter, text) if text.startswith(("[", "{")) else json.loads(text)
     return _CONSTANTS.get(text.lower(), text)
 
 

@@ -214,7 +214,8 @@ class Chat:
         tags = None
         if len(parts) == 3 and parts[0].startswith(prompt):
             start, end = parts[0].removeprefix(prompt).strip(), parts[1].strip()
-            tags = (start, end) if start and end else None
+            opens_content_too = start in opening and end not in opening
+            tags = (start, end) if start and end and not opens_content_too else None
         return Markup(tags, opening, (self._turn_end, closing))
 
     def reply_parser(self) -> ReplyParser:

@@ -24,6 +24,7 @@ from ._measures import Answer
 from ._questions import Question, questions_of
 from ._records import Record
 
+_ALTERED = "that the tokenizer or the chat template alters, so that the trained text is not the expected one"
 _AS_TEXT = "with calls compared as text, since their values cannot be read back from the chat template's format"
 
 
@@ -135,8 +136,10 @@ class Encoder:
         prompt, expected = self._decoded(turn.prompt), turn.question.expected
         rendered, expected_text = self._parsed(turn, prompt, turn.expected)
         generated, generated_text = self._parsed(turn, prompt, tokens)
-        is_unreadable = bool(expected.calls) and not rendered.is_same_answer(expected)
-        if is_unreadable and generated.is_same_answer(rendered):
-            generated = generated._replace(content=expected.content, calls=expected.calls)
-        is_cut_off, remarks = tokens[-1] not in self.stops, [_AS_TEXT] if is_unreadable else []
+        remarks = []
+        if not rendered.is_same_answer(expected):
+            remarks.append(_AS_TEXT if expected.calls else _ALTERED)
+            if expected.calls and generated.is_same_answer(rendered):
+                generated = generated._replace(content=expected.content, calls=expected.calls)
+        is_cut_off = tokens[-1] not in self.stops
         return Answer(expected, generated, is_cut_off, turn.question.prompt, remarks, (expected_text, generated_text))
