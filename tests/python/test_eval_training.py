@@ -33,6 +33,7 @@ class Closing(tuning.Case):
 
     def test_elastic(self):
         report = self.check("")
+        self.assertEqual(json.loads(Path("out/gradwire.json").read_text())["data"]["fields"], ["messages"])
         self.assertEqual(common.command("eval", "out"), 0)
         entries = list(map(json.loads, Path("out/eval-answers.jsonl").read_bytes().splitlines()))
         for moment, own in (("before", entries[:7]), ("after", entries[7:])):

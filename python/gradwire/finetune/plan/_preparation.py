@@ -230,7 +230,7 @@ class Preparation:
             is_full=options.full,
             base_hash=fingerprint(self._model.find_all()),
             settings=recorded_settings(options, settings, len(self._training)),
-            data=recorded_data(options, data_identity),
+            data=recorded_data(options, data_identity, self._report.filled_fields),
             fields=list(options.fields),
             encoding=options.encoding or "",
             given_system=options.system or "",

@@ -39,11 +39,13 @@ def recorded_settings(options: FinetuneOptions, settings: Settings, sample_count
     }
 
 
-def recorded_data(options: FinetuneOptions, identity: Any) -> dict[str, Any]:
+def recorded_data(options: FinetuneOptions, identity: Any, filled_fields: list[str]) -> dict[str, Any]:
+    """A run that release 0.5.0 or an earlier one has begun has no fields, and its record must stay the same."""
     return {
         "training": [lasting_name(path) for path in (options.data, *options.more_data)],
         "validation": [lasting_name(path) for path in options.validation_data],
         "identity": identity,
+        **({"fields": filled_fields} if filled_fields else {}),
     }
 
 
