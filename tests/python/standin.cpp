@@ -24,6 +24,7 @@
 #include <deque>
 #include <map>
 #include <mutex>
+#include <sys/file.h>
 
 namespace
 {
@@ -48,6 +49,7 @@ struct Stream {
 
 struct Event {
     size_t stream, jobs;
+    bool is_known_done = false; /* to the program under test */
 };
 
 /* Never destroyed: tensors are freed until the process ends. */
@@ -82,6 +84,22 @@ void run_until(Event event)
     }
 }
 
+/* Unless the card is behind, a query does the work, or a loop that polls would never end. */
+bool query(Event &event)
+{
+    if (!cards[current_card].is_behind) {
+        run_until(event);
+        event.is_known_done = true;
+    }
+    return event.is_known_done;
+}
+
+void wait_for(Event &event)
+{
+    blocking_copies += !std::exchange(event.is_known_done, true);
+    run_until(event);
+}
+
 bool is_pinned(const void *address)
 {
     Lock lock(mutex);
@@ -96,6 +114,8 @@ Bytes bytes_of(const c10::DataPtr &pointer)
 
 void take_memory(Card &card, size_t len)
 {
+    TORCH_CHECK(!card.lock_fd || flock(card.lock_fd, LOCK_EX | LOCK_NB) == 0,
+                "CUDA error: CUDA-capable device(s) is/are busy or unavailable");
     const bool is_injected = card.failing_allocation > 0 && --card.failing_allocation == 0;
     const bool fits = len == 0 || card.used + len <= card.limit;
     TORCH_CHECK_WITH(OutOfMemoryError, fits && !is_injected,
@@ -245,29 +265,30 @@ struct Guard final : c10::impl::DeviceGuardImplInterface {
     void synchronizeEvent(void *event) const override
     {
         if (event)
-            run_until(*static_cast<Event *>(event));
+            wait_for(*static_cast<Event *>(event));
     }
 
     bool queryEvent(void *event) const override
     {
-        synchronizeEvent(event); /* or a loop that polls would never end */
-        return true;
+        return !event || query(*static_cast<Event *>(event));
     }
 
     void synchronizeStream(const c10::Stream &awaited) const override
     {
-        run_until(end_of(awaited.id()));
+        Event end = end_of(awaited.id());
+        wait_for(end);
     }
 
     bool queryStream(const c10::Stream &awaited) const override
     {
-        synchronizeStream(awaited);
-        return true;
+        Event end = end_of(awaited.id());
+        return query(end);
     }
 
     void synchronizeDevice(c10::DeviceIndex) const override
     {
         Lock lock(mutex);
+        blocking_copies++;
         for (size_t id = 0; id < streams.size(); id++)
             run_until(end_of(id));
     }
@@ -330,8 +351,10 @@ Tensor copy(const Tensor &source, const Tensor &target, bool non_blocking)
         to.copy_(from);
     });
     bool crosses = target.is_cpu() || (source.is_cpu() && kernel_depth == 0);
-    if (is_pageable(target) || (crosses && !non_blocking))
+    if (is_pageable(target) || (crosses && !non_blocking)) {
+        blocking_copies += kernel_depth == 0;
         run_until(end_of(current));
+    }
     /* Without the lock: copying a tensor can take the GIL, whose holder may be waiting for it. */
     pageable_copies += kernel_depth == 0 && (is_pageable(source) || is_pageable(target));
     if (kernel_depth == 0 && crosses)
@@ -430,6 +453,11 @@ extern "C" size_t standin_pageable_copies()
 {
     Lock lock(mutex);
     return pageable_copies;
+}
+
+extern "C" size_t standin_blocking_copies()
+{
+    return blocking_copies;
 }
 
 extern "C" size_t standin_downloaded_len()

@@ -46,13 +46,16 @@ class _State(ctypes.Structure):
     """The `Card` of standin.h."""
 
     _fields_ = (*((name, ctypes.c_size_t) for name in ("limit", "used", "peak", "failing_allocation")),
-                ("has_bfloat16", ctypes.c_bool), ("has_kernels", ctypes.c_bool))
+                ("has_bfloat16", ctypes.c_bool), ("has_kernels", ctypes.c_bool), ("is_behind", ctypes.c_bool),
+                ("lock_fd", ctypes.c_int))
 
 
 class _Gpu:
     def __init__(self, card):
         self.card, self.state = card, _library.standin_add_card().contents
         self.state.has_bfloat16, self.state.has_kernels = card.has_bfloat16, card.has_kernels
+        if card.exclusive_lock:
+            self.state.lock_fd = os.open(card.exclusive_lock, os.O_RDWR | os.O_CREAT, 0o600)
         self._allowed = sys.maxsize
         self.set_available(None)
 
@@ -79,7 +82,8 @@ class _Gpu:
 
     def properties(self):
         major, minor = self.capability()
-        return types.SimpleNamespace(name=self.card.name, total_memory=self.card.memory, major=major, minor=minor)
+        return types.SimpleNamespace(name=self.card.name, total_memory=self.card.memory, major=major, minor=minor,
+                                     uuid=self.card.uuid)
 
 
 def _index(device):
@@ -122,6 +126,17 @@ def without_bfloat16():
         yield
     finally:
         state.has_bfloat16 = before
+
+
+@contextlib.contextmanager
+def behind():
+    """Makes the card lag behind the host: an event is complete only once the host has waited for it."""
+    state = _gpu().state
+    state.is_behind = True
+    try:
+        yield
+    finally:
+        state.is_behind = False
 
 
 def _after_step(optimizer, *_):
@@ -203,5 +218,6 @@ DEVICE = torch.device("standin", 0)
 kernels = _counter("kernels")  # how many have run, on all cards
 pinned_buffers = _counter("pinned_buffers")  # how many are allocated now
 pageable_copies = _counter("pageable_copies")  # how many copies between host and device were not pinned
+blocking_copies = _counter("blocking_copies")  # how often the host has waited for a copy, an event or a stream
 downloaded_len = _counter("downloaded_len")  # bytes that have been copied to the host
 uploaded_len = _counter("uploaded_len")  # and to the device

@@ -5,6 +5,7 @@
 """
 import json
 import os
+import uuid
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,6 +23,9 @@ class Card(NamedTuple):
     trouble_step: int = 0
     spare_bytes: int | None = None  # only so much more than is then in use can be allocated
     failing_allocation: int = 0  # as for `standin.fail_allocation`
+    uuid: str = ""  # by default it follows from the card's name and position
+    mig_name: str = ""  # such as "MIG-1", for an instance of the card with that `uuid`
+    exclusive_lock: str = ""  # a file. With it, only one process at a time can allocate, as in CUDA's exclusive mode
 
 
 def environment(*cards: Card) -> dict[str, str]:
@@ -36,10 +40,14 @@ def visible_cards() -> list[Card]:
     """Returns the cards of this process. As in CUDA, the selection ends at its first invalid entry."""
     if _VARIABLE not in os.environ:
         return [Card()]
-    cards = [Card(*fields) for fields in json.loads(os.environ[_VARIABLE])]
+    by_entry = {}
+    for index, fields in enumerate(json.loads(os.environ[_VARIABLE])):
+        card = Card(*fields)
+        card = card._replace(uuid=card.uuid or str(uuid.uuid5(uuid.NAMESPACE_OID, f"{index} {card.name}")))
+        by_entry[str(index)] = by_entry[card.mig_name or f"GPU-{card.uuid}"] = card
     visible = []
     for entry in os.environ["CUDA_VISIBLE_DEVICES"].split(","):
-        if not entry.isdecimal() or int(entry) >= len(cards):
+        if entry not in by_entry:
             break
-        visible.append(cards[int(entry)])
-    return visible
+        visible.append(by_entry[entry])
+    return [card for card in visible if card.mig_name][:1] or visible  # A process gets only one MIG instance.

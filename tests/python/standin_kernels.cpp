@@ -99,6 +99,7 @@ struct Launch {
 
 void run_on_cpu(const OperatorHandle &op, Stack *stack)
 {
+    blocking_copies += op.schema().name() == "aten::_local_scalar_dense"; /* Tensor.item() */
     Launch launch(op, *stack);
     at::native::cpu_fallback(op, stack, false, c10::DispatchKey::CPU);
 }

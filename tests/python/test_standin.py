@@ -22,6 +22,21 @@ def allocate(size, device=GPU):
     return torch.empty(size, dtype=torch.uint8, device=device)
 
 
+class Copies(unittest.TestCase):
+    def test_each_wait_of_the_host_is_counted(self):
+        values, pinned = torch.ones(1, device=GPU), torch.ones(1, pin_memory=True)
+        for action, expected in (
+            (values.cpu, 1),
+            (values.item, 1),
+            (lambda: pinned.to(GPU), 1),
+            (lambda: torch.accelerator.current_stream().record_event().synchronize(), 1),
+            (lambda: pinned.copy_(values * 2, non_blocking=True), 0),
+        ):
+            before = standin.blocking_copies()
+            action()
+            self.assertEqual(standin.blocking_copies() - before, expected)
+
+
 class Memory(unittest.TestCase):
     def test_memory_is_counted_and_limited_on_each_card(self):
         self.addCleanup(standin.set_limit, None)
