@@ -90,12 +90,13 @@ def settings_of(path, precision="auto", targets=()):
     )
 
 
-def streaming(path, settings, device=CPU, joint_passes=3):
-    """Computes in float32, in which rounding does not change the choice of experts."""
+def streaming(path, settings, device=CPU, joint_passes=3, method=-1):
+    """Computes in float32, in which rounding does not change the choice of experts. Method 0 does not stream."""
     config, planner = read_config(str(path)), planner_of(settings, Device(device.type, "the device", 1 << 40, True))
     with mock.patch.object(_opening, "load_with_transformers", side_effect=AssertionError):
         model = _opening.open_model(config, find_files(str(path)), lora_of(settings, config), device)
-    whole = WholeModel(model, planner.methods()[-1]._replace(dtype=torch.float32, joint_passes=joint_passes), planner)
+    chosen = planner.methods()[method]._replace(dtype=torch.float32, joint_passes=joint_passes)
+    whole = WholeModel(model, chosen, planner)
     lm_case.vary_adapter(model.module)
     return whole
 
@@ -213,6 +214,26 @@ class Quick(Compared):
         give_mxfp4_experts(path := mixture("gpt_oss"))
         whole = self.check(path, settings_of(path), pretrained(path), GPU)
         self.assertEqual(whole.model.blocks[0].mlp.experts.down_proj.nbytes, 4 * 32 * 64 * 4.25 / 8)
+
+    def test_restoring_mxfp4_does_not_wait_for_the_device(self):
+        packed, out = torch.zeros(17 * 8, dtype=torch.uint8, device=GPU), torch.empty(32, device=GPU)
+        _scaled.restore_mxfp4(packed, 0, out)
+        before = standin.blocking_copies()
+        for block in range(8):
+            _scaled.restore_mxfp4(packed, 32 * block, out)
+        self.assertEqual(standin.blocking_copies(), before)
+
+    def test_further_layers_add_no_blocking_copy_to_a_step(self):
+        def blocking_copies(layers, precision):
+            path = saved("llama", num_hidden_layers=layers)
+            whole = streaming(path, settings_of(path, precision), GPU, method=0)
+            whole.loss(BATCH)
+            before = standin.blocking_copies()
+            whole.loss(BATCH)
+            return standin.blocking_copies() - before
+
+        for precision in ("float32", "nf4"):
+            self.assertEqual(blocking_copies(3, precision), blocking_copies(1, precision), precision)
 
     def test_a_step_copies_each_weight_at_most_twice(self):
         path = saved("llama", num_hidden_layers=3, intermediate_size=2048)

@@ -5,6 +5,7 @@ DESIGN: such a weight appears as an ordinary stored tensor, which transformers c
 experts stay in MXFP4 all the same, because 16 bits would not fit a card, and NF4 would round them a second time.
 """
 
+import functools
 import math
 from collections.abc import Callable, Container, Iterator
 from pathlib import Path
@@ -156,6 +157,12 @@ def pack_mxfp4(codes: Tensor, scales: Tensor) -> Tensor:
     return torch.cat([codes, scales[..., None]], -1).flatten()
 
 
+@functools.cache
+def _mxfp4_pairs(device: torch.device, dtype: torch.dtype) -> Tensor:
+    """Returns the two values of each byte. The table stays on its device, since an upload waits for all kernels."""
+    return torch.tensor([(low, high) for high in mxfp4_values() for low in mxfp4_values()]).to(device, dtype)
+
+
 def restore_mxfp4(packed: Tensor, first: int, out: Tensor) -> None:
     """Fills `out` with the values from position `first`, in the order (experts, outputs, inputs).
 
@@ -163,7 +170,8 @@ def restore_mxfp4(packed: Tensor, first: int, out: Tensor) -> None:
     """
     section = packed[mxfp4_bytes(first) : mxfp4_bytes(first + out.numel())]
     blocks = section.to(out.device).view(-1, mxfp4_bytes(_MX_BLOCK))
-    pairs = torch.tensor([(low, high) for high in mxfp4_values() for low in mxfp4_values()]).to(out.device, out.dtype)
+    is_real = type(out) is Tensor  # An estimate of memory uses fake tensors, which must not be kept.
+    pairs = (_mxfp4_pairs if is_real else _mxfp4_pairs.__wrapped__)(out.device, out.dtype)
     values = nn.functional.embedding(blocks[:, :-1].int(), pairs).flatten(1)
     scales = (blocks[:, -1:].float() - _MX_UNIT_SCALE).exp2().to(out.dtype)
     torch.mul(values, scales, out=out.view(-1, _MX_BLOCK))
