@@ -59,7 +59,8 @@ foreach(case slurm mpirun mpich torchrun elastic)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()
-foreach(case finetune_srun finetune_mpirun finetune_torchrun)
+foreach(case finetune_srun finetune_mpirun finetune_torchrun finetune_shells
+             finetune_slurm_gpus finetune_shared_gpus finetune_containers finetune_threads)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 600 LABELS e2e integration
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()

@@ -32,6 +32,9 @@ from gradwire import (
 )
 from launch import environment
 
+sys.path.append(str(ROOT / "tests/python"))
+import standin_cards  # noqa: E402
+
 UNSHARE = ("unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child")
 LAUNCH = ("gradwire-coordinator", "launch", "run.json", *ALL_NODES)
 SLURM_CONF = """ClusterName=test
@@ -48,7 +51,9 @@ SchedulerParameters=batch_sched_delay=0,sched_interval=1
 NodeName=node01 NodeAddr=127.0.0.1 Port=7001 CPUs=4
 NodeName=node02 NodeAddr=127.0.0.1 Port=7002 CPUs=4
 PartitionName=all Nodes=ALL Default=YES
+LaunchParameters=use_interactive_step
 """
+SLURM_GPUS = "GresTypes=gpu\nSelectType=select/cons_tres\nNodeName=DEFAULT Gres=gpu:2\n"
 
 
 def require(program):
@@ -106,9 +111,9 @@ def pid_of(argument):
     raise AssertionError(f"no process with {argument}")
 
 
-def start_slurm(place):
+def start_slurm(place, settings=""):
     path = place.path
-    (path / "slurm.conf").write_text(SLURM_CONF.format(dir=path))
+    (path / "slurm.conf").write_text(settings + SLURM_CONF.format(dir=path))
     os.environ["SLURM_CONF"] = str(path / "slurm.conf")
     path.chmod(0o755)  # munged requires that everyone can reach its socket
     run(place, "mungekey", "--keyfile", path / "munge.key")
@@ -257,6 +262,116 @@ def finetune_torchrun():
         check_tuned(place)
 
 
+def output_of(place, *command):
+    return "".join(finish(place.start(*command, stdin=subprocess.DEVNULL)))
+
+
+def finetune_shells():
+    """The data is absent, so the command ends as soon as all the ranks that it waits for have met."""
+    require("slurmctld")
+    set_up_pytorch()
+    command, shell = "gradwire finetune model ./absent.txt", "srun -n 2 --pty bash --norc"
+    batch = f"sbatch -n 2 --wait -o batch.log --wrap '{command}'; cat batch.log"
+    with Place() as place:
+        os.environ.update(HOME=str(place.path), HF_HUB_OFFLINE="1", SHELL="/bin/sh")
+        set_up_open_mpi(place)
+        start_slurm(place, "SelectType=select/cons_tres\n")
+        for outer, typed, launcher in (
+            (shell, command, None),
+            ("srun -N 2 --mpi=pmi2 --pty sh", f"timeout 200 {command}", None),
+            ("salloc -N 2", command, None),
+            ("sh", batch, None),
+            (shell, batch, None),
+            (f"srun -n 2 --pty sh -c '{command}; exit'", "", "Slurm's srun"),
+            (shell, f"srun --overlap -n 2 {command}", "Slurm's srun"),
+            (shell, f"SLURM_OVERLAP=1 mpirun -n 2 {command}", "Open MPI's mpirun"),
+            ("salloc -n 2", f"mpiexec.hydra -n 2 {command}", "MPICH's mpirun"),
+        ):
+            reader, writer = os.pipe()
+            with open(reader) as keyboard, open(writer, "w") as keys:
+                print(f"{typed}; exit", file=keys, flush=True)
+                output = finish(place.start(require("script"), "-qc", outer, "/dev/null", stdin=keyboard))[0]
+            detected = re.findall(r"detected (.*): this is rank 0 of 2 .*--ignore-launcher", output)
+            check(detected == ([launcher] if launcher else []), f"{outer}, {typed}: {output}")
+            check(re.search(r"error: .*absent.txt", output), f"{outer}, {typed}: {output}")
+
+
+def exclusive_card(place, name, **fields):
+    return standin_cards.Card(name, exclusive_lock=str(place.path / f"{name}.lock"), **{"uuid": name, **fields})
+
+
+def check_two_cards(output):
+    check("on 2 devices" in output and "CardA" in output and "CardB" in output and "busy" not in output, output)
+
+
+def finetune_slurm_gpus():
+    """--gpus-per-task binds the tasks of srun. The ranks of mpirun only inherit its variables."""
+    require("slurmctld")
+    with Place() as place:
+        command = finetune_command(place, "--plan")
+        os.environ.update(standin_cards.environment(exclusive_card(place, "CardA"), exclusive_card(place, "CardB")))
+        for index, device in enumerate(("/dev/null", "/dev/zero")):  # Slurm takes any character device.
+            (place.path / f"gpu{index}").symlink_to(device)
+        (place.path / "gres.conf").write_text(f"Name=gpu File={place.path}/gpu[0-1] Flags=nvidia_gpu_env\n")
+        set_up_open_mpi(place)
+        start_slurm(place, SLURM_GPUS)
+        for binding in ("--gpus-per-task=1", "--gres=gpu:2"):
+            check_two_cards(output_of(place, "srun", "-N", 1, "-n", 2, binding, *command))
+        socket.sethostname("node01")  # mpirun then starts its ranks itself, as on a real node.
+        run(place, "sbatch", "-N", 1, "-w", "node01", "-n", 2, "--gpus-per-task=1", "--wait", "-o", "batch.log",
+            "--wrap", f"mpirun -n 2 {' '.join(command)}")
+        check_two_cards((place.path / "batch.log").read_text())
+
+
+def finetune_shared_gpus():
+    """Three ranks see three cards in exclusive mode, of which the first is too old."""
+    with Place() as place:
+        command = finetune_command(place)
+        cards = [exclusive_card(place, name, has_kernels=name != "Old") for name in ("Old", "CardA", "CardB")]
+        os.environ.update(standin_cards.environment(*cards))
+        output = output_of(place, require("mpiexec.hydra"), "-n", 3, *command)
+        check_two_cards(output)
+        check(output.count("only waits for the end") == output.count("Old (GPU 0) is not used") == 1, output)
+        check_tuned(place)
+
+
+def finetune_containers():
+    """Each rank seems alone on its machine. Its cards have numbers of its own, or are MIG instances of one card."""
+    with Place() as place:
+        command = finetune_command(place, "--plan")
+        cards = [exclusive_card(place, name) for name in ("CardA", "CardB")]
+        instances = [card._replace(uuid="whole", mig_name=f"MIG-{card.name}") for card in cards]
+        with_mig = standin_cards.environment(*instances) | {"CUDA_VISIBLE_DEVICES": "MIG-CardA,MIG-CardB"}
+        for views in ([standin_cards.environment(*cards), standin_cards.environment(cards[1])], [with_mig] * 2):
+            ranks = [
+                place.start("unshare", "--pid", "--mount-proc", "--kill-child", "env", f"RANK={rank}", "WORLD_SIZE=2",
+                            "LOCAL_RANK=0", "LOCAL_WORLD_SIZE=1", "MASTER_ADDR=192.0.2.1", *command,
+                            stdin=subprocess.DEVNULL, env=os.environ | view)
+                for rank, view in enumerate(views)
+            ]
+            check_two_cards([finish(rank)[0] for rank in ranks][0])
+
+
+def finetune_threads():
+    """torchrun and accelerate set OMP_NUM_THREADS=1 by themselves."""
+    set_up_pytorch()
+    del os.environ["OMP_NUM_THREADS"]
+    torchrun_words = ("torchrun", "--nproc-per-node", 2)
+    with Place() as place:
+        (place.path / "rank.py").write_text(
+            "import os\nfrom gradwire._hosting.launcher._placement import find_placement\nfind_placement()\n"
+            "print(f'limit={os.environ.get(\"OMP_NUM_THREADS\")}')"
+        )
+        for words, expected in (
+            (torchrun_words, ("detected torchrun", "limit=None")),
+            (("env", "OMP_NUM_THREADS=1", *torchrun_words), ("limit=1",)),
+            (("accelerate", "launch", "--multi_gpu", "--num_processes", 2), ("detected accelerate", "limit=None")),
+            (("accelerate", "launch", "--num_cpu_threads_per_process", 1), ("limit=1",)),
+        ):
+            output = output_of(place, *words, "rank.py")
+            check(all(text in output for text in expected), f"{words}: {output}")
+
+
 if __name__ == "__main__":
     if "GRADWIRE_LAUNCHERS_ISOLATED" not in os.environ:
         if subprocess.run([*UNSHARE, "true"], check=False).returncode != 0:
@@ -266,5 +381,6 @@ if __name__ == "__main__":
         os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
                    environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
     set_up_host()
-    cases = (slurm, mpirun, mpich, torchrun, elastic, finetune_srun, finetune_mpirun, finetune_torchrun)
+    cases = (slurm, mpirun, mpich, torchrun, elastic, finetune_srun, finetune_mpirun, finetune_torchrun,
+             finetune_shells, finetune_slurm_gpus, finetune_shared_gpus, finetune_containers, finetune_threads)
     main({case.__name__: case for case in cases})

@@ -13,6 +13,7 @@ from gradwire import InputError
 from gradwire import _terminal
 from gradwire._hosting.net import _inspection, _messages
 from gradwire._hosting.files import _job_files, _manifest
+from gradwire._hosting.launcher import _ranks
 from gradwire._script_job._launch import script_command
 from gradwire._script_job import _references, _variables
 from gradwire.finetune.job import _live_figures, _shared_validation
@@ -36,6 +37,7 @@ MESSAGES = [
     {"type": "figures", "training": [[1, 0.5]], "validation": [[1, 0.25]], "samples": 2, "device": "a: CPU",
      "peak_bytes": 1, "usable_bytes": 2},
     {"type": "figure", "index": 1, "loss": 0.5, "answer": [1, 2], "matches": 1},
+    {"type": "resources", "machine": "m", "cpus": [0, 1], "memory": {"m": 9}, "gpus": ["a"]},
     {"type": "declined", "reason": "no"},
     {"type": "failed", "code": 1, "output": ["a", "b"]},
     {"type": "saver", "text": "m"},
@@ -105,6 +107,10 @@ def message(rng):
     if parsed["type"] == "figure":
         index, figure = _shared_validation.parse_figure(parsed, 2)
         assert index in (0, 1) and type(figure.loss) is float and all(type(token) is int for token in figure.answer)
+    if parsed["type"] == "resources":
+        resources = _ranks.Resources(*(parsed[name] for name in _ranks.Resources._fields))
+        shares = _ranks.divide({0: resources, 1: resources})
+        assert set(shares[0].gpus).isdisjoint(shares[1].gpus) and shares[0].memory >= 0
     if parsed["type"] == "located":
         location = _job_files.parse_location(parsed, {"a": _manifest.Entry("b" * 64, 1)})
         assert _manifest.total_size(location.packed) <= 1

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Passes the ticket from rank 0 to the other ranks, and in the end its exit code.
+"""Passes each rank's share of its machine and the ticket from rank 0 to the others, and in the end its exit code.
 
 DESIGN: this uses a port and a key of its own, so the run is an ordinary one, with its stored ticket or its pool. The
 other ranks exit after rank 0, because most launchers kill all ranks as soon as one has failed.
@@ -9,10 +9,10 @@ import contextlib
 import dataclasses
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from pathlib import Path
 
-from ..._terminal import log
+from ..._terminal import counted, log
 from ...errors import STOPPED, Error, InputError, PeerError
 from .._kind import JobKind
 from ..host._host import Host
@@ -20,6 +20,7 @@ from ..host._options import HostOptions
 from ..host._roster import MACHINES_MAX
 from ..joiner._command import join
 from ..joiner._options import JoinOptions
+from ..local._gpus import visible_gpus
 from ..local._processes import POLL_S
 from ..local._session import SESSION
 from ..net._dialling import NotReached, reach
@@ -27,19 +28,38 @@ from ..net._inspection import temporary_key_file
 from ..net._link import Link, Server
 from ..net._messages import Disconnected, Message, declare_messages
 from ..net._ticket import ANY_RUN, Address, Ticket
-from ._placement import Placement, take_share_of_machine
+from ._placement import IGNORE_ADVICE, Placement
 from ._secret import shared_key
+from ._shares import Resources, Share, divide, gpus_to_try, own_resources, share_after_restart, take_share
 
 _ARRIVAL_S = 300  # All ranks must have started within this time.
 _FAREWELL_S = 15  # Rank 0 and a rank that has failed wait this long for each other.
 _RETURN_S = 120  # A rank must not keep its allocation for a day after rank 0 has died.
+_SIGNAL_S = 1  # A launcher's signal to all ranks may reach rank 0 this much later than another.
 _NO_SIZE_LIMIT = 1 << 62
 
 OnOpen = Callable[[Host], None]
 # Takes the options and a function to call with the open host. It logs any error, and returns the exit code.
 RunHost = Callable[[HostOptions, OnOpen], int]
 
-declare_messages({"rank": {"rank": int, "command": str}, "ticket": {"word": str}, "exit": {"code": int}})
+declare_messages(
+    {
+        "rank": {"rank": int, "command": str},
+        "resources": {"machine": str, "cpus": [int], "memory": {str: int}, "gpus": [str]},
+        "try": {"gpus": [str]},
+        "tried": {"unusable": [str]},
+        "share": {"gpus": [str], "threads": int, "memory": int, "is_spare": bool},
+        "ticket": {"word": str},
+        "exit": {"code": int},
+    }
+)
+
+
+def _await(link: Link, *expected: str) -> Message:
+    """It needs no time limit, since the connection ends with the other rank."""
+    while not (message := link.poll(POLL_S, *expected)):
+        pass
+    return message
 
 
 class _FirstRank:
@@ -49,6 +69,12 @@ class _FirstRank:
         self._code: int | None = None
         self._arrived, self._gone = {0}, {0}
         self._problem = ""
+        # These are filled in this order, and all are indexed by rank.
+        self._resources: dict[int, Resources] = {}
+        self._trials: dict[int, list[str]] = {}
+        self._unusable: dict[int, list[str]] = {}
+        self._shares: dict[int, Share] = {}
+        self._restart_lock = threading.Lock()
 
     def _give_up(self, problem: str) -> None:
         """Once the run has taken a step, it goes on without that rank."""
@@ -58,27 +84,79 @@ class _FirstRank:
 
     def _check_arrivals(self) -> None:
         if missing := sorted(set(range(self._placement.size)) - self._arrived):
-            self._give_up(f"rank {missing[0]} has not reached {self._placement.address} in {_ARRIVAL_S} s")
+            address = self._placement.address
+            self._give_up(f"rank {missing[0]} has not reached {address} in {_ARRIVAL_S} s; {IGNORE_ADVICE}")
+
+    def _watch(self, link: Link, is_ready: Callable[[], object]) -> bool:
+        """Waits for that condition. Returns False if the run ends first, and raises if that rank fails."""
+        while self._code is None and not is_ready():
+            if link.poll(POLL_S, "exit"):
+                raise Disconnected("it has exited")
+        return self._code is None
+
+    def _admit(self, link: Link, rank: int) -> None:
+        """Sends the rank its share and the ticket, unless the run ends first."""
+        message = _await(link, "resources")
+        self._resources[rank] = Resources(*(message[name] for name in Resources._fields))
+        if self._shares:
+            with self._restart_lock:
+                self._shares[rank] = share_after_restart(rank, self._resources[rank], self._shares)
+        elif self._watch(link, lambda: self._trials):
+            link.send("try", gpus=self._trials[rank])
+            self._unusable[rank] = _await(link, "tried")["unusable"]
+        if not self._watch(link, lambda: self._shares):
+            return
+        link.send("share", **self._shares[rank]._asdict())
+        if not self._shares[rank].is_spare and self._watch(link, lambda: self._host):
+            assert self._host
+            link.send("ticket", word=self._ticket_for_ranks(self._host).word())
 
     def _serve(self, link: Link) -> None:
         first = link.receive("rank")
-        rank, has_ticket = first["rank"], False
+        rank, size = first["rank"], self._placement.size
         self._arrived.add(rank)
-        is_same = first["command"] == self._command
-        if not is_same:
-            self._give_up(f"rank {rank} has different arguments; for a run on each rank, add --ignore-launcher")
         try:
-            while self._code is None:
-                if self._host and is_same and not has_ticket:
-                    link.send("ticket", word=self._ticket_for_ranks(self._host).word())
-                    has_ticket = True
-                if link.poll(POLL_S, "exit"):
-                    self._give_up(f"rank {rank} has failed before the first step, and its output shows why")
-                    return
+            if first["command"] != self._command:
+                self._give_up(f"rank {rank} has different arguments; for a run on each rank, add --ignore-launcher")
+                _await(link, "resources")
+            elif not 0 < rank < size:
+                self._give_up(f"rank {rank} has arrived, but rank 0 was started as one of {size}")
+                _await(link, "resources")
+            else:
+                self._admit(link, rank)
+            self._watch(link, lambda: False)
             link.send("exit", code=self._code)
             link.receive()  # The rank closes the connection once it has read that.
+        except Error:
+            self._on_lost(rank)
         finally:
             self._gone.add(rank)
+
+    def _on_lost(self, rank: int) -> None:
+        is_spare = rank in self._shares and self._shares[rank].is_spare
+        if is_spare or self._code is not None:
+            return
+        time.sleep(_SIGNAL_S)
+        if not SESSION.is_stopping:
+            self._give_up(f"rank {rank} has failed before the first step, and its output shows why")
+
+    def _wait_for_all(self, answers: Sized) -> None:
+        """`_give_up` interrupts this."""
+        while len(answers) < self._placement.size:
+            time.sleep(POLL_S)
+
+    def _divide_machines(self) -> None:
+        gpus = visible_gpus()
+        self._resources[0] = own_resources(gpus)
+        if missing := self._placement.size - len(self._arrived):
+            log(f"waiting up to {_ARRIVAL_S} s for {counted(missing, 'more rank')} at {self._placement.address}")
+        self._wait_for_all(self._resources)
+        self._trials = gpus_to_try(self._resources)
+        self._unusable[0] = gpus.find_unusable(self._trials[0])
+        self._wait_for_all(self._unusable)
+        unusable = {gpu for found in self._unusable.values() for gpu in found}
+        self._shares = divide({rank: own.without(unusable) for rank, own in self._resources.items()})
+        take_share(self._shares[0], gpus)
 
     def _ticket_for_ranks(self, host: Host) -> Ticket:
         """The ranks already reach this machine by the launcher's name for it."""
@@ -101,9 +179,10 @@ class _FirstRank:
         with contextlib.closing(server):
             watchdog.start()
             try:
-                code = run_host(
-                    dataclasses.replace(options, nodes=max(options.nodes, self._placement.size)), self._on_open
-                )
+                self._divide_machines()
+                spare_count = sum(share.is_spare for share in self._shares.values())
+                nodes = max(options.nodes, self._placement.size) - spare_count
+                code = run_host(dataclasses.replace(options, nodes=nodes), self._on_open)
             except KeyboardInterrupt:
                 code = STOPPED
             finally:
@@ -112,16 +191,10 @@ class _FirstRank:
                 log(f"error: {self._problem}")
             self._code = 3 if self._problem else code
             deadline = time.monotonic() + _FAREWELL_S
-            while len(self._gone) < self._placement.size and time.monotonic() < deadline:
+            awaited = len(self._arrived) if self._code == STOPPED else self._placement.size
+            while len(self._gone) < awaited and time.monotonic() < deadline:
                 time.sleep(POLL_S)
         return self._code
-
-
-def _await(link: Link, *expected: str) -> Message:
-    """Rank 0 shows what it is doing meanwhile, and the connection ends with it."""
-    while not (message := link.poll(POLL_S, *expected)):
-        pass
-    return message
 
 
 def _join_and_exit(link: Link, ticket: Ticket, kind: JobKind) -> int:
@@ -151,7 +224,15 @@ def _run_other_rank(placement: Placement, command: str, kind: JobKind, meeting: 
         raise PeerError(f"rank 0 does not answer at {placement.address}; MASTER_ADDR names a different host") from None
     with link:
         link.send("rank", rank=placement.rank, command=command)
-        answer = _await(link, "ticket", "exit")
+        gpus = visible_gpus()
+        link.send("resources", **own_resources(gpus)._asdict())
+        answer = _await(link, "try", "share", "exit")
+        if answer["type"] == "try":
+            link.send("tried", unusable=gpus.find_unusable(answer["gpus"]))
+            answer = _await(link, "share", "exit")
+        if answer["type"] == "share":
+            take_share(Share(*(answer[name] for name in Share._fields)), gpus)
+            answer = _await(link, "ticket", "exit")
         if answer["type"] == "exit":
             return int(answer["code"])
         return _join_and_exit(link, Ticket.parse(answer["word"]), kind)
@@ -165,7 +246,6 @@ def run_rank(placement: Placement, command: str, kind: JobKind, options: HostOpt
             f"there are {placement.size} ranks; the maximum is {MACHINES_MAX}, so start one on each machine"
         )
     meeting = Ticket(shared_key(placement), ANY_RUN, [placement.address])
-    take_share_of_machine()
     with temporary_key_file(meeting) as key_file:
         if placement.rank == 0:
             return _FirstRank(placement, command).run(options, run_host, key_file)

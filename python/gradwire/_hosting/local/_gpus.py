@@ -9,10 +9,12 @@ import os
 import runpy
 import subprocess
 import sys
+from collections.abc import Collection
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..._devices import Device
+from ..._host_memory import machine_id
 from ..._terminal import log
 from ...errors import Error
 
@@ -20,6 +22,7 @@ _ROOT = Path("/")
 # Of the variables that select GPUs, the first that is set counts.
 _SELECTORS, _INTEL_SELECTORS = ("HIP_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES"), ("ZE_AFFINITY_MASK",)
 _NO_GPU = "-1"
+_MIG_PREFIX = "MIG-"
 _NVIDIA_VENDOR, _DISPLAY_CLASS = "0x10de", "0x03"  # on the PCI bus
 # Every driver is reached through one of these files. The second group also exists with mere integrated graphics.
 _NVIDIA_FILES = ("dev/nvidia[0-9]*", "proc/driver/nvidia/gpus/*", "dev/nvgpu", "dev/nvhost-gpu",
@@ -87,9 +90,10 @@ def _may_find_gpu(build: str) -> bool:
     return _exists(*_NVIDIA_FILES, "dev/dxg") or _has_cuda_driver() or _has_device_plugin()
 
 
-def _probe() -> dict[str, Any]:
-    done = subprocess.run([sys.executable, "-P", "-m", "gradwire._hosting.local._gpu_probe"], stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, errors="replace")
+def _probe(*options: str, **variables: str) -> dict[str, Any]:
+    done = subprocess.run([sys.executable, "-P", "-m", "gradwire._hosting.local._gpu_probe", *options],
+                          env=os.environ | variables, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          errors="replace")
     if done.returncode != 0:
         reason = done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}"
         raise Error(f"PyTorch cannot list this machine's GPUs ({reason}); set CUDA_VISIBLE_DEVICES= to use the CPU")
@@ -121,6 +125,10 @@ def _explain_absence(build: str, warning: str) -> None:
     log(f"this machine's {vendor} GPU is not used: {reason}")
 
 
+def _explain_problem(index: int, gpu: dict[str, Any]) -> None:
+    log(f"this machine's {gpu['name']} (GPU {index}) is not used: {gpu['problem']}")
+
+
 def usable_gpus() -> list[Device]:
     """Logs why any other GPU is not used. It hides those through this process's environment, which members inherit."""
     build = _torch_build()
@@ -135,7 +143,55 @@ def usable_gpus() -> list[Device]:
         if "device" in gpu:
             usable[index] = Device(*gpu["device"])
         else:
-            log(f"this machine's {gpu['name']} (GPU {index}) is not used: {gpu['problem']}")
+            _explain_problem(index, gpu)
     if len(usable) < len(found["gpus"]):
         os.environ.update(selection(found["kind"], list(usable)))
     return list(usable.values())
+
+
+class VisibleGpus(NamedTuple):
+    kind: str
+    ids: list[str]  # by index. A GPU has the same ID in every process, whatever its index is there.
+
+    def selection(self, chosen: Collection[str]) -> dict[str, str]:
+        return selection(self.kind, self._indices(chosen))
+
+    def _indices(self, chosen: Collection[str]) -> list[int]:
+        return [index for index, gpu in enumerate(self.ids) if gpu in chosen]
+
+    def find_unusable(self, chosen: Collection[str]) -> list[str]:
+        """Tries only the chosen GPUs, and logs why any of them fails."""
+        outcomes = _probe(**self.selection(chosen))["gpus"] if chosen else []
+        unusable = []
+        for index, gpu in zip(self._indices(chosen), outcomes, strict=False):
+            if "problem" in gpu:
+                _explain_problem(index, gpu)
+                unusable.append(self.ids[index])
+        return unusable
+
+
+def _mig_instances(variable: str) -> list[str]:
+    """Returns the UUIDs in that variable, if it lists only MIG instances."""
+    entries = [entry.strip() for entry in os.environ.get(variable, "").split(",")]
+    are_instances = all(entry.startswith(_MIG_PREFIX) for entry in entries)
+    return [entry.removeprefix(_MIG_PREFIX) for entry in entries] if are_instances else []
+
+
+def visible_gpus() -> VisibleGpus:
+    """Identifies the GPUs that this process could select, without using any."""
+    build = _torch_build()
+    found = _probe("--identify") if build and _may_find_gpu(build) else {}
+    if not found.get("gpus"):
+        return VisibleGpus("", [])
+    kind, uuids = found["kind"], found["gpus"]
+    # CUDA may list only the first of several MIG instances, and may give it the UUID of its whole card.
+    if instances := _mig_instances("CUDA_VISIBLE_DEVICES"):
+        return VisibleGpus(kind, instances)
+    if len(of_container := _mig_instances("NVIDIA_VISIBLE_DEVICES")) == len(uuids) == 1:
+        return VisibleGpus(kind, of_container)
+    ids = []
+    for index, uuid in enumerate(uuids):
+        (entry,) = selection(kind, [index]).values()
+        is_distinct = uuid and uuids.count(uuid) == 1
+        ids.append(uuid if is_distinct else f"{machine_id()}/{uuid}/{entry}")
+    return VisibleGpus(kind, ids)

@@ -67,6 +67,10 @@ class Session:
     def _describe(self) -> _control.Description:
         return {**self._facts, "phase": self._phase(), "output": self.last_lines()}
 
+    @property
+    def is_stopping(self) -> bool:
+        return self._is_stopping
+
     def note_stopping(self) -> None:
         """From now on `gradwire stop` only waits, since a signal would end the members before their checkpoints."""
         self._is_stopping = True
