@@ -2,19 +2,20 @@
 """Finds the coordinator. Under torchrun, srun or mpirun, rank 0 starts it."""
 import contextlib
 import functools
-import json
 import os
 import socket
 import subprocess
+import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from torch import distributed as dist
 
-from ..._coordinator import call
 from ..._coordinator_process import Coordinator, start_child
 from ..._finished import is_supervised, note_finish
+from ..._launcher import find_launcher
 from ..._waiting import slices
 from ...errors import InputError
 from ._checkpointing import RUNS, script_name
@@ -25,6 +26,7 @@ _LEAVE_S, _POLL_S = 3, 0.1
 _GRACE_MAX_S = 86400
 
 _finished: set[str] = set()  # the addresses at which this process has finished a run
+_open: set[tuple[int, str | None]] = set()  # the thread and the address of each open Elastic block
 
 
 def _grace_options() -> tuple[str, ...]:
@@ -74,8 +76,7 @@ class Placement:
         self._launcher = None
         if not self.address:
             has_group = is_split and dist.is_initialized()
-            self._launcher = _process_group() if has_group else json.loads(call("group", "--show-launcher",
-                                                                                scratch=RUNS))
+            self._launcher = _process_group() if has_group else find_launcher(RUNS)
         if self._launcher and self._launcher["size"] > 1:
             self.address = f"{self._launcher['host']}:{self._launcher['port']}"
             self.name, self.wait_s = f"rank{self._launcher['rank']}", _WAIT_S
@@ -87,6 +88,23 @@ class Placement:
             # The ranks of a split model tell the coordinator how many they are, so that it can name a mistake.
             start = _dead_options() if is_split else ("--nodes", str(self.size))
             self._options = start + _grace_options() + _use_all_options()
+        if self.address in _finished and is_supervised() and self.address == os.environ.get("GRADWIRE_JOIN"):
+            raise InputError("this script has finished its run and begins a second one, but `gradwire run` serves "
+                             "only one Elastic or Split block, or one train() of a Trainer. Put all loops into one "
+                             "block, or give each run a `gradwire run` of its own")
+
+    @contextlib.contextmanager
+    def as_only_block(self) -> Iterator[None]:
+        """A block inside another would join the same group, and wait for the member that it has interrupted."""
+        block = threading.get_native_id(), self.address
+        if self.address and block in _open:
+            raise InputError(f"a second Elastic block begins inside the first, but the group at {self.address} serves "
+                             "only one. Give one Elastic all the models and optimizers")
+        _open.add(block)
+        try:
+            yield
+        finally:
+            _open.discard(block)
 
     @property
     def is_home(self) -> bool:
@@ -114,9 +132,8 @@ class Placement:
         if self.address and key_file is None and not self.is_local:  # every member accepts its peers on all interfaces
             log("warning: without GRADWIRE_KEY_FILE any host can connect, and traffic is not encrypted")
         if self.address in _finished and not self._launcher:
-            remedy = ("stop this command, and give each run a `gradwire run` of its own" if is_supervised()
-                      else "start a new one there, with a different --out")
-            log(f"this process has finished a run at {self.address}, and a coordinator exits after its run; {remedy}")
+            log(f"this process has finished a run at {self.address}, and a coordinator exits after its run; "
+                "start a new one there, with a different --out")
         if self.name != "rank0" or not self._launcher:
             return
         host, port = self._launcher["host"], self._launcher["port"]

@@ -205,6 +205,7 @@ class Elastic:
         self._cleanup = contextlib.ExitStack()
         with self._cleanup as cleanup:
             placement = Placement(self._join)
+            cleanup.enter_context(placement.as_only_block())
             session = self._prepare(placement, getattr(inspect.currentframe(), "f_back", None))
             self._signals.install()
             cleanup.callback(self._signals.uninstall)
