@@ -8,7 +8,7 @@ import standin
 import torch
 from children import Child, forked
 from elastic_case import GroupCase
-from gradwire import NumericError
+from gradwire import InputError, NumericError
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._fingerprints import Sampler, are_finite, fingerprints
 from gradwire.torch.elastic._weights import Weights
@@ -177,6 +177,34 @@ class Together(GroupCase):
         assert_close(copies, torch.ones_like(copies), rtol=0.01, atol=0)
         self.assertEqual(steps[-1, 3], 0)  # the earlier steps have further checks
         self.assertLessEqual(pinned, 8)
+
+    def test_the_backward_pass_waits_for_no_download_before_its_last_gradient(self):
+        def member(device, join):
+            model, counts, waits = parameters([(1100, 1000), (4300, 1000)], device), [], []
+            for each in model:
+                each.register_hook(lambda _: counts.append((standin.blocking_copies(), standin.downloaded_len())))
+            with Elastic(model, sgd(model), mode="sync", checkpoint=False, join=join) as run, standin.behind():
+                for sample in run.batches(torch.arange(20), batch=2, micro_batch=1, shuffle=False):
+                    backward(model, int(sample))
+                    waits.append([after - before for before, after in zip(*counts[-2:], strict=True)])
+                    run.step()
+            return weights(model), waits
+
+        (on_device, waits), (on_cpu, _) = self.pair(member)
+        assert_equal(on_device, on_cpu)
+        self.assertEqual(waits[-1], [0, 16 << 20], waits)  # the first 8 micro-batches have further checks
+
+    def test_a_block_inside_another_is_refused_only_in_a_group(self):
+        def nested(join):
+            model = parameters(SMALL)
+            with Elastic(model, sgd(model), checkpoint=False, join=join):
+                try:
+                    return len(elastic(SMALL, join=join))
+                except InputError as error:
+                    return str(error)
+
+        self.assertEqual(Child(self, nested, None).result(), len(SMALL))
+        self.assertIn("a second Elastic block", Child(self, nested, self.coordinator(1)).result())
 
     def test_sums_of_several_parts_have_the_bits_of_one_process(self):
         shapes = LARGE[:6]

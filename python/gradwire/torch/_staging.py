@@ -86,6 +86,23 @@ def wait_for(devices: Iterable[torch.device]) -> None:
         torch.accelerator.current_stream(device).synchronize()
 
 
+class SideWork:
+    """Kernels and copies that follow those queued so far, but not the later ones, whenever they are queued."""
+
+    def __init__(self, device: torch.device) -> None:
+        self._device = device
+        self._start = mark([device])[0] if has_streams(device) else None
+
+    @contextlib.contextmanager
+    def queuing(self) -> Iterator[None]:
+        if self._start is None:
+            yield
+            return
+        with _on_side_stream(self._device) as stream:
+            stream.wait_event(self._start)
+            yield
+
+
 class Download:
     """A copy to the host that follows the kernels queued so far, and overlaps with later ones.
 
@@ -98,10 +115,8 @@ class Download:
         if not has_streams(tensor.device):
             self._buffer = tensor.cpu()
             return
-        (computed,) = mark([tensor.device])
-        with _on_side_stream(tensor.device) as stream:
-            stream.wait_event(computed)
-            self._buffer, self._done = download(tensor), stream.record_event()
+        with SideWork(tensor.device).queuing():
+            self._buffer, self._done = download(tensor), mark([tensor.device])[0]
 
     def is_done(self) -> bool:
         return self._done is None or self._done.query()

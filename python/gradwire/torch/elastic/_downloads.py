@@ -31,12 +31,8 @@ class Downloads:
         self._waiting.extend((first, source, vector[first:first + source.numel()]) for first, source in pieces)
         self._start_waiting()
 
-    def start(self, piece: Piece, vector: Tensor) -> None:
-        """Waits for an earlier piece if the ring is full."""
-        assert not self._waiting
-        if len(self._in_flight) == PIECES_IN_FLIGHT:
-            self.finish_oldest()
-        self.queue([piece], vector)
+    def is_full(self) -> bool:
+        return len(self._in_flight) == PIECES_IN_FLIGHT
 
     def poll(self) -> None:
         """Finishes the pieces that have arrived, without waiting for a device."""
@@ -58,5 +54,7 @@ class Downloads:
             self.finish_oldest()
 
     def cancel(self) -> None:
+        """Waits for the pieces in flight, since the kernels that compute them may still use the scratch tensor."""
         self._waiting.clear()
-        self._in_flight.clear()
+        while self._in_flight:
+            self._in_flight.popleft()[1].result()
