@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""Tells the `gradwire` command that started this member that it has reached the end of the run.
+"""Tells the `gradwire` command that started this member that it has reached the end of the run, or was dismissed.
 
-The command waits for such a member, which may be saving. Any other would wait for the coordinator without limit.
+The command waits for a finished member, which may be saving. Any other would wait for the coordinator without limit.
 """
 import contextlib
 import os
@@ -17,20 +17,33 @@ def _role_file(marker: Path, role: str) -> Path:
 
 def prepare(marker: Path) -> None:
     """Writes both roles in advance. A link to one of them appears atomically, and also on a full disk."""
+    dismissal_file(marker).unlink(missing_ok=True)
     for role in (MAIN, OTHER):
         _role_file(marker, role).write_text(role)
 
 
-def note_finish(is_main: bool) -> None:
-    if not os.environ.get(VARIABLE):
-        return
-    marker, role = Path(os.environ[VARIABLE]), MAIN if is_main else OTHER
+def _write(marker: Path, role: str) -> None:
     try:
         marker.unlink(missing_ok=True)
         os.link(_role_file(marker, role), marker)
     except OSError:  # Some file systems have no hard links.
         with contextlib.suppress(OSError):
             marker.write_text(role)
+
+
+def note_finish(is_main: bool) -> None:
+    if marker := os.environ.get(VARIABLE):
+        _write(Path(marker), MAIN if is_main else OTHER)
+
+
+def dismissal_file(marker: Path) -> Path:
+    return marker.with_name(f"dismissed-{marker.name}")
+
+
+def note_dismissal() -> None:
+    """The coordinator has told this member to leave, as for `gradwire drain`, so it must not be started again."""
+    if marker := os.environ.get(VARIABLE):
+        _write(dismissal_file(Path(marker)), OTHER)
 
 
 def is_supervised() -> bool:

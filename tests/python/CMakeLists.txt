@@ -102,6 +102,8 @@ gradwire_script_test(NAME python_join_4_bits LABELS python integration long e2e 
   COMMAND ${with_torch} tests/python/test_join_4_bits.py)
 gradwire_script_test(NAME python_project_killed_host LABELS python integration long e2e TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_project_copy.py KilledHostTest)
+gradwire_script_test(NAME python_join_members LABELS python integration long e2e TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_join_members.py)
 gradwire_script_test(NAME python_join_ssh LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_ssh.py)
 gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 400

@@ -230,7 +230,8 @@ class JoinerMachine:
         self._is_stopping = self._has_dismissed_late = self._has_sent_failure = False
 
     def _restart_members(self) -> Iterator[Action]:
-        has_crashed = self._members.failure and not (self._members.has_finished or self._is_stopping)
+        has_lost_member = self._members.failure or self._members.was_signalled
+        has_crashed = has_lost_member and not (self._members.has_finished or self._is_stopping)
         if not (self._stays and has_crashed and self._is_job_open and self._served_attempt == self._attempt):
             self._restart_time = None
         elif self._restart_time is None:
@@ -238,7 +239,8 @@ class JoinerMachine:
                 self._restart_delay_s = RESTART_MIN_S
             delay_s, self._restart_delay_s = self._restart_delay_s, min(2 * self._restart_delay_s, RESTART_MAX_S)
             self._restart_time = self._now + delay_s
-            yield Log(f"{self._failure_text()}; it starts again in {duration_text(delay_s)}")
+            cause = self._failure_text() if self._members.failure else "a member was stopped from outside"
+            yield Log(f"{cause}; it starts again in {duration_text(delay_s)}")
         elif self._now >= self._restart_time:
             self._note_start()
             yield RestartFailedMembers()

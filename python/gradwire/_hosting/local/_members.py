@@ -23,6 +23,7 @@ class MemberStatus:
     is_main: bool = False  # It did so as the main member.
     has_saved: bool = False  # The main member has then exited with code 0.
     was_late: bool = False  # One was killed because it had missed the end. That is no failure.
+    was_signalled: bool = False  # One has stopped, although neither this command nor the coordinator asked it to.
 
     @property
     def is_running(self) -> bool:
@@ -91,6 +92,9 @@ class Members:
             return 0
         return STOPPED if member.is_stopped else self._processes.poll(member.process)
 
+    def _was_signalled(self, member: _Member, code: int | None) -> bool:
+        return code == STOPPED and not member.is_stopped and not _finished.dismissal_file(member.marker).exists()
+
     def status(self) -> MemberStatus:
         """Before `reset`, the roles are those of the earlier command's members."""
         # The codes are read first, so that a member that has exited is never seen without its role.
@@ -111,11 +115,13 @@ class Members:
                 member.marker.exists() and member.marker.read_text() == _finished.MAIN for member in succeeded
             ),
             was_late=any(member.is_late for member in self._members),
+            was_signalled=any(map(self._was_signalled, self._members, codes)),
         )
 
     def restart_failed(self) -> None:
         for member in self._members:
-            if self._code(member) not in (None, 0, STOPPED):
+            code = self._code(member)
+            if code not in (None, 0, STOPPED) or self._was_signalled(member, code):
                 member.process = self._spawn(member.launch)
 
     def dismiss_late(self) -> None:

@@ -5,11 +5,13 @@ import threading
 import time
 from typing import Any
 
-from ..._finished import is_supervised
+from ..._finished import is_supervised, note_dismissal
 
 _EXIT_STOPPED = 4  # as for the programs
 _GRACE_S = 1.0
 _DEFAULTS = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
+
+_received: set[int] = set()  # the signals that have asked this process to stop
 
 
 class Stopped(SystemExit):
@@ -22,6 +24,13 @@ class Stopped(SystemExit):
 
 class _Interrupted(Stopped, KeyboardInterrupt):
     """Ctrl-C, which `except KeyboardInterrupt` must still catch."""
+
+
+def stopped_by_group(reason: str) -> Stopped:
+    """Returns the exception for a stop that the library reports. After a signal, that only confirms the leaving."""
+    if not _received:
+        note_dismissal()
+    return Stopped(reason)
 
 
 class Signals:
@@ -48,6 +57,7 @@ class Signals:
         self._replaced = []
 
     def _on_signal(self, number: int, _: Any) -> None:
+        _received.add(number)
         is_repeated = self._pending is not None
         reason = "training stops on this device" if is_supervised() else "stopped by SIGTERM"
         self._pending = _Interrupted("interrupted") if number == signal.SIGINT else Stopped(reason)

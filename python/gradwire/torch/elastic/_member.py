@@ -11,7 +11,7 @@ from ..._binding import api, check
 from ..._native import library
 from ...errors import NumericError
 from .._common._options import Log, Options
-from .._common._signals import Stopped
+from .._common._signals import stopped_by_group
 
 MODES = ("auto", "sync", "local")
 MERGES = ("auto", "mean", "equalize")
@@ -129,7 +129,7 @@ class Member:
             return
         message = api().gradwire_last_error().decode(errors="replace")
         if code == _ESTOPPED:
-            stop = Stopped(message)
+            stop = stopped_by_group(message)
             if self.status().is_complete:  # a launcher would end the main member too, perhaps while it saves
                 stop.code = 0
             raise stop

@@ -11,7 +11,7 @@ from ..._binding import PENDING, api, check
 from ..._native import library
 from .._common._console import log
 from .._common._options import Log, Options
-from .._common._signals import Stopped
+from .._common._signals import stopped_by_group
 
 _CHANGED, _ESTOPPED = 2, -8
 _TEXT_MAX = 240
@@ -64,7 +64,7 @@ def _is_done(code: int) -> bool:
     if code == _CHANGED:
         raise Changed
     if code == _ESTOPPED:
-        raise Stopped(api().gradwire_last_error().decode(errors="replace"))
+        raise stopped_by_group(api().gradwire_last_error().decode(errors="replace"))
     return check(code) != PENDING
 
 

@@ -15,7 +15,7 @@ from ...errors import Error, InputError, PeerError
 from .._common._console import log
 from .._common._launch import Placement
 from .._common._options import Options
-from .._common._signals import Signals, Stopped
+from .._common._signals import Signals, Stopped, stopped_by_group
 from ._default_group import close_default_group, open_default_group
 from ._group import Group
 from ._member import Member, State, Status
@@ -90,7 +90,7 @@ class Membership:
         """Raises Stopped if this process has been asked to."""
         self._signals.check()
         if self.status().is_drained:
-            raise Stopped("stopped by the coordinator")
+            raise stopped_by_group("stopped by the coordinator")
 
     def _absence(self) -> str:
         address, reason = self._placement.address, self.status().reason.decode()
