@@ -160,6 +160,10 @@ class Wheel(unittest.TestCase):
         self.call("gradwire-coordinator", "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2")
         np.testing.assert_array_equal(np.load(self.home / "c.npy"), a @ b)
 
+    def test_it_finds_the_nearest_rows(self):
+        shutil.copy(SOURCE / "tests/python/installed_nearest.py", self.home)
+        self.call("python", "installed_nearest.py")
+
     @unittest.skipIf(AARCH64, "that root has no transformers")
     def test_it_fine_tunes(self):
         shutil.copy(SOURCE / "tests/python/installed_finetune.py", self.home)

@@ -17,6 +17,7 @@ os.environ.update(HF_HUB_OFFLINE="1", GRADWIRE_BIND="127.0.0.1:0", OMP_NUM_THREA
 
 import gradwire
 import installed_finetune
+import installed_nearest
 import numpy as np
 import tokenizers
 import torch
@@ -83,6 +84,9 @@ class Installed(unittest.TestCase):
 
     def test_it_fine_tunes(self):
         installed_finetune.main()
+
+    def test_it_finds_the_nearest_rows(self):
+        installed_nearest.main()
 
     def test_it_multiplies(self):
         a, b = np.random.default_rng(1).integers(-9, 9, (2, 300, 300)).astype("f4")
