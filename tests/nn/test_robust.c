@@ -125,7 +125,7 @@ START_TEST(robust__constant_columns_have_no_effect)
     char text[1024] = "same,nearly,kind,y\n";
 
     for (int i = 0; i < 50; i++)
-        snprintf(text + strlen(text), 20, "5,%s,k,%d\n", i == 7 ? "0.001" : "0", i);
+        snprintf(text + strlen(text), 32, "5,%s,k,%d\n", i == 7 ? "0.001" : "0", i);
     struct nn_schema *schema = fit(text, (struct nn_robust){.bins = 0});
     ck_assert(has_note("without effect: same, nearly"));
     EXPECT(schema, "same,nearly,kind\n5,0.001,k\n", 0, 0, 0);
