@@ -39,11 +39,11 @@ if(NOT GRADWIRE_SANITIZE)
     compat_test(${case} e2e long)
   endforeach()
   foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4
-      run_and_join trainer elastic_0_3_0 split_0_3_0 finetune_nf4_0_4_0)
+      run_and_join trainer finetune_nf4_0_4_0)
     compat_torch_test(${case} pytorch)
   endforeach()
   foreach(case finetune_elastic_0_4_0 finetune_split_0_4_0 finetune_full chat merge continued_adapter
-      pool elastic_0_4_0 run_and_join_0_4_0 trainer_0_4_0 split_0_4_0
+      elastic_0_3_0 split_0_3_0 pool elastic_0_4_0 run_and_join_0_4_0 trainer_0_4_0 split_0_4_0
       finetune_elastic_0_5_0 finetune_split_0_5_0 finetune_nf4_0_5_0 finetune_full_0_5_0 held_out
       pool_0_5_0 elastic_0_5_0 run_and_join_0_5_0 trainer_0_5_0 split_0_5_0)
     compat_torch_test(${case} integration)

@@ -152,7 +152,7 @@ foreach(case b09_scale killed_coordinator exit_6_is_resumed damaged)
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/checkpoints.py ${case})
 endforeach()
 foreach(case initializers activations images trainings samples learned numbers faults strategies)
-  gradwire_script_test(NAME e2e_import_${case} TIMEOUT 180 LABELS e2e slow
+  gradwire_script_test(NAME e2e_import_${case} TIMEOUT 180 LABELS e2e slow long
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/importing.py ${case})
 endforeach()
 foreach(case small_shapes element_wise any_nodes_same_bits against_numpy loss_and_death a_frozen_node
@@ -274,6 +274,9 @@ set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any
     e2e_strategies_auto_keeps_the_accuracy e2e_packing_rounds
     e2e_strategies_worker_state_survives e2e_scheduling_straggler_between_steps e2e_federated_example
     e2e_matmul_small_shapes e2e_matmul_a_frozen_node e2e_matmul_no_node_left
+    e2e_monitoring_federated e2e_doctor_training e2e_no_node_left_at_once e2e_b09_scale
+    e2e_augmented_images_are_one_curve e2e_scheduling_use_all_nodes e2e_scheduling_slow_to_prepare
+    e2e_columns_dates_and_amounts e2e_columns_codes_and_words
   APPEND PROPERTY LABELS long)
 if(TEST e2e_mixed_cpus_matmul)
   set_property(TEST e2e_mixed_cpus_matmul APPEND PROPERTY LABELS long)

@@ -29,7 +29,8 @@ foreach(case run_shows_output run_in_a_terminal daemons_end mtu_drops study_cont
   gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/networks.py ${PROJECT_BINARY_DIR} ${case})
 endforeach()
-set_property(TEST netem_mtu_drops APPEND PROPERTY LABELS long)
+gradwire_label(long netem_mtu_drops netem_holder_frozen netem_damaged_note netem_speed
+  netem_study_with_standby netem_study_continues)
 gradwire_script_test(NAME netem_judgement LABELS netem slow
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/judgement.py)
 gradwire_script_test(NAME netem_real_kernel LABELS integration TIMEOUT 600

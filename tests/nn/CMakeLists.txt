@@ -2,7 +2,7 @@
 foreach(module philox hash kernels steps tiles conv gemm model optim init leaf dropout training)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
 endforeach()
-gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn)
+gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn heavy)
 
 foreach(module order dataset augment cell date)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
@@ -14,7 +14,7 @@ foreach(module idx source csv robust table_layout safetensors npy numpy)
 endforeach()
 
 gradwire_script_test(NAME test_nn_bench COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/nn_bench.py
-  LABELS nn slow)
+  LABELS nn slow long)
 set_property(TEST test_leaf test_gemm test_dataset APPEND PROPERTY LABELS threads)
 
 # For who opens the same models again and again.

@@ -152,7 +152,7 @@ foreach(cc fixed bbr cubic lan)
       set(arguments --seeds 100)
     endif()
     gradwire_program_test(NAME ${name} PROGRAM test_rdt_${program} ARGS ${arguments}
-      ENVIRONMENT RDT_TEST_CC=${cc} LABELS rdt slow TIMEOUT 120)
+      ENVIRONMENT RDT_TEST_CC=${cc} LABELS rdt slow long TIMEOUT 120)
   endforeach()
 endforeach()
 
@@ -163,8 +163,7 @@ target_compile_definitions(test_rdt_huge PRIVATE _GNU_SOURCE)
 # Long simulations of congestion control, and the largest cases.
 set_property(TEST test_rdt_algorithms test_rdt_paths test_rdt_fair test_rdt_bounded_time test_rdt_huge
   APPEND PROPERTY LABELS long)
-foreach(cc fixed bbr cubic lan)
-  set_property(TEST test_rdt_case_idle_${cc} test_rdt_case_busy_${cc} APPEND PROPERTY LABELS long)
-endforeach()
 
+gradwire_label(heavy test_rdt_pair_encrypted test_rdt_case_bounded test_rdt_case_busy test_rdt_case_idle
+  test_rdt_case_incast test_rdt_case_mtu test_rdt_case_outage)
 gradwire_label(ciphers test_rdt_encryption test_rdt_pair_encrypted test_rdt_runs rdt_wireshark)

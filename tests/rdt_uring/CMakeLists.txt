@@ -30,7 +30,7 @@ target_link_options(test_uring_server PRIVATE LINKER:--wrap=getaddrinfo)
 # T26 under the other algorithms; what else they owe is shown in tests/rdt.
 foreach(cc fixed bbr cubic lan)
   gradwire_program_test(NAME test_uring_crowd_${cc} PROGRAM test_uring_crowd
-    ENVIRONMENT RDT_TEST_CC=${cc} LABELS e2e slow TIMEOUT 120)
+    ENVIRONMENT RDT_TEST_CC=${cc} LABELS e2e slow long TIMEOUT 120)
 endforeach()
 
 set(sources_kernel netns.c peers.c)

@@ -9,6 +9,7 @@ gradwire_test(NAME test_replica SOURCES test_replica.c problem.c ${PROJECT_SOURC
   LIBS train LABELS node threads TIMEOUT 300)
 gradwire_test(NAME test_exchange SOURCES test_exchange.c ranks.c LIBS train LABELS node)
 gradwire_test(NAME test_round_rule SOURCES test_round_rule.c LIBS train LABELS node)
+gradwire_label(heavy test_replica)
 # A sanitizer has an allocator of its own.
 if(NOT GRADWIRE_SANITIZE)
   gradwire_test(NAME test_steady
