@@ -13,7 +13,7 @@ gradwire_script_test(NAME check_configuration LABELS checks quick
 gradwire_script_test(NAME check_readme LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/readme.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME check_cli_reference LABELS checks quick COMMAND ${tools}/cli_reference.py --check)
-gradwire_script_test(NAME check_chart LABELS checks quick COMMAND ${tools}/bench/chart --check)
+gradwire_script_test(NAME check_scoreboard LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scoreboard.py)
 gradwire_script_test(NAME check_links LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)

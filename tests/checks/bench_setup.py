@@ -1,10 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""The benchmarks' arithmetic and tables, and that the results page is measured from one clean commit."""
+"""The benchmarks' arithmetic and tables."""
 import contextlib
 import io
-import shutil
-import subprocess
 import sys
 import tempfile
 import unittest
@@ -13,7 +11,6 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "tools/bench/common"))
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools/bench/train"))
-import records  # noqa: E402
 import slow_results  # noqa: E402
 import tables  # noqa: E402
 from churn_timeline import Timeline  # noqa: E402
@@ -71,56 +68,6 @@ class Tables(unittest.TestCase):
         with contextlib.redirect_stdout(io.StringIO()) as output:
             tables.show("Title", [{"a": 100}, {"bb": 2, "a": 1}])
         self.assertEqual(output.getvalue(), "\nTitle\n\n| a   | bb |\n| --- | -- |\n| 100 | -  |\n| 1   | 2  |\n")
-
-
-@unittest.skipUnless(shutil.which("git"), "needs git")
-class Results(unittest.TestCase):
-    """Runs tools/bench/results in an empty project, in which the part `scaling` prints the file `figure`."""
-
-    def setUp(self):
-        self.tree = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        files = {"CMakeLists.txt": "cmake_minimum_required(VERSION 3.20)\nproject(empty NONE)\n",
-                 "docs/benchmarks/README.md": "", "tools/bench/scaling/run": "#!/bin/sh\ncat ../../figure\n"}
-        for name in ("tools/bench/results", "tools/bench/common/records.py"):
-            files[name] = (records.ROOT / name).read_text()
-        for name, text in files.items():
-            (self.tree / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.tree / name).write_text(text)
-            (self.tree / name).chmod(0o755)
-        self.shell("git init -q && git add . && cmake -G Ninja -B build -DCMAKE_BUILD_TYPE=Release")
-        self.log = self.commit()
-
-    def shell(self, command):
-        return subprocess.check_output(command, shell=True, cwd=self.tree, text=True).strip()
-
-    def commit(self):
-        """Returns the path of the part's log for the new commit."""
-        self.shell("git -c user.name=test -c user.email=test@example.org commit -qam test")
-        return self.tree / "build/bench" / self.shell("git rev-parse --short HEAD") / "scaling.log"
-
-    def measure(self):
-        return subprocess.run([sys.executable, self.tree / "tools/bench/results", "scaling"], text=True,
-                              capture_output=True)
-
-    def test_a_part_runs_until_it_has_succeeded_for_the_commit(self):
-        self.assertEqual(self.measure().returncode, 1)
-        self.assertFalse(self.log.exists())
-        for figure in ("first", "second"):
-            self.shell(f"echo {figure} | tee figure docs/benchmarks/README.md")
-            self.assertEqual(self.measure().returncode, 0)
-            self.assertRegex(self.log.read_text(), rf"(?s)Commit: {self.log.parent.name}\n.*\nfirst\n.*Duration: ")
-        next_log = self.commit()
-        self.measure()
-        self.assertIn("\nsecond\n", next_log.read_text())
-
-    def test_changed_sources_and_debug_builds_are_refused(self):
-        for change, reason in (("echo >> CMakeLists.txt", "-dirty"),
-                               ("git checkout -q . && cmake build -DCMAKE_BUILD_TYPE=Debug", "release build")):
-            self.shell(change)
-            done = self.measure()
-            self.assertEqual(done.returncode, 2)
-            self.assertIn(reason, done.stderr)
-            self.assertFalse((self.tree / "build/bench").exists())
 
 
 if __name__ == "__main__":

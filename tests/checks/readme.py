@@ -73,7 +73,7 @@ def untested():
 
 
 def main():
-    pages = [ROOT / "README.md", ROOT / "docs/benchmarks/README.md", *sorted(ROOT.glob("docs/guide/*.md"))]
+    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/benchmarks/*.md")), *sorted(ROOT.glob("docs/guide/*.md"))]
     commands = [(page, line) for page in pages for line in commands_of(page)]
     faults = [f"{page.relative_to(ROOT)}: {line}: {fault}" for page, line in commands
               for fault in faults_of(shlex.split(line, comments=True), pathlib.Path(sys.argv[1]))]

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 Record = dict[str, Any]
@@ -28,14 +29,25 @@ def cmake_setting(build: Path, name: str) -> str:
     return next((line.partition("=")[2] for line in lines if line.startswith(f"{name}:")), "")
 
 
+def cpu_info() -> dict[str, str]:
+    lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
+    return {key.strip(): value.strip() for key, _, value in lines}
+
+
+def mean_idle_s() -> float:
+    """Returns how long the cores that this process may use have been idle. Time taken by a hypervisor is not idle."""
+    names = {f"cpu{core}" for core in os.sched_getaffinity(0)}
+    rows = map(str.split, Path("/proc/stat").read_text().splitlines())
+    return fmean(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
+
+
 def setup(build: Path | None = None) -> dict[str, str]:
     """Describes the machine and sources.
 
     With `build`, the sources are those that it was configured from, and its type is included.
     """
     tree = Path(cmake_setting(build, "CMAKE_HOME_DIRECTORY")) if build else ROOT
-    lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
-    cpu = {key.strip(): value.strip() for key, _, value in lines}
+    cpu = cpu_info()
     flags = cpu.get("flags", "").split()
     simd = "AVX-512" if "avx512f" in flags else "AVX2" if "avx2" in flags else platform.machine()
     cores = f"{len(os.sched_getaffinity(0))} {'virtual ' if 'hypervisor' in flags else ''}cores"

@@ -12,8 +12,11 @@ EXAMPLES = {"mlp": "fashion-mlp.json", "lenet": "lenet5-fashion.json", "cnn": "f
             "mlp-200x3": "mlp-200x3.json"}
 BATCH, LEAF = 256, 32
 # With glibc's default thresholds, PyTorch maps and unmaps its large tensors in every step.
-TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", "MALLOC_TRIM_THRESHOLD_": str(1 << 30),
-                     "MALLOC_MMAP_THRESHOLD_": str(32 << 20)}
+TUNED_MALLOC = {"MALLOC_TRIM_THRESHOLD_": str(1 << 30), "MALLOC_MMAP_THRESHOLD_": str(32 << 20)}
+TORCH_ENVIRONMENT = {**os.environ, "OMP_NUM_THREADS": "1", **TUNED_MALLOC}
+# A burst of losses also takes retransmissions, and TCP's default backoff then stalls a group for seconds.
+TUNE_TCP = ("ip route change 10.77.0.0/24 dev link0 congctl bbr rto_min 20ms quickack 1 && "
+            "echo 1 > /proc/sys/net/ipv4/tcp_thin_linear_timeouts")
 
 
 def read_example(model: str) -> Record:

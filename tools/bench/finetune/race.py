@@ -24,23 +24,34 @@ import psutil
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
 import tables  # noqa: E402
+from training import TUNE_TCP, TUNED_MALLOC  # noqa: E402
 
 _HERE = Path(__file__).resolve().parent
-_UNSEEN = 32  # records on which plain PEFT measures each side's loss
+UNSEEN = 32  # records on which plain PEFT measures each side's loss
 _TIMEOUT_S = 7200
 _DROP_UDP = 'table inet race { chain in { type filter hook input priority 0; iif != "lo" meta l4proto udp drop; }; }'
 
 
-def _shell_lines(side: str, is_ready: bool, is_cached: bool) -> list[str]:
+def _trl_lines(micro_batch: str, dtype: str, machines: int) -> list[str]:
+    """Several machines use DDP over Gloo, with the tuned BBR of the other suites."""
+    variables = [f"{name}={value}" for name, value in TUNED_MALLOC.items()]
+    command = shlex.join(["env", *variables, sys.executable, str(_HERE / "trl_peer.py"), micro_batch, dtype])
+    if machines == 1:
+        return [command]
+    group = f"MASTER_ADDR=10.77.0.1 MASTER_PORT=29500 WORLD_SIZE={machines} LOCAL_RANK=0 LOCAL_WORLD_SIZE=1"
+    return [f"{TUNE_TCP} && {group} RANK={rank} GLOO_SOCKET_IFNAME=link0 {command}" for rank in range(machines)]
+
+
+def _shell_lines(side: str, args: argparse.Namespace) -> list[str]:
     """Returns the command of each machine."""
     kind, count = side.split(":")
     if kind == "trl":
-        return [shlex.join([sys.executable, str(_HERE / "trl_peer.py"), count])]
+        return _trl_lines(count, args.trl_dtype, args.trl_machines)
     gradwire = shlex.join([sys.executable, "-m", "gradwire"])
     wait = "until line=$(grep -som1 'gradwire join [^ ]*' 0.log); do sleep .2; done"
-    hub_cache = "" if is_ready or is_cached else "HF_HOME=$PWD/hf$RACE_MACHINE "
+    hub_cache = "" if args.ready or args.cached else "HF_HOME=$PWD/hf$RACE_MACHINE "
     joiners = [f"{wait}; {hub_cache}{gradwire} ${{line#gradwire }}"] * (int(count) - 1)
-    host = f"{gradwire} finetune {chats.MODEL} chats.jsonl --out out" + (f" --nodes {count}" if is_ready else "")
+    host = f"{gradwire} finetune {chats.MODEL} chats.jsonl --out out" + (f" --nodes {count}" if args.ready else "")
     firewall = f"nft {shlex.quote(_DROP_UDP)} || exit; " if kind == "tcp" else ""
     return [firewall + line for line in (host, *joiners)]
 
@@ -69,8 +80,14 @@ def _group_figures(out: Path, began: float) -> tables.Row:
     return row | {"Computing, at most and last": f"{max(counts)}, {counts[-1]}"}
 
 
-def _run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
-    lines, cores = _shell_lines(side, args.ready, args.cached), sorted(os.sched_getaffinity(0))
+def job_directory(records: list[chats.Chat]) -> Path:
+    directory = Path(tempfile.mkdtemp(prefix="race-"))
+    (directory / "chats.jsonl").write_text(chats.json_lines(records))
+    return directory
+
+
+def run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
+    lines, cores = _shell_lines(side, args), sorted(os.sched_getaffinity(0))
     if len(lines) == 1:
         lines.append("true")  # the emulator needs two nodes
     command = ["timeout", str(_TIMEOUT_S), str(_HERE.parents[1] / "netem/net"), "run", "--nodes", str(len(lines)),
@@ -83,9 +100,13 @@ def _run(args: argparse.Namespace, side: str, directory: Path) -> tables.Row:
     with (directory / "net.log").open("w") as log:
         job = subprocess.Popen(command, cwd=directory, stdout=log, stderr=log,
                                env={**os.environ, "OMP_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1"})
-    while job.poll() is None:
-        time.sleep(1)
-        peak = max(peak, _first_machine_bytes())
+    try:
+        while job.poll() is None:
+            time.sleep(1)
+            peak = max(peak, _first_machine_bytes())
+    finally:
+        job.terminate()
+        job.wait()
     if job.returncode:
         sys.exit(f"{side} has failed; see {directory}")
     row: tables.Row = {"Side": side, "Seconds": round(time.perf_counter() - start), "Host's peak, MiB": peak >> 20}
@@ -116,17 +137,19 @@ def main() -> None:
     parser.add_argument("--link", default="wifi", help="a profile or a link of tools/netem")
     parser.add_argument("--ready", action="store_true", help="all have the weights, and the host waits for them")
     parser.add_argument("--cached", action="store_true", help="all have the weights, but the host does not wait")
+    parser.add_argument("--trl-machines", type=int, choices=(1, 2, 4, 8), default=1, help="several use DDP")
+    parser.add_argument("--trl-dtype", choices=("float32", "bfloat16"), default="float32",
+                        help="bfloat16 is faster on a CPU that has instructions for it")
     args = parser.parse_args()
     records, directories, rows = chats.load(args), [], []
     for side in args.sides:
-        directories.append(directory := Path(tempfile.mkdtemp(prefix="race-")))
-        (directory / "chats.jsonl").write_text(chats.json_lines(records[_UNSEEN:_UNSEEN + args.records]))
-        rows.append(_run(args, side, directory))
+        directories.append(directory := job_directory(records[UNSEEN:UNSEEN + args.records]))
+        rows.append(run(args, side, directory))
         print(f"{side}: {rows[-1]['Seconds']} s; the logs are in {directory}", file=sys.stderr)
     # Only now is PyTorch imported. A side that shared its pages with this process would seem to need less memory.
     trl_seconds = [row["Seconds"] for row in rows if row["Side"].startswith("trl")]
     for row, directory in zip(rows, directories, strict=True):
-        row["Loss"] = f"{loss_of(directory / 'out/adapter', records[:_UNSEEN]):.4f}"
+        row["Loss"] = f"{loss_of(directory / 'out/adapter', records[:UNSEEN]):.4f}"
         if trl_seconds:
             row["Against TRL"] = f"{min(trl_seconds) / row['Seconds']:.2f}"
     tables.show(f"{args.records} records of {args.job} with seed {args.seed}, on {args.link}", rows)

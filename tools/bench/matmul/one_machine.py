@@ -58,7 +58,7 @@ def query_case(queries: int, rows: int, width: int, top: int) -> Case:
     )
 
 
-_CASES = {
+CASES = {
     "square": Case([(6000, 6000)] * 2, "matmul A.npy B.npy", np.matmul, workloads.check_product),
     "gram": Case([(12000, 5000)], "matmul A.npy A.npy --transpose-a", lambda a: a.T @ a, workloads.check_product),
     "neighbours": Case(
@@ -82,13 +82,18 @@ def time_peer(case: Case, paths: list[Path]) -> tuple[float, Array]:
     return seconds, answer
 
 
-def compare_files(args: argparse.Namespace, directory: Path, name: str) -> tables.Row:
-    case = _CASES[name]
+def write_inputs(case: Case, directory: Path, shrink: int) -> tuple[list[Path], list[Array]]:
     paths = [directory / "A.npy", directory / "B.npy"][: len(case.shapes)]
     inputs = [
-        workloads.write_matrix(path, rows // args.shrink, columns // args.shrink, seed=seed)
+        workloads.write_matrix(path, rows // shrink, columns // shrink, seed=seed)
         for seed, (path, (rows, columns)) in enumerate(zip(paths, case.shapes, strict=True), 1)
     ]
+    return paths, inputs
+
+
+def compare_files(args: argparse.Namespace, directory: Path, name: str) -> tables.Row:
+    case = CASES[name]
+    paths, inputs = write_inputs(case, directory, args.shrink)
     ours, theirs = [], []
     for _ in range(args.rounds):
         measured = local_command.measure(directory, case.arguments)
@@ -150,7 +155,7 @@ def compare_vectors(args: argparse.Namespace, directory: Path) -> list[tables.Ro
 
 
 def main() -> None:
-    names = [*_CASES, "vectors"]
+    names = [*CASES, "vectors"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--cases", nargs="+", choices=names, default=names, help="default: all")
     parser.add_argument("--rounds", type=environment.count, default=3, help="default: 3")
@@ -158,7 +163,7 @@ def main() -> None:
     args = parser.parse_args()
     print(algorithms.describe_libraries())
     with tempfile.TemporaryDirectory(prefix="matmul-") as directory:
-        rows = [compare_files(args, Path(directory), name) for name in args.cases if name in _CASES]
+        rows = [compare_files(args, Path(directory), name) for name in args.cases if name in CASES]
         tables.show("From files to a file", rows)
         if "vectors" in args.cases:
             tables.show("A x and A'y on a cached matrix", compare_vectors(args, Path(directory)))

@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 from elastic_clock import Clock
-from elastic_runs import PEER_LIMIT_S, WORKLOADS, Run
+from elastic_runs import WORKLOADS, Run
 from elastic_tasks import Muon, Task
 from gradwire.torch import Elastic
 from torch import Tensor
@@ -70,7 +70,7 @@ class Machine:
             if (weights := after_step(step)) is None or self.rank > 0:
                 continue
             samples = step * self.run.batch
-            is_last = samples == self.run.samples or (self.run.is_peer and self.clock.seconds() >= PEER_LIMIT_S)
+            is_last = samples == self.run.samples or (self.run.is_peer and self.clock.seconds() >= self.run.limit_s)
             if is_last or self.is_copy_due(samples):
                 self.copy(samples, weights)
             if is_last:

@@ -10,7 +10,6 @@ SLOW = "rate=4mbit,delay=2ms,loss=1%"
 LINKS = ("wifi", "wifi-shared", SLOW)
 CORES = 1.5  # that the machines of a group use together; the rest is for their network threads and the emulator
 SLOW_MACHINE = 0.25
-PEER_LIMIT_S = 15
 KILL_AT_S, DOWN_S = 5, 3
 
 
@@ -40,6 +39,7 @@ class Run:
     length: float = 1  # times the samples of a group
     seed: int = 0
     mode: str = "local"  # of Elastic
+    limit_s: float = 15  # A peer stops at its first exchange after this time.
 
     @property
     def samples(self) -> int:
@@ -65,7 +65,7 @@ class Run:
         step_s = workload.pass_s(self.batch // self.machines) * self.machines
         seconds = self.samples / self.batch * step_s / sum(map(self.speed, range(self.machines)))
         seconds = (
-            PEER_LIMIT_S + (8 if self.link == SLOW else 2) if self.is_peer else seconds * (1.25 if self.link else 1)
+            self.limit_s + (8 if self.link == SLOW else 2) if self.is_peer else seconds * (1.25 if self.link else 1)
         )
         return seconds + self.points * workload.evaluation_s + 1
 

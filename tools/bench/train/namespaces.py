@@ -8,6 +8,7 @@ from pathlib import Path
 import launch
 import network
 import torch
+from training import TUNE_TCP
 
 COORDINATOR = "10.77.0.1:7171"
 CLONE_NEWNET, PR_SET_PDEATHSIG, SIGKILL = 0x40000000, 1, 9
@@ -30,10 +31,5 @@ def become_machine(namespace: str, log: Path) -> None:
 
 
 def tune_tcp(net: network.Network, directory: Path) -> None:
-    """A burst of losses also takes retransmissions, and TCP's default backoff then stalls a group for seconds."""
-    script = (
-        "ip route change 10.77.0.0/24 dev link0 congctl bbr rto_min 20ms quickack 1 && "
-        "echo 1 > /proc/sys/net/ipv4/tcp_thin_linear_timeouts"
-    )
-    commands = [[*net.node(rank), "sh", "-c", script] for rank in range(len(net.state["nodes"]))]
+    commands = [[*net.node(rank), "sh", "-c", TUNE_TCP] for rank in range(len(net.state["nodes"]))]
     launch.run_together(commands, directory, waits_for_all=True)

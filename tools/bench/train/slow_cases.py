@@ -10,6 +10,7 @@ SIDES = {"sync": "`sync`", "auto": "`auto`", "ddp": "DDP", "post-local": "Post-l
 SEEDS = (1, 2, 3)
 TRAIN_SAMPLES, TEST_SAMPLES = 60000, 10000
 TOLERANCE = 0.005  # The goal is this far below one node's final accuracy.
+CPU_PERCENT = 128  # All nodes together have this share of a core.
 PEER_EPOCH_FACTOR = 4  # PyTorch may take this many times one node's epochs.
 
 

@@ -7,12 +7,11 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from statistics import fmean
 
 import links
 import network
-from records import Record
+from records import Record, mean_idle_s
 from slow_cases import NETWORKS, Run
 
 DELAY = "200us"
@@ -58,13 +57,6 @@ def emulate(run: Run, percent: int) -> Iterator[network.Network]:
     finally:
         with network.locked():
             net.down()
-
-
-def mean_idle_s() -> float:
-    """Returns how long the cores that this process may use have been idle. Time taken by a hypervisor is not idle."""
-    names = {f"cpu{core}" for core in os.sched_getaffinity(0)}
-    rows = map(str.split, Path("/proc/stat").read_text().splitlines())
-    return fmean(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
 
 
 class LoadMeter:

@@ -1,0 +1,151 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""The scoreboard's bookkeeping, with made-up times in temporary trees. Nothing is measured."""
+
+import contextlib
+import io
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+from xml.etree import ElementTree
+
+sys.dont_write_bytecode = True
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[1:1] = [str(ROOT / "tools/bench" / folder) for folder in ("board", "common")]
+import comparison  # noqa: E402
+import needs  # noqa: E402
+import pages  # noqa: E402
+import records  # noqa: E402
+import runner  # noqa: E402
+import scores  # noqa: E402
+from catalog import CASES, Case, Suite  # noqa: E402
+
+# For the case NAME, this suite runs the Python file NAME of its tree, which sets `seconds`.
+SUITE = """import json, pathlib, sys
+exec((pathlib.Path(__file__).parents[2] / sys.argv[1]).read_text())
+pathlib.Path(sys.argv[2]).write_text(json.dumps({"gradwire_s": [1], "peer": "P", "peers_s": {"P": [seconds]}}))
+"""
+
+
+def result(*peer_seconds):
+    return {"gradwire_s": [2] * len(peer_seconds), "peer": "P, tuned", "peers_s": {"P, tuned": peer_seconds}}
+
+
+def board(**results):
+    cases = dict.fromkeys(CASES, result(4)) | results
+    return {"setup": {"CPU": "some", "Commit": "abc"}, "date": "", "is_trial": False, "cases": cases}
+
+
+class InTree(unittest.TestCase):
+    def setUp(self):
+        self.tree = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
+        self.file = self.tree / "scores.json"
+        self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+
+    def write(self, name, text):
+        (self.tree / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.tree / name).write_text(text)
+
+
+class Ratios(InTree):
+    def test_the_fastest_peer_counts(self):
+        peers = {"stalls": lambda _: None, "lucky": [2, 12, 20].__getitem__, "steady": lambda _: 6}
+        self.assertEqual(scores.ratios(comparison.compare([1, 2, 4].__getitem__, peers, 3)), [2, 6, 5])
+        self.assertEqual(comparison.compare(lambda _: 1, peers, 3, repeats_all=True)["peer"], "steady")
+
+    def test_a_missed_goal_fails_the_case(self):
+        with self.assertRaisesRegex(SystemExit, "Gradwire did not reach the goal in round 2"):
+            comparison.compare([1, None].__getitem__, {"P": lambda _: 1}, 2)
+        with self.assertRaisesRegex(SystemExit, "no peer reached"):
+            comparison.compare(lambda _: 1, {"P": lambda _: None}, 2)
+
+    def test_lost_speed_quality_and_cases_are_named(self):
+        fast_but_bad = result(40) | comparison.quality("loss", 2, 1, is_met=False)
+        later = board(elastic=result(3.5), product=result(3.7), finetune=fast_but_bad, averaging={"error": ""})
+        del later["cases"]["loopback"]
+        named = {line.split()[0] for line in scores.regressions(board(), later)}
+        self.assertEqual(named, {"elastic", "finetune", "averaging", "loopback"})
+        self.assertEqual(list(scores.regressions(later, board())), [])
+
+
+class Publishing(InTree):
+    def test_losses_and_failures_are_shown(self):
+        for name in ("README.md", "docs/benchmarks/README.md"):
+            self.write(name, f"before\n{pages.BEGIN}stale\n{pages.END}after\n")
+        files = pages.generate(board(product=result(1, 0.5, 3), elastic={"error": ""}), self.tree)
+        _, picture, page, readme = files.values()
+        self.assertIn("| **0.50** (0.25 to 1.50) | P, tuned | 2.00, 1.00 |", page)
+        self.assertIn("**Failed**", page)
+        self.assertRegex(readme, r"(?s)^before\n.*one core: 0.50 times the speed of P\.\n.*: failed\..*after\n$")
+        self.assertNotIn("stale", readme)
+        self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
+
+    def test_trials_partial_runs_and_other_files_are_refused(self):
+        for content, reason in (
+            (board() | {"is_trial": True}, "from a trial"),
+            (board() | {"cases": {}}, "have not been measured"),
+            (board(product={"peer": 1}), "expected a file from"),
+            ([], "expected a file from"),
+        ):
+            scores.save(content, self.file)
+            with self.assertRaisesRegex(SystemExit, reason):
+                pages.generate(scores.load_measured(self.file), self.tree)
+
+
+@unittest.skipUnless(shutil.which("git"), "needs git")
+class Measuring(InTree):
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.object(records, "ROOT", self.tree))
+        self.write("tools/bench/suite.py", SUITE)
+        self.commit()
+        self.write("second", "seconds = 2")
+
+    def commit(self):
+        commit = "git -c user.name=test -c user.email=test@example.org commit -qm test --allow-empty"
+        subprocess.run(f"git init -q && git add tools && {commit}", shell=True, cwd=self.tree, check=True)
+
+    def measure(self, is_trial=False):
+        cases = dict.fromkeys(("first", "second"), Case(Suite("suite.py", ""), "", 1))
+        runner.measure(runner.open_board(self.file, is_trial), cases, self.file, self.tree / "build")
+        return list(map(scores.ratio, scores.load(self.file)["cases"].values()))
+
+    def test_only_a_failed_case_runs_again(self):
+        self.assertEqual(self.measure(), [None, 2])
+        self.write("first", "seconds = 3")
+        self.write("second", "seconds = 4")
+        self.assertEqual(self.measure(), [3, 2])
+
+    def test_commits_processors_and_trials_are_not_mixed(self):
+        self.measure()
+        with self.assertRaisesRegex(SystemExit, "without --trial"):
+            self.measure(is_trial=True)
+        same_name = records.cpu_info() | {"model": "different"}
+        with mock.patch.object(records, "cpu_info", lambda: same_name), self.assertRaisesRegex(SystemExit, "has CPU"):
+            self.measure()
+        self.commit()
+        with self.assertRaisesRegex(SystemExit, "has Commit"):
+            self.measure()
+
+    def test_a_case_does_not_count_if_the_sources_changed(self):
+        self.write("first", "seconds = 3")
+        self.write("second", "seconds = 2; pathlib.Path(__file__).write_text('')")
+        with self.assertRaisesRegex(SystemExit, "-dirty"):
+            self.measure()
+        self.assertEqual(list(scores.load(self.file)["cases"]), ["first"])
+
+    def test_all_unmet_needs_are_listed(self):
+        self.write("tools/bench/suite.py", "")
+        self.write("build/CMakeCache.txt", f"CMAKE_BUILD_TYPE:S=Debug\nCMAKE_HOME_DIRECTORY:S={self.tree}\n")
+        suite = Suite("", "", ("json", "no_module"), ("sh", "no-program"), (str(self.tree), "$NO_DATA/x"))
+        unmet = [*needs.of_tree(self.tree / "build", is_trial=False), *needs.of_suites([suite])]
+        for line, word in zip(unmet, ("-dirty", "release", "no-program", "$NO_DATA/x", "no_module"), strict=True):
+            self.assertIn(word, line)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: MIT
+"""The scoreboard's cases, and what their suites need."""
+
+from typing import NamedTuple
+
+
+class Suite(NamedTuple):
+    script: str  # It is in tools/bench, and calls comparison.main.
+    page: str  # It is in docs/benchmarks, and gives the method.
+    modules: tuple[str, ...] = ()
+    programs: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()  # These may contain environment variables.
+    model: str = ""
+
+
+class Case(NamedTuple):
+    suite: Suite
+    title: str
+    expected_s: int  # The case takes about this long on two idle cores.
+
+
+_TRANSPORT = Suite("transport/headline.py", "transport.md", programs=("cc",))
+_ALL_REDUCE = Suite("train/all_reduce_headline.py", "all-reduce.md", ("torch",), ("mpirun", "tc", "chrt"))
+_MATRICES = Suite("matmul/headline.py", "matrices.md", ("dask.array", "faiss", "psutil", "scipy", "threadpoolctl"))
+_MATRIX_NODES = _MATRICES._replace(
+    modules=(*_MATRICES.modules, "distributed"),
+    programs=("cc",),
+    files=("$RIVALS/mpi/bin/mpirun", "$RIVALS/mpi/lib/libscalapack.so"),
+)
+_AVERAGING = Suite("train/slow_headline.py", "training.md", ("torch",), files=("/usr/share/datasets/fashion-mnist",))
+_ELASTIC = Suite("train/elastic_headline.py", "elastic.md", ("torchft",), files=("/usr/share/dictd/gcide.dict.dz",))
+_FINETUNE = Suite(
+    "finetune/headline.py",
+    "finetune.md",
+    ("datasets", "peft", "psutil", "trl"),
+    files=("$DATA/gsm8k.jsonl", "$DATA/banking77.csv"),
+    model="HuggingFaceTB/SmolLM2-135M-Instruct",
+)
+
+# Results are compared by these names, so a case whose conditions change gets a new name.
+CASES = {
+    "lossy-link": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 40),
+    "clean-link": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
+    "loopback": Case(_TRANSPORT, "A transfer over loopback", 10),
+    "all-reduce": Case(_ALL_REDUCE, "An all-reduce over gigabit, with lossless packing", 65),
+    "all-reduce-unlimited": Case(_ALL_REDUCE, "An all-reduce limited only by the CPU", 25),
+    "product": Case(_MATRICES, "A matrix product on one core", 30),
+    "product-nodes": Case(_MATRIX_NODES, "A matrix product on eight nodes", 130),
+    "neighbours": Case(_MATRICES, "The 10 nearest neighbours of every row", 50),
+    "neighbours-1000": Case(_MATRICES, "The 1,000 nearest neighbours of queries", 60),
+    "averaging": Case(_AVERAGING, "Weight averaging on eight nodes at 100 Mbit/s", 170),
+    "elastic": Case(_ELASTIC, "Elastic on four machines on Wi-Fi", 290),
+    "elastic-gain": Case(_ELASTIC, "Elastic on eight machines on Wi-Fi", 120),
+    "finetune": Case(_FINETUNE, "Fine-tuning with a long shared instruction on one core", 470),
+    "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
+}
