@@ -6,10 +6,8 @@ import shutil
 import sys
 from pathlib import Path
 
+from chromium import Browser
 from cluster import MARKUP, RELEASED, TOKEN, Dashboard, e2e, train
-
-sys.path.insert(1, str(e2e.ROOT / "tools/bench/common"))
-from chromium import Browser  # noqa: E402
 
 
 def element(selector):

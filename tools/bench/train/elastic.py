@@ -25,7 +25,6 @@ import argparse
 import dataclasses
 import os
 import re
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -33,7 +32,6 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[3]
 sys.path[:0] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem", "python")]
-import elastic_charts  # noqa: E402
 import elastic_figures  # noqa: E402
 import network  # noqa: E402
 import records  # noqa: E402
@@ -117,10 +115,7 @@ def main() -> int:
     parser.add_argument("--all", action="store_true", help="also the runs that the results page does not show")
     parser.add_argument("--json", type=Path, metavar="FILE", help="append the results to FILE")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the logs in DIR")
-    parser.add_argument("--chart", type=Path, metavar="FILE.svg", help="draw the losses on wifi; needs gnuplot")
     options = parser.parse_args()
-    if options.chart and not shutil.which("gnuplot"):
-        parser.error("--chart needs gnuplot: apt-get install gnuplot-nox")
     setup = records.setup(network.build_directory())
     saved = records.load(options.json, "run", "setup") if options.json and options.json.exists() else []
     results = Results(record for record in saved if record["setup"].get("Commit") == setup["Commit"])
@@ -128,8 +123,6 @@ def main() -> int:
         options.keep.mkdir(parents=True, exist_ok=True)
     measure_all(setup, results, options)
     elastic_figures.show(results)
-    if options.chart:
-        elastic_charts.draw(results, "wifi", options.chart)
     return int(not all(map(results.has, results.records)))
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Drives headless Chromium through its DevTools pipe, for the dashboard's tests and benchmark."""
+"""Drives headless Chromium through its DevTools pipe, for the dashboard's tests."""
 import base64
 import contextlib
 import json
