@@ -17,7 +17,7 @@ _gradwire_command() {
         finetune) offers='--help --revision --plan --memory --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --ignore-launcher --steps --epochs --merge --full --context --validation --validation-data --fields --system --template --encoding --batch --lr --rank --alpha --targets --seed --mode --micro-batch --frozen-f32 --frozen-bf16 --frozen-nf4 --split' ;;
         chat) offers='--help --base --system --max-tokens --memory' ;;
         eval) offers='--help --answers --limit --max-tokens --no-base --system --fields --encoding --memory --url --model --server-only --request-field --drop-field' ;;
-        merge) offers='--help --out --dtype --like-base --gguf --llama-cpp' ;;
+        merge) offers='--help --out --dtype --like-base --gguf --llama-cpp --no-check' ;;
         run) offers='--help -m --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --project --include --exclude --env --max-size' ;;
         join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --memory' ;;
         status) offers='--help --json' ;;
@@ -33,7 +33,7 @@ _gradwire_command() {
         'finetune --mode') offers='auto sync local' ;;
         'eval --drop-field') offers='temperature max_tokens max_completion_tokens reasoning_effort tools model stream' ;;
         'merge --dtype') offers='float16 bfloat16 float32' ;;
-        'merge --gguf') offers='f16 f32 bf16 q8_0 q6_k q5_k_m q5_k_s q5_0 q4_k_m q4_k_s q4_0 q3_k_m q2_k' ;;
+        'merge --gguf') offers='auto f16 f32 bf16 q8_0 q6_k q5_k_m q5_k_s q5_0 q4_k_m q4_k_s q4_0 q3_k_m q2_k' ;;
         esac
     fi
     mapfile -t COMPREPLY < <(compgen -W "$offers" -- "$current")

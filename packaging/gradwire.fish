@@ -61,8 +61,9 @@ complete -c gradwire -n 'contains -- eval (commandline -opc)[2]' -l drop-field -
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l out -r
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l dtype -x -a 'float16 bfloat16 float32'
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l like-base
-complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l gguf -x -a 'f16 f32 bf16 q8_0 q6_k q5_k_m q5_k_s q5_0 q4_k_m q4_k_s q4_0 q3_k_m q2_k'
+complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l gguf -x -a 'auto f16 f32 bf16 q8_0 q6_k q5_k_m q5_k_s q5_0 q4_k_m q4_k_s q4_0 q3_k_m q2_k'
 complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l llama-cpp -r
+complete -c gradwire -n 'contains -- merge (commandline -opc)[2]' -l no-check
 complete -c gradwire -n 'contains -- run (commandline -opc)[2]' -s m
 complete -c gradwire -n 'contains -- run (commandline -opc)[2]' -l nodes -r
 complete -c gradwire -n 'contains -- run (commandline -opc)[2]' -l out -r

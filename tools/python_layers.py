@@ -32,6 +32,7 @@ LAYERS = (
     ("gradwire.finetune.plan",),
     ("gradwire.finetune.inference",),
     ("gradwire.finetune.evaluation",),
+    ("gradwire.finetune.export",),
     ("gradwire.finetune.job", "gradwire.finetune._script", "gradwire._script_job"),
     ("gradwire._check",),
     ("gradwire.cli",),
@@ -59,6 +60,7 @@ _FORBIDDEN = {
     "gradwire._script_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
     "gradwire._check": ("argparse",),
     "gradwire.finetune.evaluation": ("argparse",),
+    "gradwire.finetune.export": ("argparse",),
     **{f"gradwire.finetune.{part}": ("argparse",) for part in ("job", "inference", "plan", "train", "result", "data")},
 }
 # These are programs of their own, which no module imports.

@@ -26,6 +26,7 @@ gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEO
   COMMAND ${with_package} python3 tests/python/test_hosting_sim.py PlantedFaults)
 gradwire_script_test(NAME python_fuzz_join LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_join.py)
 gradwire_script_test(NAME python_fuzz_eval LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_eval.py)
+gradwire_script_test(NAME python_fuzz_export LABELS python fuzz COMMAND ${with_package} python3 tests/fuzz/fuzz_export.py)
 gradwire_script_test(NAME python_private_names LABELS python checks COMMAND python3 tests/python/private_names.py)
 gradwire_label("quick;lib/" python_group)
 gradwire_label(quick python_phases python_hosting_sim python_fuzz_join python_fuzz_eval)

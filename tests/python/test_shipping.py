@@ -27,9 +27,11 @@ import torch
 import transformers
 from gradwire._hosting.host._stored_run import StoredRun
 from gradwire.errors import Error
+from gradwire.finetune.export._agreement import find_departure, is_broken
 from gradwire.finetune.plan._record import warn_of_changes
-from gradwire.finetune.result import _gguf, _llama_cpp
+from gradwire.finetune.result import _edits, _gguf, _llama_cpp
 from gradwire.finetune.result._origin import Origin, read_origin
+from gradwire.finetune.result._range import Range
 from gradwire.torch._lm import _export, _opening
 from gradwire.torch._lm._files import ModelFiles
 from safetensors.torch import load_file, save_file
@@ -89,6 +91,67 @@ class Quick(MergeCase):
             self.command("merge out")
             self.assert_merged(plain_peft("base"), torch.float32)
         self.command("merge out --dtype float16", code=2)
+
+    def test_the_type_follows_from_the_weights_and_the_adapter(self):
+        train()
+        config = json.loads(Path("base/config.json").read_text())
+        del config["dtype"]
+        Path("base/config.json").write_text(json.dumps(config))
+        self.command("merge out")
+        self.assert_merged(plain_peft("base"), torch.float16)
+        self.assertIn("in float16, because the model computes values", self.log.getvalue())
+        scale("out/adapter/*", ("0.mlp.up_proj.lora_B.weight", "0.mlp.gate_proj.lora_B.weight"), 2**12)
+        self.command("merge out")
+        self.assert_merged(
+            peft.PeftModel.from_pretrained(pretrained("base"), "out/adapter", torch_device="cpu"), torch.float32
+        )
+        self.command("merge out --dtype float16")
+        self.assertIn("may overflow", self.log.getvalue())
+
+    def test_the_type_of_a_gguf_file_follows_from_the_range(self):
+        for wanted, measured, stored, types in (
+            ("auto", Range(1, 100), torch.float32, ("f16", "f16")),
+            ("auto", Range(1, 50_000), torch.float32, ("f32", "f32")),
+            ("auto", Range(70_000, 1), torch.bfloat16, ("bf16", "bf16")),
+            ("q4_0", Range(70_000, 1), torch.float32, ("q4_0", "f32")),
+        ):
+            self.assertEqual(_gguf._choose_types(wanted, measured, stored), types)
+
+    def test_rounding_is_distinguished_from_a_broken_file(self):
+        logits = torch.tensor([[10, 9.9, 7, 0, 0, 0, 0]] * 2)
+        self.assertIsNone(find_departure([0, 0], logits))
+        close, changed, unrelated = (find_departure([0, token], logits).distance for token in (1, 2, 3))
+        for distances, fails_if_exact, fails_if_quantized in (
+            ([close, close, close, changed], False, False),
+            ([changed] * 4, True, False),
+            ([0, 0, 0, unrelated], True, False),
+            ([0, 0, unrelated, unrelated], True, True),
+        ):
+            self.assertEqual(is_broken(distances, is_exact=True), fails_if_exact)
+            self.assertEqual(is_broken(distances, is_exact=False), fails_if_quantized)
+
+    def test_edited_files_are_kept_and_others_are_not(self):
+        def kept():
+            return {path.name: path.read_text() for path in Path("out/model").glob("*.edited-*")}
+
+        train(merge=True)
+        finish(system="w7", merge=True)
+        modelfile, hashes = Path("out/model/Modelfile"), Path("out/model", _edits.HASHES)
+        generated = modelfile.read_text()
+        hashes.unlink()  # This is what release 0.5.0 left after --gguf.
+        modelfile.write_text(generated.replace("FROM .", "FROM ./model.gguf"))
+        self.command("merge out")
+        self.assertEqual(kept(), {})
+        names = ("Modelfile", "config.json", "merges.txt")
+        for name in names:
+            Path("out/model", name).write_text("first")
+        self.command("merge out")
+        hashes.unlink()
+        modelfile.write_text("second")
+        self.command("merge out")
+        self.assertEqual(kept(), {f"{name}.edited-1": "first" for name in names} | {"Modelfile.edited-2": "second"})
+        self.assertEqual(modelfile.read_text(), generated)
+        self.assertEqual(self.log.getvalue().count("so it is kept as"), 4)
 
     def test_a_failed_write_names_the_path_and_changes_nothing(self):
         train(merge=True)

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import socket
 import subprocess
 import sys
@@ -23,7 +24,7 @@ import transformers
 import trl
 from gradwire import cli
 from gradwire.finetune.data._chat import add_plain_template
-from gradwire.finetune.result import _llama_cpp
+from gradwire.finetune.result import _gguf, _llama_cpp
 from gradwire.finetune.result._gguf import export_outlook
 from gradwire.finetune.result._origin import Origin
 from gradwire.finetune.result._side_files import write_side_files
@@ -181,15 +182,14 @@ class Ollama(unittest.TestCase):
                 self.assertIn(rendered, (text, text.removeprefix(tokenizer.bos_token)))
                 reply = self.ask(name, messages, 40)
                 self.assertEqual(
-                    (reply["message"]["content"].strip(), reply["prompt_eval_count"]), (answer, len(tokens))
+                    (reply["message"]["content"].split("</think>")[-1].strip(), reply["prompt_eval_count"]),
+                    (answer, len(tokens)),
                 )
             with self.subTest("llama.cpp", question=question):
                 rendered = post(f"{url}/apply-template", messages=messages)["prompt"]
                 self.assertEqual(post(f"{url}/tokenize", content=rendered, add_special=True)["tokens"], tokens)
                 reply = post(f"{url}/v1/chat/completions", messages=messages, temperature=0, max_tokens=40)
-                self.assertEqual(
-                    reply["choices"][0]["message"]["content"].strip(), answer.split("</think>")[-1].strip()
-                )
+                self.assertEqual(reply["choices"][0]["message"]["content"].strip(), answer)
 
     def check_family(self, family, tokenizer, template, system, head_std=0.3, **shape):
         tokenizer.chat_template = template_of(template)
@@ -208,7 +208,9 @@ class Ollama(unittest.TestCase):
             "gradwire finetune base data.jsonl --validation-data held.jsonl --steps 60 --batch 3 --lr 5e-3 --out out "
             "--listen 127.0.0.1:0"
         )
-        gradwire("merge out --gguf")
+        with contextlib.redirect_stderr(io.StringIO()) as log:
+            self.assertEqual(cli.main(["merge", "out", "--gguf"]), 0, log.getvalue())
+        self.assertRegex(log.getvalue(), "with 1 held-out and 3 built-in prompts\n(?!.*warning).*the model's answer")
         shell("ollama create tiny -f out/model/Modelfile")
         self.assert_served_like_chat("out", "tiny", system, CODES)
 
@@ -347,6 +349,84 @@ class Ollama(unittest.TestCase):
                 tokenizer = self.import_tiny("gemma3", **options)
                 prompt = tokenizer.apply_chat_template(messages, add_generation_prompt=True)["input_ids"]
                 self.assertEqual(self.ask("tiny", messages)["prompt_eval_count"], len(prompt))
+
+
+class Export(unittest.TestCase):
+    """The command checks these files itself, so they need no Ollama."""
+
+    AGREES = r"(?m)^(?!.*warning).*gives the model's answer to [34] of 4 prompts"
+
+    def setUp(self):
+        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+
+    def save(self, family="llama", **shape):
+        tokenizer = transformers.AutoTokenizer.from_pretrained(MODEL)
+        tokenizer.save_pretrained("base")
+        common = {"vocab_size": len(tokenizer), "eos_token_id": tokenizer.eos_token_id, "initializer_range": 0.1}
+        torch.manual_seed(0)
+        config = transformers.AutoConfig.for_model(family, **SHAPE | common | shape)
+        transformers.AutoModelForCausalLM.from_config(config).save_pretrained("base")
+
+    def export(self, options="", code=0):
+        shutil.rmtree("out", ignore_errors=True)
+        with contextlib.redirect_stderr(io.StringIO()) as log:
+            self.assertEqual(cli.main(f"merge base --out out --gguf {options}".split()), code, log.getvalue())
+        self.assertEqual(Path("out/model.gguf").exists(), code == 0)
+        return log.getvalue()
+
+    def enlarge_a_neuron(self, gate_factor, up_factor):
+        tensors = load_file("base/model.safetensors")
+        gate, up, down = (tensors[f"model.layers.0.mlp.{name}_proj.weight"] for name in ("gate", "up", "down"))
+        gate[0] = gate_factor * up[0]
+        up[0] *= up_factor
+        down[:, 0] /= gate_factor * up_factor
+        save_file(tensors, "base/model.safetensors", {"format": "pt"})
+
+    def test_large_activations_get_f32_and_fail_in_f16(self):
+        self.save()
+        self.enlarge_a_neuron(512, 512)
+        log = self.export()
+        self.assertIn("in f32, because the model computes values", log)
+        self.assertRegex(log, self.AGREES)
+        self.assertRegex(self.export("f16", code=1), "(?s)may overflow.*is not saved")
+
+    def test_large_weights_are_not_quantized_through_f16(self):
+        self.save()
+        self.enlarge_a_neuron(2**-20, 2**19)
+        self.assertIn("has a weight of", self.export("f16", code=2))
+        self.assertIn("gives the model's answer", self.export("q5_0"))
+
+    def test_rounding_does_not_fail_an_export(self):
+        self.save()
+        self.assertRegex(self.export("q4_0"), "answer to [0-3] of 4")
+
+    def test_a_file_with_different_weights_or_missing_ones_is_not_saved(self):
+        def reverse_the_head(view, _endings):
+            tensors = load_file(view / "model.safetensors")
+            tensors["lm_head.weight"] = tensors["lm_head.weight"].flip(0)
+            (view / "model.safetensors").unlink()
+            save_file(tensors, view / "model.safetensors", {"format": "pt"})
+
+        self.save()
+        with mock.patch.object(_gguf, "drop_tensors", reverse_the_head):
+            self.assertIn("its answers are not those of base", self.export("q8_0", code=1))
+        with mock.patch.object(_gguf, "_MASKS", ("1.mlp.up_proj.weight",)):
+            self.assertRegex(self.export(code=1), "cannot run it.*blk.1.ffn_up")
+            self.export("--no-check")
+
+    def test_granite_4(self):
+        mamba = {"mamba_n_heads": 4, "mamba_d_state": 16, "mamba_chunk_size": 16, "position_embedding_type": "nope"}
+        experts = {"num_local_experts": 2, "shared_intermediate_size": 64}
+        self.save("granitemoehybrid", layer_types=["mamba", "attention"], attention_multiplier=0.125, **mamba | experts)
+        self.assertRegex(self.export(), self.AGREES)
+
+    def test_nemotron_h(self):
+        mamba = {"mamba_num_heads": 4, "mamba_head_dim": 64, "n_groups": 1, "ssm_state_size": 16, "chunk_size": 16}
+        experts = {"n_routed_experts": 2, "moe_intermediate_size": 64, "moe_shared_expert_intermediate_size": 64}
+        for pattern in ("M*-", "M*E"):
+            with self.subTest(pattern):
+                self.save("nemotron_h", hybrid_override_pattern=pattern, num_hidden_layers=3, **mamba | experts)
+                self.assertRegex(self.export(), self.AGREES)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ..errors import InputError
 from ..finetune.inference._open import open_result
-from ..finetune.result._merge_options import DTYPES, GGUF_TYPES, MergeOptions
+from ..finetune.result._merge_options import AUTO, DTYPES, GGUF_TYPES, MergeOptions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--gguf",
         nargs="?",
-        const=GGUF_TYPES[0],
+        const=AUTO,
         choices=GGUF_TYPES,
         type=str.lower,
         metavar="TYPE",
@@ -42,13 +42,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help="llama.cpp's source tree, for --gguf (default: download a pinned version)",
     )
+    parser.add_argument(
+        "--no-check", action="store_true", help="do not compare the GGUF file's answers in llama-server"
+    )
 
 
 def main(args: argparse.Namespace) -> int:
     if args.llama_cpp and not args.gguf:
         raise InputError("--llama-cpp is for writing a GGUF file; add --gguf")
+    if args.no_check and not args.gguf:
+        raise InputError("--no-check is for writing a GGUF file; add --gguf")
     result = open_result("merge", args.result)
-    from ..finetune.inference._shipping import ship
+    from ..finetune.export._shipping import ship
 
-    ship(result, MergeOptions(args.out, args.dtype, args.like_base, args.gguf, args.llama_cpp))
+    ship(result, MergeOptions(args.out, args.dtype, args.like_base, args.gguf, args.llama_cpp, args.no_check))
     return 0

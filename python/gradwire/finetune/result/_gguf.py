@@ -8,21 +8,26 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+import torch
 
 from ..._json_files import read_object, write_object
 from ..._terminal import log, printable
 from ...errors import Error, InputError
-from ...torch._lm._export import drop_tensors
+from ...torch._lm._export import drop_tensors, weights_dtype
 from ...torch._lm._files import CONFIG, ModelFiles
 from ..data._chat import Chat
 from ..data._ending import end_tokens
 from ..data._values import BadRecord
-from ._llama_cpp import CONVERTER, VARIABLE, find_tree, is_known, tree_at_hand
-from ._merge_options import CONVERTED_GGUF_TYPES
+from ._converter_config import for_converter
+from ._llama_cpp import CONVERTER, VARIABLE, find_program, find_tree, is_known, tree_at_hand
+from ._merge_options import AUTO, CONVERTED_GGUF_TYPES
 from ._modelfile import write_modelfile
 from ._origin import Origin
+from ._range import FLOAT16_MAX, Range, measure_range
 from ._side_files import TEMPLATE, TOKENIZER_CONFIG
 from ._staging import staged
 from ._usage import GGUF
@@ -34,6 +39,8 @@ _JINJA_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r
 _HAVE_DRAFT_LAYERS = ("qwen3_5", "qwen3_next")
 # Files of the GPT-2 family hold their constant attention masks, which transformers ignores and the converter refuses.
 _MASKS = (".attn.bias", ".attn.masked_bias")
+
+Check = Callable[[Path, str], None]  # It gets a new file and its type, and raises if the file must not be kept.
 
 
 def _run(command: list[str | Path]) -> str:
@@ -68,8 +75,7 @@ def _link_without_code(files: dict[str, Path], view: Path) -> None:
 
 def _convert(tree: Path, view: Path, out: Path, *options: str) -> str:
     config = read_object(view / CONFIG)
-    if config.get("model_type") == "gpt2" and "n_positions" in config:  # transformers no longer writes the older key.
-        write_object(view / CONFIG, config | {"n_ctx": config["n_positions"]})
+    write_object(view / CONFIG, for_converter(config))
     has_draft_layers = str(config.get("model_type")).startswith(_HAVE_DRAFT_LAYERS)
     if has_draft_layers and b"--no-mtp" in (tree / CONVERTER).read_bytes():
         options += ("--no-mtp",)
@@ -118,14 +124,30 @@ def _prepare_tokenizer(tokenizer: Any, system: str, view: Path, *, adds_start: b
     write_object(view / TOKENIZER_CONFIG, config | {"add_bos_token": adds_start})
 
 
+def _choose_types(wanted: str, measured: Range | None, stored: torch.dtype) -> tuple[str, str]:
+    """Returns the file's type, and the smallest that holds the model, from which llama-quantize starts."""
+    fits_float16 = measured.fits_float16 if measured else stored == torch.float16
+    wide = "bf16" if stored == torch.bfloat16 else "f32"
+    safe = "f16" if fits_float16 else wide
+    if wanted == AUTO:
+        log(f"writing the GGUF file in {safe}, because {measured.text() if measured else 'the weights have that type'}")
+        return safe, safe
+    if measured and wanted == "f16" and measured.weight > FLOAT16_MAX:
+        raise InputError(f"--gguf f16 is not possible, because {measured.text()}; use --gguf {safe}")
+    log(f"writing the GGUF file in {wanted}, because --gguf asks for that")
+    if measured and not fits_float16 and wanted not in ("bf16", "f32"):
+        log(
+            f"warning: {measured.text()}. llama.cpp uses float16 for {wanted}, and may overflow; --gguf {safe} is safer"
+        )
+    return wanted, safe
+
+
 class GgufWriter:
     def __init__(self, kind: str, llama_cpp: Path | None) -> None:
         """Finds all that it needs, so that no merge is in vain. `kind` is one of `GGUF_TYPES`."""
         self._kind, self._quantizer = kind, None
-        tree = tree_at_hand(llama_cpp)
         if kind not in CONVERTED_GGUF_TYPES:
-            built = shutil.which(_QUANTIZER, path=tree / "build/bin") if tree else None
-            self._quantizer = built or shutil.which(_QUANTIZER)
+            self._quantizer = find_program(_QUANTIZER, llama_cpp)
             if not self._quantizer:
                 others = ", ".join(CONVERTED_GGUF_TYPES)
                 raise InputError(f"--gguf {kind} needs llama.cpp's {_QUANTIZER} on PATH; install it, or use {others}")
@@ -133,26 +155,31 @@ class GgufWriter:
             raise InputError(f"llama.cpp's converter needs {_PACKAGE}; run `pip install {_PACKAGE}`")
         self._tree = find_tree(llama_cpp)
 
-    def _write_file(self, view: Path, path: Path) -> str:
+    def _write_file(self, view: Path, path: Path, kind: str, unquantized: str) -> str:
         if not self._quantizer:
-            return _convert(self._tree, view, path, "--outtype", self._kind)
+            return _convert(self._tree, view, path, "--outtype", kind)
         exact = view / GGUF
-        failure = _convert(self._tree, view, exact, "--outtype", "f16")
-        return failure or _run([self._quantizer, exact.absolute(), path.absolute(), self._kind.upper()])
+        failure = _convert(self._tree, view, exact, "--outtype", unquantized)
+        return failure or _run([self._quantizer, exact.absolute(), path.absolute(), kind.upper()])
 
-    def write(self, model: Path, origin: Origin, out: Path) -> None:
-        """Writes the file, and a Modelfile that names it, to the directory `out`."""
+    def write(self, model: Path, origin: Origin, out: Path, measured: Range | None, check: Check | None) -> None:
+        """Writes the file and its Modelfile to the directory `out`. `measured` is the model's range, if it is known."""
         files = ModelFiles(str(model))
         tokenizer, config = files.load_tokenizer(), files.read_config()
         adds_start = tokenizer("a")["input_ids"][:1] == [tokenizer.bos_token_id]
         if getattr(config, "vision_config", None):
             log("the GGUF file takes only text, since llama.cpp keeps a model's parts for images in a separate file")
         with staged(out) as stage:
+            try:
+                measured = measured or measure_range(model, tokenizer, stage)
+            except InputError as error:  # The converter also takes models that cannot run here.
+                log(f"warning: the model's range is not measured: {error}")
+            kind, unquantized = _choose_types(self._kind, measured, weights_dtype(files.find_all()))
             view = stage / "model"
             _link_without_code(files.find_side_files() | files.find_all(), view)
             drop_tensors(view, _MASKS)
             _prepare_tokenizer(tokenizer, origin.system, view, adds_start=adds_start)
-            if failure := self._write_file(view, stage / GGUF):
+            if failure := self._write_file(view, stage / GGUF, kind, unquantized):
                 if shutil.disk_usage(stage).free < _FULL_DISK_BYTES:
                     raise OSError(f"cannot write {out / GGUF}: No space left on device")
                 raise Error(
@@ -160,6 +187,8 @@ class GgufWriter:
                     "a newer version may; give that with --llama-cpp DIR"
                 )
             shutil.rmtree(view)
+            if check:
+                check(stage / GGUF, kind)
             write_modelfile(stage, tokenizer, end_tokens(model, config), config, origin, adds_start=adds_start)
 
 

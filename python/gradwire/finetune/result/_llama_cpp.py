@@ -99,6 +99,13 @@ def tree_at_hand(given: Path | None) -> Path | None:
     return Path(named).absolute()
 
 
+def find_program(name: str, given: Path | None) -> str | None:
+    """Prefers one that was built in the source tree to one on PATH."""
+    tree = tree_at_hand(given)
+    built = shutil.which(name, path=tree / "build/bin") if tree else None
+    return built or shutil.which(name)
+
+
 def find_tree(given: Path | None) -> Path:
     if found := tree_at_hand(given):
         return found

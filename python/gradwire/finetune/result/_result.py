@@ -66,8 +66,8 @@ def describe_full_model(model: Path, tokenizer: Path, origin: Origin, marker: Pa
     import torch
 
     from ...torch._lm._export import restore_layout
-    from ...torch._lm._files import ModelFiles, load_tokenizer
-    from ._side_files import write_side_files
+    from ...torch._lm._files import GENERATION, ModelFiles, load_tokenizer
+    from ._side_files import replacing_side_files, write_side_files
 
     base = ModelFiles(origin.base, origin.revision or None)
     with naming_failed_writes(model):
@@ -75,7 +75,9 @@ def describe_full_model(model: Path, tokenizer: Path, origin: Origin, marker: Pa
             _remove_older_layout(model)
         origin.write(model)  # first, so that `gradwire merge` never takes these weights for an earlier merge
         restore_layout(base.find_all(), model, marker, torch.float32)
-        write_side_files(base, load_tokenizer(tokenizer), origin, model)
+        (model / GENERATION).unlink(missing_ok=True)  # Training has just written it, so it is not the user's edit.
+    with replacing_side_files(model) as stage:
+        write_side_files(base, load_tokenizer(tokenizer), origin, stage)
 
 
 def _write_model(out: Path, tokenizer: Path, origin: Origin) -> None:

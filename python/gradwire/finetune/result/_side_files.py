@@ -3,7 +3,9 @@
 
 They are copied, because transformers would write them in a layout that other programs and its older versions misread.
 """
+import contextlib
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,7 @@ from ...torch._lm._files import COMPANIONS, GENERATION, PROCESSORS, ModelFiles
 from ..data._ending import end_tokens, stop_tokens
 from ._modelfile import write_modelfile
 from ._origin import Origin
+from ._staging import staged
 from ._usage import GGUF, MODELFILE
 
 TOKENIZER_CONFIG, TEMPLATE, _PROCESSOR_TEMPLATE = "tokenizer_config.json", "chat_template.jinja", "chat_template.json"
@@ -33,12 +36,13 @@ def _original_tokenizer(base: ModelFiles, tokenizer: Any) -> Any:
     return original if original.get_vocab() == tokenizer.get_vocab() else None
 
 
-def remove_side_files(out: Path) -> None:
-    """Those of an earlier model would be used with the new weights, or in their place."""
-    if (out / GGUF).exists():
-        log(f"removing {out / GGUF}, which has the earlier weights")
-    for name in (*COMPANIONS, *PROCESSORS, _PROCESSOR_TEMPLATE, MODELFILE, GGUF):
-        (out / name).unlink(missing_ok=True)
+@contextlib.contextmanager
+def replacing_side_files(out: Path) -> Iterator[Path]:
+    """Is like `staged`. The files of an earlier model would be used with the new weights, or in their place."""
+    with staged(out, obsolete=(*COMPANIONS, *PROCESSORS, _PROCESSOR_TEMPLATE, MODELFILE, GGUF)) as stage:
+        yield stage
+        if (out / GGUF).exists():
+            log(f"removing {out / GGUF}, which has the earlier weights")
 
 
 def _copy_with_tokenizer(base: ModelFiles, tokenizer: Any, out: Path) -> None:
@@ -67,7 +71,6 @@ def _save_end_tokens(path: Path, tokens: list[int]) -> None:
 
 def write_side_files(base: ModelFiles, tokenizer: Any, origin: Origin, out: Path) -> None:
     """`tokenizer` is the one that was trained with. Only its chat template and its end token change a file."""
-    remove_side_files(out)
     _copy_with_tokenizer(base, tokenizer, out)
     config = base.read_config()
     ends = end_tokens(out, config)

@@ -6,10 +6,11 @@ import fcntl
 import os
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from ...errors import Error, InputError
+from ._edits import keep_edits
 from ._origin import ORIGIN
 
 STAGE = ".partial"  # What a killed command leaves there is removed by the next one.
@@ -53,8 +54,11 @@ def _remove_if_empty(directories: list[Path]) -> None:
 
 
 @contextlib.contextmanager
-def staged(out: Path) -> Iterator[Path]:
-    """Yields a directory whose files then move to `out`. After a failure, `out` is as it was."""
+def staged(out: Path, obsolete: Collection[str] = ()) -> Iterator[Path]:
+    """Yields a directory whose files then move to `out`. After a failure, `out` is as it was.
+
+    The files in `obsolete` are removed from `out`. An edited file is renamed instead of being removed or replaced.
+    """
     stage = out / STAGE
     with naming_failed_writes(out), contextlib.ExitStack() as undo:
         undo.callback(_remove_if_empty, [path for path in (out, *out.parents) if not path.exists()])
@@ -64,6 +68,9 @@ def staged(out: Path) -> Iterator[Path]:
         shutil.rmtree(stage, ignore_errors=True)
         stage.mkdir()
         yield stage
+        keep_edits(out, stage, obsolete)
+        for name in obsolete:
+            (out / name).unlink(missing_ok=True)
         # The record goes first, since it allows the next command to replace the other files.
         for path in sorted(stage.iterdir(), key=lambda path: path.name != ORIGIN):
             if path.is_dir():

@@ -30,6 +30,7 @@ from ._scaled import mxfp4_names, read_model_header, with_scales_applied
 _TensorsOf = Callable[[dict[str, Stored]], dict[str, Deferred]]  # returns what replaces a shard of the base
 _Sources = dict[str, tuple[list[Stored], int]]  # for a tensor of the base: trained ones, and its first value in them
 _CPU = torch.device("cpu")
+_PLAIN_TYPES = ("BF16", "F16", "F32")
 
 
 class WeightOverflowError(InputError):
@@ -46,6 +47,34 @@ def _stored_in(files: dict[str, Path]) -> dict[str, Stored]:
                                    for name, stored in read_model_header(path).items()})
     encoded = {part for name in tensors for part in mxfp4_names(name, tensors)}
     return {name: stored for name, stored in tensors.items() if name not in encoded}
+
+
+def _plain_matrices(files: dict[str, Path]) -> list[Stored]:
+    """Returns the tensors of several dimensions that are not quantized."""
+    headers = (read_model_header(path) for name, path in files.items() if name.endswith(".safetensors"))
+    return [stored for header in headers for stored in header.values()
+            if stored.spec.dtype in _PLAIN_TYPES and len(stored.spec.shape) > 1]
+
+
+def weights_dtype(files: dict[str, Path]) -> torch.dtype:
+    """Returns the type of most weights that are not quantized. A config may name a different type, or none."""
+    counts = dict.fromkeys(_PLAIN_TYPES, 0)
+    for stored in _plain_matrices(files):
+        counts[stored.spec.dtype] += math.prod(stored.spec.shape)
+    return DTYPES[max(counts, key=counts.__getitem__)]
+
+
+def read_stored_config(files: dict[str, Path]) -> Any:
+    """Returns the config, with the type that the files really have."""
+    config = read_config(str(files[CONFIG].parent))
+    config.dtype = weights_dtype(files)
+    return config
+
+
+def largest_weight(files: dict[str, Path]) -> float:
+    """Returns the largest finite magnitude in a matrix that is not quantized."""
+    pieces = (piece.view(DTYPES[stored.spec.dtype]) for stored in _plain_matrices(files) for piece in stored.pieces())
+    return max((float(piece.abs().nan_to_num_(posinf=0).max()) for piece in pieces if piece.numel()), default=0.0)
 
 
 def _places(model: LanguageModel, name: str) -> dict[str, int]:
@@ -353,7 +382,7 @@ def merge(files: dict[str, Path], adapter: Path, out: Path, dtype: torch.dtype |
     Weights that the files hold in 4 bits are restored. With `has_4_bits`, the adapter is added to the values that a run
     in 4 bits has trained it on. `with_experts` says that those included the routed experts.
     """
-    config = read_config(str(files[CONFIG].parent))
+    config = read_stored_config(files)
     out.mkdir(parents=True, exist_ok=True)
     try:
         merger = _Merger(_open(config, files), dtype, has_4_bits=has_4_bits, with_experts=with_experts)

@@ -1,20 +1,23 @@
 # SPDX-License-Identifier: MIT
 """`gradwire merge`: makes a whole model of a result, and on request a GGUF file of that."""
 
+import functools
 import importlib.util
 from pathlib import Path
 
 from ..._terminal import log
 from ...errors import InputError
 from ...torch._lm._files import check_save
+from ..inference._saved import SavedResult, is_run
 from ..result._gguf import GgufWriter
 from ..result._merge_options import EXACT_GGUF_TYPES, MergeOptions
 from ..result._merging import Trained, write_merged
 from ..result._origin import ORIGIN, read_origin, warn_of_needs
+from ..result._range import Range
 from ..result._result import copy_contents
 from ..result._staging import STAGE, staged
 from ..result._usage import GGUF, merged_directory, usage_text
-from ._saved import SavedResult, is_run
+from ._check import check_gguf
 
 
 def _is_empty(out: Path) -> bool:
@@ -42,20 +45,22 @@ def _check_for_model(result: SavedResult, options: MergeOptions, out: Path) -> N
         raise InputError(f"{out} is not empty, and its files would be replaced; choose a different --out")
 
 
-def _write_model(result: SavedResult, options: MergeOptions, out: Path) -> Path:
-    """Returns the directory that has the whole model."""
+def _write_model(result: SavedResult, options: MergeOptions, out: Path) -> tuple[Path, Range | None]:
+    """Returns the directory that has the whole model, and its range if that was measured."""
+    measured = None
     if result.adapter:
         log(f"merging {result.place}")
         base = result.open_base()
         origin = result.origin._replace(base=result.adapter.base_name, revision=base.commit or "")
-        write_merged(Trained(base, result.adapter.weights().parent, result.load_tokenizer(), origin), options, out)
+        trained = Trained(base, result.adapter.weights().parent, result.load_tokenizer(), origin)
+        measured = write_merged(trained, options, out)
     elif result.directory != result.place:
         with staged(out) as stage:
             copy_contents(result.directory, stage)
     else:
-        return result.directory
+        return result.directory, None
     print(f"saved the model in {out}", flush=True)
-    return out
+    return out, measured
 
 
 def ship(result: SavedResult, options: MergeOptions) -> None:
@@ -66,10 +71,11 @@ def ship(result: SavedResult, options: MergeOptions) -> None:
     check(result, options, out)
     writer = GgufWriter(options.gguf, options.llama_cpp) if options.gguf else None
 
-    model = _write_model(result, options, out)
+    model, measured = _write_model(result, options, out)
     if writer:
         log(f"converting {model} to GGUF")
-        writer.write(model, result.origin, out)
+        gguf_check = None if options.no_check else functools.partial(check_gguf, result, model, options.llama_cpp)
+        writer.write(model, result.origin, out, measured, gguf_check)
         print(f"saved the GGUF file as {out / GGUF}", flush=True)
     if options.like_base or options.dtype == "bfloat16":
         log("warning: in this form, the model may have a higher loss than its adapter; `gradwire eval` measures it")

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: MIT
+"""`gradwire merge`, and the check of the GGUF file that it writes."""
