@@ -38,7 +38,7 @@ function(gradwire_test)
     gradwire_test_options PkgConfig::CHECK Threads::Threads m rt)
   if(GRADWIRE_TESTS_WERROR)
     target_compile_options(${T_NAME} PRIVATE -O1 -Werror)
-  elseif(GRADWIRE_SANITIZE)
+  elseif(GRADWIRE_SANITIZE MATCHES "address" AND NOT "${T_LABELS}" MATCHES "${GRADWIRE_NOT_UNIT}")
     target_compile_options(${T_NAME} PRIVATE -Og) # it compiles in three quarters of the time
   endif()
   # Beside build/bin, not in it: a user looking for the programs should see only those.

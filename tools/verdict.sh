@@ -49,7 +49,7 @@ run_tests() {
 build_selection() {
     local targets
     targets=$(python3 tools/passes.py targets "$@")
-    # shellcheck disable=SC2086 # lists of names
+    # shellcheck disable=SC2086,SC2154 # lists of names, and lib.sh sets jobs
     ninja -C "$1" -j "$jobs" $targets ${goal:-}
 }
 

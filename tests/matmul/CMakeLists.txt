@@ -13,7 +13,7 @@ gradwire_test(NAME test_search_tile SOURCES test_search_tile.c LIBS blocks m LAB
 target_link_options(test_search_tile PRIVATE LINKER:--wrap=nn_multiply)
 gradwire_test(NAME test_tile_compute SOURCES test_tile_compute.c LIBS blocks m LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_read_cache SOURCES test_read_cache.c LIBS coordinator_core LABELS coordinator)
-gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS coordinator heavy quick TIMEOUT 300)
+gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_product_scaling SOURCES test_scaling.c LIBS matmul_world LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul COMMAND sim_matmul 1 50 LABELS sim quick TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_seeds COMMAND sim_matmul 51 1000 LABELS sim long TIMEOUT 600)
