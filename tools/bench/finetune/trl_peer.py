@@ -18,7 +18,7 @@ _TRAINED_SHARE = 0.95  # Gradwire holds the rest out
 def trainer_for(chats: list[Chat], micro_batch: int, out: str, model: str = MODEL, dtype: str = "float32") -> Any:
     """Recomputation is off, which is faster than TRL's default. Its packing needs flash attention, and so a GPU."""
     machines = int(os.environ.get("WORLD_SIZE", 1))
-    ddp = {"ddp_backend": "gloo", "ddp_find_unused_parameters": False} if machines > 1 else {}
+    ddp: dict[str, Any] = {"ddp_backend": "gloo", "ddp_find_unused_parameters": False} if machines > 1 else {}
     config = trl.SFTConfig(out, per_device_train_batch_size=micro_batch, num_train_epochs=1, learning_rate=5e-4,
                            gradient_accumulation_steps=BATCH // micro_batch // machines, warmup_steps=0.05,
                            gradient_checkpointing=False, use_cpu=True, model_init_kwargs={"dtype": dtype},
