@@ -49,8 +49,8 @@ CASES = {
     "neighbours": Case(_MATRICES, "The 10 nearest neighbours of every row", 50),
     "neighbours-1000": Case(_MATRICES, "The 1,000 nearest neighbours of queries", 60),
     "averaging": Case(_AVERAGING, "Weight averaging on eight nodes at 100 Mbit/s", 170),
-    "elastic": Case(_ELASTIC, "Elastic on four machines on Wi-Fi", 290),
-    "elastic-gain": Case(_ELASTIC, "Elastic on eight machines on Wi-Fi", 120),
+    "elastic": Case(_ELASTIC, "A small GPT with Elastic on four machines on Wi-Fi", 290),
+    "elastic-gain": Case(_ELASTIC, "A small GPT with Elastic on eight machines on Wi-Fi", 120),
     "finetune": Case(_FINETUNE, "Fine-tuning with a long shared instruction on one core", 470),
     "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
 }

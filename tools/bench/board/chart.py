@@ -3,6 +3,7 @@
 
 import math
 from collections.abc import Iterator
+from fractions import Fraction
 from html import escape
 
 import scores
@@ -36,7 +37,7 @@ def draw(results: dict[str, Record]) -> Iterator[str]:
     for exponent in range(lowest, highest + 1):
         x = tie_x + exponent * doubling_width
         yield _box(x, _TOP, 1, plot_height, _GRID if exponent else _INK)
-        yield _text(x, _TOP - 6, f"{2**exponent:g}x", 11, "middle")
+        yield _text(x, _TOP - 6, str(Fraction(2) ** exponent), 11, "middle")
     for row, (name, case) in enumerate(CASES.items()):
         middle, length = _TOP + (row + 0.5) * _ROW_HEIGHT, exponents[name] * doubling_width
         colour = _BLUE if length > 0 else _ORANGE
