@@ -70,6 +70,13 @@ def _ask_all(program: str, gguf: Path, prompts: list[Prompt], encoder: Encoder) 
         ) from None
 
 
+def _without_answer(prompt: Prompt, served: _Served, tokenizer: Any) -> Prompt:
+    """In training, the answer can change how the end of a prompt is split. The tokens of the text alone count too."""
+    text = tokenizer.decode(prompt.tokens, clean_up_tokenization_spaces=False)
+    alone = tokenizer(text, add_special_tokens=False)["input_ids"]
+    return prompt._replace(tokens=alone) if served.prompt == alone else prompt
+
+
 def _compare_prompts(prompts: list[Prompt], served: list[_Served], tokenizer: Any) -> bool:
     """Returns whether all are the trained ones, and otherwise shows the first difference."""
     for prompt, reply in zip(prompts, served, strict=True):
@@ -119,6 +126,7 @@ def check_gguf(result: SavedResult, model: Path, llama_cpp: Path | None, gguf: P
     log(f"checking the GGUF file in {_SERVER}, with {held_out} held-out and {len(prompts) - held_out} built-in prompts")
     served = _ask_all(program, gguf, prompts, encoder)
     answers = [reply.answer for reply in served]
+    prompts = [_without_answer(prompt, reply, tokenizer) for prompt, reply in zip(prompts, served, strict=True)]
     has_trained_prompts = _compare_prompts(prompts, served, tokenizer)
     try:
         if not prompts:
@@ -129,7 +137,7 @@ def check_gguf(result: SavedResult, model: Path, llama_cpp: Path | None, gguf: P
         return
     distances = [found.distance if found else 0.0 for found in departures]
     if is_broken(distances, is_exact=kind in EXACT_GGUF_TYPES and has_trained_prompts):
-        remedy = "a newer llama.cpp" if kind == "f32" else "a wider type, such as --gguf f32"
+        remedy = "a newer llama.cpp" if kind == "f32" or not has_trained_prompts else "a wider type, such as --gguf f32"
         raise Error(
             f"the GGUF file is not saved, because its answers are not those of {model}: "
             f"{_example(answers, departures, tokenizer)}. Try {remedy}; {_OVERRIDE}"
