@@ -47,6 +47,9 @@ gradwire_test(NAME test_rdt_streams SOURCES test_streams.c LIBS rdt_harness rdt_
 # Large messages in both directions at once.
 gradwire_test(NAME test_rdt_duplex SOURCES test_duplex.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
+target_link_options(test_rdt_duplex PRIVATE LINKER:--wrap=cc_duplex_on_ack)
+gradwire_program_test(NAME test_rdt_duplex_compared PROGRAM test_rdt_duplex
+  ENVIRONMENT DUPLEX_COMPARE=1 LABELS rdt slow long TIMEOUT 120)
 
 # Figures by hand; no test.
 add_executable(rdt-explore explore.c)

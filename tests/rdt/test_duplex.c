@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * Large messages in both directions at once, as in an all-reduce, with small ones beside them.
- * DUPLEX_SHOW=1 prints the figures.
+ * DUPLEX_SHOW=1 prints the figures, and DUPLEX_COMPARE=1 selects the long comparisons.
  */
 #include "flow.h"
 #include "rdt/core/endpoint/endpoint.h"
@@ -10,9 +10,9 @@
 
 enum {
     CONNECTIONS = 3,
-    EXCHANGES = 5, /* on each connection, from its first on */
-    SAMPLES = CONNECTIONS * EXCHANGES,
-    WIRE_MS = 80, /* that an exchange needs at the rate of its links */
+    CONNECTIONS_MAX = 30, /* on links whose results vary much */
+    EXCHANGES = 5,        /* on each connection, from its first on */
+    WIRE_MS = 80,         /* that an exchange needs at the rate of its links */
     DATAGRAM = 1472,
     PAYLOAD = 1424,
     FRAME = 1514,
@@ -29,6 +29,7 @@ struct scene {
     double loss;
     uint64_t tick_us; /* added to the time between two runs of side 1 */
     uint64_t jitter_us;
+
     uint64_t foreign_queue_us; /* that others add from side 0, after the first exchange */
 };
 
@@ -36,6 +37,13 @@ struct outcome {
     double median; /* of the exchanges' times, divided by WIRE_MS and the delay */
     double slowest;
     double small_ms; /* the mean delay of small messages */
+    double mean;
+};
+
+struct limits {
+    double median;
+    double slowest;
+    double small_ms;
 };
 
 struct exchange {
@@ -48,6 +56,20 @@ struct exchange {
     uint64_t small_sum_ns;
     uint64_t small_count;
 };
+
+/* The linker routes BBR's calls through this, so that a test can compare with plain BBR. */
+static bool is_corrected = true;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
+__typeof__(cc_duplex_on_ack) __real_cc_duplex_on_ack, __wrap_cc_duplex_on_ack;
+
+void __wrap_cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m,
+                             const struct cc_ack *ack)
+{
+    if (is_corrected)
+        __real_cc_duplex_on_ack(d, m, ack);
+}
+/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
 static void on_event(struct sim_pair *sim, int side, const struct rdt_event *event, void *ctx)
 {
@@ -151,18 +173,19 @@ static uint64_t exchange(struct sim_pair *sim, struct exchange *x, uint64_t lead
     return sim->now_ns - start_ns;
 }
 
-static struct outcome play(const struct scene *scene)
+static struct outcome play(const struct scene *scene, unsigned connections)
 {
+    const unsigned samples = connections * EXCHANGES;
     const double least_ns = (double)(SIM_MS(WIRE_MS) + SIM_US(scene->delay_us));
     struct exchange x = {.missing = 0};
-    uint64_t took_ns[SAMPLES];
-    struct outcome out;
+    uint64_t took_ns[CONNECTIONS_MAX * EXCHANGES];
+    struct outcome out = {.median = 0};
 
     x.len = (size_t)scene->mbit_per_s * 1000 / 8 * WIRE_MS * PAYLOAD / FRAME;
     x.body = calloc(1, x.len);
     x.landing = malloc(x.len);
     ck_assert(x.body && x.landing);
-    for (unsigned i = 0; i < CONNECTIONS; i++) {
+    for (unsigned i = 0; i < connections; i++) {
         struct sim_pair sim;
 
         open_pair(&sim, scene, &x, suite_seed(i));
@@ -175,18 +198,20 @@ static struct outcome play(const struct scene *scene)
     }
     free(x.landing);
     free(x.body);
-    out.median = (double)load_quantile(took_ns, SAMPLES, 0.5) / least_ns;
-    out.slowest = (double)load_quantile(took_ns, SAMPLES, 1) / least_ns;
+    for (size_t i = 0; i < samples; i++)
+        out.mean += (double)took_ns[i] / least_ns / (double)samples;
+    out.median = (double)load_quantile(took_ns, samples, 0.5) / least_ns;
+    out.slowest = (double)load_quantile(took_ns, samples, 1) / least_ns;
     out.small_ms = (double)x.small_sum_ns / (double)x.small_count / 1e6;
     if (getenv("DUPLEX_SHOW"))
-        fprintf(stderr, "median %.3f, slowest %.2f, small messages %.2f ms\n", out.median,
-                out.slowest, out.small_ms);
+        fprintf(stderr, "mean %.3f, median %.3f, slowest %.2f, small messages %.2f ms\n", out.mean,
+                out.median, out.slowest, out.small_ms);
     return out;
 }
 
-static void check(struct scene scene, struct outcome most)
+static void check(struct scene scene, struct limits most)
 {
-    const struct outcome out = play(&scene);
+    const struct outcome out = play(&scene, CONNECTIONS);
 
     ck_assert_msg(out.median <= most.median && out.slowest <= most.slowest &&
                       out.small_ms <= most.small_ms,
@@ -200,35 +225,35 @@ START_TEST(duplex__a_token_bucket_is_filled_from_the_first_exchange)
 {
     check(
         (struct scene){.mbit_per_s = 1000, .delay_us = 30, .burst_bytes = 262144, .queue_us = 7000},
-        (struct outcome){1.0, 1.1, 2.0});
+        (struct limits){1.0, 1.1, 2.0});
     check(
         (struct scene){.mbit_per_s = 2500, .delay_us = 30, .burst_bytes = 262144, .queue_us = 5800},
-        (struct outcome){1.01, 1.1, 1.2});
+        (struct limits){1.01, 1.1, 1.2});
 }
 END_TEST
 
 START_TEST(duplex__a_wire_is_filled_from_the_first_exchange)
 {
     check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 10000},
-          (struct outcome){1.02, 1.1, 1.1});
+          (struct limits){1.02, 1.1, 1.1});
     check((struct scene){.mbit_per_s = 1000, .delay_us = 1000, .queue_us = 10000},
-          (struct outcome){1.02, 1.2, 3.9});
+          (struct limits){1.02, 1.2, 3.9});
 }
 END_TEST
 
 START_TEST(duplex__a_shallow_queue_or_random_loss_costs_little)
 {
     check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 1000},
-          (struct outcome){1.08, 1.3, 0.65});
+          (struct limits){1.08, 1.3, 0.65});
     check((struct scene){.mbit_per_s = 1000, .delay_us = 100, .queue_us = 5000, .loss = 0.01},
-          (struct outcome){1.1, 1.3, 1.7});
+          (struct limits){1.1, 1.3, 1.7});
 }
 END_TEST
 
 START_TEST(duplex__the_window_bridges_the_pauses_of_a_peer)
 {
     check((struct scene){.mbit_per_s = 1000, .delay_us = 50, .queue_us = 20000, .tick_us = 3000},
-          (struct outcome){1.35, 1.6, 4.2});
+          (struct limits){1.35, 1.6, 4.2});
 }
 END_TEST
 
@@ -236,24 +261,32 @@ END_TEST
 START_TEST(duplex__fast_ethernet_is_filled)
 {
     check((struct scene){.mbit_per_s = 100, .delay_us = 100, .queue_us = 20000},
-          (struct outcome){1.05, 1.4, 3.6});
+          (struct limits){1.05, 1.4, 3.6});
     check(
         (struct scene){.mbit_per_s = 100, .delay_us = 30, .burst_bytes = 32768, .queue_us = 20000},
-        (struct outcome){1.06, 1.5, 5.2});
+        (struct limits){1.06, 1.5, 5.2});
 }
 END_TEST
 
-/* Without cc_duplex.c, the medians are 1.06 and 1.22. */
-START_TEST(duplex__the_jitter_of_wifi_costs_little)
+/* The margins are for chance: the two runs lose and delay different packets. */
+START_TEST(duplex__loss_and_jitter_cost_no_more_than_with_plain_bbr)
 {
-    check((struct scene){.mbit_per_s = 100, .delay_us = 500, .queue_us = 20000, .jitter_us = 4000},
-          (struct outcome){1.12, 1.7, 7.7});
-    check((struct scene){.mbit_per_s = 300,
-                         .delay_us = 1000,
-                         .queue_us = 20000,
-                         .loss = 0.01,
-                         .jitter_us = 3000},
-          (struct outcome){1.3, 2.4, 6.0});
+    const struct scene scenes[] = {
+        {.mbit_per_s = 300, .delay_us = 200, .queue_us = 5000, .loss = 0.05},
+        {.mbit_per_s = 100, .delay_us = 500, .queue_us = 20000, .loss = 0.2},
+        {.mbit_per_s = 100, .delay_us = 500, .queue_us = 20000, .jitter_us = 4000},
+        {.mbit_per_s = 300, .delay_us = 1000, .queue_us = 20000, .loss = 0.01, .jitter_us = 3000}};
+
+    for (size_t i = 0; i < sizeof scenes / sizeof scenes[0]; i++) {
+        is_corrected = false;
+        const struct outcome plain = play(&scenes[i], CONNECTIONS_MAX);
+
+        is_corrected = true;
+        const struct outcome corrected = play(&scenes[i], CONNECTIONS_MAX);
+
+        ck_assert_double_le(corrected.mean, 1.02 * plain.mean);
+        ck_assert_double_le(corrected.small_ms, 1.05 * plain.small_ms);
+    }
 }
 END_TEST
 
@@ -263,28 +296,31 @@ START_TEST(duplex__the_windows_grow_behind_the_queue_of_others)
     check(
         (struct scene){
             .mbit_per_s = 1000, .delay_us = 50, .queue_us = 10000, .foreign_queue_us = 4000},
-        (struct outcome){3.0, 6.0, 2.2});
+        (struct limits){3.0, 6.0, 2.2});
 }
 END_TEST
 
 enum peer { PEER_SILENT, PEER_GIGABIT, PEER_LEVEL };
 
-/* The part of a link that CUBIC gets beside a flow with such a peer. */
-static double cubic_share(const char *link, enum peer peer, unsigned first)
+/* The part of a link that CUBIC gets beside a flow with such a peer.  It starts first in even runs.
+ */
+static double cubic_share(const char *link, enum peer peer, unsigned run)
 {
+    const unsigned first = run % 2;
     struct flow_config configs[2];
     struct flow_result results[2];
 
     for (unsigned i = 0; i < 2; i++) {
-        configs[i] = (struct flow_config){.forward = link,
-                                          .back = "delay=100us",
-                                          .algorithm = i == 0 ? RDT_CC_CUBIC : RDT_CC_AUTO,
-                                          .start_ns = SIM_MS(i == first ? 1000 : 1200),
-                                          .measure_from_ns = SIM_MS(1200),
-                                          .duration_ns = SIM_S(6),
-                                          .peer_bytes_per_s = peer == PEER_GIGABIT ? 120000000 : 0,
-                                          .peer_keeps_level = peer == PEER_LEVEL,
-                                          .seed = suite_seed(i)};
+        configs[i] =
+            (struct flow_config){.forward = link,
+                                 .back = "delay=100us",
+                                 .algorithm = i == 0 ? RDT_CC_CUBIC : RDT_CC_AUTO,
+                                 .start_ns = SIM_MS(i == first ? 1000 : 1200 + run / 2 * 14),
+                                 .measure_from_ns = SIM_MS(1200),
+                                 .duration_ns = SIM_S(6),
+                                 .peer_bytes_per_s = peer == PEER_GIGABIT ? 120000000 : 0,
+                                 .peer_keeps_level = peer == PEER_LEVEL,
+                                 .seed = suite_seed(run / 2 * 2 + i)};
     }
     flow_run_all(configs, 2, results);
     return results[0].received_bps / (results[0].received_bps + results[1].received_bps);
@@ -293,22 +329,26 @@ static double cubic_share(const char *link, enum peer peer, unsigned first)
 /* The peer's direction is free, so matching its rate would take the whole link from CUBIC. */
 START_TEST(duplex__cubic_keeps_its_part_of_a_shared_direction)
 {
+    enum { RUNS = 16 };
     const char *const links[] = {"rate=1gbit,delay=100us,queue=128k",
                                  "rate=1gbit,delay=100us,queue=500k",
                                  "rate=1gbit,delay=2ms,queue=300k"};
+    double total_change = 0;
 
     for (size_t i = 0; i < sizeof links / sizeof links[0]; i++) {
         double one_way = 0;
         double two_way = 0;
 
-        for (unsigned first = 0; first < 2; first++) {
-            one_way += cubic_share(links[i], PEER_SILENT, first) / 2;
-            two_way += cubic_share(links[i], PEER_GIGABIT, first) / 2;
+        for (unsigned run = 0; run < RUNS; run++) {
+            one_way += cubic_share(links[i], PEER_SILENT, run) / RUNS;
+            two_way += cubic_share(links[i], PEER_GIGABIT, run) / RUNS;
         }
         if (getenv("DUPLEX_SHOW"))
             fprintf(stderr, "%s: CUBIC has %.2f, or %.2f one way\n", links[i], two_way, one_way);
-        ck_assert_double_ge(two_way, one_way - 0.05);
+        ck_assert_double_ge(two_way, one_way - 0.02);
+        total_change += two_way - one_way;
     }
+    ck_assert_double_ge(total_change, 0);
 }
 END_TEST
 
@@ -371,12 +411,16 @@ int main(int argc, char **argv)
         duplex__a_shallow_queue_or_random_loss_costs_little,
         duplex__the_window_bridges_the_pauses_of_a_peer,
         duplex__fast_ethernet_is_filled,
-        duplex__the_jitter_of_wifi_costs_little,
         duplex__the_windows_grow_behind_the_queue_of_others,
-        duplex__cubic_keeps_its_part_of_a_shared_direction,
         duplex__cubic_does_not_starve_two_way_data,
         duplex__acknowledgements_are_not_bulk_data,
     };
+    const TTest *const comparisons[] = {
+        duplex__loss_and_jitter_cost_no_more_than_with_plain_bbr,
+        duplex__cubic_keeps_its_part_of_a_shared_direction,
+    };
 
+    if (getenv("DUPLEX_COMPARE"))
+        return SUITE_MAIN(argc, argv, "duplex", comparisons);
     return SUITE_MAIN(argc, argv, "duplex", tests);
 }

@@ -285,7 +285,8 @@ static uint64_t least_slack_ns(const struct cc *cc)
 static void reduce(struct cc *cc, const struct cc_ack *ack, uint64_t gain, uint64_t lost_bytes)
 {
     struct cc_bbr *b = &cc->bbr;
-    const uint64_t flight = cc_most(ack->in_flight_before_bytes, bdp(cc));
+    const uint64_t yielded = cc_duplex_yield(&b->duplex, &cc->model);
+    const uint64_t flight = cc_most(ack->in_flight_before_bytes, bdp(cc) + yielded) - yielded;
     const uint64_t bound = cc_most(cc_scaled(flight, gain), cc_datagrams(cc, WINDOW_LEAST));
 
     cc_bounds_keep(&b->bounds, lost_bytes);

@@ -118,6 +118,12 @@ void cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m, const struc
     d->lag_bytes = cc_least(d->lag_bytes, rate_bytes_in(reachable_rate(d, m), LAG_MAX_NS));
 }
 
+/* With a shorter minimum RTT, no other flow kept a queue, and yielding would only idle the link. */
+uint64_t cc_duplex_yield(const struct cc_duplex *d, const struct cc_model *m)
+{
+    return m->min_rtt_ns >= QUEUE_NS / 2 ? d->lag_bytes : 0;
+}
+
 void cc_duplex_on_congestion(struct cc_duplex *d)
 {
     d->was_congested = true;

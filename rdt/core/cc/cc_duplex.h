@@ -57,6 +57,10 @@ struct cc_duplex {
 
 void cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m, const struct cc_ack *ack);
 
+/* How many more bytes in flight to give up for congestion.  An end that lags has pushed other flows
+ * aside to catch up, and CUBIC takes seconds to regain its share. */
+uint64_t cc_duplex_yield(const struct cc_duplex *d, const struct cc_model *m);
+
 /* Losses or marks have lowered the window. */
 void cc_duplex_on_congestion(struct cc_duplex *d);
 
