@@ -28,7 +28,8 @@ bool thread_is_inherited(const struct rdt_thread *t);
 
 /* ---------- with the lock held ---------- */
 
-/* Outside `step`, it is for the calls of rdt/tcp.h only. */
+/* Outside `step`, it is for the calls of rdt/tcp.h only, and for loop_warning, which needs no lock.
+ */
 struct rdt_uring *thread_driver(struct rdt_thread *t);
 
 /* As rdt_thread_wake, but the unlock that follows does not use `t` once another thread can run. */

@@ -299,3 +299,8 @@ int rdt_socket_last_stats(struct rdt_socket *s, struct rdt_stats *out)
     rdt_thread_unlock(s->service->thread);
     return 0;
 }
+
+bool rdt_socket_warning(struct rdt_socket *s, char *why, size_t why_cap)
+{
+    return !is_inherited(s) && loop_warning(thread_driver(s->service->thread), why, why_cap);
+}

@@ -37,6 +37,8 @@ bool rdt_socket_peer_finished(struct rdt_socket *s);
 int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
 int rdt_socket_last_stats(struct rdt_socket *s,
         struct rdt_stats *out);
+bool rdt_socket_warning(struct rdt_socket *s, char *why,
+        size_t why_cap);
 const char *rdt_last_error(void);
 ```
 
@@ -78,6 +80,8 @@ must still be closed.
 peer's address, the counters, and whether and why the connection has ended.
 After the end, *rdt_socket_stats*() fails with *RDT_ECONN*.
 *rdt_socket_last_stats*() works at any time, and then gives the final values.
+*rdt_socket_warning*() returns true, with advice in _why_, once the system's
+limit on receive buffers has caused losses.
 
 A connection is lost when the peer is silent for the _dead_ns_ of _config_,
 by default 2.5 s, or 15 s while it is on TCP. To outlast an outage, both sides

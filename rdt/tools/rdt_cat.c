@@ -176,7 +176,8 @@ int main(int argc, char **argv)
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
         .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),
-        .shows_progress = !o.quiet && isatty(STDERR_FILENO) && !is_interactive};
+        .shows_progress = !o.quiet && isatty(STDERR_FILENO) && !is_interactive,
+        .shows_warning = !o.quiet};
     struct rdt_socket *socket = NULL;
     int err;
 

@@ -134,6 +134,7 @@ void relay_run(struct rdt_socket *socket, const struct relay_config *config)
 {
     struct relay r = {.socket = socket, .config = *config};
     uint8_t buf[RELAY_MESSAGE_MAX];
+    char warning[200];
     pthread_t input;
     size_t len;
     int failure;
@@ -153,5 +154,7 @@ void relay_run(struct rdt_socket *socket, const struct relay_config *config)
     r.progress.sent_bytes = r.read_bytes;
     if (config->shows_progress)
         progress_draw(&r.progress, true);
+    if (config->shows_warning && rdt_socket_warning(socket, warning, sizeof warning))
+        fprintf(stderr, "rdt-cat: warning: %s\n", warning);
     rdt_socket_close(socket, RDT_FOREVER); /* the peer has confirmed the data already */
 }

@@ -16,6 +16,7 @@ enum { RELAY_MESSAGE_MAX = 65536 };
 struct relay_config {
     bool no_input;
     bool shows_progress;
+    bool shows_warning;
 };
 
 /* Closes the socket.  Exits with a message and status 1 if the transfer fails. */

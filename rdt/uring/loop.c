@@ -13,6 +13,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <poll.h>
 #include <rdt/link.h>
@@ -334,6 +335,21 @@ void rdt_uring_stats(const struct rdt_uring *u, struct rdt_uring_stats *out)
 int loop_network_error(const struct rdt_uring *u)
 {
     return u->carriers.has_met_closed_port ? ECONNREFUSED : u->sender.stats.last_error;
+}
+
+bool loop_warning(const struct rdt_uring *u, char *why, size_t why_cap)
+{
+    enum { HARMLESS_DROPS = 16 };
+    const struct udp_socket *socket = &u->socket;
+
+    if (socket->receive_bytes >= socket->asked_bytes || udp_drop_count(socket) <= HARMLESS_DROPS)
+        return false;
+    snprintf(why, why_cap,
+             "the socket's receive buffer of %" PRIu64
+             " KiB has overflowed, so data had to be sent again; "
+             "to enlarge it, run sysctl -w net.core.rmem_max=%" PRIu64,
+             socket->receive_bytes / 1024, socket->asked_bytes);
+    return true;
 }
 
 void rdt_uring_wake(struct rdt_uring *u)

@@ -28,6 +28,9 @@ bool loop_is_inherited(const struct rdt_uring *u);
 /* ECONNREFUSED if a datagram has met a closed port, or else the errno of the last failed send. */
 int loop_network_error(const struct rdt_uring *u);
 
+/* As rdt_socket_warning.  Any thread may call it. */
+bool loop_warning(const struct rdt_uring *u, char *why, size_t why_cap);
+
 /* Runs timers and sends.  Lowers *until_ns to the end of the wait.  If segments are pending
  * afterwards, the iteration is over: neither wait nor receive.  RDT_ESYS. */
 int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);

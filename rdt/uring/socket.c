@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include <linux/errqueue.h> /* needs time.h */
+#include <linux/sock_diag.h>
 
 /* Missing from glibc 2.28.  udp_open finds out whether the running kernel supports them. */
 #ifndef UDP_SEGMENT
@@ -257,6 +258,16 @@ int udp_open(struct udp_socket *s, const struct udp_socket_config *config)
     udp_close(s);
     errno = saved;
     return err;
+}
+
+uint32_t udp_drop_count(const struct udp_socket *s)
+{
+    uint32_t memory[SK_MEMINFO_VARS] = {0};
+    socklen_t len = sizeof memory;
+
+    if (getsockopt(s->fd, SOL_SOCKET, SO_MEMINFO, memory, &len) < 0)
+        return 0;
+    return memory[SK_MEMINFO_DROPS];
 }
 
 void udp_close(struct udp_socket *s)

@@ -72,6 +72,9 @@ struct udp_received {
 int udp_open(struct udp_socket *s, const struct udp_socket_config *config);
 void udp_close(struct udp_socket *s);
 
+/* How many datagrams or batches the kernel has dropped at this socket; 0 if it does not say. */
+uint32_t udp_drop_count(const struct udp_socket *s);
+
 /* Fills in everything but the bytes' lifetime: they are borrowed until the send is complete. */
 void udp_send_init(struct udp_send *send, const struct udp_socket *s, const struct rdt_train *train,
                    void *bytes);

@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import random
+import signal
 import socket
 import subprocess
 import sys
@@ -41,6 +42,28 @@ class Programs(unittest.TestCase):
         text = process.stderr.read().decode()
         self.assertEqual(process.wait(), status, text)
         self.assertRegex(text, rf"\A.*{error}.*\n\Z" if error else r"\A\Z")
+
+    def test_a_limited_buffer_that_overflows_is_reported(self):
+        if b"ld-musl" in CAT[0].read_bytes():
+            self.skipTest("cc does not build libraries for musl")
+        source = pathlib.Path(__file__).resolve().parents[2] / "tools/bench/train/buffer_limit.c"
+        library = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "limit.so"
+        subprocess.run(["cc", "-shared", "-fPIC", source, "-o", library], check=True)
+        limited = ["env", f"LD_PRELOAD={library}", "ASAN_OPTIONS=verify_asan_link_order=0"]
+        if os.geteuid() == 0:
+            limited = ["setpriv", "--bounding-set=-net_admin", *limited]
+        for datagram_count, warning in (0, None), (2000, "208 KiB has overflowed.*rmem_max=4194304"):
+            server, address = self.listen(*limited, *LISTEN)
+            server.send_signal(signal.SIGSTOP)
+            os.waitpid(server.pid, os.WUNTRACED)
+            host, port = address.split(":")
+            with socket.socket(type=socket.SOCK_DGRAM) as sender:
+                for _ in range(datagram_count):
+                    sender.sendto(bytes(1400), (host, int(port)))
+            server.send_signal(signal.SIGCONT)
+            self.ends(self.start(*CAT, address, stdin=self.file(b"data")))
+            self.assertEqual(server.stdout.read(), b"data")
+            self.ends(server, error=warning)
 
     def test_both_directions_through_loss_by_host_name(self):
         up, down = random.Random(1).randbytes(700_001), random.Random(2).randbytes(300_000)

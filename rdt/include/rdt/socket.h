@@ -112,6 +112,10 @@ RDT_API int rdt_socket_stats(struct rdt_socket *s, struct rdt_stats *out);
 /* The same, but after the end it gives the final values.  Its only error is RDT_EFORKED. */
 RDT_API int rdt_socket_last_stats(struct rdt_socket *s, struct rdt_stats *out);
 
+/* Returns true, with one line of advice in `why`, once the system's limit on receive buffers has
+ * caused losses.  That happens to a busy machine on a long path; see receive_buffer_bytes. */
+RDT_API bool rdt_socket_warning(struct rdt_socket *s, char *why, size_t why_cap);
+
 /*
  * An interrupt ends the waits of the threads that have attached it.  Unlike an abort, it leaves
  * connections open, and it reaches a dial or a close, whose socket no other thread may use.
