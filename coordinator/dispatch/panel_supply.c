@@ -110,7 +110,7 @@ static bool can_pull_from(const struct panel_supply *supply, const struct panel_
         supply->member->idx / PANEL_GROUP_MAX == peer->member->idx / PANEL_GROUP_MAX;
 
     return is_in_group && (supply->linked & panel_supply_bit(peer)) && !peer->is_late &&
-           member_is_able(peer->member);
+           !(supply->avoided & panel_supply_bit(peer)) && member_is_able(peer->member);
 }
 
 /* The first copy on any node, if the panel is of a kind that peers pass on. */
@@ -132,7 +132,7 @@ static struct cache_entry *choose_source(const struct panel_supply *supply,
     for (struct cache_entry *entry = first; entry; entry = LIST_NEXT(entry, copy)) {
         const struct panel_supply *peer = panel_supply_of(entry);
 
-        if (!can_pull_from(supply, peer) || (supply->avoided & panel_supply_bit(peer)))
+        if (!can_pull_from(supply, peer))
             continue;
         if (!best || entry->readers < best->readers ||
             (entry->readers == best->readers && peer->uploads < panel_supply_of(best)->uploads))
@@ -198,8 +198,29 @@ struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct ope
     return entry;
 }
 
+/* Closes the gap that an entry leaves in a chain: its readers pull from its own source. */
+static void redirect_readers(const struct cache_entry *entry)
+{
+    struct cache_entry *source = entry->transfer->source, *other;
+    const struct panel_supply *peer = panel_supply_of(source);
+
+    LIST_FOREACH (other, &entry->shared->copies, copy) {
+        struct panel_supply *reader = panel_supply_of(other);
+        struct panel_transfer *transfer = other->transfer;
+
+        if (!transfer || transfer->source != entry || !member_is_able(reader->member) ||
+            !can_pull_from(reader, peer))
+            continue;
+        leave_source(transfer);
+        transfer->begun_ns = now_of(reader);
+        start_pull(reader, transfer, source);
+    }
+}
+
 void panel_supply_discard(struct panel_supply *supply, struct cache_entry *entry)
 {
+    if (entry->transfer && entry->transfer->source)
+        redirect_readers(entry);
     disconnect(supply, entry);
     send_for(entry, (struct message){.kind = MSG_OPERAND});
     cache_remove(entry);
@@ -342,6 +363,8 @@ const struct member *panel_supply_on_pulled(struct panel_supply *supply, const s
     if (!transfer || !transfer->source)
         return NULL;
     struct panel_supply *peer = panel_supply_of(transfer->source);
+    if (head->count != peer->member->id) /* a later PULL replaces that copy */
+        return NULL;
     if (head->hash == transfer->entry->shared->hash) {
         transfer->operation->usage.peer_bytes += transfer->entry->len;
         transfer->entry->available_ns = peer->delivered_ns = now_of(supply);
@@ -398,7 +421,7 @@ void panel_supply_watch(struct panel_supply *supply, bool is_starved)
         if (!transfer->source)
             continue;
         const struct panel_supply *peer = panel_supply_of(transfer->source);
-        if (!can_pull_from(supply, peer) || (supply->avoided & panel_supply_bit(peer)))
+        if (!can_pull_from(supply, peer))
             fall_back(transfer);
         else if (is_overdue(supply, transfer, is_starved))
             avoid_source(supply, transfer);

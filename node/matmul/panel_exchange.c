@@ -116,6 +116,7 @@ static void on_part(struct panel_exchange *exchange, const struct panel_chunk *c
     panel->source_id = 0;
     uplink_send(exchange->peering->uplink, (struct message){.kind = MSG_PULLED,
                                                             .first = panel->place.slot,
+                                                            .count = chunk->sender,
                                                             .step = panel->place.serial,
                                                             .hash = panel->hash});
 }
