@@ -230,6 +230,8 @@ void machine_kill(struct machine *machine)
 
     if (!member->running)
         return;
+    if (member->hung_until_ns > machine->world->now)
+        machine->hung_killed_ns = machine->world->now;
     rdt_endpoint_stats(member->ep, &stats);
     tally->retransmits += stats.datagrams_retransmitted;
     tally->spurious += stats.spurious;

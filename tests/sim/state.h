@@ -39,7 +39,8 @@ struct machine {
     struct quiet quiet_up, quiet_down; /* between it and the coordinator */
     uint32_t restarts;
     bool started, killed, left, dark, stalled;
-    uint64_t deaf_until; /* the coordinator's packets do not reach it, but its own arrive */
+    uint64_t hung_killed_ns; /* when a process that hung was killed here; 0: none */
+    uint64_t deaf_until;     /* the coordinator's packets do not reach it, but its own arrive */
     uint64_t frozen_until, dark_until;
     uint64_t chunk_bytes;
     uint64_t job_ended_ns;

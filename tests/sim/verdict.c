@@ -53,9 +53,13 @@ static uint32_t nodes_left(const struct world *world)
 /* The progress timeout would otherwise hide deadlocks: their nodes are dropped and join again. */
 static void on_stuck(const struct machine *node)
 {
+    /* An event has only the name, which a process shares with its predecessor. */
+    const bool is_hung_predecessor =
+        node->hung_killed_ns != 0 && node->world->now <= node->hung_killed_ns + noticed_within;
+
     node->world->tally->stuck++;
     /* Without acknowledgements a node cannot deliver, although it is heard. */
-    if (node->member.hung_until_ns == 0 &&
+    if (node->member.hung_until_ns == 0 && !is_hung_predecessor &&
         (node->deaf_until == 0 || node->world->now > node->deaf_until + noticed_within))
         world_fail(node->world, "%s was dropped as stuck, but never hung", node->name);
 }
