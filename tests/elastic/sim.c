@@ -348,6 +348,10 @@ static void set_scenario(void)
         plan->passes[i].has_own_data = false;
         plan->passes[i].batch = 6;
         plan->passes[i].micro_batch = 1;
+        /* With costs a share is one micro-batch, and batch norm forbids rounds of such small ones.
+         */
+        if (has_costs && setup.scenario == RECOVERING_LINKS)
+            plan->passes[i].avoids_single_samples = false;
     }
     plan->passes[0].steps = 0;
     setup.has_unequal_hardware = false;
