@@ -498,12 +498,9 @@ static void check_results(void)
     require(leaves_out || script_has_used_every_sample(first),
             "a sample was not used exactly once");
     const uint64_t tried = elastic_is_probed(&world.plan.model) ? pass->batch : 0;
-    /* The last step of a pass begins again for the home member's refresh and for its call. */
-    const uint64_t last_steps =
-        home_ends_passes() ? 2 * ((uint64_t)pass[0].batch + pass[1].batch) : 0;
 
     require(setup.has_faults || setup.has_unequal_hardware ||
-                computed - first->trainer.progress.samples <= tried + last_steps,
+                computed - first->trainer.progress.samples <= tried,
             "work was repeated without a failure");
     if (world.plan.model.mode == ELASTIC_SYNC && !setup.has_drifted)
         check_against_one_process(first);

@@ -416,6 +416,16 @@ struct elastic_totals progress_totals(const struct progress *progress)
                                    .has_batch_norm = settings->avoids_single_samples};
 }
 
+/* A round cannot end a pass that still has free samples. */
+bool progress_may_end_pass(const struct progress *progress)
+{
+    const struct elastic_totals totals = progress_totals(progress);
+
+    if (!progress->is_open)
+        return false;
+    return progress->is_local ? progress->free.count == 0 : totals.steps + 1 >= totals.steps_total;
+}
+
 /* ---------- layout ---------- */
 
 static void wire_ranges(struct wire_cursor *c, struct sample_ranges *ranges, uint64_t end,

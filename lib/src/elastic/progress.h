@@ -76,4 +76,7 @@ double progress_left_to_others(const struct progress *progress, uint64_t owner, 
 
 struct elastic_totals progress_totals(const struct progress *progress);
 
+/* Whether the next exchange could be the last of its pass. */
+bool progress_may_end_pass(const struct progress *progress);
+
 #endif

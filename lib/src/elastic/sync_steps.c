@@ -159,6 +159,15 @@ static bool awaits_request(struct trainer *t, uint64_t now_ns)
     return true;
 }
 
+/* This view will not exchange the step, and the next would compute it again.  A trial still has to
+ * time it. */
+static bool awaits_main(const struct trainer *t)
+{
+    const struct elastic_view *view = &t->participant->view;
+
+    return view->awaits_main && !view->is_trial && progress_may_end_pass(&t->progress);
+}
+
 enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uint64_t now_ns)
 {
     struct participant *p = t->participant;
@@ -170,8 +179,8 @@ enum trainer_result sync_next(struct trainer *t, struct gradwire_task *task, uin
     if (p->view.size > 1 && t->applied % HASH_EVERY == 0 && t->hashed != t->applied + 1)
         return task_give(task, GRADWIRE_TASK_HASH, NULL);
     if (!t->step.is_open || t->step_view != p->views) {
-        const bool must_wait =
-            exchange_awaits_confirmation(&p->exchange) || awaits_request(t, now_ns);
+        const bool must_wait = awaits_main(t) || exchange_awaits_confirmation(&p->exchange) ||
+                               awaits_request(t, now_ns);
 
         return must_wait ? TRAINER_WAIT : sync_open_step(t);
     }

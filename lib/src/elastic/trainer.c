@@ -661,16 +661,6 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
     return next_for_goal(t, task, now_ns);
 }
 
-/* A round cannot end a pass that still has free samples. */
-static bool may_end_pass(const struct progress *progress)
-{
-    const struct elastic_totals totals = progress_totals(progress);
-
-    if (!progress->is_open)
-        return false;
-    return progress->is_local ? progress->free.count == 0 : totals.steps + 1 >= totals.steps_total;
-}
-
 static void publish(struct trainer *t, enum trainer_result result, uint64_t now_ns)
 {
     struct participant *p = t->participant;
@@ -697,7 +687,7 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
         (is_waiting || t->goal != GOAL_PASS) && t->rounds.unsent == 0 && !t->must_offer;
     caller->is_finished = t->goal == GOAL_FINISH && !has_work && (is_waiting || before.is_finished);
     caller->is_leaving = t->goal == GOAL_LEAVE;
-    caller->may_end_pass = may_end_pass(&t->progress);
+    caller->may_end_pass = progress_may_end_pass(&t->progress);
     caller->wants_stop = t->goal == GOAL_STOP && caller->is_in_pass;
     caller->can_save = t->can_save;
     caller->saving = t->saving;
