@@ -17,6 +17,7 @@ struct link_rate {
     uint64_t bytes_per_s;      /* 0: not measured */
     uint32_t slow_count;       /* of the latest exchanges that were far slower than that */
     uint64_t slow_bytes_per_s; /* the best of those but the first, which may predate the change */
+    double spare_wait_ns;      /* their waits, beyond what they needed to count as slow */
     uint64_t rtt_ns; /* from before those, since a queue inflates even the shortest round trip */
 };
 
@@ -29,6 +30,9 @@ struct link_sample {
 
 /* Starts again from the result of a probe or a transfer, or from 0. */
 void link_rate_set(struct link_rate *rate, uint64_t bytes_per_s);
+
+/* The sample's round trip, without the queue of a link that has just slowed down. */
+uint64_t link_rate_rtt_ns(const struct link_rate *rate, struct link_sample sample);
 
 void link_rate_on_exchange(struct link_rate *rate, struct link_sample sample);
 

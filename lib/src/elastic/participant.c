@@ -491,34 +491,30 @@ static void start_exchange(struct participant *p)
 
 /* A link that has kept up with the backward pass shows only the pace of that pass.  It has fallen
  * behind if more was left at the end than the last buckets and what is usually in flight. */
-static bool was_limited_by_link(const struct participant *p, uint64_t bytes, uint64_t rate_bps)
+static bool was_limited_by_link(const struct participant *p, struct link_sample sample)
 {
     const double last_part = 0.15;
-    const double in_flight_len = 2 * (double)rate_bps * (double)p->reported.times.rtt_ns / 1e9;
+    const double rtt_ns = (double)link_rate_rtt_ns(&p->rate, sample);
+    const double in_flight_len = 2 * (double)sample.bytes_per_s * rtt_ns / 1e9;
     const bool has_filled_window = p->backlog_len >= p->peering->peers.window.len;
 
-    return has_filled_window || (double)p->backlog_len > last_part * (double)bytes + in_flight_len;
+    return has_filled_window ||
+           (double)p->backlog_len > last_part * (double)sample.bytes + in_flight_len;
 }
 
 static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
 {
-    uint64_t bytes = 0;
-    const uint64_t rate_bps = peers_take_rate(&p->peering->peers, &bytes);
+    struct link_sample sample = {.rtt_ns = p->reported.times.rtt_ns, .wait_ns = wait_ns};
+    const bool has_overlapped = p->backlog_len != SIZE_MAX;
 
+    sample.bytes_per_s = peers_take_rate(&p->peering->peers, &sample.bytes);
+    sample.is_lower_bound =
+        has_overlapped && p->rate.bytes_per_s > 0 &&
+        (sample.bytes_per_s > p->rate.bytes_per_s || !was_limited_by_link(p, sample));
     if (entry_has_total(entry))
         p->wait_ns = blend(p->wait_ns, wait_ns);
-    const bool has_overlapped = p->backlog_len != SIZE_MAX;
-    const bool is_lower_bound =
-        has_overlapped && p->rate.bytes_per_s > 0 &&
-        (rate_bps > p->rate.bytes_per_s || !was_limited_by_link(p, bytes, rate_bps));
-
-    if (p->view.size > 1) {
-        link_rate_on_exchange(&p->rate, (struct link_sample){.bytes = bytes,
-                                                             .bytes_per_s = rate_bps,
-                                                             .rtt_ns = p->reported.times.rtt_ns,
-                                                             .wait_ns = wait_ns,
-                                                             .is_lower_bound = is_lower_bound});
-    }
+    if (p->view.size > 1)
+        link_rate_on_exchange(&p->rate, sample);
 }
 
 static void advance_exchange(struct participant *p)
