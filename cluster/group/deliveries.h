@@ -36,4 +36,14 @@ static inline double deliveries_bytes_per_s(struct deliveries deliveries)
     return 1e9 * (double)deliveries.bytes / (double)deliveries.taken_ns;
 }
 
+/* The same for a single burst, whose time includes a round trip whatever its length. */
+static inline double deliveries_burst_bytes_per_s(struct deliveries burst, uint64_t rtt_ns)
+{
+    enum { CORRECTION_MAX = 8 }; /* the round trip may be known too long */
+    const uint64_t least_ns = burst.taken_ns / CORRECTION_MAX + 1;
+
+    burst.taken_ns = burst.taken_ns > least_ns + rtt_ns ? burst.taken_ns - rtt_ns : least_ns;
+    return deliveries_bytes_per_s(burst);
+}
+
 #endif

@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 15 };
+enum { MESSAGE_PROTOCOL = 16 };
 
 /* Silence after which a member is absent, by default; and for how long it may then return. */
 enum { MESSAGE_SILENCE_MS = 2500, MESSAGE_ABSENCE_MS = 300000 };
@@ -66,8 +66,8 @@ enum message_kind {
     MSG_WANT_CONSTANTS = 45, /* node, before READY: it lacks those that WELCOME names */
     MSG_CONSTANTS = 46,      /* coordinator: frozen tensors and class weights, in pieces */
 
-    MSG_TIME_LINK = 47,  /* coordinator: have node `first` echo `count` x 16 KiB */
-    MSG_LINK_TIMED = 48, /* node: that took `aux` ns (0: no direct path); step: the round trip */
+    MSG_TIME_LINK = 47,  /* coordinator: rate the path to node `first` */
+    MSG_LINK_TIMED = 48, /* node: `aux` bytes a second (0: no direct path); step: the round trip */
 
     MSG_PEERS = 50,    /* coordinator: the nodes with which this one exchanges panels */
     MSG_LINKS = 51,    /* node: to which of them it is connected (aux: a bit for each rank) */
@@ -92,7 +92,7 @@ enum message_kind {
     MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
     MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */
     MSG_PROBE = 132,     /* --doctor, or a training run: padding; asks for `count` bytes back */
-    MSG_PROBED = 133,    /* those; for --doctor, with counters of the connection */
+    MSG_PROBED = 133,    /* those, with counters of the connection */
 
     MSG_GROUP_DESCRIBE = 150, /* member: its model and settings */
     MSG_GROUP_REPORT = 151,   /* member: its history, progress and speed */
@@ -146,14 +146,14 @@ struct message {
     /* Releases 0.1.0 and 0.2.0 drop a message in which this is not 0, so the kinds that detect a
      * version mismatch must not use it: JOIN, WELCOME, REFUSE, LEAVE, INSPECT and INSPECTED. */
     union {
-        uint64_t total_len;     /* OPERAND, PULL, and any body that is sent in pieces */
-        uint64_t end;           /* FETCH, LOAD: the index after the last float */
-        uint64_t workers;       /* STATE: virtual workers in the run */
-        uint64_t feed;          /* FEED, PIECE, SENT: the number of the feed */
-        uint64_t busy_ns;       /* RESULT, PROGRESS, CAPACITY: time spent computing */
-        uint64_t slices;        /* BLOCK: of the tile */
-        uint64_t jobs_done;     /* ACTIVITY: compute jobs finished */
-        uint64_t drops_batches; /* PROBED: 1 if the path to the node drops GSO batches */
+        uint64_t total_len;   /* OPERAND, PULL, and any body that is sent in pieces */
+        uint64_t end;         /* FETCH, LOAD: the index after the last float */
+        uint64_t workers;     /* STATE: virtual workers in the run */
+        uint64_t feed;        /* FEED, PIECE, SENT: the number of the feed */
+        uint64_t busy_ns;     /* RESULT, PROGRESS, CAPACITY: time spent computing */
+        uint64_t slices;      /* BLOCK: of the tile */
+        uint64_t jobs_done;   /* ACTIVITY: compute jobs finished */
+        uint64_t delivery_ns; /* PROBED: the time in which the sender has delivered `hash` bytes */
     };
     uint32_t body_len;
 };

@@ -20,7 +20,6 @@ enum {
     TRAINING_STATE_FLOATS = 16320, /* of one STATE at most; a PIECE is no longer */
     TRAINING_PIECES_MAX = 256,     /* PIECE messages that a node has not yet taken */
     TRAINING_FOLLOWERS_MAX = 32,   /* to which a rank sends pieces directly */
-    TRAINING_PROBES_MAX = 64,      /* of one round of measuring a link */
     TRAINING_WANT_BYTES = 1 << 18, /* of the samples of one WANT, unless it asks for only one */
     TRAINING_EVALS_MAX = 2,        /* unanswered EVAL messages of a node */
     TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */

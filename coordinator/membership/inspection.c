@@ -2,6 +2,7 @@
 #include <coordinator/membership/inspection.h>
 
 #include <cluster/proto/probe.h>
+#include <cluster/runtime/echo.h>
 
 static const uint64_t duration_max_ns = 120 * UINT64_C(1000000000);
 
@@ -41,12 +42,12 @@ void inspection_on_message(struct members *members, struct member *peer, const s
         return;
     }
     const struct rdt_stats stats = step_conn_stats(members->ep, peer->conn);
-    const struct message head = {.kind = MSG_PROBED,
-                                 .first = (uint32_t)stats.datagram_bytes,
-                                 .count = (uint32_t)(stats.mtu_probes + stats.mtu_falls),
-                                 .step = stats.datagrams_sent,
-                                 .aux = stats.datagrams_received,
-                                 .drops_batches = stats.drops_batches};
+    struct message head = echo_answer(&stats);
+
+    head.first = (uint32_t)stats.datagram_bytes + (stats.drops_batches ? PROBED_DROPS_BATCHES : 0);
+    head.count = (uint32_t)(stats.mtu_probes + stats.mtu_falls);
+    head.step = stats.datagrams_sent;
+    head.aux = stats.datagrams_received;
     struct action *answer = member_send(members, peer, head);
 
     answer->body = probe_padding();

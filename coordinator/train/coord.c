@@ -264,8 +264,8 @@ static bool on_link_timed(struct coord *coord, struct roster_node *node, const s
 {
     if (!peer_probe_on_result(&coord->roster, node, head))
         return false;
-    const bool is_newly_rated = node->request == 0 && node->peer_probe.finished == 1 &&
-                                coord->roster.rows[node->row].outages == 0;
+    const bool is_newly_rated =
+        node->peer_probe.finished == 1 && coord->roster.rows[node->row].outages == 0;
     const bool may_interrupt = coord->activity == ACTIVITY_RUN && coord->catch_up.feed.id == 0;
 
     if (is_newly_rated && may_interrupt &&

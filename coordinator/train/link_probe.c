@@ -6,83 +6,70 @@
 
 #include <math.h>
 
-/* A round is the last if it takes this long beyond the round trips of slow start, or in all. */
-static const double round_ns = 8e7, round_max_ns = 4e8;
 static const uint64_t refresh_ns = 2000000000;
 
-enum {
-    LEN_MIN = 2 * PROBE_LEN_MAX,
-    LEN_MAX = 32 * PROBE_LEN_MAX,
-    ROUND_RTTS = 6,
-    REFRESH_DOUBLINGS = 5
-};
-
-bool probe_round_is_last(struct probe_round round, double len_max)
-{
-    return round.taken_ns >= fmin(round_ns + ROUND_RTTS * round.rtt_ns, round_max_ns) ||
-           round.len * PROBE_GROWTH > len_max;
-}
-
-double probe_round_rate(struct probe_round round)
-{
-    return 1e9 * round.len / fmax(round.taken_ns - round.rtt_ns, round.taken_ns / 8);
-}
+enum { LEN_MIN = 2 * PROBE_LEN_MAX, LEN_MAX = 32 * PROBE_LEN_MAX, REFRESH_DOUBLINGS = 5 };
 
 static uint32_t probed_nodes(struct roster *roster)
 {
     uint32_t count = 0;
 
     for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        count += node->request == MSG_PROBE;
+        count += node->request == MSG_PROBE && node->probe.echo.state != ECHO_CLOSING;
     return count;
 }
 
-static void send_round(struct roster *roster, struct roster_node *node, uint32_t len,
-                       bool in_background)
+static struct echo_path path_to(const struct roster *roster, const struct roster_node *node)
 {
-    const uint32_t each = probe_len(len);
+    return (struct echo_path){.now_ns = roster->members->now,
+                              .stats = step_conn_stats(roster->members->ep, node->member->conn),
+                              .len_max = LEN_MAX};
+}
 
-    for (uint32_t sent = each; sent <= len; sent += each) {
-        const struct message head = {.kind = MSG_PROBE, .count = each, .aux = sent == len};
+static void send_round(struct roster *roster, struct roster_node *node, bool in_background)
+{
+    for (struct message head; echo_next_probe(&node->probe.echo, &head);) {
         struct action *action =
-            sent == len ? roster_ask(roster, node, head) : roster_send(roster, node, head);
+            head.aux != 0 ? roster_ask(roster, node, head) : roster_send(roster, node, head);
 
         action->body = probe_padding();
-        action->body_len = each;
+        action->body_len = head.count;
     }
     if (in_background)
         roster_stop_waiting(roster, node);
-    node->probe.len = len;
-    node->probe.crowd = probed_nodes(roster);
-    node->probe.started_ns = roster->members->now;
+    if (node->probe.echo.state == ECHO_ASKED)
+        node->probe.crowd = probed_nodes(roster);
 }
 
 void link_probe_start(struct roster *roster, struct roster_node *node, bool in_background)
 {
     if (!node->probe.is_wanted || node->request != 0)
         return;
-    send_round(roster, node, LEN_MIN, in_background);
+    const struct echo_path path = path_to(roster, node);
+
+    echo_start(&node->probe.echo, &path, LEN_MIN);
+    send_round(roster, node, in_background);
 }
 
 bool link_probe_on_echo(struct roster *roster, struct roster_node *node, const struct message *head)
 {
     struct link_probe *probe = &node->probe;
 
-    if (node->request != MSG_PROBE || head->aux == 0)
-        return node->request == MSG_PROBE;
-    const double rtt_ns =
-        (double)step_conn_stats(roster->members->ep, node->member->conn).rtt_min_ns;
-    const double taken_ns = fmax((double)(roster->members->now - probe->started_ns), 1);
-    /* Nodes that are probed together may be sharing the coordinator's link. */
-    const double len = probe->len * fmax(probe->crowd, probed_nodes(roster));
-    const struct probe_round round = {len, taken_ns, rtt_ns};
+    if (node->request != MSG_PROBE)
+        return false;
+    struct echo_path path = path_to(roster, node);
 
-    if (!probe_round_is_last(round, LEN_MAX)) {
-        send_round(roster, node, probe->len * PROBE_GROWTH, node->background);
+    /* Nodes that are probed together may be sharing the coordinator's link. */
+    if (head->aux != 0 && probe->echo.state != ECHO_CLOSING)
+        probe->crowd = (uint32_t)fmax(probe->crowd, probed_nodes(roster));
+    path.len_max /= probe->crowd;
+    echo_on_answer(&probe->echo, &path, head);
+    if (probe->echo.unsent_count > 0)
+        send_round(roster, node, node->background);
+    if (probe->echo.state != ECHO_DONE)
         return true;
-    }
     struct measurements *measured = &node->measured;
-    const double bytes_per_s = probe_round_rate(round);
+    const double bytes_per_s = probe->crowd * echo_bytes_per_s(&probe->echo, path.stats.rtt_min_ns);
     const bool has_collapsed = LINKS_ALIKE * bytes_per_s < measured->uplink_bps;
 
     /* A node that has trained is rated by that, unless it may now be on a different link. */
@@ -105,7 +92,7 @@ void link_probe_refresh(struct roster *roster, const struct position *position)
 
         if (probe->finished == 0 || node->request != 0 || roster->rows[node->row].is_rank ||
             roster_holds(node, position) ||
-            roster->members->now - probe->started_ns < refresh_ns << doublings)
+            roster->members->now - probe->echo.started_ns < refresh_ns << doublings)
             continue;
         node->probe.is_wanted = true;
         link_probe_start(roster, node, true);

@@ -3,23 +3,11 @@
 #define COORDINATOR_TRAIN_LINK_PROBE_H
 
 /*
- * Measures the link of a node that is not training, by having it echo padding in rounds of growing
- * size.  The result, measurements.uplink_bps, includes the coordinator's own link.
+ * Measures the link of a node that is not training, by having it echo padding (echo.h).
+ * The result, measurements.uplink_bps, includes the coordinator's own link.
  */
 
 #include <coordinator/train/roster.h>
-
-/* A finished round of this probe, or of one between nodes. */
-struct probe_round {
-    double len, taken_ns, rtt_ns;
-};
-
-enum { PROBE_GROWTH = 4 }; /* of the length, from one round to the next */
-
-bool probe_round_is_last(struct probe_round round, double len_max);
-
-/* In bytes a second.  Only the last round counts: a shaper lets a short burst pass at any rate. */
-double probe_round_rate(struct probe_round round);
 
 /* Begins the probe that an idle node wants, if any. */
 void link_probe_start(struct roster *roster, struct roster_node *node, bool in_background);

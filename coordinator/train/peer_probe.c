@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/peer_probe.h>
 
-#include <cluster/proto/probe.h>
-#include <coordinator/train/link_probe.h>
-
 #include <math.h>
 
 /* A survey takes up to 0.6 s, which is 1 % of such a run. */
@@ -13,7 +10,6 @@ static const double long_run_ns = 6e10;
 static const double poor_bytes_per_s = 6e6, poor_rtt_ns = 1e7;
 
 enum {
-    LEN_MAX = TRAINING_PROBES_MAX * PROBE_LEN_MAX,
     BACKGROUND_PROBES_MAX = 8,
     SURVEY_PROBES_MAX = 2 /* of each node */
 };
@@ -32,25 +28,19 @@ static uint32_t probes_in_flight(struct roster *roster)
     return count;
 }
 
-static void ask_round(struct roster *roster, struct roster_node *node, uint32_t len,
-                      bool in_background)
-{
-    const struct message head = {
-        .kind = MSG_TIME_LINK, .first = node->peer_probe.partner_id, .count = len / PROBE_LEN_MAX};
-
-    roster_ask(roster, node, head);
-    if (in_background)
-        roster_stop_waiting(roster, node);
-    node->peer_probe.len = len;
-    node->peer_probe.crowd = probes_in_flight(roster);
-}
-
 static void begin(struct roster *roster, struct roster_node *node,
                   const struct roster_node *partner, bool in_background)
 {
+    const double relayed_rtt_ns = uplink_rtt_ns(roster, node) + uplink_rtt_ns(roster, partner);
+    const struct message head = {
+        .kind = MSG_TIME_LINK, .first = partner->member->id, .step = (uint64_t)relayed_rtt_ns};
+
     roster_introduce(roster, node, partner);
+    roster_ask(roster, node, head);
+    if (in_background)
+        roster_stop_waiting(roster, node);
     node->peer_probe.partner_id = partner->member->id;
-    ask_round(roster, node, PROBE_LEN_MAX, in_background);
+    node->peer_probe.started_ns = roster->members->now;
 }
 
 /* ---------- before the first plan ---------- */
@@ -170,12 +160,24 @@ static void note_path(struct roster_node *node, struct peer_path path, double ot
         measured->path = path;
 }
 
+/* The probes that ran during the last round of this one, which is about its second half. */
+static uint32_t crowd_of(struct roster *roster, const struct peer_probe *probe)
+{
+    const uint64_t middle_ns = probe->started_ns + (roster->members->now - probe->started_ns) / 2;
+    uint32_t count = 0;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        count += node->request == MSG_TIME_LINK || (node->peer_probe.started_ns <= middle_ns &&
+                                                    middle_ns < node->peer_probe.ended_ns);
+    return count;
+}
+
 static struct peer_path path_of(struct roster *roster, const struct roster_node *node,
-                                const struct roster_node *partner, struct probe_round round)
+                                const struct roster_node *partner, const struct message *result)
 {
     const double own = node->measured.uplink_bps, other = partner->measured.uplink_bps;
     const double uplink_bytes_per_s = own > 0 && other > 0 ? fmin(own, other) : fmax(own, other);
-    struct peer_path path = {.partner_id = partner->member->id, .is_direct = round.taken_ns > 0};
+    struct peer_path path = {.partner_id = partner->member->id, .is_direct = result->aux > 0};
 
     if (!path.is_direct) {
         path.rate_bytes_per_s = uplink_bytes_per_s;
@@ -184,39 +186,26 @@ static struct peer_path path_of(struct roster *roster, const struct roster_node 
     }
     /* Probes that run together may share a medium, so a pair alone may be that many times faster.
      * That is believed as far as their links to the coordinator have shown it. */
-    const double crowd = fmax(node->peer_probe.crowd, probes_in_flight(roster));
-    const double timed_bytes_per_s = probe_round_rate(round);
+    const double crowd = crowd_of(roster, &node->peer_probe);
+    const double timed_bytes_per_s = (double)result->aux;
 
     path.rate_bytes_per_s =
         fmax(timed_bytes_per_s, fmin(crowd * timed_bytes_per_s, uplink_bytes_per_s));
-    path.rtt_ns = round.rtt_ns;
+    path.rtt_ns = (double)result->step;
     return path;
-}
-
-/* A connection that opened during other probes has too long a round trip, which would prolong this
- * one.  The path through the coordinator serves as a bound. */
-static bool is_last_round(const struct roster *roster, const struct roster_node *node,
-                          const struct roster_node *partner, struct probe_round round)
-{
-    round.rtt_ns = fmin(round.rtt_ns, uplink_rtt_ns(roster, node) + uplink_rtt_ns(roster, partner));
-    return probe_round_is_last(round, LEN_MAX);
 }
 
 bool peer_probe_on_result(struct roster *roster, struct roster_node *node,
                           const struct message *head)
 {
-    struct link_probe *probe = &node->peer_probe;
+    struct peer_probe *probe = &node->peer_probe;
     struct roster_node *partner = roster_by_id(roster, probe->partner_id);
-    const struct probe_round round = {probe->len, (double)head->aux, (double)head->step};
 
     if (node->request != MSG_TIME_LINK)
         return false;
-    if (partner && round.taken_ns > 0 && !is_last_round(roster, node, partner, round)) {
-        ask_round(roster, node, probe->len * PROBE_GROWTH, node->background);
-        return true;
-    }
+    probe->ended_ns = roster->members->now;
     if (partner) {
-        struct peer_path path = path_of(roster, node, partner, round);
+        struct peer_path path = path_of(roster, node, partner, head);
 
         note_path(node, path, link_rates_known(partner));
         path.partner_id = node->member->id;

@@ -8,6 +8,7 @@
  */
 
 #include <cluster/proto/training.h>
+#include <cluster/runtime/echo.h>
 #include <coordinator/membership/members.h>
 #include <coordinator/train/node_work.h>
 
@@ -82,13 +83,20 @@ struct following {
     uint32_t failures;
 };
 
-/* A measurement of the link to the coordinator (link_probe.h) or to a node (peer_probe.h). */
+/* A measurement of the link to the coordinator (link_probe.h). */
 struct link_probe {
     bool is_wanted;
-    uint32_t partner_id; /* that node */
-    uint32_t len, crowd; /* of the current round: its bytes, and the nodes that are being probed */
+    uint32_t crowd; /* the nodes that are being probed during the current round */
     uint32_t finished;
-    uint64_t started_ns; /* of that round */
+    struct echo echo;
+};
+
+/* A measurement of the path to a node (peer_probe.h). */
+struct peer_probe {
+    bool is_wanted;
+    uint32_t partner_id;
+    uint32_t finished;
+    uint64_t started_ns, ended_ns; /* of the latest */
 };
 
 struct roster_node {
@@ -101,7 +109,8 @@ struct roster_node {
     struct status status;      /* its last answer */
     uint64_t sample_wait_ns;   /* from the header of that */
     struct measurements measured;
-    struct link_probe probe, peer_probe;
+    struct link_probe probe;
+    struct peer_probe peer_probe;
     struct following following;
     struct span fed_workers; /* that it sends to followers */
     enum hold hold, logged_hold;

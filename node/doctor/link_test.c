@@ -2,12 +2,13 @@
 #include <node/doctor/link_test.h>
 
 #include <cluster/proto/probe.h>
+#include <cluster/runtime/echo.h>
 
 #include <assert.h>
 #include <string.h>
 
 enum {
-    MTU_PROBES_MAX = 240,
+    MTU_PROBES_MAX = 239,
     MTU_SETTLED = 20, /* round trips: longer than the transport waits for one attempt */
     MTU_INTERVAL_NS = 15000000,
     LOSS_PROBES = 400,
@@ -19,7 +20,7 @@ enum {
     WINDOW_MAX = 192
 };
 
-static_assert(MTU_PROBES_MAX + LOSS_PROBES <= PROBE_OTHERS, "within the coordinator's limit");
+static_assert(MTU_PROBES_MAX + LOSS_PROBES + 1 <= PROBE_OTHERS, "within the coordinator's limit");
 
 static uint32_t smaller(uint32_t a, uint32_t b)
 {
@@ -39,6 +40,8 @@ static bool wants_more(const struct link_test *test, uint64_t now_ns)
     case LINK_RATE_IN:
         return test->sent < test->bulk_max &&
                now_ns - test->began_ns < rate_ns + RATE_ROUND_TRIPS * test->rtt_ns;
+    case LINK_COUNTERS:
+        return test->sent == 0;
     case LINK_DONE:
         break;
     }
@@ -69,6 +72,13 @@ static double loss_between(struct link_counts first, struct link_counts last)
     return received < sent ? (double)(sent - received) / (double)sent : 0;
 }
 
+static void note_rate(struct link_test *test, enum link_direction direction,
+                      struct deliveries delivered)
+{
+    test->bytes_per_s[direction] =
+        deliveries_bytes_per_s(deliveries_since(delivered, test->before_rate[direction]));
+}
+
 static void end_phase(struct link_test *test, const struct uplink *uplink)
 {
     const uint64_t now_ns = uplink->now;
@@ -77,15 +87,11 @@ static void end_phase(struct link_test *test, const struct uplink *uplink)
     if (test->phase == LINK_LOSS) {
         for (size_t i = 0; i < LINK_DIRECTIONS; i++)
             test->loss[i] = loss_between(test->before_loss[i], test->latest[i]);
+        test->before_rate[LINK_OUT] = delivered;
     } else if (test->phase == LINK_RATE_OUT) {
-        test->bytes_per_s[LINK_OUT] =
-            deliveries_bytes_per_s(deliveries_since(delivered, test->before_phase));
-    } else if (test->phase == LINK_RATE_IN) { /* the transport times only what it sends */
-        test->bytes_per_s[LINK_IN] =
-            1e9 * PROBE_LEN_MAX * test->answered / (double)(now_ns - test->began_ns + 1);
+        note_rate(test, LINK_OUT, delivered);
     }
     test->phase++;
-    test->before_phase = delivered;
     test->sent = test->answered = 0;
     test->began_ns = test->next_ns = now_ns;
 }
@@ -101,13 +107,17 @@ void link_test_on_answer(struct link_test *test, const struct uplink *uplink,
     test->answered++;
     test->rtt_ns = own.rtt_min_ns;
     test->datagram_bytes[LINK_OUT] = (uint32_t)own.datagram_bytes;
-    test->datagram_bytes[LINK_IN] = answer->first;
+    test->datagram_bytes[LINK_IN] = answer->first % PROBED_DROPS_BATCHES;
     test->drops_batches[LINK_OUT] = own.drops_batches != 0;
-    test->drops_batches[LINK_IN] = answer->drops_batches != 0;
+    test->drops_batches[LINK_IN] = answer->first >= PROBED_DROPS_BATCHES;
     test->latest[LINK_OUT].received = answer->aux;
     test->latest[LINK_IN] = (struct link_counts){answer->step, own.datagrams_received};
     if (test->phase == LINK_LOSS && test->answered == 1)
         memcpy(test->before_loss, test->latest, sizeof test->latest);
+    else if (test->phase == LINK_RATE_IN && test->answered == 1)
+        test->before_rate[LINK_IN] = echo_answer_deliveries(answer);
+    else if (test->phase == LINK_COUNTERS)
+        note_rate(test, LINK_IN, echo_answer_deliveries(answer));
     test->settled_count = attempts == test->mtu_attempts ? test->settled_count + 1 : 0;
     test->mtu_attempts = attempts;
 }

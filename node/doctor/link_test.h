@@ -6,20 +6,22 @@
  * Measures the path to the coordinator with PROBE messages, each of which is answered.  No I/O.
  *
  * The MTU comes first, because the transport loses datagrams while it searches.  Loss is counted on
- * a slow stream of small probes, since the rate tests may overflow a queue by themselves.
+ * a slow stream of small probes, since the rate tests may overflow a queue by themselves.  Each
+ * rate is that of the sender's transport, so a last probe fetches the coordinator's counters.
  */
 
 #include <cluster/group/deliveries.h>
 #include <cluster/member/uplink.h>
 
 enum link_direction { LINK_OUT, LINK_IN, LINK_DIRECTIONS };
-enum link_phase { LINK_MTU, LINK_LOSS, LINK_RATE_OUT, LINK_RATE_IN, LINK_DONE };
+enum link_phase { LINK_MTU, LINK_LOSS, LINK_RATE_OUT, LINK_RATE_IN, LINK_COUNTERS, LINK_DONE };
 
 struct link_counts {
     uint64_t sent, received; /* datagrams */
 };
 
-/* Starts zeroed but for bulk_max.  Results are valid for the phases before `phase`. */
+/* Starts zeroed but for bulk_max.  Results are valid for the phases before `phase`, and the rates
+ * in LINK_DONE. */
 struct link_test {
     uint32_t bulk_max; /* probes that the coordinator allows for each rate */
     enum link_phase phase;
@@ -31,7 +33,7 @@ struct link_test {
 
     uint32_t sent, answered; /* probes of this phase */
     uint64_t began_ns, next_ns;
-    struct deliveries before_phase;
+    struct deliveries before_rate[LINK_DIRECTIONS];
     uint64_t mtu_attempts;  /* by both transports */
     uint32_t settled_count; /* answers since the last attempt */
     struct link_counts before_loss[LINK_DIRECTIONS], latest[LINK_DIRECTIONS];

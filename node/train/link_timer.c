@@ -3,50 +3,72 @@
 
 #include <cluster/proto/probe.h>
 
+enum { LEN_MAX = 64 * PROBE_LEN_MAX };
+
 bool link_timer_start(struct link_timer *timer, const struct message *head)
 {
-    if (head->first == 0 || head->count == 0 || head->count > TRAINING_PROBES_MAX)
-        return false;
-    *timer = (struct link_timer){.partner_id = head->first, .len = head->count * PROBE_LEN_MAX};
-    return true;
+    *timer = (struct link_timer){.partner_id = head->first, .relayed_rtt_ns = head->step};
+    return head->first != 0;
 }
 
-static void answer(struct link_timer *timer, struct uplink *uplink, uint64_t taken_ns)
+static void answer(struct link_timer *timer, struct uplink *uplink)
 {
-    const uint64_t rtt_ns = taken_ns > 0 ? step_conn_stats(uplink->ep, timer->conn).rtt_min_ns : 0;
+    struct message head = {.kind = MSG_LINK_TIMED};
 
-    uplink_send(uplink, (struct message){.kind = MSG_LINK_TIMED, .step = rtt_ns, .aux = taken_ns});
+    if (timer->echo.state == ECHO_DONE) {
+        head.step = step_conn_stats(uplink->ep, timer->conn).rtt_min_ns;
+        head.aux = (uint64_t)echo_bytes_per_s(&timer->echo, head.step);
+    }
+    uplink_send(uplink, head);
     *timer = (struct link_timer){.partner_id = 0};
+}
+
+/* A connection that opened during other probes has too long a round trip, which would prolong this
+ * one.  The path through the coordinator serves as a bound. */
+static struct echo_path path_of(const struct link_timer *timer, const struct uplink *uplink)
+{
+    struct echo_path path = {uplink->now, step_conn_stats(uplink->ep, timer->conn), LEN_MAX};
+
+    if (path.stats.rtt_min_ns > timer->relayed_rtt_ns)
+        path.stats.rtt_min_ns = timer->relayed_rtt_ns;
+    return path;
+}
+
+static void send_probes(struct link_timer *timer, struct peering *peering)
+{
+    for (struct message head; echo_next_probe(&timer->echo, &head);) {
+        head.view = peering->uplink->view;
+        struct action *action = peering_send(peering, timer->conn, head);
+
+        action->body = probe_padding();
+        action->body_len = head.count;
+    }
 }
 
 void link_timer_on_echo(struct link_timer *timer, struct peering *peering,
                         const struct input *input)
 {
-    const bool is_last = input->head.aux != 0;
+    if (!timer->has_sent || !step_same_conn(input->conn, timer->conn))
+        return;
+    const struct echo_path path = path_of(timer, peering->uplink);
 
-    if (is_last && timer->has_sent && step_same_conn(input->conn, timer->conn))
-        answer(timer, peering->uplink, peering->uplink->now - timer->sent_ns + 1);
+    echo_on_answer(&timer->echo, &path, &input->head);
+    if (timer->echo.state == ECHO_DONE)
+        answer(timer, peering->uplink);
+    else
+        send_probes(timer, peering);
 }
 
-static void send_probes(struct link_timer *timer, struct peering *peering)
+static void start_echo(struct link_timer *timer, struct peering *peering)
 {
-    const uint32_t each = probe_len(timer->len);
+    const struct echo_path path = path_of(timer, peering->uplink);
 
-    for (uint32_t sent = each; sent <= timer->len; sent += each) {
-        const struct message head = {.kind = MSG_PROBE,
-                                     .view = peering->uplink->view,
-                                     .count = each,
-                                     .aux = sent == timer->len};
-        struct action *action = peering_send(peering, timer->conn, head);
-
-        action->body = probe_padding();
-        action->body_len = each;
-    }
+    echo_start(&timer->echo, &path, PROBE_LEN_MAX);
+    send_probes(timer, peering);
     timer->has_sent = true;
-    timer->sent_ns = peering->uplink->now;
 }
 
-/* If the path changes, the round starts again on the new one. */
+/* If the path changes, the echo starts again on the new one. */
 void link_timer_advance(struct link_timer *timer, struct peering *peering)
 {
     timer->has_sent = timer->has_sent && peering_uses(peering, timer->partner_id, timer->conn);
@@ -55,19 +77,22 @@ void link_timer_advance(struct link_timer *timer, struct peering *peering)
     const enum peering_path path = peering_path_to(peering, timer->partner_id, &timer->conn);
 
     if (path == PATH_DIRECT)
-        send_probes(timer, peering);
+        start_echo(timer, peering);
     else if (path == PATH_NONE)
-        answer(timer, peering->uplink, 0);
+        answer(timer, peering->uplink);
 }
 
 bool link_timer_on_probe(struct uplink *uplink, const struct input *input)
 {
     const struct message *probe = &input->head;
-    const struct message head = {
-        .kind = MSG_PROBED, .run_id = probe->run_id, .view = probe->view, .aux = probe->aux};
+    const struct rdt_stats stats = step_conn_stats(uplink->ep, input->conn);
+    struct message head = echo_answer(&stats);
 
     if (probe->count > PROBE_LEN_MAX)
         return false;
+    head.run_id = probe->run_id;
+    head.view = probe->view;
+    head.aux = probe->aux;
     struct action *echo = actions_send(uplink->out, input->conn, head);
 
     echo->body = probe_padding();

@@ -2,19 +2,20 @@
 #ifndef NODE_TRAIN_LINK_TIMER_H
 #define NODE_TRAIN_LINK_TIMER_H
 
-/* Carries out TIME_LINK: it times the echo of padding on the direct path to a different node. */
+/* Carries out TIME_LINK: it rates the direct path to a different node with an echo. */
 
 #include <cluster/member/peering.h>
+#include <cluster/runtime/echo.h>
 
 struct link_timer {
     uint32_t partner_id; /* 0: it is idle */
-    uint32_t len;
+    uint64_t relayed_rtt_ns;
     bool has_sent;
     struct rdt_conn conn;
-    uint64_t sent_ns;
+    struct echo echo;
 };
 
-/* Takes TIME_LINK.  false: it is out of range. */
+/* Takes TIME_LINK.  false: it names no node. */
 bool link_timer_start(struct link_timer *timer, const struct message *head);
 
 /* Either of these may answer the coordinator.  Call the second after every input. */

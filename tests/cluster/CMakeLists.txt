@@ -28,3 +28,4 @@ gradwire_test(NAME test_rotated SOURCES test_rotated.c LIBS collective m LABELS 
 gradwire_test(NAME test_encoded_sums SOURCES test_encoded_sums.c LIBS collective LABELS cluster)
 gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_equalize SOURCES test_equalize.c LIBS collective m LABELS cluster unit)
+gradwire_test(NAME test_echo SOURCES test_echo.c LIBS cluster m LABELS cluster)

@@ -2,6 +2,7 @@
 /* The findings that no coordinator of this release, or no unprivileged test, can bring about. */
 #include "tests/cluster/actions.h"
 
+#include <cluster/proto/probe.h>
 #include <node/doctor/network_checks.h>
 
 #include <check.h>
@@ -81,7 +82,8 @@ START_TEST(doctor__dropped_batches_get_the_switch)
 
     check_offload(&offload, &link, true);
     ck_assert_int_eq(offload.verdict, VERDICT_OK);
-    link_test_on_answer(&link, &(struct uplink){.ep = NULL}, &(struct message){.drops_batches = 1});
+    link_test_on_answer(&link, &(struct uplink){.ep = NULL},
+                        &(struct message){.first = PROBED_DROPS_BATCHES});
     check_offload(&offload, &link, true);
     ck_assert_int_eq(offload.verdict, VERDICT_WARN);
     ck_assert_ptr_nonnull(strstr(offload.text, "from the coordinator"));

@@ -368,7 +368,7 @@ START_TEST(trainer__a_request_that_does_not_fit_ends_the_connection)
         {.kind = MSG_LOADED},
         {.kind = MSG_LOAD, .first = 9, .end = 100000},
         {.kind = MSG_INTRODUCE},
-        {.kind = MSG_TIME_LINK, .first = 9, .count = TRAINING_PROBES_MAX + 1},
+        {.kind = MSG_TIME_LINK, .first = 0},
         {.kind = MSG_HISTORY, .step = 1},
         {.kind = MSG_EVAL},
         {.kind = MSG_EVAL, .step = 1, .count = 1},
