@@ -42,9 +42,14 @@ static void read_link(const struct peers *peers, struct peer *peer, bool counts)
     const struct deliveries reading =
         deliveries_of(peers->transport.stats(peers->transport.context, peer->link->conn));
 
-    if (counts)
-        traffic->delivered =
-            deliveries_plus(traffic->delivered, deliveries_since(reading, traffic->link_reading));
+    if (counts) {
+        const struct deliveries fresh = deliveries_since(reading, traffic->link_reading);
+
+        traffic->delivered = deliveries_plus(traffic->delivered, fresh);
+        /* Relayed messages may still be in flight, and their receipts must not add this time too.
+         */
+        traffic->receipt_since_ns += fresh.taken_ns;
+    }
     traffic->link_reading = reading;
 }
 
@@ -742,8 +747,10 @@ void peers_on_delivered(const struct peers *peers, struct peer *to, size_t len)
 
     if (traffic->unacknowledged == 0)
         return;
+    read_link(peers, to, true);
     traffic->delivered.bytes += len;
-    traffic->delivered.taken_ns += peers->now_ns - traffic->receipt_since_ns;
+    if (peers->now_ns > traffic->receipt_since_ns)
+        traffic->delivered.taken_ns += peers->now_ns - traffic->receipt_since_ns;
     count_arrival(peers, to);
 }
 
