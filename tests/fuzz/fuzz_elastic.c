@@ -96,9 +96,11 @@ static void assemble(struct fuzz_input input)
         struct wire_cursor r = wire_reader(piece.at, piece.left);
         struct fuzz_input header = piece;
 
+        if (follower_on_rate(&follower, &r))
+            continue;
+        r = wire_reader(piece.at, piece.left);
         fuzz_take(&header, 2 * sizeof(uint64_t));
-        if (fuzz_u64(&header) > BLOCK_LEN_MAX ||
-            !follower_on_piece(&follower, &log, &r, input.left))
+        if (fuzz_u64(&header) > BLOCK_LEN_MAX || !follower_on_piece(&follower, &log, &r))
             break;
         block_release(follower_next(&follower, &is_snapshot));
     }

@@ -182,6 +182,16 @@ static struct history history_to_continue(const struct participant *p)
                                                           : (struct history){.samples = UINT64_MAX};
 }
 
+/* A probe is too short to reach the rate of a fast link, so only a much lower one counts. */
+static void adopt_transfer_rate(struct participant *p)
+{
+    const uint64_t bytes_per_s = p->follower.rate_bps;
+    const bool is_upload_slower = p->upload_bps > 0 && 2 * p->upload_bps < bytes_per_s;
+
+    if (bytes_per_s > 0)
+        link_rate_set(&p->rate, is_upload_slower ? p->upload_bps : bytes_per_s);
+}
+
 /* false: the donor has sent something that does not fit. */
 static bool follow(struct participant *p)
 {
@@ -197,11 +207,8 @@ static bool follow(struct participant *p)
         block_release(block);
         p->has_state |= ok;
     }
-    /* A probe is too short to reach the rate of a fast link, so only a much lower one counts. */
-    if (follower->rate_bps > 0)
-        link_rate_set(&p->rate, p->upload_bps > 0 && 2 * p->upload_bps < follower->rate_bps
-                                    ? p->upload_bps
-                                    : follower->rate_bps);
+    if (follower->transfer != 0)
+        adopt_transfer_rate(p);
     if (is_active(p) && follower->transfer != 0 && history_equal(p->log.end, p->view.start)) {
         follower_set_transfer(follower, 0, 0);
         p->has_state = true;
@@ -407,7 +414,11 @@ static const char *on_peer_message(struct participant *p, const struct input *in
     else if (kind == PEER_WANT && may_donate)
         ok = donor_on_want(&p->donor, &p->log, &r);
     else if (kind == PEER_PIECE)
-        ok = follower_on_piece(&p->follower, &p->log, &r, p->uplink->now);
+        ok = follower_on_piece(&p->follower, &p->log, &r);
+    else if (kind == PEER_RATE)
+        ok = follower_on_rate(&p->follower, &r);
+    if (ok && kind == PEER_RATE)
+        adopt_transfer_rate(p);
     return ok ? NULL : "cannot read or store another member's message";
 }
 

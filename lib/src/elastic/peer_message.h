@@ -16,6 +16,7 @@ enum peer_message_kind {
     PEER_PROBE,
     PEER_PEAK,
     PEER_RETRACTION,
+    PEER_RATE,
     PEER_KINDS
 };
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "transfer.h"
 
+#include "probe.h"
+
 #include <stdlib.h>
 
 static const uint64_t want_again_ns = 100000000;
@@ -8,6 +10,7 @@ static const uint64_t measured_min_ns = 250000000; /* then a shorter block shows
 
 enum {
     WANT_LEN = 32,
+    RATE_LEN = 8,
     PIECE_HEADER = 41,
     PIECE_LEN_MAX = 64000,
     /* For each follower.  Together they stay well below the window that the exchange needs. */
@@ -56,6 +59,7 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view)
         *out =
             known ? *known : (struct outgoing){.transfer = listed->transfer, .id = listed->peer.id};
         out->rank = rank;
+        out->reading = (struct deliveries){0};
         out->until = rank < view->size ? view->start.position : UINT64_MAX;
         if (listed->is_refresh)
             out->until = 0;
@@ -138,9 +142,7 @@ void donor_replace(struct donor *donor, const struct block *block, struct block 
 static bool send_piece(struct outgoing *out, const struct update_log *log, struct peering *peering)
 {
     const size_t left = out->block->len - out->sent_len;
-    const bool must_announce = left > PIECE_LEN_MAX && !out->is_announced;
-    const size_t len_max = must_announce ? 0 : PIECE_LEN_MAX;
-    const size_t len = left < len_max ? left : len_max;
+    const size_t len = left < PIECE_LEN_MAX ? left : PIECE_LEN_MAX;
     struct piece piece = {
         out->transfer,   out->number, out->block->len, out->sent_len, log->end.position - out->next,
         out->is_snapshot};
@@ -149,11 +151,14 @@ static bool send_piece(struct outgoing *out, const struct update_log *log, struc
 
     if (!bytes)
         return false;
+    if (out->sent_len == 0 && len < left && out->rating_len == 0 && left > out->rated_len) {
+        out->rating_len = left;
+        out->delivered = (struct deliveries){0};
+    }
     wire_piece(&w, &piece);
     peering->uplink->out->failed |=
         !block_read(out->block, out->sent_len, bytes + PIECE_HEADER, len);
     out->sent_len += len;
-    out->is_announced = len < left;
     if (len == left) {
         block_release(out->block);
         out->block = NULL;
@@ -176,6 +181,42 @@ static void send_blocks(struct outgoing *out, const struct update_log *log, stru
         if (!out->block || !send_piece(out, log, peering))
             return;
     }
+}
+
+static void send_rate(const struct outgoing *out, struct peering *peering, uint64_t bytes_per_s)
+{
+    uint8_t *bytes = peer_message_send(peering, out->rank, PEER_RATE, RATE_LEN);
+    struct wire_cursor w = wire_writer(bytes, RATE_LEN);
+
+    if (bytes)
+        wire_u64(&w, &bytes_per_s);
+}
+
+/* Reads what has been delivered, and reports the rate once that amounts to the block. */
+static void advance_rating(struct outgoing *out, struct peering *peering)
+{
+    struct peer *peer = peers_by_rank(&peering->peers, out->rank);
+
+    if (!peer)
+        return;
+    const struct deliveries reading = peers_deliveries(&peering->peers, peer);
+
+    out->delivered = deliveries_plus(out->delivered, deliveries_since(reading, out->reading));
+    out->reading = reading;
+    /* The pieces that are in flight at a change of view are never counted. */
+    const bool is_idle = !out->block && peer->traffic.unacknowledged == 0;
+
+    if (out->rating_len == 0 || (out->delivered.bytes < out->rating_len && !is_idle))
+        return;
+    const uint64_t rtt_ns = probe_rtt_ns(peering->uplink, peer);
+    const bool is_long = out->delivered.taken_ns >= measured_min_ns + rtt_ns;
+
+    if (out->delivered.bytes >= (is_long ? PIECE_LEN_MAX : MEASURED_LEN_MIN) &&
+        out->delivered.taken_ns > 0) {
+        send_rate(out, peering, (uint64_t)deliveries_burst_bytes_per_s(out->delivered, rtt_ns));
+        out->rated_len = out->rating_len;
+    }
+    out->rating_len = 0;
 }
 
 /* Whether a newer snapshot is shorter than the entries that are left, or the only way. */
@@ -206,6 +247,7 @@ static void give_up(struct outgoing *out, struct peering *peering)
 void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering)
 {
     for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        advance_rating(out, peering);
         if (out->state == OUTGOING_SENDING && is_overtaken(donor, out, log)) {
             out->state = OUTGOING_OVERTAKEN;
             if (++out->overtaken == SNAPSHOTS_MAX)
@@ -237,7 +279,6 @@ struct incoming {
     struct incoming *next;
     struct block *block;
     uint64_t number, backlog;
-    uint64_t started_ns; /* 0: its first piece to arrive was not the announcement */
     size_t missing_len;
     bool is_snapshot;
 };
@@ -287,8 +328,7 @@ void follower_advance(struct follower *follower, struct history history, struct 
     wire_history(&w, &history);
 }
 
-static struct incoming *new_incoming(const struct piece *piece, const struct update_log *log,
-                                     uint64_t started_ns)
+static struct incoming *new_incoming(const struct piece *piece, const struct update_log *log)
 {
     struct incoming *incoming = malloc(sizeof *incoming);
     struct block *block = piece->is_snapshot || update_log_prefers_file(log, piece->len)
@@ -302,26 +342,13 @@ static struct incoming *new_incoming(const struct piece *piece, const struct upd
     }
     *incoming = (struct incoming){.block = block,
                                   .number = piece->number,
-                                  .started_ns = started_ns,
                                   .missing_len = piece->len,
                                   .is_snapshot = piece->is_snapshot};
     return incoming;
 }
 
-static void measure(struct follower *follower, const struct incoming *incoming, uint64_t now_ns)
-{
-    const size_t len = incoming->block->len;
-
-    if (len <= follower->measured_len || incoming->started_ns == 0 ||
-        now_ns == incoming->started_ns ||
-        (len < MEASURED_LEN_MIN && now_ns - incoming->started_ns < measured_min_ns))
-        return;
-    follower->measured_len = len;
-    follower->rate_bps = (uint64_t)(1e9 * (double)len / (double)(now_ns - incoming->started_ns));
-}
-
 bool follower_on_piece(struct follower *follower, const struct update_log *log,
-                       struct wire_cursor *r, uint64_t now_ns)
+                       struct wire_cursor *r)
 {
     struct piece piece = {0};
 
@@ -330,25 +357,28 @@ bool follower_on_piece(struct follower *follower, const struct update_log *log,
         return false;
     if (piece.transfer != follower->transfer || follower->transfer == 0)
         return true;
-    const bool is_announcement = r->left == 0 && piece.len > 0;
-
-    if (is_announcement && piece.number < follower->number) /* its block has overtaken it */
-        return true;
     if (piece.number - follower->number >= UPDATE_LOG_ENTRIES_MAX)
         return false;
     struct incoming **at = find_incoming(follower, piece.number);
 
     if (!*at)
-        *at = new_incoming(&piece, log, is_announcement ? now_ns : 0);
+        *at = new_incoming(&piece, log);
     if (!*at || (*at)->block->len != piece.len || r->left > (*at)->missing_len)
         return false;
     follower->want_ns = UINT64_MAX;
     (*at)->missing_len -= r->left;
     (*at)->backlog = piece.backlog;
-    if (!block_write((*at)->block, piece.offset, r->next, r->left))
+    return block_write((*at)->block, piece.offset, r->next, r->left);
+}
+
+bool follower_on_rate(struct follower *follower, struct wire_cursor *r)
+{
+    uint64_t bytes_per_s = 0;
+
+    wire_u64(r, &bytes_per_s);
+    if (!read_done(r))
         return false;
-    if ((*at)->missing_len == 0)
-        measure(follower, *at, now_ns);
+    follower->rate_bps = bytes_per_s;
     return true;
 }
 

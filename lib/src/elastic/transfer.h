@@ -13,8 +13,7 @@
  * the large blocks in files.  If that happens repeatedly the link is too slow, and the donor gives
  * up.
  *
- * The transport interleaves the pieces in flight, so they all arrive at about the same time.  An
- * empty piece therefore announces a block of several, and the follower times the block from that.
+ * Only the sender's transport knows a rate, so the donor reports it for the longest block so far.
  *
  *     unasked -> sending -> over
  *        |        ^   |
@@ -43,9 +42,13 @@ struct donor {
         struct block *block;  /* being sent */
         uint64_t number;      /* of that block */
         size_t sent_len;
-        bool is_snapshot, is_announced;
-        uint64_t snapshot_len; /* of the latest; 0: none has been sent */
-        uint32_t overtaken;    /* times since the follower last had everything */
+        bool is_snapshot;
+        uint64_t snapshot_len;       /* of the latest; 0: none has been sent */
+        uint32_t overtaken;          /* times since the follower last had everything */
+        size_t rated_len;            /* of the longest block whose rate has been reported */
+        size_t rating_len;           /* of the block whose rate is being read; 0: none */
+        struct deliveries delivered; /* since that block began */
+        struct deliveries reading;   /* of the peer's counters, which start again with each view */
     } list[ELASTIC_MEMBERS_MAX];
 };
 
@@ -76,8 +79,7 @@ struct follower {
     uint64_t want_ns;  /* when to ask; UINT64_MAX: the donor has answered */
     uint64_t number;   /* of the next block */
     uint64_t backlog;  /* entries that the donor had after the last block */
-    uint64_t rate_bps; /* of the largest block; 0: not measured */
-    size_t measured_len;
+    uint64_t rate_bps; /* as the donor has reported it, or 0 */
     struct incoming *incoming;
 };
 
@@ -89,7 +91,10 @@ void follower_advance(struct follower *follower, struct history history, struct 
 
 /* false: the message is malformed, or its block cannot be stored. */
 bool follower_on_piece(struct follower *follower, const struct update_log *log,
-                       struct wire_cursor *r, uint64_t now_ns);
+                       struct wire_cursor *r);
+
+/* The rate follows its block, so the transfer may have ended.  false: the message is malformed. */
+bool follower_on_rate(struct follower *follower, struct wire_cursor *r);
 
 /* The next block, with its reference, or NULL if that is not complete. */
 struct block *follower_next(struct follower *follower, bool *is_snapshot);
