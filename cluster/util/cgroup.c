@@ -41,11 +41,17 @@ static bool has_controller(const char *list, const char *controller)
     return strstr(padded_list, padded_name) != NULL;
 }
 
+struct limit {
+    double value;         /* HUGE_VAL: none */
+    char dir[PATH_BYTES]; /* of the group that sets it */
+    bool is_v2;
+};
+
 /* The walk includes the mount point, which is where a container sees its own group. */
-static double tightest_limit(const char *root, const char *controller, limit_fn *read_limit)
+static struct limit tightest_limit(const char *root, const char *controller, limit_fn *read_limit)
 {
     char path[PATH_BYTES], line[PATH_BYTES];
-    double tightest = HUGE_VAL;
+    struct limit tightest = {.value = HUGE_VAL};
     FILE *file;
 
     text_format(path, sizeof path, "%s/proc/self/cgroup", root);
@@ -67,8 +73,11 @@ static double tightest_limit(const char *root, const char *controller, limit_fn 
             text_format(path, sizeof path, "%s/sys/fs/cgroup/%s%s", root, is_v2 ? "" : controller,
                         group);
             const double limit = read_limit(path, is_v2);
-            if (limit > 0 && limit < tightest)
-                tightest = limit;
+            if (limit > 0 && limit < tightest.value) {
+                tightest.value = limit;
+                tightest.is_v2 = is_v2;
+                text_format(tightest.dir, sizeof tightest.dir, "%s", path);
+            }
         }
     }
     fclose(file);
@@ -82,7 +91,7 @@ static double memory_limit(const char *dir, bool is_v2)
 
 double cgroup_memory_bytes(const char *root)
 {
-    return tightest_limit(root, "memory", memory_limit);
+    return tightest_limit(root, "memory", memory_limit).value;
 }
 
 static double cpu_limit(const char *dir, bool is_v2)
@@ -96,5 +105,33 @@ static double cpu_limit(const char *dir, bool is_v2)
 
 double cgroup_cpus(const char *root)
 {
-    return tightest_limit(root, "cpu", cpu_limit);
+    return tightest_limit(root, "cpu", cpu_limit).value;
+}
+
+static double read_usage_us(const char *dir)
+{
+    static const char key[] = "usage_usec ";
+    char path[PATH_BYTES], line[64];
+    double usage_us = 0;
+
+    text_format(path, sizeof path, "%s/cpu.stat", dir);
+    FILE *file = fopen(path, "r");
+
+    if (!file)
+        return 0;
+    while (fgets(line, sizeof line, file))
+        if (strncmp(line, key, strlen(key)) == 0)
+            usage_us = strtod(line + strlen(key), NULL);
+    fclose(file);
+    return usage_us;
+}
+
+double cgroup_cpu_seconds(const char *root)
+{
+    const struct limit quota = tightest_limit(root, "cpu", cpu_limit);
+
+    if (isinf(quota.value))
+        return 0;
+    return quota.is_v2 ? read_usage_us(quota.dir) / 1e6
+                       : read_number(quota.dir, "cpuacct.usage", 0) / 1e9;
 }

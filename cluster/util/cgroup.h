@@ -13,4 +13,7 @@ double cgroup_memory_bytes(const char *root);
 /* The quota divided by its period, which may be a fraction. */
 double cgroup_cpus(const char *root);
 
+/* The CPU time of all processes under that quota.  0: there is none, or the time is not counted. */
+double cgroup_cpu_seconds(const char *root);
+
 #endif

@@ -36,7 +36,7 @@ static uint32_t threads_of_rank(const struct growth *growth, uint32_t size, uint
         quota_sharers += other->quota == own->quota;
     }
     const uint32_t quota = own->quota / quota_sharers;
-    const uint32_t unused_quota = quota - smaller(own->used, quota);
+    const uint32_t unused_quota = (own->quota - smaller(own->used, own->quota)) / quota_sharers;
     const uint32_t share = smaller(own->allowed / mask_sharers, quota);
     const uint32_t spare = smaller(own->idle / mask_sharers, unused_quota);
 

@@ -30,7 +30,7 @@ struct cores {
     uint64_t mask;          /* bit i: the affinity mask has a CPU whose number is i modulo 64 */
     uint32_t allowed, idle; /* in the affinity mask */
     uint32_t quota;         /* of the cgroup; UINT32_MAX: none */
-    uint32_t used;          /* by the process */
+    uint32_t used;          /* by all processes under that quota, or else by this one */
 };
 
 struct growth_report {

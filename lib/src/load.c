@@ -103,7 +103,8 @@ struct machine_load load_of_machine(const char *root)
 {
     return (struct machine_load){.wall_s = (double)clock_ns(CLOCK_MONOTONIC) / 1e9,
                                  .idle_s = idle_seconds(root),
-                                 .process_s = (double)clock_ns(CLOCK_PROCESS_CPUTIME_ID) / 1e9};
+                                 .process_s = (double)clock_ns(CLOCK_PROCESS_CPUTIME_ID) / 1e9,
+                                 .cgroup_s = cgroup_cpu_seconds(root)};
 }
 
 /* Containers on one kernel have the same boot ID, whatever their host names and addresses. */
@@ -130,11 +131,14 @@ struct cores load_cores(const char *root, const struct machine_load *before,
 {
     const cpu_set_t mask = affinity();
     const double wall_s = after->wall_s - before->wall_s;
+    /* Other processes, such as a data loader's workers, spend the same quota. */
+    const double used_s =
+        fmax(after->process_s - before->process_s, after->cgroup_s - before->cgroup_s);
     struct cores cores = {.machine = machine_id(root),
                           .allowed = millicores(CPU_COUNT(&mask)),
                           .idle = millicores((after->idle_s - before->idle_s) / wall_s),
                           .quota = millicores(cgroup_cpus(root)),
-                          .used = millicores((after->process_s - before->process_s) / wall_s)};
+                          .used = millicores(used_s / wall_s)};
 
     for (size_t cpu = 0; cpu < CPU_SETSIZE; cpu++)
         if (CPU_ISSET(cpu, &mask))

@@ -23,7 +23,7 @@ uint64_t load_thread_cpu_ns(void);
 
 /* Counters that only grow, in seconds.  `idle_s` is the sum over the affinity mask. */
 struct machine_load {
-    double wall_s, idle_s, process_s;
+    double wall_s, idle_s, process_s, cgroup_s;
 };
 
 /* `root` is prepended to every path: "" for the running system.  Without /proc, no core is idle. */

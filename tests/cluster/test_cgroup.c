@@ -70,6 +70,9 @@ START_TEST(cgroup__v2_takes_the_tightest_ancestor)
     put("sys/fs/cgroup/cpu.max", "400000 100000");
     put("sys/fs/cgroup/a/b/memory.max", "4096");
     put("sys/fs/cgroup/a/memory.max", "max");
+    put("sys/fs/cgroup/a/b/cpu.stat", "usage_usec 1000000");
+    put("sys/fs/cgroup/a/cpu.stat", "usage_usec 2500000\nuser_usec 7");
+    ck_assert_double_eq(cgroup_cpu_seconds(root), 2.5);
     ck_assert_double_eq(cgroup_cpus(root), 1.5);
     ck_assert_double_eq(cgroup_memory_bytes(root), 4096);
 }
@@ -86,6 +89,9 @@ START_TEST(cgroup__v1_has_a_group_per_controller)
     put("sys/fs/cgroup/cpu/other/cpu.cfs_period_us", "50000");
     put("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712");
     put("sys/fs/cgroup/memory/b/memory.limit_in_bytes", "8192");
+    ck_assert_double_eq(cgroup_cpu_seconds(root), 0);
+    put("sys/fs/cgroup/cpu/a/cpuacct.usage", "3000000000");
+    ck_assert_double_eq(cgroup_cpu_seconds(root), 3);
     ck_assert_double_eq(cgroup_cpus(root), 2);
     ck_assert_double_eq(cgroup_memory_bytes(root), 8192);
 }

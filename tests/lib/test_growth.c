@@ -49,6 +49,9 @@ static const struct {
     {"a spent quota",
      1,
      {{1, 0xffff, 16000, 7900, 8000, 8100}, {2, 0xffff, 16000, 15000, 8000, 1000}}},
+    {"the rest of a shared quota",
+     3,
+     {{1, 0xff, 8000, 7000, 16000, 11000}, {1, 0xff00, 8000, 7000, 16000, 11000}}},
     {"nothing known", 1, {{0}, {0}}},
 };
 
@@ -117,6 +120,8 @@ START_TEST(idle_time__counts_only_within_the_affinity_mask)
     ck_assert_uint_eq(cores.idle, 750);
     ck_assert_uint_eq(cores.used, 250);
     ck_assert_uint_eq(cores.quota, NO_QUOTA);
+    after.cgroup_s = before.cgroup_s + 10;
+    ck_assert_uint_eq(load_cores(root, &before, &after).used, 2500);
 }
 END_TEST
 
