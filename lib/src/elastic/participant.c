@@ -192,13 +192,22 @@ static void adopt_transfer_rate(struct participant *p)
         link_rate_set(&p->rate, is_upload_slower ? p->upload_bps : bytes_per_s);
 }
 
+/* A trial waits for the probe anyway.  Otherwise the group needs an active member at once. */
+static bool may_ask_donor(const struct participant *p)
+{
+    const bool is_urgent = is_active(p) && !p->view.is_trial;
+
+    return is_urgent || !probe_needs_idle_path(&p->probe, p->peering);
+}
+
 /* false: the donor has sent something that does not fit. */
 static bool follow(struct participant *p)
 {
     struct follower *follower = &p->follower;
     bool ok = true, is_snapshot = false;
 
-    follower_advance(follower, history_to_continue(p), p->peering);
+    if (may_ask_donor(p))
+        follower_advance(follower, history_to_continue(p), p->peering);
     for (struct block *block;
          ok && !is_log_full(p) && (block = follower_next(follower, &is_snapshot));) {
         ok = is_snapshot             ? on_snapshot(p, block)
@@ -669,7 +678,7 @@ static const char *advance(void *state)
     donor_advance(&p->donor, &p->log, p->peering);
     reports_advance(p);
     wake_at(p, p->report_ns);
-    if (p->follower.transfer != 0)
+    if (p->follower.transfer != 0 && may_ask_donor(p))
         wake_at(p, p->follower.want_ns);
     return NULL;
 }

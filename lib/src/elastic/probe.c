@@ -79,6 +79,15 @@ static uint64_t slow_start_ns(const struct uplink *uplink, const struct peer *pe
     return wanted_ns < long_duration_ns ? wanted_ns : long_duration_ns;
 }
 
+bool probe_needs_idle_path(const struct probe *probe, struct peering *peering)
+{
+    if (!probe_is_running(probe))
+        return false;
+    const struct peer *peer = peers_by_rank(&peering->peers, probe->rank);
+
+    return peer && slow_start_ns(peering->uplink, peer) > 0;
+}
+
 /* Returns the attempt's rate when it ends, and otherwise 0. */
 static uint64_t advance_attempt(struct probe *probe, struct peering *peering)
 {

@@ -34,6 +34,10 @@ struct probe {
 void probe_start(struct probe *probe, uint32_t rank, uint64_t len);
 bool probe_is_running(const struct probe *probe);
 
+/* Whether it runs on a path so long that slow start decides its result.  Data in the opposite
+ * direction would delay its acknowledgements, and with them that start. */
+bool probe_needs_idle_path(const struct probe *probe, struct peering *peering);
+
 /* Returns the rate in bytes a second when it ends, and otherwise 0. */
 uint64_t probe_advance(struct probe *probe, struct peering *peering);
 
