@@ -75,7 +75,7 @@ def training():
         confined = place.start(BIN.parent / "bin-tests/without_io_uring", NODE, "--join", f"127.0.0.1:{port}", *PATIENT)
         for data, doctor in doctors.items():
             rows = expect(doctor, data=data, key="ok none", version="ok", rate="warn .*strategy=auto")
-            check(all(float(rate) <= 2 for rate in re.findall(r"\d+\.\d", rows["rate"])), rows["rate"])
+            check(all(0 < float(rate) <= 2 for rate in re.findall(r"\d+\.\d", rows["rate"])), rows["rate"])
         expect(confined, io_uring="warn .*seccomp")
         events = place.events("a")
         check(events.count(" doctor peer=") == 5 and " node=" not in events, events)
