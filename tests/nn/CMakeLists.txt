@@ -35,7 +35,7 @@ endfunction()
 nn_program(optim_steps optim_steps.c)
 gradwire_script_test(NAME test_pytorch_optim
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/pytorch_optim.py $<TARGET_FILE:optim_steps>
-  LABELS nn slow)
+  LABELS nn slow long)
 nn_program(random_nets random_nets.c nets.c reference.c)
 gradwire_script_test(NAME test_pytorch_nets
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/pytorch_nets.py $<TARGET_FILE:random_nets>

@@ -69,7 +69,7 @@ foreach(name elastic split_launch machine standin)
 endforeach()
 torch_test(conformance FILE conformance.py ARGS --short LABELS pytorch imports_torch)
 
-foreach(name split_group lm lm_rows finetune defaults run_kind finetune_choice finetune_progress
+foreach(name split_group lm finetune defaults run_kind finetune_choice finetune_progress
     finetune_sources)
   torch_test(${name} LABELS pytorch imports_transformers)
 endforeach()
@@ -83,7 +83,7 @@ foreach(name lm_experts lm_hybrids finetune_result eval generation shipping)
 endforeach()
 
 gradwire_label("versions;imports_transformers" python_trainer)
-foreach(name elastic_memory split split_files split_losses split_memory split_models)
+foreach(name elastic_memory lm_rows split split_files split_losses split_memory split_models)
   torch_test(${name} LABELS integration versions imports_transformers)
 endforeach()
 foreach(name check eval_training finetune_overlap)
@@ -111,5 +111,5 @@ gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 
   COMMAND ${with_torch} tests/python/recipes.py CommandTest RecipeTest.test_trainer RecipeTest.test_accelerate
     ElasticRecipeTest)
 # One process, which imports pandas, scikit-learn and ONNX once.
-gradwire_script_test(NAME python_data_science LABELS python pytorch TIMEOUT 400
+gradwire_script_test(NAME python_data_science LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} -m unittest tests/python/test_frames.py tests/python/test_onnx.py tests/python/test_sklearn.py)
