@@ -30,6 +30,8 @@ _PEERS: dict[str, tuple[str, race.Settings]] = {
 
 
 def on_one_core(name: str, peer: str, is_trial: bool) -> Record:
+    # Gradwire would otherwise hash and sync on a second core, which the peer does not use.
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     case = one_machine.CASES[name]
     with tempfile.TemporaryDirectory(prefix="matmul-") as directory:
         paths, inputs = one_machine.write_inputs(case, Path(directory), _TRIAL_SHRINK if is_trial else 1)
