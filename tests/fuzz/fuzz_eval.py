@@ -29,7 +29,7 @@ PIECES = [re.findall(r"<[^<>]*>|\[/?[A-Z_]+\]|\w+|.", text) for text in TEXTS]
 def check_report(name, parts, is_cut_off=False, remarks=()):
     assert Answer(parts, parts).is_match and isinstance(parts.text, str)
     models = [Measured(name, [Outcome([Answer(parts, parts, is_cut_off, remarks=remarks)])] * 2)]
-    report = _table.model_table(models) + _table.label_table(models) + _table.footnotes(models)
+    report = _table.model_table(models) + _table.label_table(models) + _table.footnotes(models, [name])
     assert report.replace("\n", "").isprintable()
 
 

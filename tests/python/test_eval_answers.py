@@ -183,6 +183,27 @@ class Servers(common.EvalCase):
             self.assertIn("1/4", self.ask(lambda _: None))
             self.assertEqual(len(self.server.requests), count)
 
+    def test_a_record_that_is_always_refused_is_named_and_left_out_for_all_models(self):
+        self.train()
+        self.words = f"out {self.words} --no-base"
+        for fault in ((400, "too many tokens for the context"), (500, "cannot parse the call")):
+            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault)
+            self.assertRegex(table, r"not checked: 1 record that the server refuses \(data.jsonl, line 4\)")
+            places = [json.loads(line)["record"] for line in Path("out/eval-answers.jsonl").read_text().splitlines()]
+            self.assertEqual(places, [f"data.jsonl, line {number}" for number in (1, 2, 3)] * 2)
+
+    def test_a_server_that_begins_to_refuse_everything_fails_and_its_answers_are_kept(self):
+        budget = iter([None] * 2)
+        self.server.script = lambda _: next(budget, (400, "no credit"))
+        self.assert_refused(f"{self.words} --max-tokens 4", "HTTP 400", code=3)
+        self.assertIn("1/4", self.ask(lambda _: None))
+        self.assertEqual(len(self.server.requests), 2)
+
+    def test_the_file_has_the_content_as_the_server_sent_it(self):
+        self.ask(lambda _: completion(content="<think>a</think>b"), "--limit 1")
+        entry = json.loads(Path("eval-answers.jsonl").read_text())
+        self.assertEqual([entry[key] for key in ("generated", "reasoning", "content")], ["<think>a</think>b", "a", "b"])
+
     def test_kept_answers_are_not_used_for_a_different_model_request_or_file(self):
         Path("other.jsonl").write_text(Path("data.jsonl").read_text())
         changed = [f"{self.words} {option}" for option in ("--model n", "--system a", "--request-field seed=1")]

@@ -5,6 +5,7 @@ import contextlib
 import gc
 import hashlib
 from collections.abc import Sequence
+from itertools import compress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -41,6 +42,10 @@ class _Candidate(NamedTuple):
     encoder: Encoder
     records: list[Record]
     examples: list[Example]
+
+    def subset(self, are_kept: list[bool]) -> "_Candidate":
+        records, examples = compress(self.records, are_kept), compress(self.examples, are_kept)
+        return self._replace(records=list(records), examples=list(examples))
 
 
 def _candidates(results: Sequence[SavedResult], records: list[Record], system: str | None) -> list[_Candidate]:
@@ -114,7 +119,10 @@ class _Comparison:
             log(f"{model.name}: {counted(count, 'answer')} did not end within {self._max_tokens} tokens (--max-tokens)")
         return model
 
-    def ask(self, server: Server, records: list[Record], result: SavedResult | None, chat: Chat | None) -> Measured:
+    def ask(
+        self, server: Server, records: list[Record], result: SavedResult | None, chat: Chat | None
+    ) -> tuple[Measured, list[bool]]:
+        """Also returns for each record whether it stays in the comparison, which a refused one does not."""
         parser = chat.reply_parser() if chat else ReplyParser()
         questions = [
             questions_of(place, chat.as_trained(sample) if chat else sample, parser)
@@ -124,8 +132,10 @@ class _Comparison:
         if not questions:
             raise InputError("the data has only text, of which a server gives no loss; --url needs conversations")
         outcomes = measure_served(server, questions, parser, self._answers, repr(result.origin) if result else "")
-        asked = [record for record in records if not isinstance(record.sample, str)]
-        return self._finish(Measured(server.name, outcomes), asked, is_served=True)
+        in_order = iter(outcomes)
+        are_kept = [isinstance(record.sample, str) or next(in_order) is not None for record in records]
+        answered = [record for record in compress(records, are_kept) if not isinstance(record.sample, str)]
+        return self._finish(Measured(server.name, list(filter(None, outcomes))), answered, is_served=True), are_kept
 
     def _measure(self, whole: WholeModel, candidate: _Candidate, name: str) -> Measured:
         if whole.planner and whole.planner.precision == "nf4":
@@ -203,12 +213,15 @@ def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
     comparison = _Comparison(answers, max_tokens, measures_base=options.measures_base)
 
     log(records[0].preview())
-    served = []
+    served, refused = [], []
     if options.url is not None:  # first, since it is the likeliest to fail
         server = Server(options.url, options, _served_names(first, home), max_tokens)
         has_conversations = any(example.turns for each in candidates for example in each.examples)
         chat = candidates[0].encoder.chat if has_conversations else _chat_of(first)
-        served.append(comparison.ask(server, records, first, chat))
+        measured, are_kept = comparison.ask(server, records, first, chat)
+        served.append(measured)
+        refused = [record.place for record, is_kept in zip(records, are_kept, strict=True) if not is_kept]
+        records, candidates = list(compress(records, are_kept)), [each.subset(are_kept) for each in candidates]
     with explaining_memory("leave out the longest records"):
         by_result = list(map(comparison.measure, candidates))
     models = [model for group in (*by_result, served) for model in group]
@@ -217,4 +230,5 @@ def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
 
     title = f"{counted(len(records), 'record' if options.data else 'held-out record')}; 95% intervals in parentheses"
     agreement = _agreement(served[0], by_result[0][-1]) if served and by_result else ""
-    return "\n\n".join(filter(None, [title, label_table(models), model_table(models), footnotes(models), agreement]))
+    parts = [title, label_table(models), model_table(models), footnotes(models, refused), agreement]
+    return "\n\n".join(filter(None, parts))

@@ -17,17 +17,30 @@ _WAITS_S = (0.5, 1, 2, 4, 8, 16)  # before each further attempt, unless the serv
 _RETRY_AFTER_MAX_S = 600
 
 
-class TransientError(PeerError):
-    def __init__(self, message: str, retry_after_s: float = 0) -> None:
+class RequestError(PeerError):
+    def __init__(self, message: str, status: int = 0) -> None:
+        """`status` is 0 if the server has sent none."""
         super().__init__(message)
+        self.status = status
+
+
+class TransientError(RequestError):
+    def __init__(self, message: str, status: int = 0, retry_after_s: float = 0) -> None:
+        super().__init__(message, status)
         self.retry_after_s = retry_after_s
 
 
 class Dispatcher(Generic[_Result]):
     """Only `send` runs in other threads. Those are daemons, so that they do not delay Ctrl-C."""
 
-    def __init__(self, send: Callable[[int], _Result], numbers: Iterable[int]) -> None:
-        self._send, self._waiting = send, collections.deque(numbers)
+    def __init__(
+        self,
+        send: Callable[[int], _Result],
+        numbers: Iterable[int],
+        skip: Callable[[int, RequestError], bool] = lambda *_: False,
+    ) -> None:
+        """`skip` gets each lasting error, and returns whether to go on without that request."""
+        self._send, self._waiting, self._skip = send, collections.deque(numbers), skip
         self._finished: queue.SimpleQueue[tuple[int, _Result | Exception]] = queue.SimpleQueue()
         self._in_flight: dict[int, int] = {}  # with the limit under which each was sent
         self._failures: collections.Counter[int] = collections.Counter()
@@ -57,7 +70,7 @@ class Dispatcher(Generic[_Result]):
             return error
         failures = self._failures[number]
         if failures == len(_WAITS_S):
-            return PeerError(f"after {failures + 1} attempts, {error}")
+            return RequestError(f"after {failures + 1} attempts, {error}", error.status)
         if error.retry_after_s > _RETRY_AFTER_MAX_S:
             return PeerError(
                 f"{error}, and asks to wait {error.retry_after_s:.0f} s; the limit is {_RETRY_AFTER_MAX_S}"
@@ -79,9 +92,11 @@ class Dispatcher(Generic[_Result]):
                 self._start_requests()
             number, result = self._finished.get()
             sent_limit = self._in_flight.pop(number)
-            if isinstance(result, Exception):
-                fatal = fatal or self._retry(number, sent_limit, result)
-            else:
+            if not isinstance(result, Exception):
                 yield number, result
+            elif not fatal:
+                fatal = self._retry(number, sent_limit, result)
+                if isinstance(fatal, RequestError) and self._skip(number, fatal):
+                    fatal = None
         if fatal:
             raise fatal

@@ -34,7 +34,7 @@ class Answer(NamedTuple):
     is_cut_off: bool = False
     prompt: Sequence[Message] = ()
     remarks: Sequence[str] = ()  # The table counts the answers with each.
-    texts: tuple[str, str] | None = None  # both answers as a local model writes them
+    texts: tuple[str, str] | None = None  # both answers with the markup that their source has left in them
 
     @property
     def is_match(self) -> bool:

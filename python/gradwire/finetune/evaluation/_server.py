@@ -13,7 +13,7 @@ from ...errors import InputError, PeerError
 from ..data._call_syntax import UNREADABLE
 from ..data._reply import ReplyParser, message_parts
 from ..data._values import Message, check_depth
-from ._dispatch import Dispatcher, TransientError
+from ._dispatch import Dispatcher, RequestError, TransientError
 from ._endpoint import COMPLETIONS, KEY_VARIABLE, Endpoint, NoReply, Response
 from ._options import EvalOptions
 from ._questions import Question
@@ -131,9 +131,9 @@ class Server:
     def _refusal(self, path: str, response: Response, subject: str = "") -> PeerError:
         status, body, retry_after_s = response
         text = f"{self._endpoint.url.geturl()}{path} replied with HTTP {status} `{_excerpt(body)}`{subject}"
-        return (
-            TransientError(text, retry_after_s) if status in _TRANSIENT else PeerError(text + _ADVICE.get(status, ""))
-        )
+        if status in _TRANSIENT:
+            return TransientError(text, status, retry_after_s)
+        return RequestError(text + _ADVICE.get(status, ""), status)
 
     def key(self, question: Question, result: str) -> str:
         """A kept answer is used only under the same key. `result` describes the run that the model is from."""

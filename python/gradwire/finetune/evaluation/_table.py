@@ -11,6 +11,7 @@ from ._measures import EXACT_MATCH, Mean, Measured, Share, answer_shares, label_
 
 _ABSENT, _UNKNOWN = "-", "?"
 _SETTING_LEN = 40  # characters
+_NAMED_MAX = 5  # refused records
 
 
 def _share_text(share: Share) -> str:
@@ -99,8 +100,12 @@ def _remarks(model: Measured) -> list[str]:
     return [f"{model.name}: {counted(count, 'answer')} {remark}" for remark, count in counts.items() if count]
 
 
-def footnotes(models: Sequence[Measured]) -> str:
+def footnotes(models: Sequence[Measured], refused: Sequence[str]) -> str:
+    """`refused` has the places of the records that the server has refused."""
     unchecked = _unchecked(models[0])
+    if refused:
+        places = "; ".join(refused[:_NAMED_MAX]) + ("; ..." if len(refused) > _NAMED_MAX else "")
+        unchecked.insert(0, f"{counted(len(refused), 'record')} that the server refuses ({places})")
     lines = [f"not checked: {'; '.join(unchecked)}"] if unchecked else []
     lines += [line for model in models for line in _remarks(model)]
     return "\n".join(map(plain, lines))
