@@ -413,7 +413,7 @@ def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], toke
     first_sample = words[writer.spans[0]:writer.spans[1]].tolist()
     lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
              preview(tokenizer, first_sample)]
-    return Report(lines, reminders, min(writer.longest, context), system, needs, layouts.always_filled())
+    return Report(lines, reminders, min(writer.longest, context), system, needs, layouts.usually_filled())
 
 
 def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,

@@ -108,6 +108,7 @@ class Layouts:
         self._takes_documents = True
         self._found: set[str] = set()
         self.filled: collections.Counter[str] = collections.Counter()  # the records with content in each used field
+        self._combinations: collections.Counter[tuple[str, ...]] = collections.Counter()  # of fields with content
         self._latest: tuple[object, Selection | None] = None, None
         self.expected = " and ".join(side for side, _ in self._chosen) or EXPECTED
         self.unused = UnusedFields()
@@ -116,7 +117,7 @@ class Layouts:
         """Returns a reader that corrects nothing, but still leaves out bad answers and reports unused fields here."""
         other = Layouts((), self._system, is_literal=True)
         other._chosen, other._found, other.unused, other._obeys_marks = self._chosen, self._found, self.unused, True
-        other.filled = self.filled
+        other.filled, other._combinations = self.filled, self._combinations
         return other
 
     @property
@@ -137,9 +138,9 @@ class Layouts:
         """The fields that have been read, with or without content."""
         return self._found
 
-    def always_filled(self) -> list[str]:
-        """Returns the fields that have had content in every record of the commonest layout."""
-        return [name for name, count in self.filled.items() if count == max(self.filled.values())]
+    def usually_filled(self) -> list[str]:
+        """Returns the commonest combination of fields with content."""
+        return [name for names, _ in self._combinations.most_common(1) for name in names]
 
     def never_found(self) -> list[str]:
         """Returns the chosen fields that no record has had."""
@@ -350,8 +351,8 @@ class Layouts:
             texts = [sample]
         if not sample:
             raise BadRecord(f"{'+'.join(used)} is empty")
-        for name in dict.fromkeys(used):
-            if not is_empty(fields[name]) or name in selection.answer:
-                self.filled[name] += 1
+        filled = tuple(name for name in dict.fromkeys(used) if not is_empty(fields[name]) or name in selection.answer)
+        self.filled.update(filled)
+        self._combinations[filled] += 1
         self.unused.add(rest, selection, texts)
         return sample

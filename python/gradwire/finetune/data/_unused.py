@@ -92,6 +92,12 @@ class UnusedFields:
     def names(self) -> list[str]:
         return list(self._counts)
 
+    def possible_questions(self) -> list[str]:
+        """Returns those that could be a part of the question under a different name."""
+        other_roles = _METADATA | _REASONING | _ANSWER | _CLASS
+        return [name for name in self._counts
+                if name in self._original and other_roles.isdisjoint(re.findall("[a-z]+", name))]
+
     def add_of_message(self, name: str) -> None:
         if len(self._in_messages) < _NAMES_MAX:
             self._in_messages.add(name)

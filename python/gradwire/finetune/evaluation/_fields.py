@@ -18,9 +18,10 @@ _ADVICE = "rename its fields, or name them with --fields"
 
 class Fields(NamedTuple):
     chosen: Sequence[str] = ()  # with --fields, now or in training
-    trained: Sequence[str] = ()  # that had content in every record of the run
+    trained: Sequence[str] = ()  # that usually had content in the run's records
     are_given: bool = False  # whether `chosen` is from this command
     allows_mixture: bool = False  # As in training, some of several files may have a known layout instead.
+    had_joined_questions: bool = False  # as far as the held-out records show, if `trained` is not known
 
     def open(self, path: Path, encoding: str | None) -> DataFile:
         layouts = Layouts(self.chosen)
@@ -47,8 +48,17 @@ class Fields(NamedTuple):
             return len(self.chosen) < 2 and not layouts.unused.report(is_chosen=False)[1]
         return len(layouts.filled) >= len(required) and (self.allows_mixture or not self.chosen)
 
-    def check(self, data: DataFile, record_count: int) -> None:
+    def _report_short_questions(self, data: DataFile) -> None:
+        problem = f"the run's held-out questions have several parts, but most in {data.path} have one"
+        if unused := data.layouts.unused.possible_questions():
+            raise InputError(f"{problem}, without {', '.join(unused)}; {_ADVICE}")
+        log(f"warning: {problem}, so it may lack a field")
+
+    def check(self, data: DataFile, record_count: int, joined_count: int) -> None:
         """Call it after reading the records. Raises InputError if a field is missing."""
+        is_table_of_pairs = len(data.layouts.filled) > 1
+        if self.had_joined_questions and is_table_of_pairs and 2 * joined_count < record_count:
+            self._report_short_questions(data)
         layouts, required = data.layouts, self._required(data.layouts)
         empty = [name for name in self.trained if not layouts.filled[name]]
         if missing := [name for name in required if name not in layouts.found or name in empty]:
@@ -61,7 +71,7 @@ class Fields(NamedTuple):
             log(f"{problem}; reading {', '.join(layouts.filled) or 'it as it is'} instead")
         for name in self.trained:
             if not missing and (count := record_count - layouts.filled[name]) > 0:
-                log(f"warning: {data.path} has {counted(count, 'record')} without {name}, which all had in training")
+                log(f"warning: {data.path} has {counted(count, 'record')} without {name}, a field of training")
         notes, warnings = layouts.unused.report(is_chosen=layouts.has_choice, reader="eval")
         for line in notes + warnings:
             log(line)

@@ -2,6 +2,7 @@
 """Reads the records on which models are compared, with the readers of training."""
 
 import heapq
+import itertools
 import random
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -33,6 +34,12 @@ class Record(NamedTuple):
         if isinstance(self.sample, str) or self.sample.messages[0]["role"] != "system":
             return ""
         return str(self.sample.messages[0]["content"])
+
+    @property
+    def has_joined_question(self) -> bool:
+        """Whether a question has the blank line with which fields are joined."""
+        messages = [] if isinstance(self.sample, str) else self.sample.messages
+        return any(message["role"] == "user" and "\n\n" in message["content"] for message in messages)
 
     def preview(self) -> str:
         if isinstance(self.sample, str):
@@ -107,12 +114,23 @@ def read_records(paths: Sequence[Path], fields: Fields | None = None, encoding: 
     """With `fields`, it checks those, and reports the unused ones."""
     for path in paths:
         data, skipped, count = (fields or Fields()).open(path, encoding), Skipped(), 0
+        joined_count = 0
         for record in _records_of(data, skipped):
             count += 1
+            joined_count += record.has_joined_question
             yield record
         skipped.report(count)
         if fields:
-            fields.check(data, count)
+            fields.check(data, count, joined_count)
+
+
+def usual_fields(paths: Sequence[Path], encoding: str | None) -> list[str]:
+    """Returns those that a run on these files would record."""
+    layouts = Layouts()
+    for path in paths:
+        for _ in itertools.islice(_records_of(DataFile(path, layouts, encoding), Skipped()), _RECORDS_MAX):
+            pass
+    return layouts.usually_filled()
 
 
 def at_most(items: Iterable[_Item], limit: int | None) -> list[_Item]:

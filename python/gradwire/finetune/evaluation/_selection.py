@@ -4,6 +4,7 @@
 Each result gets the same records, but with the instruction that it was trained with.
 """
 
+import contextlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from ..data._sources import Source, file_hash
 from ..inference._saved import SavedResult, is_run
 from ._fields import Fields, encoding_like
 from ._options import EvalOptions
-from ._records import Record, at_most, read_records
+from ._records import Record, at_most, read_records, usual_fields
 
 
 def _data_files(options: EvalOptions) -> list[Path]:
@@ -29,10 +30,37 @@ def _data_files(options: EvalOptions) -> list[Path]:
     return list(dict.fromkeys(paths))
 
 
+def _trained_hashes(identity: object) -> str:
+    """Returns a text that contains them. A folder has a list of hashes for training, and one for validation."""
+    sources = identity.get("training") if isinstance(identity, dict) else [identity]
+    if not isinstance(sources, list):
+        return ""
+    return repr([source[:1] if isinstance(source, list) else source for source in sources])
+
+
+def _held_out(result: SavedResult) -> list[Record]:
+    path = result.held_out_file()
+    return list(read_records([path], encoding="utf-8")) if path else []
+
+
+def _derived_fields(result: SavedResult) -> Fields:
+    """The training files give the names, if they are unchanged. The held-out records have their fields joined."""
+    names, hashes = result.origin.data.get("training"), _trained_hashes(result.origin.data.get("identity"))
+    paths = [Path(str(name)) for name in names] if isinstance(names, list) else []
+    with contextlib.suppress(InputError, OSError):
+        if paths and all(path.is_file() and file_hash(path) in hashes for path in paths):
+            return Fields(trained=usual_fields(paths, result.origin.encoding or None))
+    with contextlib.suppress(InputError):
+        if records := _held_out(result):
+            return Fields(had_joined_questions=all(record.has_joined_question for record in records))
+    return Fields()
+
+
 def _trained_fields(result: SavedResult) -> Fields:
     """Releases up to 0.5.0 have recorded only the option."""
-    filled = result.origin.data.get("fields")
-    return Fields(result.origin.fields, list(map(str, filled)) if isinstance(filled, list) else ())
+    if isinstance(filled := result.origin.data.get("fields"), list):
+        return Fields(result.origin.fields, list(map(str, filled)))
+    return Fields(result.origin.fields) if result.origin.fields else _derived_fields(result)
 
 
 def _choose_fields(encodings: dict[Path, str | None], results: Sequence[SavedResult], options: EvalOptions) -> Fields:
@@ -62,25 +90,12 @@ def _read_data(paths: list[Path], results: Sequence[SavedResult], options: EvalO
         yield from read_records([path], None if is_saved else fields, encoding)
 
 
-def _trained_hashes(identity: object) -> str:
-    """Returns a text that contains them. A folder has a list of hashes for training, and one for validation."""
-    sources = identity.get("training") if isinstance(identity, dict) else [identity]
-    if not isinstance(sources, list):
-        return ""
-    return repr([source[:1] if isinstance(source, list) else source for source in sources])
-
-
 def _warn_of_training_data(paths: list[Path], results: Sequence[SavedResult]) -> None:
     for path in paths:
         digest = file_hash(path)
         for result in results:
             if digest in _trained_hashes(result.origin.data.get("identity")):
                 log(f"warning: {result.place} was trained on {path}, so its figures say little about new records")
-
-
-def _held_out(result: SavedResult) -> list[Record]:
-    path = result.held_out_file()
-    return list(read_records([path], encoding="utf-8")) if path else []
 
 
 def _as_in_data(record: Record, result: SavedResult) -> Record:
