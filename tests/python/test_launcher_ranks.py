@@ -8,8 +8,10 @@ import sys
 import unittest
 from unittest import mock
 
+from gradwire._hosting.launcher import _ranks
 from gradwire._hosting.launcher._shares import Resources, Share, divide, gpus_to_try, share_after_restart
 from gradwire._hosting.local import _gpus
+from gradwire._hosting.net._messages import Disconnected
 from join_case import JoinCase, free_port
 
 
@@ -69,6 +71,39 @@ class ThreadsTest(unittest.TestCase):
         launcher = ["sh", "-c", 'OMP_NUM_THREADS=1 TORCHELASTIC_RUN_ID=x "$@"; exit', "sh", sys.executable, "-c", code]
         for setting, expected in (("--unset=OMP_NUM_THREADS", "True\n"), ("OMP_NUM_THREADS=1", "False\n")):
             self.assertEqual(subprocess.check_output(["env", setting, *launcher], text=True), expected)
+
+
+class LostRankTest(unittest.TestCase):
+    def setUp(self):
+        self.stop = self.enterContext(mock.patch.object(_ranks, "SESSION", is_stopping=False)).stop
+        self.timer = self.enterContext(mock.patch.object(_ranks.threading, "Timer"))
+        self.first = _ranks._FirstRank(mock.Mock(size=2), "command")
+
+    def connect(self, ending):
+        link = mock.Mock()
+        link.receive.return_value = {"rank": 1, "command": "command"}
+        link.poll.side_effect = [resources()._asdict(), ending]
+        self.first._serve(link)
+
+    def stops_after_wait(self, number):
+        _, check, arguments = self.timer.call_args_list[number].args
+        check(*arguments)
+        return self.stop.called
+
+    def test_a_rank_that_reports_its_failure_ends_the_run_at_once(self):
+        self.connect({"code": 1})
+        self.stop.assert_called_once()
+
+    def test_a_lost_rank_ends_the_run_unless_it_is_started_again(self):
+        for _ in range(2):
+            self.connect(Disconnected("lost"))
+        self.assertEqual([self.stops_after_wait(number) for number in (0, 1)], [False, True])
+
+    def test_a_rank_that_has_returned_to_the_host_does_not_end_the_run(self):
+        self.first._nodes = 2
+        self.first._on_open(mock.Mock(has_taken_steps=lambda: False, count_machines=lambda: 2))
+        self.connect(Disconnected("lost"))
+        self.assertFalse(self.stops_after_wait(0))
 
 
 class FailureTest(JoinCase):

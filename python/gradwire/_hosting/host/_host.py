@@ -208,6 +208,10 @@ class Host:
         """Releases the machines that have connected only to be part of a plan."""
         self._roster.outcome = Outcome.PLANNED
 
+    def count_machines(self) -> int:
+        """Counts this one, and those that are connected now."""
+        return 1 + len(self._roster.joiners())
+
     def has_taken_steps(self) -> bool:
         """Returns whether the group of this command has, which then no longer waits for --nodes."""
         return bool(self._children and self._children.has_steps)

@@ -34,8 +34,7 @@ from ._shares import Resources, Share, divide, gpus_to_try, own_resources, share
 
 _ARRIVAL_S = 300  # All ranks must have started within this time.
 _FAREWELL_S = 15  # Rank 0 and a rank that has failed wait this long for each other.
-_RETURN_S = 120  # A rank must not keep its allocation for a day after rank 0 has died.
-_SIGNAL_S = 1  # A launcher's signal to all ranks may reach rank 0 this much later than another.
+_RETURN_S = 120  # Ranks wait this long for one that was lost, so that they do not keep their allocation for a day.
 _NO_SIZE_LIMIT = 1 << 62
 
 OnOpen = Callable[[Host], None]
@@ -68,6 +67,8 @@ class _FirstRank:
         self._host: Host | None = None
         self._code: int | None = None
         self._arrived, self._gone = {0}, {0}
+        self._links: dict[int, Link] = {}  # the latest of each rank
+        self._nodes = 0  # that the run waits for
         self._problem = ""
         # These are filled in this order, and all are indexed by rank.
         self._resources: dict[int, Resources] = {}
@@ -76,9 +77,12 @@ class _FirstRank:
         self._shares: dict[int, Share] = {}
         self._restart_lock = threading.Lock()
 
+    def _is_starting(self) -> bool:
+        return self._code is None and not self._problem and not (self._host and self._host.has_taken_steps())
+
     def _give_up(self, problem: str) -> None:
         """Once the run has taken a step, it goes on without that rank."""
-        if self._code is None and not self._problem and not (self._host and self._host.has_taken_steps()):
+        if self._is_starting():
             self._problem = problem
             SESSION.stop()
 
@@ -91,7 +95,7 @@ class _FirstRank:
         """Waits for that condition. Returns False if the run ends first, and raises if that rank fails."""
         while self._code is None and not is_ready():
             if link.poll(POLL_S, "exit"):
-                raise Disconnected("it has exited")
+                raise PeerError("it has exited")
         return self._code is None
 
     def _admit(self, link: Link, rank: int) -> None:
@@ -115,6 +119,8 @@ class _FirstRank:
         first = link.receive("rank")
         rank, size = first["rank"], self._placement.size
         self._arrived.add(rank)
+        self._gone.discard(rank)
+        self._links[rank] = link
         try:
             if first["command"] != self._command:
                 self._give_up(f"rank {rank} has different arguments; for a run on each rank, add --ignore-launcher")
@@ -127,18 +133,32 @@ class _FirstRank:
             self._watch(link, lambda: False)
             link.send("exit", code=self._code)
             link.receive()  # The rank closes the connection once it has read that.
+        except Disconnected:
+            self._on_lost(rank, link)
         except Error:
-            self._on_lost(rank)
-        finally:
-            self._gone.add(rank)
-
-    def _on_lost(self, rank: int) -> None:
-        is_spare = rank in self._shares and self._shares[rank].is_spare
-        if is_spare or self._code is not None:
-            return
-        time.sleep(_SIGNAL_S)
-        if not SESSION.is_stopping:
             self._give_up(f"rank {rank} has failed before the first step, and its output shows why")
+        finally:
+            if self._links[rank] is link:
+                self._gone.add(rank)
+
+    def _is_awaited(self, rank: int, link: Link) -> bool:
+        """Returns whether the run still needs that rank, which has not connected again since `link`."""
+        is_spare = rank in self._shares and self._shares[rank].is_spare
+        return self._links[rank] is link and not is_spare and self._is_starting() and not SESSION.is_stopping
+
+    def _check_return(self, rank: int, link: Link) -> None:
+        """After an outage, a rank that has its ticket returns only to the host."""
+        has_all_machines = self._host and self._host.count_machines() >= self._nodes
+        if self._is_awaited(rank, link) and not has_all_machines:
+            self._give_up(f"rank {rank} was lost before the first step, and has not returned in {_RETURN_S} s")
+
+    def _on_lost(self, rank: int, link: Link) -> None:
+        """Its launcher may start it again, or only the network may have failed."""
+        if self._is_awaited(rank, link):
+            log(f"lost rank {rank}; waiting up to {_RETURN_S} s for it to return")
+            timer = threading.Timer(_RETURN_S, self._check_return, (rank, link))
+            timer.daemon = True
+            timer.start()
 
     def _wait_for_all(self, answers: Sized) -> None:
         """`_give_up` interrupts this."""
@@ -181,8 +201,8 @@ class _FirstRank:
             try:
                 self._divide_machines()
                 spare_count = sum(share.is_spare for share in self._shares.values())
-                nodes = max(options.nodes, self._placement.size) - spare_count
-                code = run_host(dataclasses.replace(options, nodes=nodes), self._on_open)
+                self._nodes = max(options.nodes, self._placement.size) - spare_count
+                code = run_host(dataclasses.replace(options, nodes=self._nodes), self._on_open)
             except KeyboardInterrupt:
                 code = STOPPED
             finally:
