@@ -36,6 +36,11 @@ def note_finish(is_main: bool) -> None:
         _write(Path(marker), MAIN if is_main else OTHER)
 
 
+def has_finished() -> bool:
+    """Whether any process of this member has reached the end of the run."""
+    return os.path.exists(os.environ.get(VARIABLE, ""))
+
+
 def dismissal_file(marker: Path) -> Path:
     return marker.with_name(f"dismissed-{marker.name}")
 

@@ -45,6 +45,15 @@ class MemberTest(JoinCase):
         host.wait_for("(?s)trains.*InputError: this script has finished its run and begins a second one")
         self.assertEqual(host.process.wait(LIMIT_S), 1, host.log())
 
+    def test_a_second_block_in_a_further_process_is_refused_on_each_machine_of_a_pool(self):
+        sweep = "import subprocess, sys\nfor _ in 'ab': subprocess.run([sys.executable, 't.py', '8'])"
+        self.write({"sweep.py": sweep})
+        host = self.host("--pool", "lab", "--nodes", 2, "sweep.py")
+        joiner = self.start("a", "join", "--yes", host.ticket())
+        for command in (host, joiner):
+            command.wait_for("InputError: this script has finished its run and begins a second one")
+            self.assertEqual(command.process.wait(LIMIT_S), 0, command.log())
+
 
 if __name__ == "__main__":
     unittest.main()

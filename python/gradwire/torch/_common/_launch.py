@@ -14,7 +14,7 @@ from typing import Any
 from torch import distributed as dist
 
 from ..._coordinator_process import Coordinator, start_child
-from ..._finished import is_supervised, note_finish
+from ..._finished import has_finished, is_supervised, note_finish
 from ..._launcher import find_launcher
 from ..._waiting import slices
 from ...errors import InputError
@@ -25,7 +25,7 @@ _WAIT_S = 300  # for the other ranks, as in `launch`
 _LEAVE_S, _POLL_S = 3, 0.1
 _GRACE_MAX_S = 86400
 
-_finished: set[str] = set()  # the addresses at which this process has finished a run
+_finished: set[str] = set()  # the addresses at which this process has finished a run, with "" for one alone
 _open: set[tuple[int, str | None]] = set()  # the thread and the address of each open Elastic block
 
 
@@ -88,7 +88,8 @@ class Placement:
             # The ranks of a split model tell the coordinator how many they are, so that it can name a mistake.
             start = _dead_options() if is_split else ("--nodes", str(self.size))
             self._options = start + _grace_options() + _use_all_options()
-        if self.address in _finished and is_supervised() and self.address == os.environ.get("GRADWIRE_JOIN"):
+        is_second = self.address in _finished if _finished else has_finished()  # A sweep may use a process for each.
+        if is_second and is_supervised() and self.address == os.environ.get("GRADWIRE_JOIN", ""):
             raise InputError("this script has finished its run and begins a second one, but `gradwire run` serves "
                              "only one Elastic or Split block, or one train() of a Trainer. Put all loops into one "
                              "block, or give each run a `gradwire run` of its own")
@@ -148,8 +149,7 @@ class Placement:
 
     def note_finish(self, is_main: bool) -> None:
         note_finish(is_main)
-        if self.address:
-            _finished.add(self.address)
+        _finished.add(self.address or "")
 
     def report_failure(self) -> None:
         """Not fatal: after a restart of this rank, the earlier coordinator still has the port."""
