@@ -9,6 +9,9 @@ With --split, each machine holds only some of the layers. Use torchrun, srun or 
 
     RANK=0 WORLD_SIZE=3 MASTER_ADDR=host python examples/finetune.py openai-community/gpt2 book.txt --split
 
+It reads one file. It takes no JSON values as answers, and the only mark that it obeys is a message's `weight` of 0.
+It does not adapt answers to the generation prompt, unify the layouts of tools, or remove doubled special tokens.
+
 Needs transformers and peft. `gradwire finetune` does the same with less setup; see docs/guide/finetune.md.
 """
 import argparse
