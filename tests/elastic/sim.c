@@ -247,6 +247,27 @@ static void cut_off_in_last_round(const struct machine *finished)
     setup.has_faults |= setup.has_cut_off;
 }
 
+static bool has_ended_rounds(const struct participant *p)
+{
+    return p->view.ends_rounds && p->exchanges > 0 && !p->is_local;
+}
+
+/* Equal histories promise equal states, but rounds leave each member its own optimizer state. */
+static void check_end_of_rounds(const struct machine *machine)
+{
+    const struct participant *own = &machine->script.participant;
+
+    if (!has_ended_rounds(own))
+        return;
+    for (const struct machine *at = world.machines; at < world.machines + HUB; at++) {
+        const struct participant *other = &at->script.participant;
+
+        if (at != machine && at->worker && has_ended_rounds(other))
+            require(!history_equal(own->log.end, other->log.end),
+                    "two members have the same history after their rounds");
+    }
+}
+
 static void after_script(struct machine *machine)
 {
     check_drift(machine);
@@ -261,6 +282,7 @@ static void after_turn(struct machine *machine)
     if (!machine->worker || !machine->script.participant.is_connected)
         return;
     check_memory(machine);
+    check_end_of_rounds(machine);
     hang_in_gradient(machine);
     require(setup.scenario != RECOVERING_LINKS || setup.has_faults || setup.has_switched ||
                 !machine->script.participant.exchange.offer.block,
