@@ -42,7 +42,7 @@ gradwire_script_test(NAME sim_elastic COMMAND sim_elastic 1 ${seeds} LABELS sim 
 gradwire_script_test(NAME sim_elastic_costs COMMAND sim_elastic 1 ${costs_seeds} costs LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_gradients COMMAND sim_elastic 1 ${gradients_seeds} gradients LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_auto COMMAND sim_auto 1 30 LABELS sim TIMEOUT 300)
-gradwire_script_test(NAME sim_costs COMMAND sim_costs 1 10 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_costs COMMAND sim_costs 1 11 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_endings COMMAND sim_endings 1 ${seeds} LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_faulty COMMAND sim_faulty 1 ${seeds} LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_home COMMAND sim_home 1 30 LABELS sim TIMEOUT 300)

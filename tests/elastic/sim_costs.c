@@ -36,7 +36,9 @@ static const struct story {
                {"a long sample", 8, 2, 1, 0, 1.3, LONG_SAMPLE, 10},
                {"a hung member", 8, 2, 1, 0, 1.3, HANG, 10},
                {"four distant members", 32, 4, 1, 0, 3.7, NOTHING, 400},
-               {"a long sample far away", 8, 2, 1, 0, 1.3, LONG_SAMPLE, 400}};
+               {"a long sample far away", 8, 2, 1, 0, 1.3, LONG_SAMPLE, 400},
+               /* Its probe lasts longer than its donor would wait for a request. */
+               {"a distant newcomer", 8, 2, 1, 0, 1.9, ARRIVAL, 50}};
 
 static const uint64_t sample_ns = 1875000000;
 

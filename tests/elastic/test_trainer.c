@@ -263,6 +263,30 @@ START_TEST(trainer__sends_no_state_that_could_not_be_saved)
 }
 END_TEST
 
+START_TEST(donor__drops_an_outdated_snapshot_that_was_not_requested)
+{
+    static struct peering peering;
+    struct participant *p = &script.participant;
+
+    load((struct pass_settings){.samples = 8, .epochs = 1, .batch = 4, .micro_batch = 4});
+    struct block *snapshot = block_new(FLOATS);
+
+    p->donor = (struct donor){.count = 1, .list = {{.transfer = 1, .until = UINT64_MAX}}};
+    donor_prepare(&p->donor);
+    donor_on_snapshot(&p->donor, snapshot, p->log.end.position);
+    block_release(snapshot);
+    donor_advance(&p->donor, &p->log, &peering);
+    ck_assert_uint_eq(donor_needed(&p->donor), p->log.end.position);
+
+    p->log.replayable_from = p->log.end.position + 1;
+    donor_advance(&p->donor, &p->log, &peering);
+    donor_prepare(&p->donor);
+    ck_assert_ptr_null(p->donor.list[0].block);
+    ck_assert_uint_eq(donor_needed(&p->donor), UINT64_MAX);
+    ck_assert(donor_awaits_request(&p->donor));
+}
+END_TEST
+
 START_TEST(trainer__reports_planned_steps_and_ends_a_round_at_the_views_limit)
 {
     struct participant *p = &script.participant;
@@ -341,6 +365,7 @@ int main(void)
     tcase_add_test(tcase, progress__knows_what_the_others_can_add_to_a_last_round);
     tcase_add_test(tcase, trainer__hands_in_the_rest_of_a_discarded_offer);
     tcase_add_test(tcase, trainer__sends_no_state_that_could_not_be_saved);
+    tcase_add_test(tcase, donor__drops_an_outdated_snapshot_that_was_not_requested);
     tcase_add_test(tcase, trainer__reports_planned_steps_and_ends_a_round_at_the_views_limit);
     tcase_add_loop_test(api, pass__planned_steps_change_neither_its_end_nor_its_progress, 0, 2);
     tcase_add_test(api, options__refuse_an_unknown_kind_of_optimizer);

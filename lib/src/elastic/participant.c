@@ -399,11 +399,15 @@ static void on_note(const struct participant *p, const struct input *input)
         actions_event(p->uplink->out, EVENT_NOTE, "%s", text);
 }
 
+static bool may_donate(const struct participant *p)
+{
+    return !p->snapshot && p->follower.transfer == 0;
+}
+
 static const char *on_peer_message(struct participant *p, const struct input *input)
 {
     struct wire_cursor r = wire_reader(input->body, input->body_len);
     const bool is_for_exchange = is_active(p) && input->head.view == p->view_number;
-    const bool may_donate = !p->snapshot && p->follower.transfer == 0;
     uint64_t kind = PEER_KINDS;
     bool ok = true;
 
@@ -420,7 +424,7 @@ static const char *on_peer_message(struct participant *p, const struct input *in
         exchange_on_peak(&p->exchange, &r);
     else if (kind == PEER_RETRACTION && is_for_exchange)
         exchange_on_retraction(&p->exchange, &r);
-    else if (kind == PEER_WANT && may_donate)
+    else if (kind == PEER_WANT && may_donate(p))
         ok = donor_on_want(&p->donor, &p->log, &r);
     else if (kind == PEER_PIECE)
         ok = follower_on_piece(&p->follower, &p->log, &r);
@@ -675,6 +679,10 @@ static const char *advance(void *state)
         return "another member's update does not fit this one";
     advance_halt(p);
     p->donor.is_idle = p->caller.is_finished || p->leaving == LEAVING_WAITS;
+    /* With costs no snapshot can be saved during a step.  A follower that asks only after its probe
+     * would join a whole step later. */
+    if (p->view.has_costs && !p->view.is_local && may_donate(p))
+        donor_prepare(&p->donor);
     donor_advance(&p->donor, &p->log, p->peering);
     reports_advance(p);
     wake_at(p, p->report_ns);

@@ -144,8 +144,8 @@ static void offer_step(struct trainer *t, uint64_t now_ns)
     task_offer(t, &offer, now_ns);
 }
 
-/* With costs a share is one task, during which no snapshot can be saved.  A follower asks for one
- * just after the view arrives, so a short wait lets it join a whole step earlier. */
+/* With costs a share is one task, during which no snapshot can be saved.  A follower that
+ * donor_prepare leaves out asks just after the view arrives, so a short wait spares it a step. */
 static bool awaits_request(struct trainer *t, uint64_t now_ns)
 {
     const struct participant *p = t->participant;

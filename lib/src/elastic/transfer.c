@@ -72,6 +72,24 @@ void donor_set_view(struct donor *donor, const struct elastic_view *view)
     *donor = next;
 }
 
+void donor_prepare(struct donor *donor)
+{
+    for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        if (out->state != OUTGOING_UNASKED || out->is_held || out->until != UINT64_MAX)
+            continue;
+        out->state = OUTGOING_NEEDS_SNAPSHOT;
+        out->is_held = true;
+    }
+}
+
+static void drop_held_snapshot(struct outgoing *out)
+{
+    block_release(out->block);
+    out->block = NULL;
+    out->is_snapshot = false;
+    out->state = OUTGOING_UNASKED;
+}
+
 bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r)
 {
     struct history history = {0};
@@ -83,7 +101,12 @@ bool donor_on_want(struct donor *donor, const struct update_log *log, struct wir
         return false;
     struct outgoing *out = find_outgoing(donor, transfer);
 
-    if (!out || out->state != OUTGOING_UNASKED)
+    if (!out)
+        return true;
+    if (out->is_held && update_log_continues(log, history))
+        drop_held_snapshot(out);
+    out->is_held = false;
+    if (out->state != OUTGOING_UNASKED)
         return true;
     if (update_log_continues(log, history))
         out->block = block_new(0);
@@ -247,8 +270,15 @@ static void give_up(struct outgoing *out, struct peering *peering)
 void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering)
 {
     for (struct outgoing *out = donor->list; out < donor->list + donor->count; out++) {
+        const bool is_outdated = out->state == OUTGOING_SENDING && is_overtaken(donor, out, log);
+
         advance_rating(out, peering);
-        if (out->state == OUTGOING_SENDING && is_overtaken(donor, out, log)) {
+        if (out->is_held) {
+            if (is_outdated)
+                drop_held_snapshot(out);
+            continue;
+        }
+        if (is_outdated) {
             out->state = OUTGOING_OVERTAKEN;
             if (++out->overtaken == SNAPSHOTS_MAX)
                 give_up(out, peering);

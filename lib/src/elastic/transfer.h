@@ -43,6 +43,7 @@ struct donor {
         uint64_t number;      /* of that block */
         size_t sent_len;
         bool is_snapshot;
+        bool is_held;                /* donor_prepare has begun it, and no request has come */
         uint64_t snapshot_len;       /* of the latest; 0: none has been sent */
         uint32_t overtaken;          /* times since the follower last had everything */
         size_t rated_len;            /* of the longest block whose rate has been reported */
@@ -54,6 +55,10 @@ struct donor {
 
 /* Keeps the transfers that the view continues.  NULL ends all. */
 void donor_set_view(struct donor *donor, const struct elastic_view *view);
+
+/* Makes the followers that the group does not wait for need a snapshot before they ask, once each.
+ * It is sent only on request, and dropped if it is outdated or needless by then. */
+void donor_prepare(struct donor *donor);
 
 /* false: the message is malformed. */
 bool donor_on_want(struct donor *donor, const struct update_log *log, struct wire_cursor *r);
