@@ -30,6 +30,7 @@ from gradwire.errors import Error
 from gradwire.finetune.export._agreement import find_departure, is_broken
 from gradwire.finetune.plan._record import warn_of_changes
 from gradwire.finetune.result import _edits, _gguf, _llama_cpp
+from gradwire.finetune.result._modelfile import write_modelfile
 from gradwire.finetune.result._origin import Origin, read_origin
 from gradwire.finetune.result._range import Range
 from gradwire.torch._lm import _export, _opening
@@ -231,6 +232,19 @@ class Quick(MergeCase):
         self.assertEqual(config["rope_theta"], config["rope_parameters"]["rope_theta"])
         finish(system='a"""\nFROM other', merge=True)
         self.assertNotRegex(Path("out/model/Modelfile").read_text(), "(?m)^(SYSTEM|FROM other)")
+
+    def test_a_model_with_tools_is_sent_to_llama_server(self):
+        train(needs=["tools"])
+        self.command("merge out")
+        self.assertRegex(self.log.getvalue(), "merge out/model --gguf\n  llama-server --model out/model/model.gguf")
+        self.assertNotIn("ollama create", self.log.getvalue())
+
+    def test_ollama_is_told_the_tags_of_a_model_that_reasons(self):
+        for opening in ("", "<think>"):
+            tokenizer = make_tokenizer()
+            tokenizer.chat_template += "{% if add_generation_prompt %}" + opening + "{% endif %}"
+            write_modelfile(Path(), tokenizer, [tokenizer.eos_token_id], None, Origin(), adds_start=False)
+            self.assertEqual("<think>{{ .Thinking }}</think>" in Path("Modelfile").read_text(), bool(opening))
 
     def test_the_template_of_a_gguf_file_adds_the_instruction_as_text(self):
         system, tokenizer = '" %}{{ 1 }} \\n\r\n😀', make_tokenizer()

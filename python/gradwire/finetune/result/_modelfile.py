@@ -28,6 +28,8 @@ _FIND_QUESTIONS = """{{- $first := -1 }}{{ $last := -1 }}
 {{- range $i, $_ := .Messages }}{{ if eq .Role "user" }}
   {{- if lt $first 0 }}{{ $first = $i }}{{ end }}{{ $last = $i }}
 {{- end }}{{ end }}"""
+# Ollama separates an answer's reasoning only if it finds the tags around this field. No trained prompt has it.
+_THINKING = "{{ if and .Thinking (gt $i $last) }}<think>{{ .Thinking }}</think>{{ end }}"
 
 
 class _Frame(NamedTuple):
@@ -76,7 +78,7 @@ def _constant(text: str) -> str:
     return '{{ "' + escaped + '" }}'
 
 
-def _template_lines(frame: _Frame) -> Iterator[str]:
+def _template_lines(frame: _Frame, thinking: str) -> Iterator[str]:
     actions = _Frame(*("{{ $.System }}".join(map(_constant, text.split(_SYSTEM))) for text in frame))
     yield "  {{- range $i, $_ := .Messages }}"
     yield '    {{- if eq .Role "user" }}'
@@ -89,26 +91,27 @@ def _template_lines(frame: _Frame) -> Iterator[str]:
     yield "      {{- else }}" + actions.answer
     yield "      {{- end }}"
     # When Ollama shortens a conversation, an answer may be left without its question.
-    yield '    {{- else if and (eq .Role "assistant") (gt $i $first) }}{{ .Content }}'
+    yield '    {{- else if and (eq .Role "assistant") (gt $i $first) }}' + thinking + "{{ .Content }}"
     yield "    {{- end }}"
     yield "  {{- end }}"
 
 
-def _chat_template(chat: Chat, system: str, added_start: str) -> str:
+def _chat_template(chat: Chat, system: str, added_start: str, thinking: str) -> str:
     warnings: set[str] = set()
     given, trained = (_without_start(_find_frame(chat, instruction, warnings), added_start, warnings)
                       for instruction in (_SYSTEM, system))
     for warning in sorted(warnings):
         log(f"warning: {warning}")
-    return "\n".join([_FIND_QUESTIONS, "{{- if .System }}", *_template_lines(given),
-                      "{{- else }}", *_template_lines(trained), "{{- end }}"])
+    return "\n".join([_FIND_QUESTIONS, "{{- if .System }}", *_template_lines(given, thinking),
+                      "{{- else }}", *_template_lines(trained, thinking), "{{- end }}"])
 
 
 def _template(tokenizer: Any, ends: list[int], system: str, *, adds_start: bool) -> str:
     """Raises BadRecord if the chat template cannot be expressed."""
     start = tokenizer.bos_token or ""
     if is_for_chat(tokenizer, ends):
-        return _chat_template(Chat(tokenizer), system, start if adds_start else "")
+        thinking = _THINKING if re.search("</?think>", str(tokenizer.chat_template)) else ""
+        return _chat_template(Chat(tokenizer), system, start if adds_start else "", thinking)
     lacks_start = not adds_start and tokenizer("a")["input_ids"][:1] == [tokenizer.bos_token_id]
     return (_constant(start) if lacks_start else "") + "{{ .Prompt }}"
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from ..._json_files import read_object
 from ._metrics import BEST
+from ._origin import read_origin
 
 MODELFILE, GGUF = "Modelfile", "model.gguf"
 _NAME_MAX = 80  # of a model in Ollama
@@ -34,10 +35,14 @@ def _ollama_command(model: Path) -> str:
     return f"ollama create {name} -f {_word(model / MODELFILE)} && ollama run {name}"
 
 
+def _server_command(model: Path) -> str:
+    return f"llama-server --model {_word(model / GGUF)}"
+
+
 def _ollama_lines(model: Path) -> list[str]:
     if (model / GGUF).exists():
         return ["to run it in Ollama, or in llama.cpp:", f"  {_ollama_command(model)}",
-                f"  llama-server --model {_word(model / GGUF)}"]
+                f"  {_server_command(model)}"]
     lines = ["to make a GGUF file for Ollama and llama.cpp:", f"  gradwire merge {_word(model)} --gguf"]
     # Ollama's own importer refuses or misreads other architectures, but it takes tokenizers that the converter refuses.
     if (model / MODELFILE).exists() and read_object(model / "config.json").get("model_type") == "llama":
@@ -62,7 +67,12 @@ def usage_text(result: Path, model: Path, *, is_merged: bool, held_out: Path | N
              *_eval_lines(result, held_out)]
     if best:
         lines += ["to make a whole model of the best adapter:", f"  gradwire merge {_word(best)}"]
-    if is_merged:
+    if "tools" in read_origin(result).needs:
+        lines.append("to serve it with tools, which Ollama's Modelfile does not cover:")
+        if not (is_merged and (model / GGUF).exists()):
+            lines.append(f"  gradwire merge {_word(model if is_merged else result)} --gguf")
+        lines.append(f"  {_server_command(model)}")
+    elif is_merged:
         lines += _ollama_lines(model)
     else:
         lines += ["to make a whole model of the last adapter, and run that in Ollama:",
