@@ -21,6 +21,8 @@ TEXTS = (
     '[THINK]a[/THINK][TOOL_CALLS]f[ARGS]{"a": 1}',
     "<tool_call><function=f><parameter=a>1</parameter></function></tool_call>",
     '{"name": "f", "parameters": "{}"}',
+    """<functioncall> {"name": "f", "arguments": '{"a": "b"}'}""",
+    "<tool_call>{'name': 'f', 'arguments': {'a': (True, '}')}}</tool_call>",
     '[f(a="b", c={1: 2})]',
 )
 PIECES = [re.findall(r"<[^<>]*>|\[/?[A-Z_]+\]|\w+|.", text) for text in TEXTS]

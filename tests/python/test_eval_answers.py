@@ -176,6 +176,66 @@ class Servers(common.EvalCase):
         entry = json.loads(Path("eval-answers.jsonl").read_text())
         self.assertEqual([each["calls"][0]["name"] for each in entry["earlier"]], ["time", "weather"])
 
+    def write_calls_as_text(self, call, role="tool", result="20"):
+        messages = [*common.chat("Weather?", call), {"role": role, "content": result}, *common.chat("", "Warm")]
+        common.write("data.jsonl", [{"id": number, "messages": messages} for number in (1, 2)])
+
+    def ask_with_call(self, call):
+        return self.ask(lambda request: completion(content="Warm" if request["messages"][1:] else call))
+
+    def test_calls_that_a_record_writes_as_text_are_scored(self):
+        for call in (
+            """<functioncall> {"name": "f", "arguments": '{"city": "L'Aquila"}'} <|endoftext|>""",
+            """<tool_call>\n{'arguments': {'city': "L'Aquila }", 'night': True}, 'name': 'f'}\n</tool_call>""",
+            '{"name": "f", "arguments": {"city": "Aquila"}}',
+        ):
+            for role in ("tool", "user"):
+                self.write_calls_as_text(call, role)
+                self.assertRegex(self.ask_with_call(call.replace(": ", ":")), "right call\n.* 2/2 .* 2/2 .* 2/2")
+                table = self.ask_with_call(call.replace("Aquila", "Rome"))
+                self.assertRegex(table, "Warm .* 0/2\n\n.*right call\n.* 0/2 .* 2/2 .* 0/2")
+        self.assertIn("2 answers with the expected tool's name but no call", self.ask_with_call("RUN f Aquila"))
+        self.assertIn("not used: id\n", self.log.getvalue())
+
+    def test_a_call_in_an_unknown_form_is_compared_as_text(self):
+        for call, *result in (("RUN f",), ("RUN f", "user", "<tool_response>20"), ("<tool_call>f", "user")):
+            self.write_calls_as_text(call, *result)
+            self.assertRegex(self.ask_with_call(call), "2/2\n\n.*2 answers compared as text")
+            self.assertNotIn("2/2", self.ask_with_call("RUN g"))
+
+    def test_results_without_an_id_come_from_the_user_if_the_server_refuses_them(self):
+        self.write_calls_as_text("RUN f")
+        table = self.ask(lambda request: request["messages"][-1]["role"] == "tool" and (400, "no tool_call_id"))
+        self.assertIn("2 answers asked with tool results as the user's", table)
+        self.assertIn({"role": "user", "content": "20"}, [each["messages"][-1] for each in self.server.requests])
+
+    def test_a_map_of_parameters_is_sent_as_a_schema(self):
+        given = {"type": {"type": "str, optional"}, "days": {"type": "List[int]"}, "key": {"type": "Callable"}}
+        common.write("data.jsonl", [agent_log() | {"tools": [{"name": "f", "parameters": given}, *TOOLS]}])
+        self.assertIn("rewritten as JSON schemas", self.ask(lambda _: None))
+        wanted = {"type": {"type": "string"}, "days": {"type": "array", "items": {"type": "integer"}}, "key": {}}
+        sent = [tool["function"]["parameters"] for tool in self.server.requests[0]["tools"]]
+        self.assertEqual(sent, [{"type": "object", "properties": wanted}, SCHEMA])
+        self.server.fault = 400, "m does not support tools"
+        self.assert_refused(self.words, "with llama-server$", code=3)
+
+    def test_an_answer_that_the_server_cannot_parse_is_wrong(self):
+        for fault in ((500, "Failed to parse input at"), (500, "error parsing tool call"), (400, "tool_use_failed")):
+            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault)
+            self.assertRegex(table, "1/4\n\n.*1 answer that the server cannot parse")
+            self.assertEqual(len(self.server.requests), 4)
+
+    def test_answers_that_may_all_be_cut_off_reasoning_get_no_score(self):
+        table = self.ask(lambda _: completion("length", content="Let me see"))
+        self.assertRegex(table, "4 +cut off\n\n.*4 answers cut off.*not scored; raise --max-tokens")
+
+    def test_a_different_eval_leaves_the_kept_answers(self):
+        self.interrupt()
+        for options in ("--limit 2", "--model n", ""):
+            self.ask(lambda _: None, options)
+        self.assertEqual(len(self.server.requests), 1)
+        self.assertNotIn("pending", Path("eval-answers.jsonl").read_text())
+
     def test_it_continues_after_a_failure_but_not_after_it_has_finished(self):
         self.interrupt()
         with Path("eval-answers.jsonl").open("a") as file:
@@ -187,7 +247,7 @@ class Servers(common.EvalCase):
     def test_a_record_that_is_always_refused_is_named_and_left_out_for_all_models(self):
         self.train()
         self.words = f"out {self.words} --no-base"
-        for fault in ((400, "too many tokens for the context"), (500, "cannot parse the call")):
+        for fault in ((400, "too many tokens for the context"), (500, "roles must alternate")):
             table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault)
             self.assertRegex(table, r"not checked: 1 record that the server refuses \(data.jsonl, line 4\)")
             places = [json.loads(line)["record"] for line in Path("out/eval-answers.jsonl").read_text().splitlines()]

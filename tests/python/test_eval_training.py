@@ -2,6 +2,7 @@
 """The accuracy with which `gradwire finetune` ends, against PEFT's `generate`, and `gradwire eval` on its result."""
 
 import json
+import shutil
 import unittest
 from pathlib import Path
 
@@ -40,6 +41,22 @@ class Closing(tuning.Case):
             self.assertEqual(sum(entry["match"] for entry in own), report[moment]["matches"])
             loss = sum(entry["loss"] * entry["tokens"] for entry in own) / sum(entry["tokens"] for entry in own)
             self.assertAlmostEqual(loss, report[moment]["loss"], delta=1e-3)
+
+    def test_a_wrong_call_before_a_right_last_answer_is_no_match(self):
+        def record(call):
+            return {"messages": common.chat("q", call) + common.chat("Observation: r", "XYZW")}
+
+        single = {"messages": common.chat("q", "XYZW")}
+        Path("chats.jsonl").write_text(common.lines([record("XYZW")] * 4))
+        Path("held.jsonl").write_text(common.lines([single, record("XYZW"), record("XYZ")]))
+        for engine in ("", "--split"):
+            self.finetune(f"{tuning.OVERFITTING} {engine}")
+            self.assertEqual(json.loads(Path("out/report.json").read_text())["after"]["matches"], 2)
+            self.assertEqual(common.command("eval", "out", "--no-base"), 0)
+            entries = map(json.loads, Path("out/eval-answers.jsonl").read_bytes().splitlines())
+            outcomes = [(entry["generated"], entry["match"]) for entry in entries]
+            self.assertEqual(outcomes, [("XYZW", True), ("XYZW", True), ("XYZW", False)])
+            shutil.rmtree("out")
 
     def test_split(self):
         self.check("--split")

@@ -15,7 +15,7 @@ _RANGES = {"samples": (1, 1 << 28), "batch": (1, 1 << 16), "micro_batch": (1, 1 
 _CHOICES = {"precision": ("auto", "float32", "bfloat16", "nf4"), "mode": MODES,
             "codec": ("f32", "bf16", "int8"), "split": (False, True), "adapts_text_only": (False, True),
             "shares_openings": (False, True), "continues_adapter": (False, True), "shares_history": (False, True),
-            "holds_rate": (False, True), "quantizes_experts": (False, True)}
+            "holds_rate": (False, True), "quantizes_experts": (False, True), "scores_all_answers": (False, True)}
 _TABLES = ("footprint", "least_memory")
 
 SMALLEST_BATCH = 8  # of the defaults
@@ -46,6 +46,7 @@ class Settings(NamedTuple):
     shares_history: bool = True  # whether Elastic's state has the history, which checkpoints of release 0.3.0 lack
     holds_rate: bool = False  # a later decay and less momentum, which make up for the fewer steps of a larger batch
     quantizes_experts: bool = False  # whether the precision "nf4" includes routed experts, unlike in release 0.4.0
+    scores_all_answers: bool = False  # for the accuracy; otherwise only the last answer of a sample counts
 
     @property
     def steps(self) -> int:
@@ -110,7 +111,7 @@ def from_record(fields: dict[str, Any]) -> Settings:
     added_since = {"micro_batch_max": 0, "adapts_text_only": False, "footprint": {}, "process_bytes": 0,
                    "least_memory": {}, "shares_openings": False, "seed": 0, "lora_options": {},
                    "continues_adapter": False, "shares_history": False, "holds_rate": False,
-                   "quantizes_experts": False}
+                   "quantizes_experts": False, "scores_all_answers": False}
     kept = {name: value for name, value in fields.items() if name not in ("recompute", "computes_in_bfloat16")}
     return checked({**added_since, **kept})
 

@@ -12,13 +12,15 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from ._tools import with_schema
 from ._values import as_structure, check_depth
 
 UNREADABLE = (ValueError, SyntaxError, TypeError, LookupError, AttributeError, RecursionError, MemoryError)
 _FAILURES_MAX = 100  # Each may read to the end of the text, so the search stops after so many.
 _NAME = r"[\w.-][^\s<>\[\]{}()]{0,200}"
 _JSON = json.JSONDecoder(strict=False)
-_JSON_START = r'(?=(?:\[\s*)?\{\s*"(?:name|arguments|parameters|type|id|function)")'
+_JSON_START = r"""(?=(?:\[\s*)?\{\s*["'](?:name|arguments|parameters|type|id|function)["'])"""
+_STRING_OR_BRACKET = re.compile(r""""(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|[\[\]{}]""", re.DOTALL)
 _NEXT_JSON = re.compile(rf"[\s;,]*{_JSON_START}")
 _CLOSING_TAG = re.compile(r"\s*(?:<[^<>\s]*(?:/|end|END)[^<>\s]*>|\[/\w+\])")
 _GEMMA_PART = re.compile(r'<\|"\|>(?P<text>.*?)<\|"\|>|(?P<word>[^\s{}\[\],:<][^{}\[\],:<]*)(?P<colon>:)?', re.DOTALL)
@@ -48,10 +50,23 @@ def read_call(given: Any) -> Call:
     return Call(function["name"], {} if arguments is None else arguments)
 
 
+def _structure(text: str, start: int) -> tuple[Any, int]:
+    """Reads an object or a list, as JSON or as Python prints it. Also returns the position behind it."""
+    with contextlib.suppress(ValueError):
+        return _JSON.raw_decode(text, start)
+    depth = 0
+    for part in _STRING_OR_BRACKET.finditer(text, start):
+        depth += (part[0] in "[{") - (part[0] in "]}")
+        if not depth:
+            value = as_structure("a call", text[start : part.end()])
+            return json.loads(json.dumps(value)), part.end()
+    raise ValueError("a bracket is not closed")
+
+
 def _json_calls(text: str, start: int) -> _Found:
     calls, end = [], start
     while following := _NEXT_JSON.match(text, end):
-        value, end = _JSON.raw_decode(text, following.end())
+        value, end = _structure(text, following.end())
         for given in value if isinstance(value, list) else [value]:
             if given.keys().isdisjoint(("arguments", "parameters", "function")):
                 raise ValueError("the object has no arguments")
@@ -80,6 +95,14 @@ def _named_json(text: str, opening: re.Match[str], _: Tools) -> _Found:
     return [Call(opening[1], arguments)], closing.end() if closing else end
 
 
+def _glaive(text: str, opening: re.Match[str], _: Tools) -> _Found:
+    """The arguments are JSON between single quotes, in which apostrophes are not escaped."""
+    arguments, end = _JSON.raw_decode(text, opening.end())
+    if not (closing := re.compile(rf"\s*'\s*\}}(?:{_CLOSING_TAG.pattern})?").match(text, end)):
+        raise ValueError("the call is not closed")
+    return [Call(opening[1], arguments)], closing.end()
+
+
 def _gemma_part_as_json(part: re.Match[str]) -> str:
     if part["text"] is not None:
         return json.dumps(part["text"])
@@ -101,7 +124,7 @@ def _typed(text: str, tools: Tools, name: str, parameter: str) -> Any:
     """Without quotes, only the tool's schema distinguishes the string 7 from the number."""
     for tool in tools or ():
         with contextlib.suppress(*UNREADABLE):
-            function = tool["function"]
+            function = with_schema(tool)["function"]
             if function["name"] == name and "string" in function["parameters"]["properties"][parameter]["type"]:
                 return text
     with contextlib.suppress(ValueError):
@@ -139,6 +162,8 @@ _MARKED: tuple[_Syntax, ...] = (
     (rf"<function=({_NAME})>(?=\{{)", _named_json),  # Llama 3.1
     (rf"<\|tool_call>call:({_NAME})(?=\{{)", _gemma),
     (rf"<tool_call>\s*<function=({_NAME})>", _parameters),  # Qwen 3 Coder and 3.5
+    (r"""<functioncall>\s*\{\s*"name":\s*"([^"]+)",\s*"arguments":\s*'\s*""", _glaive),
+    (rf"<function_?call>\s*{_JSON_START}", _tagged_json),
 )
 # These could be ordinary answers, so they are calls only in a conversation with tools.
 _AMBIGUOUS: tuple[_Syntax, ...] = (

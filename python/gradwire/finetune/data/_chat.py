@@ -216,7 +216,7 @@ class Chat:
             start, end = parts[0].removeprefix(prompt).strip(), parts[1].strip()
             opens_content_too = start in opening and end not in opening
             tags = (start, end) if start and end and not opens_content_too else None
-        return Markup(tags, opening, (self._turn_end, closing))
+        return Markup(tags, opening, (self._turn_end, closing), may_open_reasoning=bool(self._empty_reasoning))
 
     def reply_parser(self) -> ReplyParser:
         try:

@@ -32,6 +32,7 @@ class JobData(NamedTuple):
     needs: list[str] = []
     validation: int | None = -1  # as the option gave it; -1 for the split of release 0.4.0 or an earlier one
     filled_fields: list[str] = []  # that a test file must have too
+    has_earlier_calls: bool = False  # before the last answer of a held-out conversation
 
 
 def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, directory: Path, adapt: Adapt) -> JobData:
@@ -59,6 +60,7 @@ def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, di
         needs=report.needs,
         validation=options.validation,
         filled_fields=report.filled_fields,
+        has_earlier_calls=report.has_earlier_calls,
     )
 
 

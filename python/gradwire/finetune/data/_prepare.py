@@ -22,6 +22,7 @@ from ._formats import DataFile, open_files
 from ._held_out import Window, write_held_out
 from ._partition import Partition, Units
 from ._preview import preview
+from ._questions import has_earlier_call
 from ._records import Layouts, MarkedBad
 from ._render_cache import NotCopied
 from ._tokens import NO_TARGET, POSITION, TOKENS, TRAINING, VALIDATION, WORD
@@ -61,6 +62,7 @@ class Report(NamedTuple):
     system: str  # the instruction that all conversations begin with
     needs: list[str]  # what the prompts have that a request to the result must bring
     filled_fields: list[str]  # that a test file must have too
+    has_earlier_calls: bool  # before the last answer of a held-out conversation
 
 
 def text_pieces(text: str) -> Iterator[str]:
@@ -405,7 +407,7 @@ def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], toke
         reminders += _held_out_truncation(writer, partition)
     if writer.has_tools and not reading.is_literal:
         reminders.append("the data has tools, which `gradwire chat` and the Modelfile do not pass to the model; use "
-                         "the result with a program that reads its chat template, such as transformers")
+                         "the result with a program that reads its chat template, such as llama-server")
     if unchosen := [data.path for data in all_files if data.layouts is not layouts]:
         notes.append(f"the fields of --fields are not in {_name_of(unchosen)}, so the usual ones are read there")
     summary = (f"{name} ({formats}): {tokens:,} tokens {contents}{answers}; "
@@ -413,7 +415,8 @@ def _prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], toke
     first_sample = words[writer.spans[0]:writer.spans[1]].tolist()
     lines = [*warnings, summary, *notes, *reminders, *(_chat_lines(writer.chat) if writer.chat else ()),
              preview(tokenizer, first_sample)]
-    return Report(lines, reminders, min(writer.longest, context), system, needs, layouts.usually_filled())
+    return Report(lines, reminders, min(writer.longest, context), system, needs, layouts.usually_filled(),
+                  any(map(has_earlier_call, writer.held_records(words, units, partition))))
 
 
 def prepare_files(paths: Sequence[Path], validation_paths: Sequence[Path], tokenizer: Any, reading: Reading,

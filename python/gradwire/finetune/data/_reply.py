@@ -76,6 +76,7 @@ class Markup(NamedTuple):
     reasoning: tuple[str, str] | None = None
     opening: str = ""  # of the content
     closings: tuple[str, ...] = ()  # of the content, with the outermost first
+    may_open_reasoning: bool = True  # in the prompt, so that the answer has no opening tag
 
 
 def _joined(*texts: str) -> str:
@@ -175,6 +176,10 @@ class ReplyParser:
         if not calls:  # Otherwise the content may repeat them.
             content, calls = extract_calls(content, tools)
         return Reply(parts.reasoning or inner.reasoning, content.strip() if calls else content, tuple(calls))
+
+    def may_be_reasoning(self, unfinished: Reply) -> bool:
+        """Returns whether the content of a server's cut-off message could be reasoning that has not reached its tag."""
+        return self._markup.may_open_reasoning and not (unfinished.reasoning or unfinished.calls)
 
     def parse_text(self, text: str, prompt: str = "", tools: Tools = None) -> Reply:
         """`text` was generated after `prompt`. It is decoded with its special tokens, but without the end token."""

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: MIT
 """Brings tools, their calls and their results into the one form that chat templates expect."""
 import contextlib
+import re
 from typing import Any
 
 from ._values import BadRecord, Message, as_list, as_structure, key_of, quoted
 
 _TOOL_FIELDS = ("tools", "functions", "tool_calls", "function_call")
+_JSON_TYPES = {"str": "string", "int": "integer", "float": "number", "bool": "boolean", "list": "array",
+               "tuple": "array", "set": "array", "dict": "object"}
 
 
 def without_padding(value: Any, *, is_in_tool: bool = False) -> Any:
@@ -31,6 +34,27 @@ def read_tools(given: Any) -> list[Any]:
             tool = {"type": "function", **tool}
         tools.append(tool)
     return tools
+
+
+def _parameter_schema(parameter: dict[str, Any]) -> dict[str, Any]:
+    """Takes a type such as "List[int], optional". One that JSON lacks allows any value."""
+    outer, _, inner = str(parameter.get("type", "")).lower().partition("[")
+    word = re.split("[ ,\\]]", outer)[0]
+    kind = _JSON_TYPES.get(word, word)
+    schema = {name: value for name, value in parameter.items() if name not in ("type", "required")}
+    if kind == "array":
+        schema.setdefault("items", _parameter_schema({"type": "" if word == "tuple" else inner.partition("[")[0]}))
+    return {"type": kind, **schema} if kind in _JSON_TYPES.values() else schema
+
+
+def with_schema(tool: Any) -> Any:
+    """xLAM maps the names of parameters to their descriptions, where servers expect a JSON schema."""
+    match tool:
+        case {"function": {"parameters": dict(given)} as function} if given:
+            if all(isinstance(each, dict) and isinstance(each.get("type"), str) for each in given.values()):
+                properties = {name: _parameter_schema(each) for name, each in given.items()}
+                return {**tool, "function": {**function, "parameters": {"type": "object", "properties": properties}}}
+    return tool
 
 
 def _read_call(given: Any) -> dict[str, Any]:

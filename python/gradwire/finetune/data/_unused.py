@@ -11,7 +11,8 @@ _NAMES_MAX = 100  # a file may have different names in every record
 _COPY_LEN_MIN = 12  # characters; a shorter value may occur in a different field by chance
 
 # These are matched against the words of a field's name.
-_METADATA = {"id", "ids", "idx", "index", "uuid", "url", "source", "date", "time", "timestamp", "meta", "metadata",
+_IDENTIFIERS = {"id", "ids", "idx", "index", "uuid"}
+_METADATA = {*_IDENTIFIERS, "url", "source", "date", "time", "timestamp", "meta", "metadata",
              "length", "len", "count", "tokens", "score", "type", "model", "license", "split", "column", "unnamed",
              "hash", "path", "file", "lang", "language", "author", "rejected"}
 _REASONING = {"reasoning", "cot", "rationale", "thinking", "thought", "thoughts", "explanation", "solution", "analysis"}
@@ -122,8 +123,9 @@ class UnusedFields:
                 warnings.append(f"warning: in {records}, {reader} leaves out {guesses}; to use that, give "
                                 f"{_option(selection, probable)}")
             if others := [name for name in roles if name not in probable]:
-                notes.append(f"fields that are not used: {', '.join(others)}; to use one, give "
-                             f"{_option(selection, {'NAME': ''})}")
+                are_identifiers = all(_IDENTIFIERS.intersection(re.findall("[a-z]+", name)) for name in others)
+                advice = "" if are_identifiers else f"; to use one, give {_option(selection, {'NAME': ''})}"
+                notes.append(f"fields that are not used: {', '.join(others)}{advice}")
         if self._in_messages:
             notes.append(f"fields of messages that are not used: {', '.join(sorted(self._in_messages))}; to use one, "
                          "move it into the message's content")

@@ -2,6 +2,7 @@
 """The JSON Lines file with each model's answer to each record.
 
 Until the command ends, a server's answers are lines with the key `pending`, from which the next command can resume.
+Those of a different command stay in the file.
 """
 
 import collections
@@ -75,6 +76,12 @@ class AnswersFile:
             raise InputError(f"{path} is not a file of earlier answers, and is kept; name a new one with --answers")
         with self._explaining(InputError):
             tempfile.TemporaryFile(dir=path.parent).close()
+        self._unclaimed: dict[str, list[tuple[bytes, Completion]]] = collections.defaultdict(list)  # pending, by key
+        with self._explaining(InputError), contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+            for line in file:
+                if line.endswith(b"\n") and (pending := parse_pending(line)):
+                    key, completion = pending
+                    self._unclaimed[key].append((line, completion))
 
     @contextlib.contextmanager
     def _explaining(self, kind: type[Error]) -> Iterator[None]:
@@ -86,25 +93,20 @@ class AnswersFile:
     def _write(self, lines: list[bytes]) -> None:
         with self._explaining(Error), replacing(self.path.resolve()) as file:
             file.writelines(lines)
+            file.writelines(line for stored in self._unclaimed.values() for line, _ in stored)
         self._is_replaced = True
 
     def resume(self, keys: Sequence[str]) -> dict[int, Completion]:
         """Returns the pending answers that have one of the keys, by its index."""
-        stored = collections.defaultdict(list)
-        with self._explaining(InputError), contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
-            for line in file:
-                if line.endswith(b"\n") and (pending := parse_pending(line)):
-                    key, completion = pending
-                    stored[key].append((line, completion))
         kept = {}
         for index, key in enumerate(keys):
-            if stored[key]:
-                line, kept[index] = stored[key].pop()
+            if self._unclaimed[key]:
+                line, kept[index] = self._unclaimed[key].pop()
                 self._pending.append(line)
         if kept:
             log(f"continuing with {counted(len(kept), 'answer')} from {self.path}; delete that file to ask again")
-        if count := sum(map(len, stored.values())):
-            log(f"not using {counted(count, 'answer')} in {self.path}: the model, the request or the record differs")
+        if count := sum(map(len, self._unclaimed.values())):
+            log(f"not using {counted(count, 'answer')} in {self.path}, kept for a different model, request or data")
         return kept
 
     def keep(self, place: str, model: str, answer: Answer, key: str, completion: Completion) -> None:

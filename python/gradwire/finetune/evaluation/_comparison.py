@@ -14,6 +14,7 @@ from ...errors import InputError
 from ...torch._lm._files import ModelFiles
 from ...torch._lm._whole import WholeModel
 from ..data._chat import Chat
+from ..data._questions import questions_of
 from ..data._reply import ReplyParser, normalized
 from ..data._values import BadRecord
 from ..inference._inference import Workload, explaining_memory, load_for_generation
@@ -25,7 +26,6 @@ from ._encoding import Encoder, Example
 from ._local import PASS_SAMPLES, measure
 from ._measures import Answer, Measured
 from ._options import EvalOptions
-from ._questions import questions_of
 from ._records import Record, Skipped
 from ._selection import choose_records, instructed
 from ._served import measure_served

@@ -16,12 +16,12 @@ from ..data._chat import Chat, Encoded
 from ..data._ending import end_tokens, generation_stops
 from ..data._held_out import Window
 from ..data._prepare import RECORD_CONTEXT, TEXT_CONTEXT, added_tokens, text_pieces, text_tokens
+from ..data._questions import Question, questions_of
 from ..data._reply import Reply, ReplyParser
 from ..data._tokens import Pair
 from ..data._values import BadRecord, Conversation
 from ..inference._saved import SavedResult
 from ._measures import Answer
-from ._questions import Question, questions_of
 from ._records import Record
 
 _ALTERED = "that the tokenizer or the chat template alters, so that the trained text is not the expected one"

@@ -35,6 +35,7 @@ class Answer(NamedTuple):
     prompt: Sequence[Message] = ()
     remarks: Sequence[str] = ()  # The table counts the answers with each.
     texts: tuple[str, str] | None = None  # both answers with the markup that their source has left in them
+    may_be_reasoning: bool = False  # It is cut off, and its prompt may have opened a reasoning.
 
     @property
     def is_match(self) -> bool:
@@ -45,6 +46,10 @@ class Answer(NamedTuple):
     @property
     def is_unanswered(self) -> bool:
         return self.generated.is_only_reasoning and not self.expected.is_only_reasoning
+
+    @property
+    def has_unreadable_call(self) -> bool:
+        return not self.generated.calls and any(call.name in self.generated.content for call in self.expected.calls)
 
     def count_right_calls(self, *, with_arguments: bool) -> int:
         """Each generated call can stand for one expected call. A client would run none of a cut-off answer."""
@@ -105,8 +110,12 @@ class Measured(NamedTuple):
         return [answer for outcome in self.outcomes for answer in outcome.answers]
 
     @property
-    def only_thinks(self) -> bool:
-        return bool(self.answers) and all(answer.is_unanswered for answer in self.answers)
+    def why_unscored(self) -> str:
+        """Is empty unless the model may never have got past its reasoning."""
+        answers = self.answers
+        if not (answers and all(answer.is_unanswered or answer.may_be_reasoning for answer in answers)):
+            return ""
+        return "only reasoning" if all(answer.is_unanswered for answer in answers) else "cut off"
 
 
 def _student_t(freedom: int) -> float:
@@ -149,12 +158,12 @@ def answer_shares(outcomes: Sequence[Outcome]) -> dict[str, Share]:
     return shares
 
 
-def label_shares(answers: Sequence[Answer]) -> dict[str, Share]:
-    """Returns the accuracy for each expected answer, if those are labels: short lines that recur."""
-    answers = [answer for answer in answers if not answer.expected.calls]
+def label_shares(outcomes: Sequence[Outcome]) -> dict[str, Share]:
+    """Returns the exact matches for each expected last answer, if those are labels: short lines that recur."""
+    labelled = [outcome for outcome in outcomes if outcome.answers and not outcome.answers[-1].expected.calls]
     matches = collections.defaultdict(list)
-    for answer in answers:
-        matches[answer.expected.final].append(answer.is_match)
-    are_few = len(matches) <= min(_LABELS_MAX, _DISTINCT_SHARE_MAX * len(answers))
+    for outcome in labelled:
+        matches[outcome.answers[-1].expected.final].append(outcome.is_match)
+    are_few = len(matches) <= min(_LABELS_MAX, _DISTINCT_SHARE_MAX * len(labelled))
     are_short = all(len(label) <= _LABEL_LEN and "\n" not in label for label in matches)
     return {label: Share.of(flags) for label, flags in sorted(matches.items())} if are_few and are_short else {}

@@ -8,9 +8,10 @@ from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 from ..data._call_syntax import read_call
+from ..data._questions import Question
 from ..data._reply import message_parts
+from ..data._tools import with_schema
 from ..data._values import Message
-from ._questions import Question
 
 _TOO_LARGE = re.compile(r"context|too large|exceed|at most|less than|greater than|max_model_len")
 
@@ -24,6 +25,8 @@ class Change(enum.Enum):
     NO_THINKING = 'asked with reasoning_effort "none", since the server gave only reasoning without it'
     MUST_THINK = 'asked with reasoning, since the server refuses reasoning_effort "none"'
     NO_EARLIER_REASONING = "asked without the reasoning of earlier calls, which the server refuses"
+    RESULTS_FROM_USER = "asked with tool results as the user's messages, since the server refuses them after text"
+    SCHEMAS = "asked with the tools' parameters rewritten as JSON schemas, unlike in training"
 
 
 def for_request(message: Message) -> Message:
@@ -42,6 +45,17 @@ def _with_reasoning(message: Message) -> Message:
     return for_request(message) | ({"reasoning_content": reasoning, "reasoning": reasoning} if reasoning else {})
 
 
+def _with_results_from_user(messages: list[Message]) -> list[Message]:
+    """A call that is written as text has no id to which its result could refer."""
+    ids = [call["id"] for message in messages for call in message.get("tool_calls", ())]
+    return [
+        {"role": "user", "content": message["content"]}
+        if message["role"] == "tool" and message.get("tool_call_id") not in ids
+        else message
+        for message in messages
+    ]
+
+
 class RequestForm(NamedTuple):
     model: str
     max_tokens: int
@@ -51,6 +65,8 @@ class RequestForm(NamedTuple):
     def build(self, question: Question, changes: Collection[Change] = ()) -> dict[str, Any]:
         convert = for_request if Change.NO_EARLIER_REASONING in changes else _with_reasoning
         request: dict[str, Any] = {"model": self.model, "messages": list(map(convert, question.prompt))}
+        if Change.RESULTS_FROM_USER in changes:
+            request["messages"] = _with_results_from_user(request["messages"])
         if Change.NO_TEMPERATURE not in changes:
             request["temperature"] = 0
         has_own_limit = "max_tokens" in self.added or "max_completion_tokens" in self.added
@@ -58,8 +74,8 @@ class RequestForm(NamedTuple):
             request["max_completion_tokens" if Change.RENAMED_LIMIT in changes else "max_tokens"] = self.max_tokens
         if Change.NO_THINKING in changes and Change.MUST_THINK not in changes:
             request["reasoning_effort"] = "none"
-        if question.conversation.tools:
-            request["tools"] = question.conversation.tools
+        if tools := question.conversation.tools:
+            request["tools"] = list(map(with_schema, tools)) if Change.SCHEMAS in changes else tools
         request["stream"] = False
         return {name: value for name, value in request.items() if name not in self.dropped} | dict(self.added)
 
@@ -73,6 +89,7 @@ class RequestForm(NamedTuple):
             Change.NO_TEMPERATURE: "temperature" in text,
             Change.NO_LIMIT: "tokens" in text and bool(_TOO_LARGE.search(text)),
             Change.RENAMED_LIMIT: "max_tokens" in text,
+            Change.RESULTS_FROM_USER: "tool" in text,
             Change.MUST_THINK: True,  # Servers have many words for this field, and the request worked without it.
             Change.NO_EARLIER_REASONING: "reasoning" in text,
         }

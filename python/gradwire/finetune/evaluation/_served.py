@@ -5,16 +5,16 @@ from collections.abc import Sequence
 
 from ..._terminal import counted, log
 from ...errors import PeerError
+from ..data._questions import Question
 from ..data._reply import ReplyParser, message_parts
 from ..data._values import JOINED_REASONING
 from ._answers_file import AnswersFile
 from ._dispatch import Dispatcher, RequestError
 from ._measures import Answer, Outcome
 from ._progress import with_progress
-from ._questions import Question
 from ._server import Completion, Server
 
-# One record can cause these: by its length, through a content filter, or with an answer that the server cannot parse.
+# One record can cause these: by its length, through a content filter, or with roles that the template refuses.
 _OF_RECORD = (400, 403, 413, 422, 500)
 
 
@@ -28,7 +28,8 @@ def served_answer(question: Question, completion: Completion, parser: ReplyParse
     if generated.calls and not (completion.message.get("tool_calls") or completion.message.get("function_call")):
         remarks.append("with calls that the server left in the text, where a client may not find them")
     texts = message_parts(question.conversation.messages[-1]).text, message_parts(completion.message).text
-    return Answer(expected, generated, completion.is_cut_off, question.prompt, remarks, texts)
+    may_be_reasoning = completion.is_cut_off and parser.may_be_reasoning(generated)
+    return Answer(expected, generated, completion.is_cut_off, question.prompt, remarks, texts, may_be_reasoning)
 
 
 def _can_answer(server: Server, question: Question, parser: ReplyParser) -> bool:

@@ -4,6 +4,7 @@
 import contextlib
 import hashlib
 import json
+import re
 from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple
@@ -11,12 +12,12 @@ from typing import Any, NamedTuple
 from ..._terminal import printable
 from ...errors import InputError, PeerError
 from ..data._call_syntax import UNREADABLE
+from ..data._questions import Question
 from ..data._reply import ReplyParser, message_parts
 from ..data._values import Message, check_depth
 from ._dispatch import Dispatcher, RequestError, TransientError
 from ._endpoint import COMPLETIONS, KEY_VARIABLE, Endpoint, NoReply, Response
 from ._options import EvalOptions
-from ._questions import Question
 from ._request import Change, RequestForm
 
 _TRANSIENT = (408, 409, 425, 429, 500, 502, 503, 504, 520, 522, 524, 529)
@@ -24,6 +25,15 @@ _INVALID = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _ADVICE: dict[int, str] = {
     HTTPStatus.UNAUTHORIZED: f"; give its key in {KEY_VARIABLE}",
     **dict.fromkeys(_INVALID, "; --request-field and --drop-field change the request"),
+}
+_NO_TOOLS = b"does not support tools"  # Ollama's words
+# With these errors, servers report that the model has answered, but that they cannot parse what it wrote.
+_MALFORMED: dict[int, bytes] = {
+    HTTPStatus.BAD_REQUEST: rb"tool_use_failed|output_parse_failed",
+    HTTPStatus.INTERNAL_SERVER_ERROR: (
+        rb"(pars(e|ing)|malformed|invalid).(the )?(tool.|function.|model )?(call|output)"
+        rb"|parse input|XML syntax error|output that does not match"
+    ),
 }
 
 
@@ -85,6 +95,11 @@ def _status_of(response: Response) -> int:
     return response.status
 
 
+def _is_malformed_answer(response: Response) -> bool:
+    pattern = _MALFORMED.get(response.status)
+    return bool(pattern and re.search(pattern, response.body, re.IGNORECASE))
+
+
 def _choose_model(listed: Sequence[str], likely: Sequence[str]) -> str:
     names = listed or [likely[0]]
     matching = [name for wanted in likely for name in names if name.removesuffix(":latest") == wanted]
@@ -102,7 +117,8 @@ class Server:
         model = options.served_model or _choose_model(list(models), likely_models)
         self._version = models.get(model) or models.get(f"{model}:latest")
         self._form = RequestForm(model, max_tokens, dict(options.added_fields), options.dropped_fields)
-        self._changes: set[Change] = set()  # that have led to an answer, and apply to all further requests
+        self._selection = options.limit, sorted(map(str, options.data))
+        self._changes = {Change.SCHEMAS}  # Those that have led to an answer are added, and apply to further requests.
         self.name = f"{printable(model)} at {self._endpoint.url.netloc}"
 
     def _list_models(self, *, is_needed: bool) -> dict[str, list[Any]]:
@@ -133,13 +149,14 @@ class Server:
         text = f"{self._endpoint.url.geturl()}{path} replied with HTTP {status} `{_excerpt(body)}`{subject}"
         if status in _TRANSIENT:
             return TransientError(text, status, retry_after_s)
-        return RequestError(text + _ADVICE.get(status, ""), status)
+        advice = "; serve the GGUF file with llama-server" if _NO_TOOLS in body else _ADVICE.get(status, "")
+        return RequestError(text + advice, status)
 
     def key(self, question: Question, result: str) -> str:
         """A kept answer is used only under the same key. `result` describes the run that the model is from."""
         file = question.place.rpartition(", ")[0]
         parts = [self._endpoint.url, self._version, result, file, question.expected, self._form.build(question)]
-        return hashlib.sha256(ascii(parts).encode()).hexdigest()
+        return hashlib.sha256(ascii([self._selection, *parts]).encode()).hexdigest()
 
     def ask(self, question: Question, parser: ReplyParser) -> Completion:
         """Several threads may call it at once. The loop ends, because each iteration adds one of the few changes."""
@@ -148,6 +165,8 @@ class Server:
             changes.discard(Change.NO_THINKING)
         while True:
             response = self._request(COMPLETIONS, json.dumps(form.build(question, changes), default=str).encode())
+            if _is_malformed_answer(response):
+                return Completion({"content": ""}, False, ["that the server cannot parse, counted as wrong"])
             if response.status != HTTPStatus.OK:
                 remedy = form.remedy(response.body.decode(errors="replace"), question, changes)
                 if response.status not in _INVALID or not remedy:

@@ -59,7 +59,7 @@ def _figures(model: Measured) -> dict[str, str]:
     if loss := mean_loss(model.outcomes):
         figures["loss"] = _loss_text(loss)
     for title, share in answer_shares(model.outcomes).items():
-        figures[title] = "only reasoning" if model.only_thinks else _share_text(share)
+        figures[title] = model.why_unscored or _share_text(share)
     return figures
 
 
@@ -94,9 +94,17 @@ def _remarks(model: Measured) -> list[str]:
     counts["with more calls than expected"] = sum(
         len(answer.generated.calls) > len(answer.expected.calls) for answer in model.answers
     )
-    verdict = "so it is not scored" if model.only_thinks else "counted as wrong"
+    counts["compared as text, since the record's call is in an unknown form"] = sum(
+        not answer.expected.calls for outcome in model.outcomes for answer in outcome.answers[:-1]
+    )
+    counts["with the expected tool's name but no call in a known form, counted as wrong"] = sum(
+        answer.has_unreadable_call for answer in model.answers
+    )
+    verdict = "so it is not scored" if model.why_unscored else "counted as wrong"
     thinking = f"in which the model only thinks, {verdict}; raise --max-tokens, or turn its reasoning off"
     counts[thinking] = sum(answer.is_unanswered for answer in model.answers)
+    cut_off = f"cut off, perhaps while the model only thinks, {verdict}; raise --max-tokens"
+    counts[cut_off] = sum(answer.may_be_reasoning for answer in model.answers)
     return [f"{model.name}: {counted(count, 'answer')} {remark}" for remark, count in counts.items() if count]
 
 
@@ -113,7 +121,7 @@ def footnotes(models: Sequence[Measured], refused: Sequence[str]) -> str:
 
 def label_table(models: Sequence[Measured]) -> str:
     """Returns "" unless the answers are labels."""
-    all_shares = [{} if model.only_thinks else label_shares(model.answers) for model in models]
+    all_shares = [{} if model.why_unscored else label_shares(model.outcomes) for model in models]
     rows = [
         [label, *(_share_text(shares[label]) if label in shares else _ABSENT for shares in all_shares)]
         for label in sorted({label for shares in all_shares for label in shares})

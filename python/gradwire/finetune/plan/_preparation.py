@@ -196,7 +196,8 @@ class Preparation:
         measuring_samples = measuring_tokens(validation, devices[0].kind) / float(self._training.costs().mean())
         choice, task = choice_for(longest), task_for(longest)._replace(measuring_samples=measuring_samples)
         check_disk(choice, task, self._model, self._options.out or Path("runs"))
-        return choice.settings, bool(choice.fits), explain(choice, task)
+        settings = choice.settings._replace(scores_all_answers=self._report.has_earlier_calls)
+        return settings, bool(choice.fits), explain(choice, task)
 
     def epoch_samples(self) -> int:
         return len(self._training)

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: MIT
-"""Counts the held-out samples whose last answer the model would generate, token for token.
+"""Counts the held-out samples whose answers the model would generate, token for token.
 
-That follows from the pass that gives their loss; see `torch._lm._scoring`.
+That follows from the pass that gives their loss; see `torch._lm._scoring`. Only the last answer counts, unless the
+host has found tool calls in earlier ones. Members have no tokenizer to tell those from text, so then all answers count.
 """
 
+import collections
 import statistics
 from collections.abc import Collection
 
@@ -23,6 +25,10 @@ def has_short_answers(samples: TokenSamples) -> bool:
     return statistics.median(len(last_answer(targets)) for targets in all_targets) <= ANSWER_MAX
 
 
+def all_answers(targets: torch.Tensor) -> list[int]:
+    return targets[targets != IGNORED].tolist()
+
+
 def is_match(likeliest: list[int], expected: list[int], ends: Collection[int]) -> bool:
     """Takes the likeliest tokens up to the answer's end. It does not matter with which token the model stops."""
     *body, last = likeliest[-len(expected) :]
@@ -35,9 +41,18 @@ def with_last_answer_only(sample: Pair) -> Pair:
     return inputs, targets.masked_fill(is_earlier, IGNORED)
 
 
+def by_answer_count(samples: list[Pair]) -> list[list[Pair]]:
+    """Within a group, the answers of one sample cannot be mistaken for those of two."""
+    groups = collections.defaultdict(list)
+    for inputs, targets in samples:
+        answer_count = int((targets != IGNORED).unique_consecutive().sum())
+        groups[answer_count].append((inputs, targets))
+    return list(groups.values())
+
+
 def count_matches(samples: list[Pair], targets: list[int], likeliest: list[int], ends: Collection[int]) -> int:
-    """Each sample has a single answer. `targets` are those answers one after the other, in any order."""
-    answers = {tuple(last_answer(own_targets)) for _, own_targets in samples}
+    """The samples have equally many answers. `targets` are those of one sample after the other, in any order."""
+    answers = {tuple(all_answers(own_targets)) for _, own_targets in samples}
     lengths = sorted(set(map(len, answers)), reverse=True)
     start = count = 0
     while True:

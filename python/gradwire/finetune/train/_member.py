@@ -135,7 +135,8 @@ class _Member:
     def train_whole(self) -> None:
         reopen_finished(self._state)  # the directory goes once the host has the result
         settings, whole, history = self.settings, self._load_whole(), self._history
-        validation = Validation(whole, self._validation, self._ends, self._share, self._tracking)
+        validation = Validation(whole, self._validation, self._ends, self._share, self._tracking,
+                                scores_all_answers=settings.scores_all_answers)
         # Without a new adapter the model is the base again, so that can wait until all members are there to help.
         at_start = {} if settings.rank and not settings.continues_adapter else validation.measure(0, [BEFORE])
 
@@ -163,7 +164,8 @@ class _Member:
         dtype = split_dtype(self.settings, device)
         log(f"training on {device.name} in {str(dtype).removeprefix('torch.')}")
         with MonitoredSplit(self._model, self._config, self.settings, self._device, dtype, self._state) as run:
-            run.monitor(self._history, self._validation, self._state / "history.safetensors")
+            run.monitor(self._history, self._validation, self._state / "history.safetensors",
+                        scores_all_answers=self.settings.scores_all_answers)
             if self._earlier_adapter:
                 run.start_from(self._earlier_adapter)
 

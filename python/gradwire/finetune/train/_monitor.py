@@ -14,8 +14,8 @@ from ...torch._common._stored import read_state, write_state
 from ...torch._lm._adapter import save_adapter
 from ...torch._lm._language import LanguageModel
 from ...torch.elastic._interface import loaded
-from ..data._tokens import TokenSamples
-from ._accuracy import count_matches, has_short_answers, with_last_answer_only
+from ..data._tokens import Pair, TokenSamples
+from ._accuracy import by_answer_count, count_matches, has_short_answers, with_last_answer_only
 from ._history import History
 from ._report import Measured, question_for
 from ._training import MemberElastic, MemberSplit
@@ -52,9 +52,10 @@ class MonitoredSplit(MemberSplit):
     Different ranks may have that role in turn, so `gather_history` combines what they have.
     """
 
-    def monitor(self, history: History, samples: TokenSamples, path: Path) -> None:
+    def monitor(self, history: History, samples: TokenSamples, path: Path, *, scores_all_answers: bool) -> None:
         """Call it before training."""
         self._history, self._held_out, self._history_path = history, samples, path
+        self._scores_all_answers = scores_all_answers
         try:
             if path.exists():
                 history.load_state_dict(loaded(read_state(OpenFile.at(path))))
@@ -95,14 +96,18 @@ class MonitoredSplit(MemberSplit):
 
     def _loss_and_matches(self, ends: Collection[int]) -> Measured:
         samples = [self._held_out[index] for index in range(len(self._held_out))]
-        last_answers = list(map(with_last_answer_only, samples))
+        scored = samples if self._scores_all_answers else list(map(with_last_answer_only, samples))
+        groups = by_answer_count(scored)
 
-        def count() -> tuple[float, int]:
-            loss, targets, likeliest = self.evaluate_tokens(last_answers)
-            return loss, sum(self.gather(count_matches(last_answers, targets, likeliest, ends)))
+        def count(group: list[Pair]) -> tuple[float, int]:
+            loss, targets, likeliest = self.evaluate_tokens(group)
+            return loss, sum(self.gather(count_matches(group, targets, likeliest, ends)))
 
-        loss, matches = self.collectively("counting matches", count) or (math.nan, 0)  # a late rank gets nothing
-        if not all(whole[1].equal(last[1]) for whole, last in zip(samples, last_answers, strict=True)):
+        # A late rank gets nothing.
+        counts = [self.collectively("counting matches", functools.partial(count, group)) or (math.nan, 0)
+                  for group in groups]
+        loss, matches = counts[0][0], sum(own for _, own in counts)
+        if len(groups) > 1 or not all(whole[1].equal(part[1]) for whole, part in zip(samples, scored, strict=True)):
             loss = self.evaluate(self._held_out)
         return {"loss": loss, "matches": matches, "samples": len(samples)}
 

@@ -17,7 +17,7 @@ from ...torch._lm._whole import WholeModel
 from .._pieces import ANSWER_MAX, PIECES_MAX, Figure, Share, compute_alone
 from .._settings import Settings
 from ..data._tokens import IGNORED, TokenSamples, collate
-from ._accuracy import has_short_answers, is_match
+from ._accuracy import all_answers, has_short_answers, is_match
 from ._report import Measured, question_for
 
 BEFORE, AFTER = "before", "after"
@@ -81,7 +81,8 @@ def plan_tracking(settings: Settings, training: TokenSamples, held_out: TokenSam
 
 class Validation:
     def __init__(self, whole: WholeModel, samples: TokenSamples, ends: Collection[int], share: Share,
-                 tracking: Tracking) -> None:
+                 tracking: Tracking, *, scores_all_answers: bool) -> None:
+        self._scored = all_answers if scores_all_answers else last_answer
         self._whole, self._samples, self._ends, self._share = whole, samples, ends, share
         self._parts, self._tracked = _parts(samples), tracking.parts
         self.tracked_losses: dict[str, float] = {}  # by moment, from `measure`
@@ -99,7 +100,7 @@ class Validation:
             samples = [self._samples[index] for index in part[first:first + _BATCH]]
             for (_, targets), found in zip(samples, score(self._whole, collate(samples)), strict=True):
                 loss_sum += found.loss_sum
-                matches += is_match(found.likeliest, last_answer(targets), self._ends)
+                matches += is_match(found.likeliest, self._scored(targets), self._ends)
         return Figure(loss_sum / _targets(self._samples, part), [], matches)
 
     def _figure(self, moment: str, part: list[int] | None, check_needed: Callable[[], None]) -> Figure:
