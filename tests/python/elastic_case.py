@@ -11,8 +11,9 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from children import LIMIT_S, free_port, start_script
+from children import LIMIT_S, start_script
 from gradwire._native import program
+from ports import free_port
 
 SLOW_FOR_FLOATS = "rate=60mbit"  # a gradient of 100,000 floats is then sent during the backward pass
 

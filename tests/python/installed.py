@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -22,8 +21,8 @@ import numpy as np
 import tokenizers
 import torch
 import transformers
-from children import free_port
 from peft import PeftModel
+from ports import free_port
 from safetensors.torch import load_file
 from torch.testing import assert_close
 
@@ -54,7 +53,7 @@ class Installed(unittest.TestCase):
     def launch(self, launcher, *arguments):
         """Returns what the two ranks printed."""
         command = [Path(sys.executable).with_name(launcher), "--master-addr=127.0.0.1",
-                   f"--master-port={free_port(socket.SOCK_STREAM)}", *arguments]
+                   f"--master-port={free_port()}", *arguments]
         with subprocess.Popen(command, cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               text=True) as process:
             try:

@@ -4,7 +4,6 @@ import ipaddress
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -24,11 +23,6 @@ def wait_until(condition, explain=lambda: ""):
         assert time.monotonic() < deadline, explain()
         time.sleep(0.03)
     return value
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
 
 
 class Command:

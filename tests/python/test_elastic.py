@@ -13,7 +13,8 @@ from pathlib import Path
 
 import standin
 import torch
-from children import Child, forked, free_port
+from children import Child, forked
+from ports import free_port
 from elastic_case import GroupCase, wait_for
 from gradwire import InputError, MismatchError, NumericError
 from gradwire._native import program

@@ -10,12 +10,12 @@ from pathlib import Path
 from unittest import mock
 
 import torch
-
-from children import LIMIT_S, Child, free_port
+from children import LIMIT_S, Child
 from elastic_case import GroupCase
 from gradwire import InputError
 from gradwire._coordinator_process import Coordinator, CoordinatorDirectory, start_child
 from gradwire.torch import Elastic
+from ports import free_port
 
 
 def until(condition):

@@ -8,7 +8,8 @@ import unittest
 from pathlib import Path
 
 import torch
-from children import LIMIT_S, Child, free_port
+from children import LIMIT_S, Child
+from ports import free_port
 from elastic_case import wait_for
 from gradwire import Error, InputError, MismatchError
 from gradwire._native import program

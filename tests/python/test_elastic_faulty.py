@@ -7,7 +7,8 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from children import LIMIT_S, Child, free_port
+from children import LIMIT_S, Child
+from ports import free_port
 from gradwire import Error, NumericError
 from gradwire._native import program
 from gradwire.torch import Elastic

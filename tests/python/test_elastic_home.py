@@ -8,7 +8,8 @@ import unittest
 from pathlib import Path
 
 import torch
-from children import Child, free_port
+from children import Child
+from ports import free_port
 from elastic_case import wait_for
 from gradwire.torch import Elastic
 from gradwire.torch.elastic._missed import Missed

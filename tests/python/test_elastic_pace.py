@@ -4,7 +4,8 @@ import time
 import unittest
 from pathlib import Path
 
-from children import Child, free_port
+from children import Child
+from ports import free_port
 from elastic_case import wait_for
 from gradwire import InputError
 from test_elastic import DATA, SAMPLES, Case, train

@@ -20,7 +20,8 @@ import test_finetune as common  # first, since it skips these tests if a package
 import peft
 import torch
 import transformers
-from children import Child, forked, free_port
+from children import Child, forked
+from ports import free_port
 from gradwire import InputError
 from gradwire._native import program
 from gradwire.finetune.job import _command

@@ -12,7 +12,8 @@ from gradwire._hosting.launcher import _ranks
 from gradwire._hosting.launcher._shares import Resources, Share, divide, gpus_to_try, share_after_restart
 from gradwire._hosting.local import _gpus
 from gradwire._hosting.net._messages import Disconnected
-from join_case import JoinCase, free_port
+from join_case import JoinCase
+from ports import free_port
 
 
 def resources(gpus="", machine="m", cpus=range(8), **cgroups):

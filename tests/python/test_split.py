@@ -16,7 +16,6 @@ import random
 import resource
 import shutil
 import signal
-import socket
 import sys
 import tempfile
 import unittest
@@ -34,7 +33,8 @@ import standin
 import tokenizers
 import torch
 import transformers
-from children import Child, forked, free_port
+from children import Child, forked
+from ports import free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError, _host_memory
 from gradwire.torch import Split
 from gradwire.torch._common import _pieces, _safetensors
@@ -209,7 +209,7 @@ class Case(unittest.TestCase):
 
     def launched(self, machines, function, *arguments, variables=("RANK", "WORLD_SIZE"), **options):
         shared = {variables[1]: str(len(machines)), "MASTER_ADDR": "127.0.0.1",
-                  "MASTER_PORT": str(free_port(socket.SOCK_STREAM))}
+                  "MASTER_PORT": str(free_port())}
         return [Child(self, in_directory, machine, function, *arguments, **options,
                       environment={**shared, variables[0]: str(rank)}) for rank, machine in enumerate(machines)]
 

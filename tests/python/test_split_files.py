@@ -5,7 +5,6 @@ import io
 import os
 import runpy
 import shutil
-import socket
 import sys
 import unittest
 from pathlib import Path
@@ -32,7 +31,8 @@ from test_split import (
 
 # isort: split
 import torch
-from children import Child, forked, free_port, start_script
+from children import Child, forked, start_script
+from ports import free_port
 from gradwire import InputError
 from gradwire.torch import Split
 from gradwire.torch._common import _checkpointing
@@ -230,7 +230,7 @@ class Example(Case):
         os.symlink(EXAMPLE.parent, "examples")
         os.symlink(MODELS, "openai-community")
         os.rename("text", "book.txt")
-        address = f"=127.0.0.1 MASTER_PORT={free_port(socket.SOCK_STREAM)}"
+        address = f"=127.0.0.1 MASTER_PORT={free_port()}"
         changes = {"=host": address, "train.py": "examples/finetune.py openai-community/gpt2 book.txt --split"}
         ranks = [start_script(self, [*manual.command("split", "RANK=", {"=0": f"={rank}", **changes}),
                                      "--context", "8", "--device", "cpu"]) for rank in range(3)]

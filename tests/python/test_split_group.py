@@ -8,7 +8,6 @@ import os
 import re
 import resource
 import signal
-import socket
 import subprocess
 import time
 import unittest
@@ -17,7 +16,8 @@ from pathlib import Path
 from unittest import mock
 
 import torch
-from children import LIMIT_S, Child, free_port
+from children import LIMIT_S, Child
+from ports import free_port
 from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pretrained, train  # isort: skip
 from gradwire import MismatchError, PeerError, _host_memory
 from gradwire._native import program
@@ -201,7 +201,7 @@ class Changes(Case):
                 return sorted(node["stage"] for node in json.load(reply)["nodes"] if node.get("layers"))
 
         self.use_all_ranks()
-        http = f"127.0.0.1:{free_port(socket.SOCK_STREAM)}"
+        http = f"127.0.0.1:{free_port()}"
         self.coordinator(2, "--http", http)
         ranks = {name: self.rank(name, after=after) for name in "ab"}
         wait_for(lambda: stages() == [1, 2])

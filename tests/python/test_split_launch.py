@@ -9,7 +9,8 @@ import time
 import unittest
 from unittest import mock
 
-from children import LIMIT_S, Child, forked, free_port
+from children import LIMIT_S, Child, forked
+from ports import free_port
 from gradwire import InputError, PeerError
 from gradwire._native import program
 from gradwire.torch import Split

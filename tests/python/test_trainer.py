@@ -5,7 +5,6 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -14,7 +13,8 @@ from pathlib import Path
 from unittest import mock
 
 import torch
-from children import LIMIT_S, Child, forked, free_port
+from children import LIMIT_S, Child, forked
+from ports import free_port
 from elastic_case import GroupCase, local_address, pause_for_newcomer, wait_for, watching_overlap
 from torch.nn.functional import cross_entropy
 from torch.testing import assert_close
@@ -90,7 +90,7 @@ def shared_logs(result):
 
 
 def launcher_environment(size):
-    return {size: "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_port(socket.SOCK_STREAM)),
+    return {size: "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_port()),
             "GLOO_SOCKET_IFNAME": "lo", "CUDA_VISIBLE_DEVICES": ""}
 
 
@@ -912,7 +912,7 @@ class Trl(TrainerCase):
     def test_the_example_under_torchrun(self):
         self.save_inputs("base")
         command = [sys.executable, "-m", "torch.distributed.run", "--nproc-per-node=2", "--master-addr=127.0.0.1",
-                   f"--master-port={free_port(socket.SOCK_STREAM)}", EXAMPLE, "base", "chats.jsonl",
+                   f"--master-port={free_port()}", EXAMPLE, "base", "chats.jsonl",
                    "--output_dir", "adapter"]
         environment = os.environ | {"HF_DATASETS_CACHE": "cache", "GLOO_SOCKET_IFNAME": "lo",
                                     "PYTHONPATH": str(Path(gradwire.__file__).parents[1])}

@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -29,6 +28,7 @@ from gradwire.finetune.result._gguf import export_outlook
 from gradwire.finetune.result._origin import Origin
 from gradwire.finetune.result._side_files import write_side_files
 from gradwire.torch._lm._files import ModelFiles
+from ports import free_port
 from safetensors.torch import load_file, save_file
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -78,11 +78,6 @@ def gradwire(words, text=""):
     with mock.patch("sys.stdin", io.StringIO(text)), contextlib.redirect_stdout(io.StringIO()) as output:
         assert cli.main(shlex.split(words)) == 0
     return output.getvalue()
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return free.getsockname()[1]
 
 
 def post(url, **body):
