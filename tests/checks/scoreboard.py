@@ -73,6 +73,11 @@ class Ratios(InTree):
 
 
 class Publishing(InTree):
+    def test_the_pages_agree_with_the_published_file(self):
+        files = pages.generate(scores.load_measured(ROOT / pages.PUBLISHED), ROOT)
+        stale = [str(path) for path, text in files.items() if path.read_text() != text]
+        self.assertEqual(stale, [], "run tools/bench/scoreboard publish")
+
     def test_losses_and_failures_are_shown(self):
         for name in ("README.md", "docs/benchmarks/README.md"):
             self.write(name, f"before\n{pages.BEGIN}stale\n{pages.END}after\n")
