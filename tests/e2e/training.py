@@ -165,6 +165,7 @@ def b15_dropout():
 
 def averaging_costs_fewer_bytes():
     """Rounds of ten batches: a tenth of the bytes of sync, and nobody learns much less."""
+    os.environ["GRADWIRE_PACK"] = "off"  # Whether a run packs depends on its timing.
     with Place(train=5000, epochs=4, batch=50,
                optimizer={"name": "sgd", "lr": 0.1}) as place:
         words = ("--standalone", 4)
