@@ -6,7 +6,6 @@ import fcntl
 import json
 import os
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -14,17 +13,14 @@ import time
 import urllib.request
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "python"))
+from ports import free_port  # noqa: E402
+
 BUILD = Path(sys.argv[1])
 LIMIT_S = 300  # only ends a hang
 COORDINATOR, NODE = BUILD / "bin/gradwire-coordinator", BUILD / "bin/gradwire-node"
 EXAMPLE = BUILD / "bin-examples/elastic_fit"
 ENDLESS = "1000000"
-
-
-def free_address(kind):
-    with socket.socket(socket.AF_INET, kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
 
 
 def run(*command):
@@ -36,7 +32,7 @@ class Group:
         self.cleanup = cleanup
         self.root = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         self.key, self.out = self.root / "key", self.root / "run"
-        self.address, self.http = free_address(socket.SOCK_DGRAM), free_address(socket.SOCK_STREAM)
+        self.address, self.http = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
         assert run(COORDINATOR, "keygen", self.key).returncode == 0
 
     def start(self, *command, **options):

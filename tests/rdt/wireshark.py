@@ -9,11 +9,13 @@ import os
 import pathlib
 import re
 import shutil
-import socket
 import struct
 import subprocess
 import sys
 import tempfile
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "python"))
+from ports import free_port  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 LUA = ROOT / "tools/wireshark/rdt.lua"
@@ -196,9 +198,7 @@ def simulated(place, build, encrypted):
 
 def benched(place, build):
     """The same of rdt-bench, over a real socket."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
-        free.bind(("127.0.0.1", 0))
-        port = str(free.getsockname()[1])
+    port = str(free_port())
     words = ["--ip", "127.0.0.1", "--port", port, "--bytes", "1000000"]
     capture, log = place / "bench.pcap", place / "bench.json"
     bench = build / "bin/rdt-bench"
