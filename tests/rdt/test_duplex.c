@@ -29,7 +29,6 @@ struct scene {
     double loss;
     uint64_t tick_us; /* added to the time between two runs of side 1 */
     uint64_t jitter_us;
-
     uint64_t foreign_queue_us; /* that others add from side 0, after the first exchange */
 };
 
@@ -268,6 +267,20 @@ START_TEST(duplex__fast_ethernet_is_filled)
 }
 END_TEST
 
+/* Without cc_duplex.c, the medians are 1.06 and 1.22. */
+START_TEST(duplex__the_jitter_of_wifi_costs_little)
+{
+    check((struct scene){.mbit_per_s = 100, .delay_us = 500, .queue_us = 20000, .jitter_us = 4000},
+          (struct limits){1.12, 1.7, 7.7});
+    check((struct scene){.mbit_per_s = 300,
+                         .delay_us = 1000,
+                         .queue_us = 20000,
+                         .loss = 0.01,
+                         .jitter_us = 3000},
+          (struct limits){1.3, 2.4, 6.0});
+}
+END_TEST
+
 /* The margins are for chance: the two runs lose and delay different packets. */
 START_TEST(duplex__loss_and_jitter_cost_no_more_than_with_plain_bbr)
 {
@@ -411,6 +424,7 @@ int main(int argc, char **argv)
         duplex__a_shallow_queue_or_random_loss_costs_little,
         duplex__the_window_bridges_the_pauses_of_a_peer,
         duplex__fast_ethernet_is_filled,
+        duplex__the_jitter_of_wifi_costs_little,
         duplex__the_windows_grow_behind_the_queue_of_others,
         duplex__cubic_does_not_starve_two_way_data,
         duplex__acknowledgements_are_not_bulk_data,

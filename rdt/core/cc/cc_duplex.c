@@ -118,10 +118,14 @@ void cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m, const struc
     d->lag_bytes = cc_least(d->lag_bytes, rate_bytes_in(reachable_rate(d, m), LAG_MAX_NS));
 }
 
-/* With a shorter minimum RTT, no other flow kept a queue, and yielding would only idle the link. */
+/* With a shorter minimum RTT, no other flow kept a queue.  Where packets come in bursts, as on
+ * Wi-Fi, the lag comes from the pauses.  In both cases, yielding would only idle the link. */
 uint64_t cc_duplex_yield(const struct cc_duplex *d, const struct cc_model *m)
 {
-    return m->min_rtt_ns >= QUEUE_NS / 2 ? d->lag_bytes : 0;
+    const bool may_be_shared = m->min_rtt_ns >= QUEUE_NS / 2;
+    const bool is_steady = d->silence_ns < QUEUE_NS;
+
+    return may_be_shared && is_steady ? d->lag_bytes : 0;
 }
 
 void cc_duplex_on_congestion(struct cc_duplex *d)
