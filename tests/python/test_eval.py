@@ -83,8 +83,8 @@ class EvalCase(results.ResultCase):
         results.save_varied_adapter()
         results.finish(**options)
 
-    def eval(self, words):
-        return "\n".join(self.command(f"eval {words} --max-tokens 4"))
+    def eval(self, words, code=0):
+        return "\n".join(self.command(f"eval {words} --max-tokens 4", code=code))
 
     def assert_refused(self, words, message, code=2):
         self.command(f"eval {words}", code=code)

@@ -157,9 +157,9 @@ class Servers(common.EvalCase):
         self.sleep = self.enterContext(mock.patch.object(_dispatch, "sleep"))
         self.enterContext(mock.patch.object(_dispatch, "monotonic", return_value=0))
 
-    def ask(self, script, options=""):
+    def ask(self, script, options="", code=0):
         self.server.script, self.server.requests = script, []
-        return self.eval(f"{self.words} {options}")
+        return self.eval(f"{self.words} {options}", code)
 
     def interrupt(self):
         Path("eval-answers.jsonl").unlink(missing_ok=True)
@@ -221,7 +221,7 @@ class Servers(common.EvalCase):
 
     def test_an_answer_that_the_server_cannot_parse_is_wrong(self):
         for fault in ((500, "Failed to parse input at"), (500, "error parsing tool call"), (400, "tool_use_failed")):
-            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault)
+            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault, code=3)
             self.assertRegex(table, "1/4\n\n.*1 answer that the server cannot parse")
             self.assertEqual(len(self.server.requests), 4)
 
@@ -248,7 +248,7 @@ class Servers(common.EvalCase):
         self.train()
         self.words = f"out {self.words} --no-base"
         for fault in ((400, "too many tokens for the context"), (500, "roles must alternate")):
-            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault)
+            table = self.ask(lambda request, fault=fault: request["messages"][-1]["content"] == "w9" and fault, code=3)
             self.assertRegex(table, r"not checked: 1 record that the server refuses \(data.jsonl, line 4\)")
             places = [json.loads(line)["record"] for line in Path("out/eval-answers.jsonl").read_text().splitlines()]
             self.assertEqual(places, [f"data.jsonl, line {number}" for number in (1, 2, 3)] * 2)

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from .._hosting.local._gpus import usable_gpus
-from ..errors import InputError
+from .._terminal import counted
+from ..errors import InputError, PeerError
 from ..finetune import positive
 from ..finetune.evaluation._options import EvalOptions
 from ..finetune.inference._conversation import check_text, show
@@ -115,5 +116,8 @@ def main(args: argparse.Namespace) -> int:
     require_packages("eval")
     from ..finetune.evaluation._comparison import compare
 
-    show([compare(results, options), "\n"])
+    report = compare(results, options)
+    show([report.text, "\n"])
+    if report.failed_count:
+        raise PeerError(f"the server failed on {counted(report.failed_count, 'record')}; see the lines below the table")
     return 0

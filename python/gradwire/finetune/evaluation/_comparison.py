@@ -29,10 +29,15 @@ from ._options import EvalOptions
 from ._records import Record, Skipped
 from ._selection import choose_records, instructed
 from ._served import measure_served
-from ._server import Server
+from ._server import UNPARSED, Server
 from ._table import footnotes, label_table, model_table
 
 _SPARE_TOKENS_MIN = 8  # by which an answer may exceed the longest expected one
+
+
+class Report(NamedTuple):
+    text: str
+    failed_count: int  # of the records for which the server gave an error instead of an answer
 
 
 class _Candidate(NamedTuple):
@@ -201,8 +206,12 @@ def _agreement(served: Measured, local: Measured) -> str:
     return plain(f"{served.name} gives the same answer as {local.name} for {same} of {len(asked)} records")
 
 
-def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
-    """Returns the report. A server gets the prompts of the first result."""
+def _count_unparsed(model: Measured) -> int:
+    return sum(any(UNPARSED in answer.remarks for answer in outcome.answers) for outcome in model.outcomes)
+
+
+def compare(results: Sequence[SavedResult], options: EvalOptions) -> Report:
+    """A server gets the prompts of the first result."""
     first = results[0] if results else None
     home = (first.run or first.place) if first else Path()
     records = choose_records(results, options)
@@ -231,4 +240,5 @@ def compare(results: Sequence[SavedResult], options: EvalOptions) -> str:
     title = f"{counted(len(records), 'record' if options.data else 'held-out record')}; 95% intervals in parentheses"
     agreement = _agreement(served[0], by_result[0][-1]) if served and by_result else ""
     parts = [title, label_table(models), model_table(models), footnotes(models, refused), agreement]
-    return "\n\n".join(filter(None, parts))
+    failed_count = len(refused) + sum(map(_count_unparsed, served))
+    return Report("\n\n".join(filter(None, parts)), failed_count)

@@ -20,6 +20,7 @@ from ._endpoint import COMPLETIONS, KEY_VARIABLE, Endpoint, NoReply, Response
 from ._options import EvalOptions
 from ._request import Change, RequestForm
 
+UNPARSED = "that the server cannot parse, counted as wrong"  # a remark on an answer
 _TRANSIENT = (408, 409, 425, 429, 500, 502, 503, 504, 520, 522, 524, 529)
 _INVALID = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _ADVICE: dict[int, str] = {
@@ -166,7 +167,7 @@ class Server:
         while True:
             response = self._request(COMPLETIONS, json.dumps(form.build(question, changes), default=str).encode())
             if _is_malformed_answer(response):
-                return Completion({"content": ""}, False, ["that the server cannot parse, counted as wrong"])
+                return Completion({"content": ""}, False, [UNPARSED])
             if response.status != HTTPStatus.OK:
                 remedy = form.remedy(response.body.decode(errors="replace"), question, changes)
                 if response.status not in _INVALID or not remedy:
