@@ -231,10 +231,17 @@ class Servers(common.EvalCase):
 
     def test_a_different_eval_leaves_the_kept_answers(self):
         self.interrupt()
-        for options in ("--limit 2", "--model n", ""):
+        for options, records, requests in (("--limit 2", 2, 2), ("--model n", 4, 4), ("", 4, 1), ("", 4, 4)):
             self.ask(lambda _: None, options)
-        self.assertEqual(len(self.server.requests), 1)
-        self.assertNotIn("pending", Path("eval-answers.jsonl").read_text())
+            self.assertEqual(len(self.server.requests), requests)
+            self.assertEqual(len(Path("eval-answers.jsonl").read_text().splitlines()), records)
+
+    def test_deleting_the_file_discards_the_answers_of_every_command(self):
+        self.interrupt()
+        self.ask(lambda _: None, "--model n")
+        Path("eval-answers.jsonl").unlink()
+        self.ask(lambda _: None)
+        self.assertEqual(len(self.server.requests), 4)
 
     def test_it_continues_after_a_failure_but_not_after_it_has_finished(self):
         self.interrupt()

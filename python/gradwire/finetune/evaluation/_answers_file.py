@@ -2,7 +2,7 @@
 """The JSON Lines file with each model's answer to each record.
 
 Until the command ends, a server's answers are lines with the key `pending`, from which the next command can resume.
-Those of a different command stay in the file.
+A command that finishes moves those of other commands to a hidden file beside it, so that only its own answers remain.
 """
 
 import collections
@@ -77,6 +77,14 @@ class AnswersFile:
         with self._explaining(InputError):
             tempfile.TemporaryFile(dir=path.parent).close()
         self._unclaimed: dict[str, list[tuple[bytes, Completion]]] = collections.defaultdict(list)  # pending, by key
+        resolved = path.resolve()
+        self._hidden = resolved.with_name(f".{resolved.name}.pending")
+        if path.exists():  # Deleting it discards the hidden answers too.
+            self._read_pending(path)
+            if not self._unclaimed:  # Otherwise it has them all.
+                self._read_pending(self._hidden)
+
+    def _read_pending(self, path: Path) -> None:
         with self._explaining(InputError), contextlib.suppress(FileNotFoundError), path.open("rb") as file:
             for line in file:
                 if line.endswith(b"\n") and (pending := parse_pending(line)):
@@ -90,11 +98,21 @@ class AnswersFile:
         except OSError as error:
             raise kind(f"cannot write {self.path}: {error.strerror}; name a different file with --answers") from None
 
-    def _write(self, lines: list[bytes]) -> None:
-        with self._explaining(Error), replacing(self.path.resolve()) as file:
+    def _unclaimed_lines(self) -> list[bytes]:
+        return [line for stored in self._unclaimed.values() for line, _ in stored]
+
+    def _replace(self, path: Path, lines: list[bytes]) -> None:
+        with self._explaining(Error), replacing(path) as file:
             file.writelines(lines)
-            file.writelines(line for stored in self._unclaimed.values() for line, _ in stored)
+
+    def _write(self, lines: list[bytes]) -> None:
+        self._replace(self.path.resolve(), lines + self._unclaimed_lines())
         self._is_replaced = True
+        self._remove_hidden()
+
+    def _remove_hidden(self) -> None:
+        with self._explaining(Error):
+            self._hidden.unlink(missing_ok=True)
 
     def resume(self, keys: Sequence[str]) -> dict[int, Completion]:
         """Returns the pending answers that have one of the keys, by its index."""
@@ -106,7 +124,7 @@ class AnswersFile:
         if kept:
             log(f"continuing with {counted(len(kept), 'answer')} from {self.path}; delete that file to ask again")
         if count := sum(map(len, self._unclaimed.values())):
-            log(f"not using {counted(count, 'answer')} in {self.path}, kept for a different model, request or data")
+            log(f"not using {counted(count, 'answer')}, kept for a different model, request or data")
         return kept
 
     def keep(self, place: str, model: str, answer: Answer, key: str, completion: Completion) -> None:
@@ -131,5 +149,8 @@ class AnswersFile:
 
     def finish(self) -> None:
         """The next command asks the server again, whose model may have changed under the same name."""
-        if self._served:
-            self._write(self._served + self._lines)
+        if unclaimed := self._unclaimed_lines():
+            self._replace(self._hidden, unclaimed)
+        else:
+            self._remove_hidden()
+        self._replace(self.path.resolve(), self._served + self._lines)
