@@ -100,6 +100,16 @@ class Templates(common.EvalCase):
                             served = served_answer(turns[index].question, Completion(message, False), ReplyParser())
                             self.assertEqual(served.is_match, is_right)
 
+    def test_a_call_that_is_not_valid_json_is_wrong(self):
+        tokenizer = publish("qwen3")
+        (turn, *_), (right, *_) = self.local_answers("qwen3", agent_log())
+        encoder = Encoder(SavedResult(Path("qwen3")), 0)
+        for valid, damaged in (("true", "true"), ("true", "True"), ("true", "true,"), ('"', "'")):
+            text = right.texts[1].replace(valid, damaged)
+            local = encoder.decode(turn, tokenizer.encode(text + tokenizer.eos_token))
+            served = served_answer(turn.question, Completion({"content": text}, False), ReplyParser())
+            self.assertEqual([local.is_match, served.is_match], [valid == damaged] * 2, text)
+
     def test_an_unknown_format_has_its_reasoning_removed_and_its_calls_compared_as_text(self):
         template = (
             "{% for m in messages %}{{ m.role }}:{% if m.thinking %}(({{ m.thinking }})){% endif %}{{ m.content }}"
@@ -202,6 +212,11 @@ class Servers(common.EvalCase):
             self.write_calls_as_text(call, *result)
             self.assertRegex(self.ask_with_call(call), "2/2\n\n.*2 answers compared as text")
             self.assertNotIn("2/2", self.ask_with_call("RUN g"))
+
+    def test_an_observation_is_a_result_only_after_an_action(self):
+        for earlier, score in (("What do you see?", "2/2"), ("Action: look", "0/2"), ("```\nlook()\n```", "0/2")):
+            self.write_calls_as_text(earlier, "user", "Observations: sunshine")
+            self.assertRegex(self.ask_with_call("Other words"), f"exact match\n.* {score}")
 
     def test_results_without_an_id_come_from_the_user_if_the_server_refuses_them(self):
         self.write_calls_as_text("RUN f")
@@ -344,7 +359,9 @@ class Fields(common.EvalCase):
     def test_a_file_must_have_as_many_usual_fields_as_training_had(self):
         self.train(data={"fields": ["question", "context", "answer"]})
         self.assert_refused(self.table("question,article,answer"), "has context, which")
-        self.assert_refused(self.table("question,context,answer", "w1,,w3"), "has context, which")
+        self.assert_refused(self.table("question,context,answer,article", "w1,,w3,w2"), "has context, which")
+        self.assertIn("1 record", self.eval(self.table("question,context,answer", "w1,,w3")))
+        self.assertIn("warning: test.csv has 1 record without context", self.log.getvalue())
         self.assertIn("1 record", self.eval(self.table("instruction,input,output")))
         self.assertIn("1 record", self.eval(self.table("question,article,answer") + " --fields question,answer"))
 

@@ -44,7 +44,7 @@ class Closing(tuning.Case):
 
     def test_a_wrong_call_before_a_right_last_answer_is_no_match(self):
         def record(call):
-            return {"messages": common.chat("q", call) + common.chat("Observation: r", "XYZW")}
+            return {"messages": common.chat("q", call) + common.chat("Tool result: r", "XYZW")}
 
         single = {"messages": common.chat("q", "XYZW")}
         Path("chats.jsonl").write_text(common.lines([record("XYZW")] * 4))

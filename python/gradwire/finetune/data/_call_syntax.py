@@ -9,7 +9,7 @@ import ast
 import contextlib
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from ._tools import with_schema
@@ -33,6 +33,10 @@ class Call(NamedTuple):
     arguments: Any  # an object, or the text that the model wrote if that is not JSON
 
 
+class NonJsonCall(Call):
+    """A call that has Python's literals where its format wants JSON. Some data sets and templates write these."""
+
+
 Tools = list[Any] | None
 _Found = tuple[list[Call], int]
 
@@ -50,10 +54,8 @@ def read_call(given: Any) -> Call:
     return Call(function["name"], {} if arguments is None else arguments)
 
 
-def _structure(text: str, start: int) -> tuple[Any, int]:
-    """Reads an object or a list, as JSON or as Python prints it. Also returns the position behind it."""
-    with contextlib.suppress(ValueError):
-        return _JSON.raw_decode(text, start)
+def _python_structure(text: str, start: int) -> tuple[Any, int]:
+    """Reads an object or a list as Python prints it. Also returns the position behind it."""
     depth = 0
     for part in _STRING_OR_BRACKET.finditer(text, start):
         depth += (part[0] in "[{") - (part[0] in "]}")
@@ -66,11 +68,16 @@ def _structure(text: str, start: int) -> tuple[Any, int]:
 def _json_calls(text: str, start: int) -> _Found:
     calls, end = [], start
     while following := _NEXT_JSON.match(text, end):
-        value, end = _structure(text, following.end())
+        kind = Call
+        try:
+            value, end = _JSON.raw_decode(text, following.end())
+        except ValueError:
+            value, end = _python_structure(text, following.end())
+            kind = NonJsonCall
         for given in value if isinstance(value, list) else [value]:
             if given.keys().isdisjoint(("arguments", "parameters", "function")):
                 raise ValueError("the object has no arguments")
-            calls.append(read_call(given))
+            calls.append(kind(*read_call(given)))
     return calls, end
 
 
@@ -173,7 +180,11 @@ _AMBIGUOUS: tuple[_Syntax, ...] = (
 )
 
 
-def extract_calls(text: str, tools: Tools) -> tuple[str, list[Call]]:
+def are_json(calls: Iterable[Call]) -> bool:
+    return not any(isinstance(call, NonJsonCall) for call in calls)
+
+
+def extract_calls(text: str, tools: Tools, *, wants_json: bool) -> tuple[str, list[Call]]:
     """Returns the remaining text, and the calls. `tools` is None for a conversation without tools."""
     calls: list[Call] = []
     for pattern, reader in _MARKED if tools is None else _MARKED + _AMBIGUOUS:
@@ -184,6 +195,8 @@ def extract_calls(text: str, tools: Tools) -> tuple[str, list[Call]]:
             try:
                 found, end = reader(text, opening, tools)
                 check_depth(found)
+                if wants_json and not are_json(found):
+                    raise ValueError("the call is not valid JSON")
             except UNREADABLE:
                 failures += 1
                 continue

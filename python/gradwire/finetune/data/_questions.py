@@ -10,7 +10,10 @@ from ._values import Conversation, Message
 
 # These show a call whose form the parser does not know, and a result that comes back as the user's message.
 _CALL = re.compile(r"(<\|?|\[|```)(tool|function)_?(call|use|code)|^Action Input:", re.IGNORECASE | re.MULTILINE)
-_RESULT = re.compile(r"\W*(?:(?:tool|function|api)[_ ]?(?:response|result|output)|observation)s?[:>\]|]", re.IGNORECASE)
+_RESULT = re.compile(r"\W*(?:tool|function|api)[_ ]?(?:response|result|output)s?[:>\]|]", re.IGNORECASE)
+# ReAct's words for a call and its result. Each alone is also ordinary text.
+_ACTION = re.compile(r"\bact(?:ion)?(?: \d+)?[:>\]|\"]|```|<(?:execute|code)", re.IGNORECASE)
+_OBSERVATION = re.compile(r"\W*observation(?:s| \d+)?[:>\]|]", re.IGNORECASE)
 
 
 class Question(NamedTuple):
@@ -24,20 +27,27 @@ class Question(NamedTuple):
         return self.conversation.messages[:-1]
 
 
-def _is_result(message: Message) -> bool:
-    return message["role"] == "tool" or (message["role"] == "user" and bool(_RESULT.match(message["content"])))
+def _is_result(conversation: Conversation, index: int) -> bool:
+    messages, _, tools = conversation
+    message = messages[index]
+    if message["role"] != "user":
+        return bool(message["role"] == "tool")
+    if index > 0 and _OBSERVATION.match(message["content"]):
+        return bool(tools or _ACTION.search(messages[index - 1].get("content") or ""))
+    return bool(_RESULT.match(message["content"]))
 
 
 def questions_of(place: str, conversation: Conversation, parser: ReplyParser) -> list[Question]:
     """Each follows the recorded messages before it, so that one wrong call does not spoil the later ones."""
     messages, answers, listed = conversation
-    uses_tools = any("tool_calls" in message or _is_result(message) for message in messages)
+    are_results = [_is_result(conversation, index) for index in range(len(messages))]
+    uses_tools = any(are_results) or any("tool_calls" in message for message in messages)
     uses_tools = uses_tools or any(parser.parse_message(messages[index], []).calls for index in answers[:-1])
     tools = listed or ([] if uses_tools else None)
     questions = []
     for index in answers:
         expected = parser.parse_message(messages[index], tools)
-        if index == answers[-1] or expected.calls or _CALL.search(expected.content) or _is_result(messages[index + 1]):
+        if index == answers[-1] or expected.calls or _CALL.search(expected.content) or are_results[index + 1]:
             questions.append(Question(place, Conversation(messages[: index + 1], [index], listed), expected, tools))
     return questions
 

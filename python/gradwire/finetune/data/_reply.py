@@ -11,7 +11,7 @@ import re
 import unicodedata
 from typing import Any, NamedTuple
 
-from ._call_syntax import UNREADABLE, Call, Tools, extract_calls, read_call
+from ._call_syntax import UNREADABLE, Call, Tools, are_json, extract_calls, read_call
 from ._template_gaps import REASONING, REASONING_END, REASONING_START
 from ._values import Message
 
@@ -170,21 +170,23 @@ class ReplyParser:
             return Reply()
         return self.split(_PARTIAL_TAG.sub("", text), prompt)
 
-    def _completed(self, parts: Reply, tools: Tools) -> Reply:
+    def _completed(self, parts: Reply, tools: Tools, expected: Reply | None) -> Reply:
+        """A client cannot run a call that is not valid JSON, so it counts only if the expected answer has one too."""
+        wants_json = expected is not None and are_json(expected.calls)
         inner = self._split_markup(parts.content, "")
         content, calls = inner.content, list(parts.calls or inner.calls)
         if not calls:  # Otherwise the content may repeat them.
-            content, calls = extract_calls(content, tools)
+            content, calls = extract_calls(content, tools, wants_json=wants_json)
         return Reply(parts.reasoning or inner.reasoning, content.strip() if calls else content, tuple(calls))
 
     def may_be_reasoning(self, unfinished: Reply) -> bool:
         """Returns whether the content of a server's cut-off message could be reasoning that has not reached its tag."""
         return self._markup.may_open_reasoning and not (unfinished.reasoning or unfinished.calls)
 
-    def parse_text(self, text: str, prompt: str = "", tools: Tools = None) -> Reply:
+    def parse_text(self, text: str, prompt: str = "", tools: Tools = None, expected: Reply | None = None) -> Reply:
         """`text` was generated after `prompt`. It is decoded with its special tokens, but without the end token."""
-        return self._completed(self.split(text, prompt, tools), tools)
+        return self._completed(self.split(text, prompt, tools), tools, expected)
 
-    def parse_message(self, message: Message, tools: Tools = None) -> Reply:
+    def parse_message(self, message: Message, tools: Tools = None, expected: Reply | None = None) -> Reply:
         """Takes that of a record or a server. Raises one of `UNREADABLE` if it is malformed."""
-        return self._completed(message_parts(message), tools)
+        return self._completed(message_parts(message), tools, expected)

@@ -126,16 +126,16 @@ class Encoder:
         body = tokens[:-1] if tokens[-1] in self.stops else tokens
         return str(self._tokenizer.decode(body, clean_up_tokenization_spaces=False))
 
-    def _parsed(self, turn: Turn, prompt: str, tokens: list[int]) -> tuple[Reply, str]:
+    def _parsed(self, turn: Turn, prompt: str, tokens: list[int], expected: Reply | None = None) -> tuple[Reply, str]:
         """Also returns the text for the file of answers, which has markup only if it has reasoning or calls."""
         text = self._decoded(tokens)
-        reply = self._parser.parse_text(text, prompt, turn.question.tools)
+        reply = self._parser.parse_text(text, prompt, turn.question.tools, expected)
         return reply, text if reply.reasoning or reply.calls else reply.content
 
     def decode(self, turn: Turn, tokens: list[int]) -> Answer:
         prompt, expected = self._decoded(turn.prompt), turn.question.expected
         rendered, expected_text = self._parsed(turn, prompt, turn.expected)
-        generated, generated_text = self._parsed(turn, prompt, tokens)
+        generated, generated_text = self._parsed(turn, prompt, tokens, rendered)
         remarks = []
         if not rendered.is_same_answer(expected):
             remarks.append(_AS_TEXT if expected.calls else _ALTERED)

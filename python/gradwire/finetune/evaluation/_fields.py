@@ -60,7 +60,9 @@ class Fields(NamedTuple):
         if self.had_joined_questions and is_table_of_pairs and 2 * joined_count < record_count:
             self._report_short_questions(data)
         layouts, required = data.layouts, self._required(data.layouts)
-        empty = [name for name in self.trained if not layouts.filled[name]]
+        # An empty field may be optional, like Alpaca's `input`, unless an unused one could have its content.
+        may_have_moved = bool(layouts.unused.possible_questions())
+        empty = [name for name in self.trained if may_have_moved and not layouts.filled[name]]
         if missing := [name for name in required if name not in layouts.found or name in empty]:
             absent = [name for name in missing if name not in layouts.unused.names] or missing
             source = "--fields names" if self.are_given else "the run was trained with"

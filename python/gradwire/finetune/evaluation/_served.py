@@ -19,7 +19,8 @@ _OF_RECORD = (400, 403, 413, 422, 500)
 
 
 def served_answer(question: Question, completion: Completion, parser: ReplyParser) -> Answer:
-    expected, generated = question.expected, parser.parse_message(completion.message, question.tools)
+    expected = question.expected
+    generated = parser.parse_message(completion.message, question.tools, expected)
     # Without a chat template, only the reply shows whether the reasoning that --fields has joined is separate.
     joined = question.conversation.messages[-1].get(JOINED_REASONING)
     if joined and generated.reasoning:
