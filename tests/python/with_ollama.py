@@ -409,6 +409,18 @@ class Export(unittest.TestCase):
             self.assertRegex(self.export(code=1), "cannot run it.*blk.1.ffn_up")
             self.export("--no-check")
 
+    def test_a_server_that_is_broken_or_lacks_memory_leaves_the_file_unchecked(self):
+        self.save()
+        program = Path("llama-server")
+        self.enterContext(mock.patch.dict(os.environ, PATH=f"{Path.cwd()}:{os.environ['PATH']}"))
+        for script, reason in (
+            ("echo 'error: invalid argument: --jinja' >&2; exit 1", "--jinja"),
+            ('case "$*" in *--version) ;; *) kill -KILL $$ ;; esac', "lack of memory"),
+        ):
+            program.write_text(f"#!/bin/sh\n{script}\n")
+            program.chmod(0o755)
+            self.assertRegex(self.export(), f"warning: the GGUF file is not checked.*{reason}")
+
     def test_granite_4(self):
         mamba = {"mamba_n_heads": 4, "mamba_d_state": 16, "mamba_chunk_size": 16, "position_embedding_type": "nope"}
         experts = {"num_local_experts": 2, "shared_intermediate_size": 64}

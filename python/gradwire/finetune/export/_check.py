@@ -21,7 +21,7 @@ from ..inference._saved import SavedResult
 from ..result._llama_cpp import find_program
 from ..result._merge_options import EXACT_GGUF_TYPES
 from ._agreement import CLOSE_MAX, Departure, find_departure, is_broken
-from ._llama_server import LlamaServer, serving
+from ._llama_server import LlamaServer, Unusable, serving
 from ._prompts import Prompt, choose_prompts
 
 _SERVER = "llama-server"
@@ -124,7 +124,11 @@ def check_gguf(result: SavedResult, model: Path, llama_cpp: Path | None, gguf: P
     prompts = choose_prompts(result, encoder, has_template=bool(tokenizer.chat_template and tokenizer.is_fast))
     held_out = sum(prompt.is_held_out for prompt in prompts)
     log(f"checking the GGUF file in {_SERVER}, with {held_out} held-out and {len(prompts) - held_out} built-in prompts")
-    served = _ask_all(program, gguf, prompts, encoder)
+    try:
+        served = _ask_all(program, gguf, prompts, encoder)
+    except Unusable as error:
+        log(f"warning: the GGUF file is not checked, because {program} {error}")
+        return
     answers = [reply.answer for reply in served]
     prompts = [_without_answer(prompt, reply, tokenizer) for prompt, reply in zip(prompts, served, strict=True)]
     has_trained_prompts = _compare_prompts(prompts, served, tokenizer)

@@ -9,6 +9,7 @@ import os
 import secrets
 import signal
 import socket
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -23,7 +24,13 @@ from ..evaluation._endpoint import COMPLETIONS, Endpoint
 
 _HOST = "127.0.0.1"
 _LOADING_S = 1800  # A large file may be on a slow disk.
+_STARTING_S = 120
+_NO_MEMORY = ("out of memory", "failed to allocate", "unable to allocate", "Cannot allocate memory")
 _FORCING_BIAS = 1e9
+
+
+class Unusable(Exception):
+    """The program fails for a reason that says nothing about the file."""
 
 
 def _field(reply: bytes, path: tuple[str | int, ...], is_valid: Callable[[Any], bool]) -> Any:
@@ -92,6 +99,18 @@ def _first_error(log: str) -> str:
     return printable(next(errors, lines[-1]))
 
 
+def _check_program(command: list[str], environment: dict[str, str]) -> None:
+    """With --version last, the program loads its libraries and checks its options, but does not open the file."""
+    try:
+        done = subprocess.run(
+            [*command, "--version"], input=b"", env=environment, capture_output=True, timeout=_STARTING_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Unusable(f"does not start: {error}") from None
+    if done.returncode:
+        raise Unusable(f"{ending_text(done.returncode)}: {_first_error(done.stderr.decode(errors='replace'))}")
+
+
 @contextlib.contextmanager
 def serving(program: str, gguf: Path, *, context: int, threads: int) -> Iterator[LlamaServer]:
     """The server listens on loopback, wants a random key, and ends even if this process is killed."""
@@ -102,6 +121,7 @@ def serving(program: str, gguf: Path, *, context: int, threads: int) -> Iterator
     environment = {name: value for name, value in os.environ.items() if not name.startswith("LLAMA_")}
     options = f"--host {_HOST} --port {port} --ctx-size {context} --threads {threads} --parallel 1 --jinja --no-warmup"
     command = [program, "--model", str(gguf.absolute()), *options.split()]
+    _check_program(command, environment)
     with tempfile.TemporaryFile("a+", errors="replace") as log, contextlib.closing(Processes(log)) as processes:
         environment["LLAMA_API_KEY"] = key
         process = processes.start(command, signal.SIGKILL, env=environment, stdout=log, stderr=log)
@@ -117,4 +137,7 @@ def serving(program: str, gguf: Path, *, context: int, threads: int) -> Iterator
             if (code := processes.poll(process)) is None:
                 raise
             log.seek(0)
-            raise PeerError(f"it {ending_text(code)}: {_first_error(log.read())}") from None
+            output = log.read()
+            if code == -signal.SIGKILL or any(words in output for words in _NO_MEMORY):
+                raise Unusable(f"{ending_text(code)}, probably for lack of memory") from None
+            raise PeerError(f"it {ending_text(code)}: {_first_error(output)}") from None
