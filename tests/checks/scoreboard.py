@@ -63,13 +63,28 @@ class Ratios(InTree):
         with self.assertRaisesRegex(SystemExit, "no peer reached"):
             comparison.compare(lambda _: 1, {"P": lambda _: None}, 2)
 
-    def test_lost_speed_quality_and_cases_are_named(self):
+    def test_lost_speed_and_quality_are_named(self):
         fast_but_bad = result(40) | comparison.quality("loss", 2, 1, is_met=False)
         later = board(elastic=result(3.5), product=result(3.7), finetune=fast_but_bad, averaging={"error": ""})
         del later["cases"]["loopback"]
         named = {line.split()[0] for line in scores.regressions(board(), later)}
-        self.assertEqual(named, {"elastic", "finetune", "averaging", "loopback"})
+        self.assertEqual(named, {"elastic", "finetune", "averaging"})
         self.assertEqual(list(scores.regressions(later, board())), [])
+
+    def test_a_comparison_says_what_it_covers(self):
+        earlier = self.tree / "earlier.json"
+        scores.save(board(), earlier)
+        for change, code, words in (
+            ({"cases": {"product": result(4)}}, 0, "Not compared.*loopback.*\n0 of 1 ratios"),
+            ({"cases": {"product": result(3)}}, 1, "product got worse. Before: 2.00 .* Now: 1.50"),
+            ({"cases": {}}, 1, "nothing to compare"),
+            ({"setup": {"CPU": "other", "Commit": "def"}}, 0, "^CPU changed from some to other.*\n0 of"),
+        ):
+            scores.save(board() | change, self.file)
+            command = [sys.executable, ROOT / "tools/bench/scoreboard", "compare", earlier, self.file]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            self.assertRegex(done.stdout + done.stderr, words)
+            self.assertEqual(done.returncode, code)
 
 
 class Publishing(InTree):
@@ -94,6 +109,9 @@ class Publishing(InTree):
             (board() | {"is_trial": True}, "from a trial"),
             (board() | {"cases": {}}, "have not been measured"),
             (board(product={"peer": 1}), "expected a file from"),
+            (board(product=result(float("nan"))), "product has the times"),
+            (board(product=result(0)), "product has the times"),
+            (board(product=result(1) | {"quality": {"is_met": True}}), "expected a file from"),
             ([], "expected a file from"),
         ):
             scores.save(content, self.file)

@@ -34,8 +34,7 @@ def _cells(result: Record) -> list[str]:
     if "error" in result:
         return ["**Failed**", "", "", ""]
     seconds = f"{_median_text(result['gradwire_s'])}, {_median_text(result['peers_s'][result['peer']])}"
-    quality = "{measure} {gradwire:.3f}, {peer:.3f}".format(**result["quality"]) if "quality" in result else ""
-    return [_ratio_text(result), result["peer"], seconds, quality]
+    return [_ratio_text(result), result["peer"], seconds, scores.quality_text(result)]
 
 
 def _table(board: Record) -> Iterator[str]:

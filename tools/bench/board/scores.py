@@ -5,6 +5,7 @@ The file has "setup", "date", "is_trial" and "cases". A case has either "error",
 """
 
 import json
+import math
 import statistics
 import sys
 from collections.abc import Iterator
@@ -36,6 +37,21 @@ def verdict(result: Record) -> str:
     return f"{value:.2f} times the speed of {peer}" if value else f"not the same quality as {peer}"
 
 
+def quality_text(result: Record) -> str:
+    return "{measure} {gradwire:.3f}, {peer:.3f}".format(**result["quality"]) if "quality" in result else ""
+
+
+def _check_case(name: str, result: Record) -> None:
+    if "error" in result:
+        return
+    for side in (result["gradwire_s"], result["peers_s"][result["peer"]]):
+        times = [seconds for seconds in side if seconds is not None]
+        if not times or not all(0 < seconds < math.inf for seconds in times):
+            raise ValueError(f"{name} has the times {side}, which must be positive numbers")
+    quality_text(result)
+    verdict(result)
+
+
 def load(path: Path) -> Record:
     try:
         board = json.loads(path.read_bytes())
@@ -43,8 +59,8 @@ def load(path: Path) -> Record:
             raise KeyError(*sorted(missing))
         if missing := {"CPU", "Commit"} - board["setup"].keys():
             raise KeyError(*sorted(missing))
-        for result in board["cases"].values():
-            verdict(result)
+        for name, result in board["cases"].items():
+            _check_case(name, result)
     except OSError as error:
         sys.exit(f"{path}: {error.strerror}")
     except (ValueError, LookupError, TypeError, AttributeError) as error:
@@ -70,9 +86,12 @@ def save(board: Record, path: Path) -> None:
     partial.replace(path)
 
 
+def comparable_cases(earlier: Record, later: Record) -> list[str]:
+    return [name for name, result in earlier["cases"].items() if ratio(result) and name in later["cases"]]
+
+
 def regressions(earlier: Record, later: Record) -> Iterator[str]:
-    for name, old in earlier["cases"].items():
-        new = later["cases"].get(name)
-        ratio_now = (ratio(new) if new else None) or 0
-        if ratio_now < (ratio(old) or 0) * (1 - TOLERANCE):
-            yield f"{name} got worse: {verdict(new) if new else 'not measured'}, after {verdict(old)}"
+    for name in comparable_cases(earlier, later):
+        old, new = earlier["cases"][name], later["cases"][name]
+        if (ratio(new) or 0) < (ratio(old) or 0) * (1 - TOLERANCE):
+            yield f"{name} got worse. Before: {verdict(old)}. Now: {verdict(new)}."
