@@ -317,11 +317,18 @@ static void kill_and_restart_later(void)
     machine_at(HUB)->start_ns = world.now + second;
 }
 
+/* It hands its state to the other member, which then has both finished and the newest state. */
+static void stop_and_restart_later(void)
+{
+    world_strike(story.victim, MISHAP_SIGNAL, 0);
+    story.victim->start_ns = world.now + story.fault_len_ns;
+}
+
 /* The member that goes on is away for longer than any finished run would wait. */
 static void member_leaves_its_loop_early(uint64_t seed, bool verbose)
 {
     begin(seed, verbose, 2);
-    const enum mishap mishap = (enum mishap)draw(MISHAP_SIGNAL);
+    const enum mishap mishap = (enum mishap)draw(MISHAP_SIGNAL + 1);
 
     story.break_steps[SECOND] = EARLY_STEP / 2;
     machine_at(FIRST)->sample_ns *= 4;
@@ -330,6 +337,8 @@ static void member_leaves_its_loop_early(uint64_t seed, bool verbose)
     story.fault_step = STEPS - LAST_STEPS;
     if (mishap == MISHAP_KILL)
         story.strike = kill_and_restart_later;
+    else if (mishap == MISHAP_SIGNAL)
+        story.strike = stop_and_restart_later;
     complete();
     require(has_result(FIRST) && has_result(SECOND), "a member has no result");
     require(story.is_stranded || mishap == MISHAP_HANG || story.fault_len_ns < grace_ns,
