@@ -188,8 +188,10 @@ static void add_prefixes(struct fixed_plans *list, enum order order)
     const bool needs_all = scenario->job.use_all || scenario->job.has_own_data;
 
     for (uint32_t machines = 0; machines != all;) {
-        uint32_t next = (uint32_t)__builtin_ctz(~machines);
+        uint32_t next = 0;
 
+        while (machines_have(machines, next))
+            next++;
         for (uint32_t idx = next + 1; idx < scenario->machines_count; idx++)
             if (!machines_have(machines, idx) && precedes(scenario, order, idx, next))
                 next = idx;
