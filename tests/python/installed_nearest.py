@@ -30,6 +30,9 @@ def main():
         with np.load(home / "best.npz") as found:
             np.testing.assert_array_equal(found["indices"], best)
             np.testing.assert_array_equal(found["scores"], np.take_along_axis(scores, best, axis=1))
+        mistaken = [coordinator.with_name("gradwire"), *arguments]
+        refusal = subprocess.run(mistaken, cwd=home, timeout=LIMIT_S, capture_output=True, text=True, check=False)
+        assert refusal.returncode == 2 and "gradwire-coordinator nearest" in refusal.stderr, refusal
 
 
 if __name__ == "__main__":

@@ -24,6 +24,7 @@ _COMMANDS = {
     "clean": ("gradwire.cli._clean", "list and remove what old runs have left in this machine's cache"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
 }
+_COORDINATOR_COMMANDS = ("init", "train", "resume", "predict", "matmul", "nearest", "serve")
 _LASTING = ("finetune", "run", "join")  # these outlive their terminal
 _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
 
@@ -44,6 +45,8 @@ def make_parser(chosen: Sequence[str] = tuple(_COMMANDS)) -> argparse.ArgumentPa
 
 def _parse(words: Sequence[str]) -> argparse.Namespace:
     parser = make_parser(words[:1])
+    if words and words[0] in _COORDINATOR_COMMANDS:
+        parser.error(f"{words[0]} is a command of a different program; run `gradwire-coordinator {words[0]}`")
     args = parser.parse_args(words)
     if not (args.command or args.version):
         parser.print_help(sys.stderr)
