@@ -18,6 +18,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 from unittest import mock
@@ -33,7 +34,7 @@ import standin
 import tokenizers
 import torch
 import transformers
-from children import Child, forked
+from children import LIMIT_S, Child, forked
 from ports import free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError, _host_memory
 from gradwire.torch import Split
@@ -178,6 +179,19 @@ def train(model, data, out="out", optimizer=SGD, after=None, clip=CLIP, **option
         return {"losses": losses, "validation": run.evaluate(data), "held": held, "stages": run.plan.stages}
 
 
+def wait_for(condition):
+    deadline = time.monotonic() + LIMIT_S
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+def wait_for_all_ranks(run):
+    """If a rank dies at once, its last message may be lost, and the others then do not complete this step."""
+    Path(f"../completed-{run.steps}-{os.getpid()}").touch()
+    wait_for(lambda: len(list(Path("..").glob(f"completed-{run.steps}-*"))) >= run._group.size)
+
+
 def logged():
     return contextlib.redirect_stderr(io.StringIO())
 
@@ -298,6 +312,7 @@ class Training(Case):
 class Failures(Case):
     def test_fewer_ranks_continue_after_a_kill_and_resume_without_the_dead_disk(self):
         def die(run):
+            wait_for_all_ranks(run)
             if run.steps == 1:
                 run.checkpoint()
             elif os.environ["RANK"] == "1":

@@ -19,6 +19,7 @@ import torch
 from children import LIMIT_S, Child
 from ports import free_port
 from test_split import ADAM, MODELS, WINDOWS, Case, in_directory, plain_loop, pretrained, train  # isort: skip
+from test_split import wait_for, wait_for_all_ranks
 from gradwire import MismatchError, PeerError, _host_memory
 from gradwire._native import program
 from gradwire.torch import Elastic, Split
@@ -27,13 +28,6 @@ from test_join_network import NAT, Machine
 from torch import distributed as dist
 
 NEW_NETWORK = 0x40000000  # a flag of setns
-
-
-def wait_for(condition):
-    deadline = time.monotonic() + LIMIT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def die():
@@ -103,6 +97,25 @@ class Changes(Case):
         self.assertTrue(self.has_logged("rewound step=1 from="))
         self.assertFalse(Path(name, "saved").exists())
 
+    def test_the_others_repeat_a_step_that_only_the_killed_rank_completed(self):
+        def lose_last_message(training, outcome, complete=_training.Training._complete_gradient):
+            norm = complete(training, outcome)
+            if training.steps == 1 and os.environ["RANK"] == "1":
+                training._group._member.send = lambda *_: None
+            return norm
+
+        def after(run):
+            if run.steps == 1:
+                run.checkpoint()
+            elif os.environ["RANK"] == "1":
+                die()
+
+        self.enterContext(mock.patch.object(_training.Training, "_complete_gradient", lose_last_message))
+        ranks = self.launched("abc", train, MODELS / "llama", WINDOWS, optimizer=ADAM, checkpoint="saved", after=after)
+        self.assertEqual(ranks[1].exit_code(), -signal.SIGKILL)
+        self.assert_like([ranks[0].result(), ranks[2].result()], self.oracle.result(), pretrained("a/out").state_dict())
+        self.assertNotIn("going back", ranks[0].log())
+
     def test_ranks_train_under_a_data_limit_smaller_than_what_their_connections_reserve(self):
         def limited(*arguments, **options):
             used = _host_memory._numbers(Path("/proc/self/status"))["VmData"]
@@ -146,6 +159,7 @@ class Changes(Case):
 
     def test_launched_ranks_meet_through_a_nat_and_continue_after_one_is_cut_off(self):
         def after(run):
+            wait_for_all_ranks(run)
             if run.steps == 2 and os.environ["RANK"] == "1":
                 subprocess.run(["ip", "link", "set", "up0", "down"], check=True)
                 die()
