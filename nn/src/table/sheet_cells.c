@@ -44,11 +44,13 @@ void nn_sheet_cells_merge(struct sheet_cells *sheet, const char *range)
     const char *colon = strchr(range, ':');
     struct merge merge = {.column = nn_grid_take_column(&range) - 1};
 
-    if (!colon++ || merge.column >= GRID_COLUMNS_MAX)
+    if (!colon || merge.column >= GRID_COLUMNS_MAX)
         return;
-    nn_grid_take_column(&colon);
+    const char *last_cell = colon + 1;
+
+    nn_grid_take_column(&last_cell);
     merge.first = strtoull(range, NULL, 10);
-    merge.last = strtoull(colon, NULL, 10);
+    merge.last = strtoull(last_cell, NULL, 10);
     if (merge.last > merge.first)
         nn_buffer_add(&sheet->merges, &merge, sizeof merge);
 }
