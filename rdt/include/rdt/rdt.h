@@ -41,8 +41,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.5.0"
-#define RDT_VERSION_NUMBER 500
+#define RDT_VERSION        "0.6.0"
+#define RDT_VERSION_NUMBER 600
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);
