@@ -100,7 +100,8 @@ set(core
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
   endpoint/endpoint_unreached
   endpoint/rejections endpoint/replies
-  sim/link sim/link_parse)
+  sim/bottleneck sim/codel sim/link sim/link_model sim/link_parse sim/link_profile sim/timeline
+  sim/trace_cell sim/trace_file)
 set(core_sources ${core})
 list(TRANSFORM core_sources REPLACE "(.+)" "core/\\1.c")
 add_library(rdt_core_objects OBJECT ${core_sources})
@@ -143,6 +144,12 @@ list(APPEND parts rdt_trace_objects)
 add_library(rdt_keyfile_objects OBJECT keyfile/keyfile.c)
 rdt_compile(rdt_keyfile_objects)
 list(APPEND parts rdt_keyfile_objects)
+
+# ---------- recorded links ----------
+
+add_library(rdt_linkfile_objects OBJECT linkfile/linkfile.c)
+rdt_compile(rdt_linkfile_objects)
+list(APPEND parts rdt_linkfile_objects)
 
 # ---------- the driver ----------
 

@@ -33,6 +33,7 @@ LAYERS = {
     "rdt/blocking/":        ({"rdt/include/", "rdt/core/util/sized.h", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
     "rdt/keyfile/":         ({"rdt/include/"},               FILES | {"fcntl.h", "sys/random.h", "sys/stat.h", "unistd.h"}),
+    "rdt/linkfile/":        ({"rdt/include/"},               FILES | {"fcntl.h", "sys/stat.h", "unistd.h"}),
     "rdt/tools/":           ({"rdt/include/"},               ANY),
     "rdt/cmake/":           (set(),                          ANY),
     "rdt/examples/":        ({"rdt/include/"},               ANY),

@@ -4,13 +4,14 @@
  * The simulated link.
  *
  * DESIGN: a datagram's fate is drawn when it is put, always from the same number of draws, so it
- * depends on how many were put before and on nothing else; only the queue of a limited rate looks
+ * depends on how many were put before and on nothing else; only the bottleneck and the model look
  * at the time.  What survives waits in a heap ordered by (due, arrival).
  */
 
 #include <rdt/link.h>
 
 #include "../util/prng.h"
+#include "link_model.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -22,14 +23,17 @@ enum {
     IP_UDP_BYTES = 28,
     CE = 3, /* ECN: congestion experienced */
     CORRUPT_BITS_MAX = 4,
+    IDLE_BUNCHES_MAX = 1000, /* a longer idle time is skipped, not drawn */
 };
 
 static const uint64_t reorder_default_ns = 1000000;
-static const uint64_t queue_default_least = 65536;
 
 struct parcel {
     uint64_t due_ns;
     uint64_t order;
+    uint64_t leaves_ns; /* the queue */
+    bool is_held_back;
+    bool is_duplicate;           /* of the parcel before it in `order` */
     struct rdt_arrival datagram; /* bytes: malloc'ed, ours */
 };
 
@@ -53,9 +57,15 @@ struct rdt_link {
     void *lent; /* bytes of the last rdt_link_next */
     uint64_t random;
     uint64_t orders;
-    uint64_t free_ns;     /* when the rate has let everything through */
     uint64_t last_due_ns; /* nothing that is not held back overtakes this */
     bool in_burst;
+    struct bottleneck bottleneck;
+    struct rdt_link_model *model;  /* NULL, or a reference of ours */
+    struct timelines generated;    /* from the model's profile */
+    const struct timelines *trace; /* for delay and loss; NULL: neither varies */
+    struct bunching bunching;
+    uint64_t bunch_ns; /* when the latest bunch leaves */
+    uint64_t bunch_random;
 };
 
 /* ---------- chance ---------- */
@@ -65,30 +75,40 @@ static double draw(struct rdt_link *link)
     return (double)(prng_splitmix64(&link->random) >> 11) * 0x1p-53;
 }
 
+static double loss_at(const struct rdt_link *link, uint64_t now_ns)
+{
+    if (!link->trace)
+        return link->config.loss;
+    const uint64_t link_ns = bottleneck_link_time(&link->bottleneck, now_ns);
+
+    return link->config.loss +
+           (1 - link->config.loss) * timeline_value(&link->trace->loss, link_ns);
+}
+
 /* Gilbert's model: in a burst everything is lost; entering makes the long-run rate come out. */
-static bool draw_loss(struct rdt_link *link)
+static bool draw_loss(struct rdt_link *link, double loss)
 {
     const struct rdt_link_config *c = &link->config;
     const double u = draw(link);
     double leave;
 
-    if (c->burst <= 1 || c->loss >= 1) {
+    if (c->burst <= 1 || loss >= 1) {
         link->in_burst = false;
-        return u < c->loss;
+        return u < loss;
     }
     leave = 1 / c->burst;
     if (link->in_burst)
         link->in_burst = u >= leave;
     else
-        link->in_burst = u < c->loss * leave / (1 - c->loss);
+        link->in_burst = u < loss * leave / (1 - loss);
     return link->in_burst;
 }
 
-static struct fate draw_fate(struct rdt_link *link)
+static struct fate draw_fate(struct rdt_link *link, uint64_t now_ns)
 {
     struct fate fate;
 
-    fate.lost = draw_loss(link);
+    fate.lost = draw_loss(link, loss_at(link, now_ns));
     fate.held_back = draw(link) < link->config.reorder;
     fate.twice = draw(link) < link->config.duplicate;
     fate.corrupt = draw(link) < link->config.corrupt;
@@ -176,6 +196,19 @@ static struct parcel heap_pop(struct rdt_link *link)
     return top;
 }
 
+/* Restores the heap, in place, after due times have changed. */
+static void heap_rebuild(struct rdt_link *link)
+{
+    const size_t count = link->count;
+
+    link->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct parcel parcel = link->heap[i];
+
+        heap_push(link, &parcel);
+    }
+}
+
 /* ---------- opening ---------- */
 
 static bool is_share(double value)
@@ -202,6 +235,7 @@ int rdt_link_open(struct rdt_link **out, const struct rdt_link_config *config,
     if (!link)
         return RDT_ENOMEM;
     link->config = *config;
+    link->bottleneck.steady = &link->config;
     link->random = config->seed;
     link->in_flight_max = in_flight_max > 0 ? in_flight_max : IN_FLIGHT_DEFAULT;
     *out = link;
@@ -216,6 +250,8 @@ void rdt_link_free(struct rdt_link *link)
         free(link->heap[i].datagram.bytes);
     free(link->heap);
     free(link->lent);
+    timelines_free(&link->generated);
+    rdt_link_model_free(link->model);
     free(link);
 }
 
@@ -246,86 +282,191 @@ static uint64_t rescheduled(const struct backlog *backlog, uint64_t due_ns)
 static void reschedule_queue(struct rdt_link *link, uint64_t rate_bps, uint64_t now_ns)
 {
     const double slowdown = rate_bps > 0 ? (double)link->config.rate_bps / (double)rate_bps : 0;
-    const uint64_t old_ns = link->free_ns - now_ns;
+    const uint64_t old_ns = link->bottleneck.free_ns - now_ns;
     const struct backlog backlog = {.start_ns = now_ns + link->config.delay_ns,
                                     .old_ns = old_ns,
                                     .new_ns = (uint64_t)((double)old_ns * slowdown)};
-    const size_t count = link->count;
+    const struct backlog queue = {.start_ns = now_ns, .old_ns = old_ns, .new_ns = backlog.new_ns};
 
-    /* Due times may become equal, so the heap is built again, in place. */
-    link->count = 0;
-    for (size_t i = 0; i < count; i++) {
-        struct parcel parcel = link->heap[i];
-
-        parcel.due_ns = rescheduled(&backlog, parcel.due_ns);
-        heap_push(link, &parcel);
+    for (size_t i = 0; i < link->count; i++) {
+        link->heap[i].due_ns = rescheduled(&backlog, link->heap[i].due_ns);
+        link->heap[i].leaves_ns = rescheduled(&queue, link->heap[i].leaves_ns);
     }
+    heap_rebuild(link); /* due times may have become equal */
     link->last_due_ns = rescheduled(&backlog, link->last_due_ns);
-    link->free_ns = now_ns + backlog.new_ns;
+    link->bottleneck.free_ns = now_ns + backlog.new_ns;
+}
+
+static int compare_order(const void *a, const void *b)
+{
+    const uint64_t first = ((const struct parcel *)a)->order;
+    const uint64_t second = ((const struct parcel *)b)->order;
+
+    return (first > second) - (first < second);
+}
+
+/* Where the capacity varies, the queue's times cannot be scaled, so its datagrams pass the
+ * bottleneck again.  None is dropped, and each keeps the delay that follows the queue. */
+static void requeue(struct rdt_link *link, uint64_t now_ns)
+{
+    uint64_t leaves_ns = now_ns;
+
+    link->bottleneck.free_ns = now_ns;
+    link->bottleneck.used_bytes = 0;
+    link->bunch_ns = now_ns;
+    link->last_due_ns = 0;
+    if (link->count > 0)
+        qsort(link->heap, link->count, sizeof *link->heap, compare_order);
+    for (size_t i = 0; i < link->count; i++) {
+        struct parcel *parcel = &link->heap[i];
+
+        if (parcel->leaves_ns > now_ns) {
+            if (!parcel->is_duplicate)
+                leaves_ns = bottleneck_transmit(&link->bottleneck, &parcel->datagram, now_ns);
+            parcel->due_ns = leaves_ns + (parcel->due_ns - parcel->leaves_ns);
+            parcel->leaves_ns = leaves_ns;
+        }
+        if (parcel->due_ns < link->last_due_ns)
+            parcel->due_ns = link->last_due_ns;
+        if (!parcel->is_held_back)
+            link->last_due_ns = parcel->due_ns;
+    }
+    heap_rebuild(link);
 }
 
 void rdt_link_change(struct rdt_link *link, const struct rdt_link_config *config, uint64_t now_ns)
 {
-    if (config->rate_bps != link->config.rate_bps && link->free_ns > now_ns)
+    const bool moves_queue = config->rate_bps != link->config.rate_bps &&
+                             !link->bottleneck.capacity && link->bottleneck.free_ns > now_ns;
+    const bool can_scale = bottleneck_is_steady(&link->bottleneck) && link->bunching.max_ns == 0;
+
+    if (moves_queue && can_scale)
         reschedule_queue(link, config->rate_bps, now_ns);
     if (config->seed != link->config.seed) {
         link->random = config->seed;
         link->in_burst = false;
     }
     rdt_link_set(link, config);
+    if (moves_queue && !can_scale)
+        requeue(link, now_ns);
+}
+
+/* Starts link->model, with a full bucket and CoDel at rest. */
+static void start_model(struct rdt_link *link, unsigned flags, uint64_t now_ns)
+{
+    const struct rdt_link_model *model = link->model;
+
+    link->bottleneck =
+        (struct bottleneck){.steady = &link->config, .free_ns = link->bottleneck.free_ns};
+    link->trace = NULL;
+    link->bunching = (struct bunching){0};
+    if (!model)
+        return;
+    const struct timelines *trace = model->profile ? &link->generated : &model->trace;
+
+    link->bottleneck.config = model->bottleneck;
+    link->bottleneck.start_ns = now_ns;
+    link->bottleneck.capacity = trace->capacity.period_bytes > 0 ? &trace->capacity : NULL;
+    if (flags & RDT_LINK_QUEUE_ONLY) {
+        link->bottleneck.config.police_bits_per_s = 0;
+        return;
+    }
+    link->trace = trace;
+    link->bunching = model->bunching;
+    link->bunch_ns = now_ns;
+    link->bunch_random = ~link->config.seed;
+}
+
+int rdt_link_follow(struct rdt_link *link, const struct rdt_link_config *config,
+                    struct rdt_link_model *model, unsigned flags, uint64_t now_ns)
+{
+    const bool was_steady = bottleneck_is_steady(&link->bottleneck);
+    struct timelines generated = {0};
+
+    if (!is_valid(config) || (flags & ~(unsigned)RDT_LINK_QUEUE_ONLY))
+        return RDT_EINVAL;
+    if (model && model->profile && !link_profile_generate(model->profile, config, &generated)) {
+        timelines_free(&generated);
+        return RDT_ENOMEM;
+    }
+    rdt_link_change(link, config, now_ns);
+    link_model_retain(model);
+    rdt_link_model_free(link->model);
+    timelines_free(&link->generated);
+    link->model = model;
+    link->generated = generated;
+    start_model(link, flags, now_ns);
+    if (!was_steady || !bottleneck_is_steady(&link->bottleneck))
+        requeue(link, now_ns);
+    return RDT_OK;
+}
+
+uint64_t rdt_link_capacity(const struct rdt_link *link, uint64_t from_ns, uint64_t until_ns)
+{
+    return bottleneck_capacity(&link->bottleneck, from_ns, until_ns);
+}
+
+uint64_t rdt_link_queue_delay(const struct rdt_link *link, uint64_t now_ns)
+{
+    return link->bottleneck.free_ns > now_ns ? link->bottleneck.free_ns - now_ns : 0;
 }
 
 /* ---------- in ---------- */
 
-/* Either of the two codes of RFC 3168 that a queue may change. */
-static bool is_ect(uint8_t ecn)
+/* Counts the bottleneck's decision, and marks the datagram.  false: it is dropped. */
+static bool admit(struct rdt_link *link, struct rdt_arrival *datagram, uint64_t now_ns)
 {
-    return ecn == 1 || ecn == 2;
-}
-
-/* A datagram's way through the queue of a limited rate. */
-struct passage {
-    uint64_t out_ns;
-    bool marked; /* the queue is long */
-};
-
-/* false: there is no room in the queue. */
-static bool transmit(struct rdt_link *link, size_t len, uint64_t now_ns, struct passage *out)
-{
-    const struct rdt_link_config *c = &link->config;
-    const uint64_t bytes = len + c->overhead_bytes;
-    uint64_t queue = c->queue_bytes;
-
-    *out = (struct passage){.out_ns = now_ns};
-    if (c->rate_bps == 0)
+    switch (bottleneck_admit(&link->bottleneck, datagram, now_ns)) {
+    case ADMISSION_PASS:
         return true;
-    if (queue == 0) {
-        queue = c->rate_bps / 80;
-        if (queue < queue_default_least)
-            queue = queue_default_least;
+    case ADMISSION_MARK:
+        datagram->ecn = CE;
+        link->stats.marked++;
+        return true;
+    case ADMISSION_POLICED:
+        link->stats.policed++;
+        break;
+    case ADMISSION_CODEL:
+        link->stats.codel_dropped++;
+        break;
+    case ADMISSION_FULL:
+        break;
     }
-    if (link->free_ns > now_ns) {
-        const double waiting = (double)(link->free_ns - now_ns) * (double)c->rate_bps / 8e9;
-
-        if (waiting + (double)bytes > (double)queue)
-            return false;
-        out->out_ns = link->free_ns;
-        out->marked = c->ecn_bytes > 0 && waiting + (double)bytes > (double)c->ecn_bytes;
-    }
-    out->out_ns += bytes * 8 * 1000000000u / c->rate_bps;
-    link->free_ns = out->out_ns;
-    return true;
+    link->stats.queue_dropped++;
+    return false;
 }
 
-/* Copies a datagram into the heap.  false: no memory, or too much in flight. */
-static bool store(struct rdt_link *link, const struct rdt_arrival *datagram, uint64_t due_ns,
-                  const struct fate *fate)
+/* When the first bunch from `ready_ns` on leaves. */
+static uint64_t next_bunch(struct rdt_link *link, uint64_t ready_ns)
 {
-    struct parcel parcel = {
-        .due_ns = due_ns,
-        .order = link->orders,
-        .datagram = *datagram,
-    };
+    const uint64_t min_ns = link->bunching.min_ns;
+    const uint64_t max_ns = link->bunching.max_ns;
+
+    if (max_ns == 0)
+        return ready_ns;
+    if (ready_ns > link->bunch_ns + IDLE_BUNCHES_MAX * max_ns)
+        link->bunch_ns += (ready_ns - link->bunch_ns) / max_ns * max_ns;
+    while (link->bunch_ns < ready_ns)
+        link->bunch_ns += min_ns + prng_splitmix64(&link->bunch_random) % (max_ns - min_ns + 1);
+    return link->bunch_ns;
+}
+
+static uint64_t delay_at(const struct rdt_link *link, uint64_t time_ns)
+{
+    if (!link->trace)
+        return link->config.delay_ns;
+    const uint64_t link_ns = bottleneck_link_time(&link->bottleneck, time_ns);
+    const double traced_ns = timeline_value(&link->trace->delay_ns, link_ns) +
+                             timeline_value(&link->model->delays.delay_ns, link_ns);
+
+    return link->config.delay_ns + (uint64_t)(traced_ns + 0.5);
+}
+
+/* Copies a parcel and its bytes into the heap.  false: no memory, or too much in flight. */
+static bool store(struct rdt_link *link, const struct parcel *original, const struct fate *fate)
+{
+    const struct rdt_arrival *datagram = &original->datagram;
+    struct parcel parcel = *original;
 
     if (link->count >= link->in_flight_max || !heap_reserve(link))
         return false;
@@ -336,7 +477,7 @@ static bool store(struct rdt_link *link, const struct rdt_arrival *datagram, uin
         memcpy(parcel.datagram.bytes, datagram->bytes, datagram->len);
     if (fate->corrupt && datagram->len > 0)
         corrupt(parcel.datagram.bytes, datagram->len, fate->corrupt_seed);
-    link->orders++;
+    parcel.order = link->orders++;
     heap_push(link, &parcel);
     return true;
 }
@@ -344,10 +485,9 @@ static bool store(struct rdt_link *link, const struct rdt_arrival *datagram, uin
 void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datagram, uint64_t now_ns)
 {
     const struct rdt_link_config *c = &link->config;
-    const struct fate fate = draw_fate(link);
+    const struct fate fate = draw_fate(link, now_ns);
     struct rdt_link_stats *stats = &link->stats;
-    struct rdt_arrival passed = *datagram;
-    struct passage passage;
+    struct parcel parcel = {.datagram = *datagram, .is_held_back = fate.held_back};
     uint64_t due_ns;
 
     stats->put++;
@@ -360,28 +500,26 @@ void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datagram, uin
         stats->lost++;
         return;
     }
-    if (!transmit(link, datagram->len, now_ns, &passage)) {
-        stats->queue_dropped++;
+    if (!admit(link, &parcel.datagram, now_ns))
         return;
-    }
-    if (passage.marked && is_ect(datagram->ecn)) {
-        passed.ecn = CE;
-        stats->marked++;
-    }
-    due_ns = passage.out_ns + c->delay_ns + (uint64_t)(fate.jitter * (double)c->jitter_ns);
+    parcel.leaves_ns = bottleneck_transmit(&link->bottleneck, datagram, now_ns);
+    due_ns = next_bunch(link, parcel.leaves_ns);
+    due_ns += delay_at(link, due_ns) + (uint64_t)(fate.jitter * (double)c->jitter_ns);
     if (due_ns < link->last_due_ns)
         due_ns = link->last_due_ns;
     if (fate.held_back)
         due_ns += c->reorder_ns > 0 ? c->reorder_ns : reorder_default_ns;
     else
         link->last_due_ns = due_ns;
-    if (!store(link, &passed, due_ns, &fate)) {
+    parcel.due_ns = due_ns;
+    if (!store(link, &parcel, &fate)) {
         stats->queue_dropped++;
         return;
     }
     stats->corrupted += fate.corrupt && datagram->len > 0;
     stats->reordered += fate.held_back;
-    if (fate.twice && store(link, &passed, due_ns, &fate))
+    parcel.is_duplicate = true;
+    if (fate.twice && store(link, &parcel, &fate))
         stats->duplicated++;
 }
 

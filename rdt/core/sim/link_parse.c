@@ -5,7 +5,7 @@
  * C library depend on the locale.
  */
 
-#include "../util/complaint.h"
+#include "link_parse.h"
 
 #include <assert.h>
 #include <rdt/link.h>
@@ -16,12 +16,9 @@ enum {
     MTU_LEAST = 68, /* RFC 791 */
     MTU_MOST = 65535,
     DIGITS_MAX = 15, /* more than a double can tell apart */
-};
-
-/* A piece of the text. */
-struct text {
-    const char *at;
-    size_t len;
+    BUNCH_LEAST_NS = 1000,
+    CODEL_TARGET_NS = 5000000, /* RFC 8289, section 4 */
+    CODEL_INTERVAL_NS = 100000000,
 };
 
 enum key {
@@ -37,6 +34,14 @@ enum key {
     KEY_ECN,
     KEY_MTU,
     KEY_SEED,
+    KEY_TRACE, /* this and the following keys need a model */
+    KEY_DELAYS,
+    KEY_PROFILE,
+    KEY_OFFSET,
+    KEY_POLICE,
+    KEY_BUNCH,
+    KEY_PAUSE,
+    KEY_CODEL,
     KEY_COUNT,
 };
 
@@ -56,6 +61,14 @@ static const struct {
     [KEY_ECN] = {"ecn", "1 to 1g bytes (k, m and g are powers of 1024)"},
     [KEY_MTU] = {"mtu", "68 to 65535"},
     [KEY_SEED] = {"seed", "0 to 18446744073709551615"},
+    [KEY_TRACE] = {"trace", "the name of a file"},
+    [KEY_DELAYS] = {"delays", "the name of a file"},
+    [KEY_PROFILE] = {"profile", "lte, starlink or wifi-busy"},
+    [KEY_OFFSET] = {"offset", "a time in ns, us, ms or s, at most 30 days"},
+    [KEY_POLICE] = {"police", "RATE or RATE:BUCKET, such as 2mbit:300k, with 1500 to 1g bytes"},
+    [KEY_BUNCH] = {"bunch", "an interval of 1us to 3600s, or a range such as 0:100ms"},
+    [KEY_PAUSE] = {"pause", "LENGTH:PERIOD, such as 4s:10s, with 0 < LENGTH < PERIOD <= 3600s"},
+    [KEY_CODEL] = {"codel", "TARGET[:INTERVAL][:ecn], such as 5ms:100ms:ecn"},
 };
 
 struct unit {
@@ -84,12 +97,12 @@ static int complain_value(struct complaint *c, enum key key, struct text value)
     return RDT_EINVAL;
 }
 
-static int complain_key(struct complaint *c, struct text name)
+static int complain_key(struct complaint *c, struct text name, enum key end)
 {
     complaint_say(c, "unknown impairment \"");
     complaint_quote(c, name.at, name.len);
     complaint_say(c, "\": expected one of");
-    for (int key = 0; key < KEY_COUNT; key++) {
+    for (enum key key = 0; key < end; key++) {
         complaint_say(c, key > 0 ? ", " : " ");
         complaint_say(c, keys[key].name);
     }
@@ -104,16 +117,6 @@ static int complain_key_text(struct complaint *c, enum key key, const char *text
 }
 
 /* ---------- numbers ---------- */
-
-static bool equals(struct text text, const char *name)
-{
-    return strlen(name) == text.len && memcmp(text.at, name, text.len) == 0;
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
 
 /* Takes digits off the front of *text; false when there are none or too many. */
 static bool take_digits(struct text *text, double *value, double *scale)
@@ -239,9 +242,56 @@ static bool parse_whole(struct text text, const struct unit *units, double low, 
     return true;
 }
 
-static bool parse_value(struct rdt_link_config *config, enum key key, struct text value,
+/* "2mbit" or "2mbit:300k". */
+static bool parse_police(struct text text, struct bottleneck_config *out)
+{
+    if (text_has(text, ':') &&
+        !parse_whole(text_after(text, ':'), size_units, 1500, 1073741824, &out->bucket_bytes))
+        return false;
+    return parse_whole(text_before(text, ':'), rate_units, 1e3, 1e12, &out->police_bits_per_s);
+}
+
+/* "20ms" or "0:100ms". */
+static bool parse_bunch(struct text text, struct bunching *out)
+{
+    const struct text longest = text_has(text, ':') ? text_after(text, ':') : text;
+
+    if (!parse_time(text_before(text, ':'), &out->min_ns) || !parse_time(longest, &out->max_ns))
+        return false;
+    return out->min_ns <= out->max_ns && (out->max_ns == 0 || out->max_ns >= BUNCH_LEAST_NS);
+}
+
+/* "4s:10s". */
+static bool parse_pause(struct text text, struct bottleneck_config *out)
+{
+    if (!parse_time(text_before(text, ':'), &out->pause_ns) ||
+        !parse_time(text_after(text, ':'), &out->pause_period_ns))
+        return false;
+    return out->pause_ns > 0 && out->pause_ns < out->pause_period_ns;
+}
+
+/* "5ms:100ms:ecn", of which every part is optional. */
+static bool parse_codel(struct text text, struct codel_config *out)
+{
+    *out = (struct codel_config){.target_ns = CODEL_TARGET_NS, .interval_ns = CODEL_INTERVAL_NS};
+    if (parse_time(text_before(text, ':'), &out->target_ns))
+        text = text_after(text, ':');
+    if (parse_time(text_before(text, ':'), &out->interval_ns))
+        text = text_after(text, ':');
+    out->marks_ecn = text_take(&text, "ecn");
+    return text.len == 0 && out->target_ns > 0 && out->interval_ns > 0;
+}
+
+static bool parse_file_name(struct text text, struct text *out)
+{
+    *out = text;
+    return text.len > 0 && text.len <= LINK_FILE_NAME_MAX;
+}
+
+static bool parse_value(struct link_settings *out, enum key key, struct text value,
                         bool *burst_is_pair)
 {
+    struct rdt_link_config *config = &out->steady;
     uint64_t whole = 0;
     bool good;
 
@@ -272,6 +322,24 @@ static bool parse_value(struct rdt_link_config *config, enum key key, struct tex
         return good;
     case KEY_SEED:
         return parse_seed(value, &config->seed);
+    case KEY_TRACE:
+        return parse_file_name(value, &out->trace);
+    case KEY_DELAYS:
+        return parse_file_name(value, &out->delays);
+    case KEY_PROFILE:
+        out->profile = link_profile_find(value);
+        return out->profile != NULL;
+    case KEY_OFFSET:
+        return equals(value, "0") ||
+               parse_whole(value, time_units, 0, 30 * 86400e9, &out->bottleneck.offset_ns);
+    case KEY_POLICE:
+        return parse_police(value, &out->bottleneck);
+    case KEY_BUNCH:
+        return parse_bunch(value, &out->bunching);
+    case KEY_PAUSE:
+        return parse_pause(value, &out->bottleneck);
+    case KEY_CODEL:
+        return parse_codel(value, &out->bottleneck.codel);
     case KEY_COUNT:
         break;
     }
@@ -297,50 +365,65 @@ static struct text take_until(const char **text, char end)
     return part;
 }
 
-int rdt_link_parse(struct rdt_link_config *config, const char *text, char *why, size_t why_cap)
+/* Overwrites the settings that the text names.  Only keys before `end` are known. */
+static int parse_items(struct link_settings *out, const char *text, enum key end,
+                       struct complaint *c)
 {
-    struct rdt_link_config out = {.overhead_bytes = OVERHEAD_IPV4_UDP};
-    struct complaint c = complaint_begin(why, why_cap);
     bool seen[KEY_COUNT] = {false};
     bool burst_is_pair = false;
-    double loss = -1;
 
-    assert(config);
     assert(text);
     while (*text != '\0') {
-        struct text item = take_until(&text, ',');
-        const char *equal = memchr(item.at, '=', item.len);
-        const struct text name = {item.at, equal ? (size_t)(equal - item.at) : item.len};
-        const enum key key = find_key(name);
+        const struct text item = take_until(&text, ',');
+        const bool is_profile = link_profile_find(item) != NULL; /* "lte" means "profile=lte" */
+        const struct text name = text_before(item, '=');
+        const struct text value = is_profile ? item : text_after(item, '=');
+        const enum key key = is_profile ? KEY_PROFILE : find_key(name);
 
-        if (key == KEY_COUNT)
-            return complain_key(&c, name);
+        if (key >= end)
+            return complain_key(c, name, end);
         if (seen[key])
-            return complain_key_text(&c, key, " is given twice");
+            return complain_key_text(c, key, " is given twice");
         seen[key] = true;
-        item.at += equal ? name.len + 1 : name.len;
-        item.len -= equal ? name.len + 1 : name.len;
-        if (!parse_value(&out, key, item, &burst_is_pair))
-            return complain_value(&c, key, item);
-        if (key == KEY_LOSS)
-            loss = out.loss;
+        if (!parse_value(out, key, value, &burst_is_pair))
+            return complain_value(c, key, value);
         if (*text == '\0' && text[-1] == ',')
-            return complain_key(&c, (struct text){text, 0}); /* after the last comma */
+            return complain_key(c, (struct text){text, 0}, end); /* after the last comma */
     }
-    if (burst_is_pair && loss >= 0)
-        return complain_key_text(&c, KEY_LOSS, " cannot be combined with burst=ENTER:LEAVE");
-    *config = out;
+    if (burst_is_pair && seen[KEY_LOSS])
+        return complain_key_text(c, KEY_LOSS, " cannot be combined with burst=ENTER:LEAVE");
+    if (seen[KEY_PROFILE] && seen[KEY_TRACE])
+        return complain_key_text(c, KEY_PROFILE, " cannot be combined with trace");
     return RDT_OK;
 }
 
-/* ---------- probabilities without a percent sign ---------- */
-
-static struct text text_before(struct text text, char separator)
+int link_settings_parse(struct link_settings *out, const char *text, struct complaint *c)
 {
-    const char *stop = memchr(text.at, separator, text.len);
+    int err;
 
-    return (struct text){text.at, stop ? (size_t)(stop - text.at) : text.len};
+    *out = (struct link_settings){.steady.overhead_bytes = OVERHEAD_IPV4_UDP};
+    err = parse_items(out, text, KEY_COUNT, c);
+    if (err || !out->profile)
+        return err;
+    /* The text overrides the profile's defaults, wherever in it the profile is named. */
+    err = parse_items(out, link_profile_defaults(out->profile), KEY_COUNT, c);
+    assert(err == RDT_OK);
+    return parse_items(out, text, KEY_COUNT, c);
 }
+
+int rdt_link_parse(struct rdt_link_config *config, const char *text, char *why, size_t why_cap)
+{
+    struct link_settings settings = {.steady.overhead_bytes = OVERHEAD_IPV4_UDP};
+    struct complaint c = complaint_begin(why, why_cap);
+    const int err = parse_items(&settings, text, KEY_TRACE, &c);
+
+    assert(config);
+    if (!err)
+        *config = settings.steady;
+    return err;
+}
+
+/* ---------- probabilities without a percent sign ---------- */
 
 static bool is_probability(enum key key)
 {

@@ -9,6 +9,10 @@
  *
  * Every decision is drawn with splitmix64, a fixed number of draws for each datagram put, so the
  * n-th datagram of a direction meets the same fate whatever the timing.
+ *
+ * A struct rdt_link_config describes a steady link.  A struct rdt_link_model adds what depends on
+ * time.  A datagram meets these stages in order: MTU, loss, policer, queue (rate or trace, pauses,
+ * CoDel), bunching, delay.  Only rdt_link_model_load reads files.
  */
 
 #include <rdt/rdt.h>
@@ -65,6 +69,66 @@ RDT_API void rdt_link_set(struct rdt_link *link, const struct rdt_link_config *c
 RDT_API void rdt_link_change(struct rdt_link *link, const struct rdt_link_config *config,
                              uint64_t now_ns);
 
+struct rdt_link_model; /* opaque and constant; links in any threads may share one */
+
+enum { RDT_LINK_TRACE_MAX = 64 << 20 }; /* bytes of a file */
+
+/*
+ * Reads the settings of rdt_link_parse into `config`, and these into a new model:
+ *
+ *   trace=FILE          Mahimahi's format, or a CSV of time, rate, delay and loss; it loops
+ *   delays=FILE         one delay in ms for each 10 ms; it loops
+ *   profile=lte         a trace generated from the seed: lte, starlink or wifi-busy
+ *   offset=30s          where the traces and the pauses start
+ *   police=2mbit:300k   a token bucket that drops: its rate and its size
+ *   bunch=0:100ms       datagrams leave together, at intervals drawn from this range
+ *   pause=4s:10s        the queue stands still for the last 4 s of every 10 s
+ *   codel=5ms:100ms     RFC 8289, with its target and interval; add :ecn to mark ECT datagrams
+ *
+ * rdt_link_model_load(3) has the details.  With a trace or a profile, config->rate_bps is its mean
+ * rate.  RDT_EINVAL, RDT_ENOMEM or RDT_ESYS, each with one line in `why`.
+ */
+RDT_API int rdt_link_model_load(struct rdt_link_model **out, struct rdt_link_config *config,
+                                const char *text, char *why, size_t why_cap);
+
+/* Supplies the files that a text names. */
+struct rdt_link_files {
+    /* Returns 0, or a negative code with one line in `why`.  The bytes are borrowed until the next
+     * call, or until parsing ends. */
+    int (*read)(void *ctx, const char *name, const char **bytes, size_t *len, char *why,
+                size_t why_cap);
+    void *ctx;
+};
+
+/* As rdt_link_model_load, without I/O.  If `files` is NULL, a text may not name a file. */
+RDT_API int rdt_link_model_parse(struct rdt_link_model **out, struct rdt_link_config *config,
+                                 const char *text, const struct rdt_link_files *files, char *why,
+                                 size_t why_cap);
+
+/* NULL, or one line for the user about units that a CSV left open or columns that were ignored.
+ * It lives as long as the model. */
+RDT_API const char *rdt_link_model_warning(const struct rdt_link_model *model);
+
+/* Releases the caller's reference.  Each link that follows the model holds one of its own. */
+RDT_API void rdt_link_model_free(struct rdt_link_model *model);
+
+/* For a second queue on the same path: omit the model's delay, loss, policer and bunching. */
+enum { RDT_LINK_QUEUE_ONLY = 1 };
+
+/* As rdt_link_change, and the link follows `model` (NULL: none), whose time starts at `now_ns`.  A
+ * profile is generated from the seed and the rate in `config`.  rdt_link_set and rdt_link_change
+ * keep the model and its rates.  After RDT_EINVAL or RDT_ENOMEM the link is unchanged. */
+RDT_API int rdt_link_follow(struct rdt_link *link, const struct rdt_link_config *config,
+                            struct rdt_link_model *model, unsigned flags, uint64_t now_ns);
+
+/* The bytes, overhead included, that the present settings can carry in [from_ns, until_ns), past or
+ * future.  A policer counts with its rate, without its bucket.  UINT64_MAX: there is no limit. */
+RDT_API uint64_t rdt_link_capacity(const struct rdt_link *link, uint64_t from_ns,
+                                   uint64_t until_ns);
+
+/* Nanoseconds until all that is queued at `now_ns` has left the queue. */
+RDT_API uint64_t rdt_link_queue_delay(const struct rdt_link *link, uint64_t now_ns);
+
 /* Copies one datagram in.  `from`, `local` and `ecn` travel with it; the queue may make ECT (1 or
  * 2) in `ecn` CE (3). */
 RDT_API void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datagram,
@@ -89,7 +153,9 @@ struct rdt_link_stats {
     uint64_t reordered;
     uint64_t bytes_put;
     uint64_t bytes_delivered;
-    uint64_t marked; /* CE, by this link */
+    uint64_t marked;        /* CE, by this link */
+    uint64_t policed;       /* the part of queue_dropped that the policer dropped */
+    uint64_t codel_dropped; /* the part of queue_dropped that CoDel dropped */
 };
 
 RDT_API void rdt_link_stats(const struct rdt_link *link, struct rdt_link_stats *out);
