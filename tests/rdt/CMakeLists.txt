@@ -3,7 +3,8 @@
 # One program for each module of rdt/core, and what tests several of them together.
 
 # The simulated links and endpoints that many programs share, compiled once.
-add_library(rdt_harness STATIC flow.c forge.c funnel.c sim_bulk.c sim_load.c sim_pair.c town.c)
+add_library(rdt_harness STATIC flow.c forge.c funnel.c sim_bulk.c sim_load.c sim_pair.c sim_transfer.c
+  town.c)
 target_include_directories(rdt_harness PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/rdt/include)
 target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options)
 

@@ -67,7 +67,7 @@ void sim_open(struct sim_pair *sim, const struct sim_config *config)
         }
         for (size_t i = 0; i < sizeof endpoint.entropy; i++)
             endpoint.entropy[i] = (uint8_t)mix(config->seed + i * 2 + (size_t)side);
-        link.seed = mix(config->seed ^ (uint64_t)side << 32);
+        link.seed = sim->link_seed[side] = mix(config->seed ^ (uint64_t)side << 32);
         ck_assert_int_eq(rdt_open(&sim->ep[side], &endpoint), 0);
         ck_assert_int_eq(rdt_link_open(&sim->link[side], &link, 0), 0);
         sim->addr[side] = rdt_addr_v4(10, 0, 0, (uint8_t)(1 + side), 7000);
@@ -81,6 +81,20 @@ void sim_close(struct sim_pair *sim)
         rdt_link_free(sim->link[side]);
     }
     free(sim->buf);
+}
+
+void sim_follow(struct sim_pair *sim, int side, const char *text,
+                const struct rdt_link_files *files)
+{
+    struct rdt_link_config config;
+    struct rdt_link_model *model;
+    char why[256];
+
+    if (rdt_link_model_parse(&model, &config, text, files, why, sizeof why) < 0)
+        ck_abort_msg("%s", why);
+    config.seed = sim->link_seed[side];
+    ck_assert_int_eq(rdt_link_follow(sim->link[side], &config, model, 0, sim->now_ns), 0);
+    rdt_link_model_free(model);
 }
 
 void sim_connect(struct sim_pair *sim)

@@ -57,6 +57,7 @@ struct sim_pair {
     bool is_closed[2];
     enum rdt_closed reason[2];
     struct sim_app app;
+    uint64_t link_seed[2];
     uint64_t now_ns;
     uint64_t app_next_ns[2];
     uint64_t trace;      /* hash of every datagram and event, with its time */
@@ -70,6 +71,11 @@ struct sim_pair {
 
 void sim_open(struct sim_pair *sim, const struct sim_config *config);
 void sim_close(struct sim_pair *sim);
+
+/* From now on the link from `side` has these settings of rdt_link_model_parse, but keeps its seed.
+ */
+void sim_follow(struct sim_pair *sim, int side, const char *text,
+                const struct rdt_link_files *files);
 
 /* Starts side 0's handshake. */
 void sim_connect(struct sim_pair *sim);
