@@ -128,6 +128,37 @@ START_TEST(outbox__lower_channels_first_and_turns_within)
 }
 END_TEST
 
+/* Grants and losses arrive in a mixed order. */
+START_TEST(outbox__fifo_sends_repairs_and_then_the_oldest)
+{
+    static const uint32_t mixed[] = {3, 0, 4, 2, 1};
+    enum { COUNT = 5, LEN = 10000 };
+    struct outbox_config fifo = config;
+    struct piece first[COUNT];
+    struct piece piece;
+
+    fifo.fifo = true;
+    set_up();
+    outbox_init(&outbox, memory, &fifo);
+    open_wide();
+    for (int i = 0; i < COUNT; i++) {
+        ck_assert_int_eq(put(LEN, 0), 0);
+        ck_assert(next(CHUNK_BYTES + MESSAGE_MAX, &first[i]));
+    }
+    for (int i = 0; i < COUNT; i++) {
+        outbox_grant(&outbox, message_lane(0, false), mixed[i], LEN);
+        outbox_lost(&outbox, span_of(&first[mixed[i]]));
+    }
+    for (uint32_t i = 0; i < 2 * COUNT; i++) {
+        ck_assert(next(LEN, &piece));
+        ck_assert_uint_eq(piece.chunk.message_id, i % COUNT);
+        ck_assert(piece.repeat == (i < COUNT));
+    }
+    ck_assert(!outbox_has_work(&outbox));
+    free(memory);
+}
+END_TEST
+
 START_TEST(outbox__fifo_finishes_one_message_before_the_next)
 {
     struct outbox_config fifo = config;
@@ -586,6 +617,7 @@ int main(int argc, char **argv)
         outbox__nothing_begins_without_credit,
         outbox__large_ones_wait_for_their_grant,
         outbox__lower_channels_first_and_turns_within,
+        outbox__fifo_sends_repairs_and_then_the_oldest,
         outbox__fifo_finishes_one_message_before_the_next,
         outbox__urgent_is_what_would_go,
         outbox__what_begins_together_does_not_end_together,

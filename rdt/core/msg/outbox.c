@@ -17,9 +17,6 @@ enum {
     NAMES_SHARE = 4, /* messages to a bucket when all are pending */
 
     SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
-
-    RUN_RIVALS_MAX = 64,           /* messages that take turns; with more, each gets one datagram */
-    RUN_RIVAL_LEN_MIN = 256 << 10, /* four GSO batches */
 };
 
 static struct extent_store_config store_config(const struct outbox_config *config)
@@ -66,8 +63,10 @@ static void init_lists(struct outbox *outbox)
 {
     struct outbox_lists *lists = outbox->lists;
 
-    for (unsigned i = 0; i < RDT_CHANNELS; i++)
-        lists->ready[i] = lists->waiting[i] = chain_empty();
+    for (unsigned i = 0; i < RDT_CHANNELS; i++) {
+        lists->channels[i] = (struct outbox_channel){chain_empty(), chain_empty(), NIL};
+        lists->waiting[i] = chain_empty();
+    }
     for (unsigned lane = 0; lane < MESSAGE_LANES; lane++) {
         lists->lanes[lane] = chain_empty();
         lists->next_id[lane] = 0;
@@ -109,32 +108,6 @@ struct chain_array outbox_namesakes(struct outbox *outbox)
     return CHAIN_ARRAY(outbox->messages, namesake);
 }
 
-void outbox_ready_push(struct outbox *outbox, uint32_t slot, bool front)
-{
-    struct outmsg *m = &outbox->messages[slot];
-    struct chain *list = &outbox->lists->ready[m->channel];
-
-    assert(!m->is_ready);
-    if (front)
-        chain_push_front(list, turns(outbox), slot);
-    else
-        chain_push_back(list, turns(outbox), slot);
-    m->is_ready = true;
-    outbox->ready_channels |= 1u << m->channel;
-}
-
-void outbox_ready_unlink(struct outbox *outbox, uint32_t slot)
-{
-    struct outmsg *m = &outbox->messages[slot];
-
-    if (!m->is_ready)
-        return;
-    chain_unlink(&outbox->lists->ready[m->channel], turns(outbox), slot);
-    m->is_ready = false;
-    if (outbox->lists->ready[m->channel].head == NIL)
-        outbox->ready_channels &= ~(1u << m->channel);
-}
-
 void outbox_waiting_unlink(struct outbox *outbox, uint32_t slot)
 {
     const unsigned channel = outbox->messages[slot].channel;
@@ -149,23 +122,6 @@ struct chain *outbox_names_of(struct outbox *outbox, const void *user)
     const uint64_t mixed = (uint64_t)(uintptr_t)user * 0x9E3779B97F4A7C15u;
 
     return &outbox->names[(uint32_t)(mixed >> 32) & outbox->names_mask];
-}
-
-bool outmsg_is_bare(const struct outmsg *m)
-{
-    return m->len == 0 || m->state == OUTMSG_CANCELLED || m->state == OUTMSG_ENDED;
-}
-
-bool outmsg_has_repeats(const struct outmsg *m)
-{
-    return m->lost.count > 0 && (m->budget == 0 || m->repeating);
-}
-
-bool outmsg_has_work(const struct outmsg *m)
-{
-    if (outmsg_is_bare(m))
-        return !m->bare_sent;
-    return outmsg_has_repeats(m) || m->sent < m->granted || m->echo_due;
 }
 
 /* ---------- beginning ---------- */
@@ -222,7 +178,7 @@ static void begin(struct outbox *outbox, uint32_t slot)
         m->granted < m->len && promises_take(&outbox->promises, m->channel, m->tag, m->len);
     if (!m->promised)
         hold_credit(outbox, m);
-    outbox_ready_push(outbox, slot, false);
+    outbox_schedule(outbox, slot);
 }
 
 void outbox_begin_waiting(struct outbox *outbox)
@@ -316,10 +272,7 @@ void outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t up
             m->granted = allowed(m, upto);
         if (m->granted == m->len)
             outbox_let_go(outbox, m);
-        if (m->is_ready && !outmsg_has_work(m))
-            outbox_ready_unlink(outbox, slot);
-        else if (!m->is_ready && outmsg_has_work(m))
-            outbox_ready_push(outbox, slot, false);
+        outbox_schedule(outbox, slot);
         outbox_begin_waiting(outbox); /* its credit may have kept another one */
     }
 }
@@ -378,6 +331,7 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     m->body = message->body;
     m->user = message->user;
     m->tag = message->tag;
+    m->serial = outbox->next_serial++;
     m->len = len;
     m->head_len = (uint32_t)message->head_len;
     m->sent = 0;
@@ -393,6 +347,7 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     m->ordered = message->ordered;
     m->update = message->kind == RDT_UPDATE;
     m->is_ready = false;
+    m->is_repairing = false;
     m->holds_credit = false;
     m->repeating = false;
     m->echo_due = false;
@@ -452,22 +407,6 @@ static uint32_t cut(struct extent part, size_t room)
     return len <= room ? len : (uint32_t)(room - room % CHUNK_ALIGN);
 }
 
-/* Every other turn within a channel is the oldest message's, the rest take turns in the others.
- * Alike, all that began together would end together, and nobody would have anything to send until
- * the peer has acknowledged them and whoever sends has heard of it. */
-static uint32_t whose_turn(const struct outbox *outbox, unsigned channel)
-{
-    const uint32_t oldest = outbox->lists->ready[channel].head;
-    uint32_t next;
-
-    if (oldest == NIL || outmsg_has_repeats(&outbox->messages[oldest]))
-        return oldest;
-    next = outbox->messages[oldest].turn.next;
-    if (next == NIL)
-        return oldest;
-    return outbox->younger_turn || outmsg_has_repeats(&outbox->messages[next]) ? next : oldest;
-}
-
 bool outbox_is_urgent(const struct outbox *outbox, unsigned channel, size_t room)
 {
     const uint32_t lower = outbox->ready_channels & ((1u << channel) - 1);
@@ -478,7 +417,7 @@ bool outbox_is_urgent(const struct outbox *outbox, unsigned channel, size_t room
     if (lower == 0)
         return false;
     first = (unsigned)__builtin_ctz(lower);
-    m = &outbox->messages[whose_turn(outbox, first)];
+    m = &outbox->messages[outbox_whose_turn(outbox, first)];
     part = next_part(m);
     return part.end - part.first + chunk_header_bytes(m->update ? RDT_UPDATE : RDT_DATA) <= room;
 }
@@ -505,34 +444,6 @@ static bool take_part(struct outmsg *m, struct extent part)
         m->echo_due = m->budget > 0 && m->sent == m->len && part.first > 0;
     }
     return repeat;
-}
-
-/* Repeats have brought it to the front, before an older one. */
-static bool has_overtaken(const struct outbox *outbox, const struct outmsg *m)
-{
-    const struct outmsg *next = &outbox->messages[m->turn.next];
-
-    return m->turn.next != NIL && next->ordered == m->ordered && (int32_t)(m->id - next->id) > 0;
-}
-
-/* It has had its turn.  A small message keeps its place: behind thousands of others, its last bytes
- * would hold up their ordered delivery. */
-static void take_turn(struct outbox *outbox, uint32_t slot)
-{
-    struct outmsg *m = &outbox->messages[slot];
-    struct chain *ready = &outbox->lists->ready[m->channel];
-
-    if (outmsg_has_repeats(m))
-        return; /* it stays in front */
-    if (ready->head != ready->tail)
-        outbox->younger_turn = !outbox->fifo && slot == ready->head;
-    if (!outmsg_has_work(m)) {
-        outbox_ready_unlink(outbox, slot);
-    } else if (!outbox->fifo && m->len > RDT_SMALL_MAX &&
-               (slot != ready->head || has_overtaken(outbox, m))) {
-        chain_unlink(ready, turns(outbox), slot);
-        chain_push_back(ready, turns(outbox), slot);
-    }
 }
 
 static void describe(const struct outbox *outbox, uint32_t slot, struct extent part,
@@ -570,7 +481,7 @@ bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct pi
         return false;
     if (any)
         channel = (unsigned)__builtin_ctz(outbox->ready_channels);
-    slot = whose_turn(outbox, channel);
+    slot = outbox_whose_turn(outbox, channel);
     if (slot == NIL)
         return false;
     m = &outbox->messages[slot];
@@ -586,28 +497,8 @@ bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct pi
         outbox->longest_chunk = part.end - part.first;
     describe(outbox, slot, part, out);
     outbox->latest = slot;
-    take_turn(outbox, slot);
+    outbox_end_turn(outbox, slot);
     return true;
-}
-
-/* Long turns would delay a short message or a retransmission.  Long messages lose nothing. */
-static bool may_prolong_turn(const struct outbox *outbox, uint32_t slot)
-{
-    const unsigned channel = outbox->messages[slot].channel;
-    uint32_t at = outbox->lists->ready[channel].head;
-
-    if (channel != (unsigned)__builtin_ctz(outbox->ready_channels))
-        return false;
-    if (outbox->fifo)
-        return whose_turn(outbox, channel) == slot;
-    for (unsigned i = 0; at != NIL && i < RUN_RIVALS_MAX; i++) {
-        const struct outmsg *m = &outbox->messages[at];
-
-        if (at != slot && (m->len < RUN_RIVAL_LEN_MIN || outmsg_is_bare(m) || m->lost.count > 0))
-            return false;
-        at = m->turn.next;
-    }
-    return at == NIL;
 }
 
 uint32_t outbox_next_run(struct outbox *outbox, size_t room, uint32_t count_max,
@@ -622,7 +513,7 @@ uint32_t outbox_next_run(struct outbox *outbox, size_t room, uint32_t count_max,
         return 0;
     count = (m->granted - m->sent - 1) / len;
     count = count < count_max ? count : count_max;
-    if (count == 0 || !may_prolong_turn(outbox, outbox->latest))
+    if (count == 0 || !outbox_may_prolong_turn(outbox, outbox->latest))
         return 0;
     describe(outbox, outbox->latest, (struct extent){m->sent, m->sent + len}, first);
     first->repeat = false;
@@ -707,7 +598,6 @@ void outbox_finish(struct outbox *outbox, uint32_t slot)
 {
     struct outmsg *m = &outbox->messages[slot];
 
-    outbox_ready_unlink(outbox, slot);
     if (m->state == OUTMSG_WAITING)
         outbox_waiting_unlink(outbox, slot);
     if (!m->released)
@@ -718,6 +608,7 @@ void outbox_finish(struct outbox *outbox, uint32_t slot)
     outbox->unfinished--;
     outbox_let_go(outbox, m);
     m->state = OUTMSG_DONE;
+    outbox_schedule(outbox, slot);
     if (m->told)
         free_slot(outbox, slot);
 }
@@ -745,10 +636,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
         if (m->acked.at[0].first > 0 || m->acked.at[0].end < m->len) {
             if (m->budget > 0)
                 outbox_weigh(outbox, span.slot);
-            if (m->is_ready && !outmsg_has_work(m))
-                outbox_ready_unlink(outbox, span.slot);
-            else if (!m->is_ready && outmsg_has_work(m)) /* one stretch became two too many */
-                outbox_ready_push(outbox, span.slot, true);
+            outbox_schedule(outbox, span.slot);
             return false;
         }
     } else if (!outmsg_is_bare(m)) {
@@ -776,9 +664,7 @@ void outbox_lost(struct outbox *outbox, struct sent_span span)
     }
     if (m->budget > 0 && m->state == OUTMSG_BEGUN)
         outbox_weigh(outbox, span.slot);
-    outbox_ready_unlink(outbox, span.slot); /* it may have been ready, and is done by this */
-    if (outmsg_has_work(m))
-        outbox_ready_push(outbox, span.slot, true);
+    outbox_schedule(outbox, span.slot);
 }
 
 uint32_t outbox_refuse(struct outbox *outbox, unsigned lane, uint32_t id)
@@ -797,14 +683,13 @@ void outbox_stop(struct outbox *outbox, uint32_t slot, enum outmsg_state how)
     struct outmsg *m = &outbox->messages[slot];
 
     assert(m->state == OUTMSG_BEGUN || m->state == OUTMSG_ENDED);
-    outbox_ready_unlink(outbox, slot);
     timers_set(&outbox->deadlines, slot, UINT64_MAX);
     m->state = (uint8_t)how;
     m->generation++; /* packets under way are nothing to it any more */
     m->lost.count = 0;
     m->bare_sent = false;
     m->bare_repeat = false;
-    outbox_ready_push(outbox, slot, true);
+    outbox_schedule(outbox, slot);
 }
 
 uint32_t outbox_find_user(struct outbox *outbox, const void *user)

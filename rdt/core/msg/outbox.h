@@ -20,6 +20,7 @@
  * will do; when it will not, all of it is.  See outbox_bounded.c.
  *
  *     outbox.c          queueing, beginning, sending, completion
+ *     outbox_order.c    which message is sent next
  *     outbox_bounded.c  loss budgets and deadlines
  */
 
@@ -51,7 +52,8 @@ struct outmsg {
     const uint8_t *body;
     void *user;
     uint64_t tag;
-    uint32_t len; /* head and body */
+    uint64_t serial; /* a message that was queued later has a larger one */
+    uint32_t len;    /* head and body */
     uint32_t head_len;
     uint32_t id;                /* from OUTMSG_BEGUN on */
     uint32_t sent;              /* bytes that left at least once: [0, sent) */
@@ -61,6 +63,7 @@ struct outmsg {
     uint32_t acked_bytes;       /* in `acked` */
     uint64_t lost_ever;         /* bytes given up so far, with a budget; later copies count again */
     struct chain_link turn;     /* in the ready or waiting list */
+    struct chain_link repair;   /* in the list of repairs */
     struct chain_link sibling;  /* in its lane */
     struct chain_link namesake; /* with those whose `user` has the same hash, or given up */
     uint16_t channel;
@@ -68,6 +71,7 @@ struct outmsg {
     bool ordered;
     bool update;
     bool is_ready;     /* it is in the ready list */
+    bool is_repairing; /* it is in the list of repairs */
     bool promised;     /* there is a place for all, but no byte that needs it was acknowledged */
     bool is_known;     /* the peer has granted some of it */
     bool holds_credit; /* it is large, and the peer's pool may have to keep it */
@@ -82,9 +86,15 @@ struct outmsg {
     uint8_t head[RDT_HEAD_MAX];
 };
 
+struct outbox_channel {
+    struct chain repairs; /* messages with a retransmission, CANCEL or END to send; oldest first */
+    struct chain ready;   /* messages with new bytes that may leave; oldest first */
+    uint32_t cursor;      /* the younger one of those whose turn is next; CHAIN_NIL: the second */
+};
+
 /* Not written before the first message: a connection that never sends has no such memory. */
 struct outbox_lists {
-    struct chain ready[RDT_CHANNELS];
+    struct outbox_channel channels[RDT_CHANNELS];
     struct chain waiting[RDT_CHANNELS];
     struct chain lanes[MESSAGE_LANES]; /* unfinished, oldest first */
     uint32_t next_id[MESSAGE_LANES];
@@ -109,6 +119,7 @@ struct outbox {
     struct timers deadlines; /* by slot */
     uint64_t pending_bytes;  /* of messages that were not released */
     uint64_t bytes_max;
+    uint64_t next_serial;
     uint64_t credit_limit; /* as announced by the peer; nothing begins before it spoke */
     uint64_t credit_spent;
     uint32_t messages_first; /* the first messages_limit that is announced */
@@ -187,15 +198,18 @@ void outbox_copy(const struct outbox *outbox, const struct piece *piece, uint8_t
 /* True when a send that was turned away would now succeed, once per time it was. */
 bool outbox_take_writable(struct outbox *outbox);
 
-/* Whether it goes as one chunk without payload, whether lost bytes are to go again, and whether
- * anything is to go now. */
-bool outmsg_is_bare(const struct outmsg *m);
-bool outmsg_has_repeats(const struct outmsg *m);
-bool outmsg_has_work(const struct outmsg *m);
+/* Whether it goes as one chunk without payload, and whether lost bytes are to go again. */
+static inline bool outmsg_is_bare(const struct outmsg *m)
+{
+    return m->len == 0 || m->state == OUTMSG_CANCELLED || m->state == OUTMSG_ENDED;
+}
+
+static inline bool outmsg_has_repeats(const struct outmsg *m)
+{
+    return m->lost.count > 0 && (m->budget == 0 || m->repeating);
+}
 
 /* The lists a message is in. */
-void outbox_ready_push(struct outbox *outbox, uint32_t slot, bool front);
-void outbox_ready_unlink(struct outbox *outbox, uint32_t slot);
 void outbox_waiting_unlink(struct outbox *outbox, uint32_t slot);
 struct chain_array outbox_siblings(struct outbox *outbox);
 struct chain_array outbox_namesakes(struct outbox *outbox);
@@ -247,6 +261,20 @@ void outbox_stop(struct outbox *outbox, uint32_t slot, enum outmsg_state how);
 
 /* Its body is the application's again. */
 void outbox_release(struct outbox *outbox, uint32_t slot);
+
+/* ---------- outbox_order.c ---------- */
+
+/* Updates the lists that a message is in.  Call it after any change to what it has to send. */
+void outbox_schedule(struct outbox *outbox, uint32_t slot);
+
+/* The message that sends next on the channel of this number; CHAIN_NIL: there is none. */
+uint32_t outbox_whose_turn(const struct outbox *outbox, unsigned number);
+
+/* That message has sent a piece. */
+void outbox_end_turn(struct outbox *outbox, uint32_t slot);
+
+/* Whether it may send a run of further pieces before any other message. */
+bool outbox_may_prolong_turn(const struct outbox *outbox, uint32_t slot);
 
 /* ---------- outbox_bounded.c ---------- */
 

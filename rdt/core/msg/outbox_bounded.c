@@ -91,8 +91,7 @@ static void lose_and_repeat(struct outbox *outbox, struct sent_span span)
 
     outbox_lost(outbox, span);
     m->repeating = m->state == OUTMSG_BEGUN && m->lost.count > 0;
-    if (m->repeating && !m->is_ready)
-        outbox_ready_push(outbox, span.slot, true);
+    outbox_schedule(outbox, span.slot);
 }
 
 void outbox_probe(struct outbox *outbox, struct sent_span span)

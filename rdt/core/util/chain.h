@@ -71,6 +71,19 @@ static inline void chain_push_front(struct chain *chain, struct chain_array arra
     chain->head = slot;
 }
 
+/* With `prev` CHAIN_NIL, the slot becomes the head. */
+static inline void chain_insert_after(struct chain *chain, struct chain_array array, uint32_t prev,
+                                      uint32_t slot)
+{
+    uint32_t *forward = prev == CHAIN_NIL ? &chain->head : &chain_at(array, prev)->next;
+    const uint32_t next = *forward;
+    uint32_t *backward = next == CHAIN_NIL ? &chain->tail : &chain_at(array, next)->prev;
+
+    *chain_at(array, slot) = (struct chain_link){.prev = prev, .next = next};
+    *forward = slot;
+    *backward = slot;
+}
+
 static inline void chain_unlink(struct chain *chain, struct chain_array array, uint32_t slot)
 {
     const struct chain_link link = *chain_at(array, slot);
