@@ -43,6 +43,7 @@ _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: Inp
                                    -16: Interrupted}
 _TEXT_MAX = 256
 _LINGER_S = 5
+_OUTAGE_S = 60  # how long `close` waits for a silent peer that has all messages
 _FOREVER_NS = 2**64 - 1
 _SILENCE_MIN_S = 0.1
 _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
@@ -143,6 +144,22 @@ def _dial_tcp(address: str, timeout: float | None, config: _Config, name: str = 
             error = Unreachable(config.why.decode(errors="replace"))
             error.udp_errno, error.tcp_errno = path.udp_error, path.tcp_error
     raise error
+
+
+class _Closing:
+    """Ends a connection in order and frees its socket. Ctrl-C ends the wait."""
+
+    def __init__(self, socket: c_void_p) -> None:
+        self._socket = socket
+        self.linger_s: float = _LINGER_S
+
+    def __call__(self) -> None:
+        try:
+            for wait_s in slices(self.linger_s):
+                if _function("socket_shutdown")(self._socket, _nanoseconds(wait_s)) != _ETIMEDOUT:
+                    break
+        finally:
+            _function("socket_close")(self._socket, _nanoseconds(0))
 
 
 class _Attached(threading.local):
@@ -261,8 +278,8 @@ class Endpoint:
         self.peer = _address("socket_peer", pointer)
         final_stats: dict[str, int] = {}  # a reference from the handle to `self` would keep the endpoint open
         self._final_stats = final_stats
-        self._handle = _Handle(pointer, lambda: _function("socket_close")(pointer, _nanoseconds(_LINGER_S)),
-                               before_close=lambda: final_stats.update(_stats(pointer)))
+        self._closing = _Closing(pointer)
+        self._handle = _Handle(pointer, self._closing, before_close=lambda: final_stats.update(_stats(pointer)))
         self._close = self._handle.closer(self)
 
     @classmethod
@@ -272,8 +289,9 @@ class Endpoint:
 
         With `tcp`, the connection uses TCP whenever UDP does not pass, and a timeout raises `Unreachable`.
 
-        The connection ends after `silence_timeout` without a packet from the peer. The default is 2.5 s, or 15 s on
-        TCP, and `math.inf` has no limit. To outlast an outage, both sides need about 2 s more than its length.
+        The connection ends after `silence_timeout` without a packet from the peer. The default is 60 s, but 2.5 s
+        once the peer's port has closed (15 s on TCP). `math.inf` has no limit. To outlast an outage, both sides need
+        about 2 s more than its length.
         """
         pointer, config = c_void_p(), _Config(key_file, message_max, silence_timeout)
         if tcp:
@@ -340,7 +358,10 @@ class Endpoint:
         """Waits until the peer has every message, and raises if it does not. Closes in either case."""
         try:
             if not self._handle.closed:
+                start = time.monotonic()
                 _check(self._handle.call("socket_flush", timeout), f"deliver all messages to {self.peer}")
+                left_s = _OUTAGE_S if timeout is None else timeout - (time.monotonic() - start)
+                self._closing.linger_s = max(_LINGER_S, min(left_s, _OUTAGE_S))
         finally:
             self._close()
 

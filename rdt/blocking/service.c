@@ -22,6 +22,7 @@ enum {
 };
 
 static const uint64_t default_dead_ns = 2500000000;
+static const uint64_t default_outage_ns = 60000000000;
 
 /* It covers a stalled stream and two attempts to replace it. */
 static const uint64_t tcp_dead_ns = 15000000000;
@@ -79,7 +80,9 @@ uint64_t service_dead_ns(const struct rdt_socket *s)
 {
     if (s->service->dead_ns > 0)
         return s->service->dead_ns;
-    return s->has_tcp_timeout ? tcp_dead_ns : s->service->endpoint_dead_ns;
+    if (s->tcp_dead_ns > 0)
+        return s->tcp_dead_ns;
+    return s->service->outage_ns > 0 ? s->service->outage_ns : s->service->endpoint_dead_ns;
 }
 
 static void notify_of_end(struct rdt_socket *s)
@@ -153,7 +156,9 @@ static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now
     const bool is_orderly = reason == RDT_CLOSED_LOCAL || reason == RDT_CLOSED_PEER;
 
     s->has_ended = true;
-    s->reason = reason;
+    /* Programs without monitor_peers know a crashed peer as a dead one. */
+    s->has_peer_exited = reason == RDT_CLOSED_EXITED && !s->service->monitors_peers;
+    s->reason = s->has_peer_exited ? RDT_CLOSED_DEAD : reason;
     s->final_stats.size = sizeof s->final_stats;
     rdt_closed_stats(s->rx.ep, &s->final_stats);
     if (!s->error)
@@ -198,6 +203,39 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     return err ? err : rxqueue_admit(&s->rx, now_ns);
 }
 
+/* Whether the other end has closed or refused the socket's TCP stream.  An outage does neither. */
+static bool has_closed_stream(const struct rdt_socket *s)
+{
+    struct rdt_addr peer;
+
+    if (rdt_peer(s->rx.ep, s->conn, &peer))
+        return false;
+    const struct rdt_path path = service_path(s->service, &peer);
+    const int error = path.tcp_error;
+    const bool was_rejected = error == ECONNREFUSED || error == ECONNRESET || error == EPIPE;
+
+    return path.is_tcp && (was_rejected || rdt_addr_is_stream(&path.remote));
+}
+
+/* The silence so far counts against a new limit, so it must not be shortened late in a silence. */
+static uint64_t wanted_tcp_dead_ns(const struct rdt_socket *s, uint64_t now_ns)
+{
+    const struct service *service = s->service;
+    const uint64_t silence_ns = rdt_silence_ns(s->rx.ep, s->conn, now_ns);
+    const bool is_recent = silence_ns < RECENT_NS;
+
+    if (service->outage_ns == 0) {
+        if (service_is_tcp(s))
+            return service->tcp_dead_ns;
+        return is_recent ? 0 : s->tcp_dead_ns;
+    }
+    if (!has_closed_stream(s))
+        return 0;
+    if (s->tcp_dead_ns > 0)
+        return s->tcp_dead_ns;
+    return loop_deadline(is_recent ? 0 : silence_ns, service->tcp_dead_ns);
+}
+
 /* It needs no timer, because a silent connection runs the loop for its PINGs.  A review is
  * spread over many steps, so that no message waits for work on all sockets. */
 static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uint64_t now_ns)
@@ -208,13 +246,10 @@ static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uin
     }
     for (int i = 0; i < REVIEWS_PER_STEP && service->unreviewed; i++) {
         struct rdt_socket *s = service->unreviewed;
-        const bool is_tcp = service_is_tcp(s);
-        /* The silence so far would count against the shorter timeout. */
-        const bool may_change = is_tcp || rdt_silence_ns(ep, s->conn, now_ns) < RECENT_NS;
+        const uint64_t dead_ns = wanted_tcp_dead_ns(s, now_ns);
 
-        if (is_tcp != s->has_tcp_timeout && may_change &&
-            rdt_set_dead(ep, s->conn, is_tcp ? tcp_dead_ns : 0, now_ns) == 0)
-            s->has_tcp_timeout = is_tcp;
+        if (dead_ns != s->tcp_dead_ns && rdt_set_dead(ep, s->conn, dead_ns, now_ns) == 0)
+            s->tcp_dead_ns = dead_ns;
         service->unreviewed = list_next(&s->attached);
     }
 }
@@ -238,7 +273,7 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
         if (err)
             service_abort(s, err);
     }
-    if (service->adapts_timeouts)
+    if (service->tcp_dead_ns > 0)
         adapt_timeouts(service, ep, now_ns);
     service->network_error = loop_network_error(thread_driver(service->thread));
     return RDT_FOREVER;
@@ -255,6 +290,25 @@ static void on_failure(void *ctx, int error)
 }
 
 /* ---------- open and close ---------- */
+
+static void choose_timeouts(struct service *service, uint64_t dead_ns, struct rdt_config *endpoint)
+{
+    const bool is_default = dead_ns == 0 && endpoint->dead_ns == 0;
+
+    /* The users of a shared port dial again, and rely on hearing of a loss early. */
+    if (is_default && endpoint->outage_ns == 0 && service->mode.sharing == SHARING_NONE)
+        endpoint->outage_ns = default_outage_ns;
+    const bool has_fixed_limit = dead_ns > 0 || (!is_default && endpoint->outage_ns == 0);
+
+    if (service->mode.tcp != TCP_MODE_OFF && !has_fixed_limit)
+        service->tcp_dead_ns = is_default ? tcp_dead_ns : endpoint->dead_ns;
+    if (endpoint->dead_ns == 0)
+        endpoint->dead_ns = default_dead_ns;
+    service->dead_ns = dead_ns;
+    service->endpoint_dead_ns = endpoint->dead_ns;
+    service->outage_ns = endpoint->outage_ns;
+    service->monitors_peers = endpoint->monitor_peers;
+}
 
 static int start(struct service *service, const struct rdt_socket_config *config,
                  const struct rdt_addr *bind)
@@ -278,12 +332,7 @@ static int start(struct service *service, const struct rdt_socket_config *config
         return sized_reject("rdt_uring_config", config->why, config->why_cap);
     endpoint.listen = bind != NULL;
     endpoint.send_fifo = true;
-    service->adapts_timeouts =
-        service->mode.tcp != TCP_MODE_OFF && endpoint.dead_ns == 0 && config->dead_ns == 0;
-    if (endpoint.dead_ns == 0)
-        endpoint.dead_ns = default_dead_ns;
-    service->endpoint_dead_ns = endpoint.dead_ns;
-    service->dead_ns = config->dead_ns;
+    choose_timeouts(service, config->dead_ns, &endpoint);
     if (!bind)
         driver.icmp_errors = true; /* to tell a closed port from silence */
     if (endpoint.pool_bytes == 0)

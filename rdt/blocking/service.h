@@ -35,6 +35,7 @@ struct rdt_socket {
     struct list unacked; /* of struct txmsg */
     uint64_t unacked_bytes;
     uint64_t sent_count;
+    uint64_t tcp_dead_ns;         /* replaces the limits on silence because of TCP; 0: they apply */
     struct rdt_stats final_stats; /* valid once has_ended */
     enum rdt_closed reason;
     int error; /* what calls return; set when the connection ends or is aborted */
@@ -42,7 +43,7 @@ struct rdt_socket {
     bool has_ended; /* the endpoint no longer refers to the socket */
     bool has_undelivered;
     bool has_peer_aborted;
-    bool has_tcp_timeout;
+    bool has_peer_exited;
 };
 
 struct service {
@@ -51,14 +52,16 @@ struct service {
     uint64_t message_max;
     uint64_t dead_ns; /* of rdt_socket_config; 0: the endpoint's applies */
     uint64_t endpoint_dead_ns;
+    uint64_t outage_ns;
+    uint64_t tcp_dead_ns; /* the time to replace a stream; 0: TCP changes no limit */
+    bool monitors_peers;
     atomic_uint references; /* the listener and the sockets that the program holds */
     struct list backlog;    /* of struct rdt_socket */
     uint32_t backlog_count;
     struct waitlist acceptors; /* each connection notifies one of them */
     struct list sockets;       /* of struct rdt_socket */
     struct loop_mode mode;
-    bool adapts_timeouts;          /* TCP may be used, and the program has not set dead_ns */
-    uint64_t review_ns;            /* when to adapt them next */
+    uint64_t review_ns;            /* when to adapt the limits to TCP next */
     struct rdt_socket *unreviewed; /* where the present review continues; NULL: it is complete */
     bool is_listening;
     enum rdt_closed dial_reason; /* of the last failed attempt */

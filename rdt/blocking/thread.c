@@ -270,7 +270,8 @@ static int open_driver(struct rdt_thread *t, struct loop_mode mode)
         return sized_reject("rdt_uring_config", t->config.why, t->config.why_cap);
     config.why = t->config.why;
     config.why_cap = t->config.why_cap;
-    if (sized_read(&endpoint, sizeof endpoint, t->config.endpoint) && endpoint.monitor_peers)
+    if (sized_read(&endpoint, sizeof endpoint, t->config.endpoint) &&
+        (endpoint.monitor_peers || endpoint.outage_ns > 0))
         config.icmp_errors = true;
     rdt_wipe(&endpoint, sizeof endpoint);
     return loop_open(&t->driver, &config, mode);

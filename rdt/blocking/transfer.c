@@ -31,6 +31,9 @@ static int explain(const struct rdt_socket *s, int err)
     if (s->has_peer_aborted)
         return cause_record(err, "%s%s, which aborted it; its last messages may be missing", loss,
                             cause_of_end(s->reason));
+    if (s->has_peer_exited)
+        return cause_record(err, "%s%s: its port is closed, or it has restarted", loss,
+                            cause_of_end(s->reason));
     if (s->reason == RDT_CLOSED_DEAD)
         return cause_record(err,
                             "%s%s; dead_ns allows %g s of silence, and both sides can raise it",
@@ -173,9 +176,37 @@ void rdt_socket_abort(struct rdt_socket *s)
     rdt_thread_unlock(s->service->thread);
 }
 
+/* Ends a flushed connection in order.  The lock must be held. */
+static int shut_down(struct rdt_socket *s, uint64_t until_ns)
+{
+    struct rdt_thread *t = s->service->thread;
+    int err = 0;
+
+    /* An interrupted sender may have had more to send, so its stream is not complete. */
+    if (interrupt_is_raised())
+        return RDT_EINTR;
+    if (rdt_shutdown(s->rx.ep, s->conn, rdt_thread_now(t)) == 0)
+        rdt_thread_wake(t);
+    while (!err && !s->has_ended)
+        err = thread_wait(t, &s->observers, until_ns);
+    return err;
+}
+
+int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns)
+{
+    const uint64_t until_ns = service_deadline(s->service, timeout_ns);
+    int err = rdt_socket_flush(s, timeout_ns);
+
+    if (err)
+        return err;
+    rdt_thread_lock(s->service->thread);
+    err = shut_down(s, until_ns);
+    rdt_thread_unlock(s->service->thread);
+    return cause_from_code(err);
+}
+
 int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
 {
-    struct rdt_endpoint *ep;
     struct service *service;
     uint64_t until_ns;
     int err;
@@ -190,15 +221,9 @@ int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns)
     }
     until_ns = service_deadline(service, timeout_ns);
     err = rdt_socket_flush(s, timeout_ns);
-    ep = rdt_thread_lock(service->thread);
-    /* An interrupted sender may have had more to send, so its stream is not complete. */
-    const bool is_complete = !err && !interrupt_is_raised();
-
-    if (is_complete && rdt_shutdown(ep, s->conn, rdt_thread_now(service->thread)) == 0) {
-        rdt_thread_wake(service->thread);
-        while (!s->has_ended && thread_wait(service->thread, &s->observers, until_ns) == 0)
-            continue;
-    }
+    rdt_thread_lock(service->thread);
+    if (!err)
+        shut_down(s, until_ns);
     service_detach(s);
     rdt_thread_unlock(service->thread);
     service_unref(service);

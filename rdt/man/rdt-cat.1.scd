@@ -44,7 +44,9 @@ typed or printed there.
 	Do not read standard input. Use it for a receiver in a script or under ssh.
 
 *-w*, *--timeout* _SECONDS_
-	Give up on a peer that does not respond, from 0.1 to 86400; the default is 10.
+	Give up on a peer that does not respond, from 0.1 to 86400. The default is 10
+	while connecting and then 60, but 2.5 once the peer's port has closed (10
+	with *--tcp*).
 	A peer whose input or output is blocked still responds.
 
 *-q*, *--quiet*

@@ -45,7 +45,7 @@ peer's current address. With _monitor_peers_, *RDT_EV_MOVED* reports a change.
 
 *rdt_silence_ns*() returns how long the peer of an open connection has been
 silent, and otherwise 0. *rdt_set_dead*() sets the silence that ends the
-connection on this side; 0 restores the endpoint's _dead_ns_.
+connection on this side; 0 restores the endpoint's _dead_ns_ and _outage_ns_.
 
 *rdt_set_no_nat*() states that _peer_ is the address of the peer's own socket.
 While the connection uses that address, an ICMP error and one unanswered PING

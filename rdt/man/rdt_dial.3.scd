@@ -29,6 +29,7 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap,
         size_t *len, uint64_t timeout_ns);
 int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
 void rdt_socket_abort(struct rdt_socket *s);
+int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns);
 int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
 void rdt_socket_peer(const struct rdt_socket *s,
         struct rdt_addr *out);
@@ -73,6 +74,8 @@ _pool_bytes_ (32 MiB).
 *rdt_socket_flush*() waits until everything is acknowledged.
 *rdt_socket_close*() flushes, closes, and frees the socket whatever the result.
 The last close on a port may take up to 2 s longer to notify the peer.
+*rdt_socket_shutdown*() flushes and closes but keeps the socket, so it can be
+repeated after a timeout.
 *rdt_socket_abort*() ends the connection and waiting calls at once; the socket
 must still be closed.
 
@@ -83,8 +86,10 @@ After the end, *rdt_socket_stats*() fails with *RDT_ECONN*.
 *rdt_socket_warning*() returns true, with advice in _why_, once the system's
 limit on receive buffers has caused losses.
 
-A connection is lost when the peer is silent for the _dead_ns_ of _config_,
-by default 2.5 s, or 15 s while it is on TCP. To outlast an outage, both sides
+A connection is lost when the peer is silent for the _dead_ns_ of _config_.
+The default is 60 s, but 2.5 s once the peer's port has closed or the peer has
+restarted, and 15 s once its TCP stream has closed. With *rdt_listen_primary*(3)
+it is always 2.5 s, or 15 s on TCP. To outlast an outage, both sides
 need about 2 s more than its length. *RDT_FOREVER* has no limit.
 
 *rdt_socket_peer_finished*() tells a complete stream from a truncated one, since

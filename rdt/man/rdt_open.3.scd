@@ -43,6 +43,10 @@ _monitor_peers_
 _dead_ns_
 	The silence after which a peer is dead (2.5 s).
 
+_outage_ns_
+	If set, the silence that is allowed instead, until an ICMP error or a RESET
+	suggests that the peer is gone. It must be at least _dead_ns_.
+
 _messages_max_, _incoming_max_, _small_messages_max_, _pool_bytes_
 	The sizes of the queues and of the receive pool.
 

@@ -49,7 +49,7 @@ or *RDT_EINVAL* if that peer may not be dialled by TCP.
 stream, and why UDP and TCP have failed.
 
 *rdt_listen_tcp*() and *rdt_dial_tcp*() do the same for the blocking interface,
-where _dead_ns_ defaults to 15 s while *rdt_socket_is_tcp*() is true. Unless
+where by default a closed stream has 15 s to be replaced while *rdt_socket_is_tcp*() is true. Unless
 _path_ is NULL, it describes the attempt, also after a timeout.
 
 *rdt_socket_remote*() gives the peer's present address, or the source of its

@@ -26,7 +26,8 @@ static const char usage[] =
     "      --keygen FILE      write a new key file and exit\n"
     "  -t, --tcp              use TCP while UDP does not pass; both sides need it\n"
     "  -n, --no-input         do not read standard input\n"
-    "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10)\n"
+    "  -w, --timeout SECONDS  give up on a peer that does not respond (default 10\n"
+    "                         while connecting, and then 60)\n"
     "  -q, --quiet            print only errors\n"
     "      --impair LINK      impair received packets, e.g. loss=5%,delay=20ms\n"
     "  -h, --help             show this help\n"
@@ -37,6 +38,7 @@ struct options {
     const char *impair;
     const char *key_file;
     uint64_t timeout_ns;
+    bool has_timeout;
     bool listen;
     bool no_input;
     bool quiet;
@@ -93,6 +95,7 @@ static struct options parse(int argc, char **argv)
             break;
         case 'w':
             o.timeout_ns = parse_timeout(optarg);
+            o.has_timeout = true;
             break;
         case 'q':
             o.quiet = true;
@@ -159,11 +162,24 @@ static int accept_one(struct rdt_socket **out, const struct options *o,
     return err;
 }
 
+static struct rdt_config endpoint_config(const struct options *o)
+{
+    struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 4};
+
+    /* These are the library's defaults, except that a closed stream has less time. */
+    if (o->tcp && !o->has_timeout) {
+        endpoint.dead_ns = o->timeout_ns;
+        endpoint.ping_ns = 500000000;
+        endpoint.outage_ns = 60000000000;
+    }
+    return endpoint;
+}
+
 int main(int argc, char **argv)
 {
     char why[400] = "";
     const struct options o = parse(argc, argv);
-    const struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 4};
+    const struct rdt_config endpoint = endpoint_config(&o);
     const struct rdt_uring_config driver = {.size = sizeof driver, .impair = o.impair};
     const struct rdt_socket_config config = {.size = sizeof config,
                                              .why = why,
@@ -172,7 +188,7 @@ int main(int argc, char **argv)
                                              .endpoint = &endpoint,
                                              .driver = &driver,
                                              .key_file = o.key_file,
-                                             .dead_ns = o.timeout_ns};
+                                             .dead_ns = o.has_timeout ? o.timeout_ns : 0};
     const bool is_interactive = isatty(STDIN_FILENO) && isatty(STDOUT_FILENO);
     const struct relay_config relay = {
         .no_input = o.no_input || (isatty(STDIN_FILENO) && !is_interactive),

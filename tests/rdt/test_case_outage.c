@@ -12,7 +12,7 @@ enum { VARIANTS = 4, MESSAGE_BYTES = 60000 };
 /* The side that something happens to, and the one that has to cope. */
 static unsigned subject, other;
 
-static struct town *open_town(unsigned variant, bool monitors)
+static struct town *open_with_outage(unsigned variant, bool monitors, uint64_t outage_ns)
 {
     struct town *town = town_make();
 
@@ -20,6 +20,7 @@ static struct town *open_town(unsigned variant, bool monitors)
     other = variant % 2 ? CLIENT : SERVER;
     for (unsigned i = CLIENT; i <= SERVER; i++) {
         town->party[i].config.monitor_peers = monitors;
+        town->party[i].config.outage_ns = outage_ns;
         town->party[i].config.key =
             variant / 2 ? (const uint8_t *)"the key of these two endpoints." : NULL;
         town_start(town, i);
@@ -28,6 +29,11 @@ static struct town *open_town(unsigned variant, bool monitors)
     town_run(town, TOWN_MS(100 + 37 * variant));
     ck_assert_uint_eq(town->party[SERVER].connected, 1);
     return town;
+}
+
+static struct town *open_town(unsigned variant, bool monitors)
+{
+    return open_with_outage(variant, monitors, 0);
 }
 
 static void set_dead(struct town *town, uint64_t dead_ns)
@@ -467,6 +473,91 @@ START_TEST(batches__go_on_through_loss_and_a_smaller_mtu)
 }
 END_TEST
 
+/* ---------- outage_ns ---------- */
+
+START_TEST(patience__lasts_for_outage_ns_idle_busy_or_closing)
+{
+    for (unsigned i = 0; i < 4 * VARIANTS; i++) {
+        struct town *town = open_with_outage(i % VARIANTS, false, TOWN_MS(60000));
+        const struct party *p = &town->party[subject];
+        const bool sends = i / VARIANTS % 2 == 1;
+        const bool closes = i >= 2 * VARIANTS;
+
+        town->on_letter = lose_all;
+        if (sends)
+            town_say(town, subject, MESSAGE_BYTES);
+        if (closes)
+            ck_assert_int_eq(rdt_shutdown(p->ep, p->conn, town->now_ns), 0);
+        town_run(town, TOWN_MS(58000));
+        assert_open(town);
+        town->on_letter = NULL;
+        town_run(town, TOWN_MS(700));
+        ck_assert_uint_eq(town->party[other].messages, sends);
+        ck_assert_uint_lt(silence_ns(town, other), TOWN_MS(700));
+        town->on_letter = lose_all;
+        town_run(town, TOWN_MS(60010));
+        ck_assert_int_eq(town->party[other].reason, closes ? RDT_CLOSED_PEER : RDT_CLOSED_DEAD);
+        town_free(town);
+    }
+}
+END_TEST
+
+START_TEST(patience__ends_at_dead_ns_after_an_exit_or_a_restart)
+{
+    for (unsigned i = 0; i < 6 * VARIANTS; i++) {
+        struct town *town = open_with_outage(i % VARIANTS, false, TOWN_MS(60000));
+
+        if (i % 3 > 0)
+            town_say(town, i % 3 == 1 ? subject : other, MESSAGE_BYTES);
+        town_run(town, TOWN_MS(7));
+        town_kill(town, subject);
+        if (i < 3 * VARIANTS)
+            town->on_letter = bounce_once;
+        else
+            town_start(town, subject);
+        town_run(town, TOWN_MS(2510));
+        ck_assert_int_eq(town->party[other].reason, RDT_CLOSED_EXITED);
+        town_free(town);
+    }
+}
+END_TEST
+
+START_TEST(patience__returns_after_a_new_mapping)
+{
+    for (unsigned i = 0; i < 2 * VARIANTS; i++) {
+        struct town *town = open_with_outage(i % VARIANTS, false, TOWN_MS(60000));
+
+        town->on_letter = lose_all;
+        town_run(town, i < VARIANTS ? 0 : TOWN_MS(30000));
+        town->party[subject].addr.port++;
+        town->on_letter = bounce_all;
+        town_say(town, other, MESSAGE_BYTES);
+        town_run(town, TOWN_MS(1800));
+        town->on_letter = NULL;
+        town_run(town, TOWN_MS(1500));
+        ck_assert_uint_eq(town->party[subject].messages, 1);
+        town->on_letter = lose_all;
+        town_run(town, TOWN_MS(30000));
+        assert_open(town);
+        town_free(town);
+    }
+}
+END_TEST
+
+START_TEST(patience__leaves_the_keep_alives_as_they_are)
+{
+    struct town *plain = open_town(0, false);
+    struct town *patient = open_with_outage(0, false, TOWN_MS(60000));
+
+    town_run(plain, TOWN_MS(20000));
+    town_run(patient, TOWN_MS(20000));
+    for (unsigned i = CLIENT; i <= SERVER; i++)
+        ck_assert_uint_eq(town_stats(patient, i).bytes_sent, town_stats(plain, i).bytes_sent);
+    town_free(plain);
+    town_free(patient);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
@@ -484,6 +575,10 @@ int main(int argc, char **argv)
         move__either_side_may_get_a_new_local_address,
         batches__stop_where_they_are_dropped_and_resume_where_they_pass,
         batches__go_on_through_loss_and_a_smaller_mtu,
+        patience__lasts_for_outage_ns_idle_busy_or_closing,
+        patience__ends_at_dead_ns_after_an_exit_or_a_restart,
+        patience__returns_after_a_new_mapping,
+        patience__leaves_the_keep_alives_as_they_are,
     };
 
     return SUITE_MAIN(argc, argv, "outage", tests);

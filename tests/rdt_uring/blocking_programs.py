@@ -106,6 +106,27 @@ class Programs(unittest.TestCase):
         self.ends(client)
         self.ends(server)
 
+    def test_by_default_a_killed_peer_is_lost_and_a_paused_one_is_not(self):
+        def connect():
+            server, address = self.listen(CAT[0], "--listen", "127.0.0.1:0")
+            client = self.start(CAT[0], address, stdin=PIPE)
+            os.write(client.stdin.fileno(), b"x")
+            self.assertEqual(server.stdout.read(1), b"x")
+            return server, client
+
+        paused, waiting = connect()
+        paused.send_signal(signal.SIGSTOP)
+        pairs = [connect(), connect()[::-1]]
+        for killed, _ in pairs:
+            killed.kill()
+        for _, survivor in pairs:
+            survivor.wait(30)
+            self.ends(survivor, 1, "stopped responding")
+        paused.send_signal(signal.SIGCONT)
+        waiting.stdin.close()
+        self.ends(waiting)
+        self.ends(paused)
+
     def test_a_full_disk_fails_both_sides(self):
         with open("/dev/full", "wb") as full:
             server, address = self.listen(*LISTEN, stdout=full)

@@ -136,7 +136,8 @@ static void init_modules(struct conn *c, const struct conn_seed *seed)
     if (psk_is_set(&c->env->psk))
         c->session = (void *)(memory + rounded(inbox_bytes(&incoming)));
     sent_init(&c->sent, NULL, CONN_SENT_RECORDS, 0);
-    liveness_init(&c->live, config->dead_ns, config->ping_ns);
+    c->live = (struct liveness){0};
+    conn_set_dead(c, 0);
     ranges_init(&c->received);
     loss_init(&c->loss);
     rate_init(&c->rate);
@@ -569,7 +570,10 @@ int conn_close(struct conn *c, uint64_t flush_ns, uint64_t now_ns)
 /* CLOSE acknowledges nothing, but an ACK block with news is repeated until it has arrived. */
 int conn_shutdown(struct conn *c, uint64_t now_ns)
 {
-    if (conn_is_usable(c) && c->inbox.messages_whole > 0) {
+    /* That also holds CLOSE back during an outage, in which all its repeats would be lost. */
+    const bool awaits_path = c->state == CONN_OPEN && c->live.suspect_ns > 0;
+
+    if (conn_is_usable(c) && (c->inbox.messages_whole > 0 || awaits_path)) {
         c->flush_news = c->news.version + 1;
         news_hurry(&c->news);
     }

@@ -387,6 +387,10 @@ void conn_set_dead(struct conn *c, uint64_t dead_ns);
 /* The packet with this SEQ caused an ICMP "port unreachable". */
 void conn_on_bounce(struct conn *c, uint64_t seq, uint64_t now_ns);
 
+/* A RESET had the wrong token, as from a peer that restarted without a reset_key.  With outage_ns
+ * it counts as a bounce.  false: it was ignored. */
+bool conn_on_unverified_reset(struct conn *c, uint64_t now_ns);
+
 /* The probe timeout as it is now, without back-off. */
 uint64_t conn_pto_ns(const struct conn *c);
 

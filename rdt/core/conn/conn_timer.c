@@ -68,6 +68,8 @@ static uint64_t exit_deadline(const struct conn *c)
 {
     if (c->live.exit_ns == 0)
         return UINT64_MAX;
+    if (!c->env->config.monitor_peers)
+        return liveness_suspect_deadline(&c->live, c->valid_ns);
     return conn_wait_end(liveness_exit_deadline(&c->live, c->valid_ns), conn_pto_ns(c));
 }
 
@@ -87,8 +89,11 @@ uint64_t conn_silence_ns(const struct conn *c, uint64_t now_ns)
 void conn_set_dead(struct conn *c, uint64_t dead_ns)
 {
     const struct rdt_config *config = &c->env->config;
+    const bool allows_outage = dead_ns == 0 && config->outage_ns > 0;
 
-    c->live.dead_ns = dead_ns > 0 ? dead_ns : config->dead_ns;
+    c->live.dead_ns = dead_ns > 0 ? dead_ns : later(config->dead_ns, config->outage_ns);
+    c->live.suspect_ns = allows_outage ? config->dead_ns : 0;
+    c->live.is_watching = allows_outage || config->monitor_peers;
     c->live.ping_ns = config->ping_ns;
     if (dead_ns > 0)
         c->live.ping_ns = earlier(config->ping_ns, later(dead_ns / CONN_PINGS_PER_DEAD, 1));
@@ -98,13 +103,22 @@ void conn_on_bounce(struct conn *c, uint64_t seq, uint64_t now_ns)
 {
     const bool is_recent = seq >= c->heard_end && sent_is_used(&c->sent, seq);
 
-    if (!c->env->config.monitor_peers || !conn_is_open(c) || !is_recent)
+    if (!c->live.is_watching || !conn_is_open(c) || !is_recent)
         return;
-    liveness_check(&c->live, c->valid_ns, now_ns);
+    if (c->env->config.monitor_peers)
+        liveness_check(&c->live, c->valid_ns, now_ns);
     if (!liveness_on_bounce(&c->live, c->valid_ns, now_ns))
         return;
     c->bounced_seq = seq;
     c->ping_due = true; /* a live peer clears itself at once */
+}
+
+bool conn_on_unverified_reset(struct conn *c, uint64_t now_ns)
+{
+    if (c->live.suspect_ns == 0 || !conn_is_open(c))
+        return false;
+    conn_on_bounce(c, c->sent.next_seq - 1, now_ns);
+    return true;
 }
 
 /* The first wait is a probe timeout, but a part of the silence where that is longer: who has not
@@ -134,7 +148,7 @@ static uint64_t ping_deadline(const struct conn *c)
 
     if (c->ping_due)
         return UINT64_MAX;
-    if (c->sent.in_flight_count > 0 && !c->env->config.monitor_peers)
+    if (c->sent.in_flight_count > 0 && !c->live.is_watching)
         return UINT64_MAX; /* probes do the same, though a long probe timeout makes them rare */
     if (c->asked_ns > c->valid_ns)
         return c->ask_again_ns; /* nobody has answered */

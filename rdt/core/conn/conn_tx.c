@@ -284,7 +284,7 @@ static size_t write_data(struct conn *c, uint64_t now_ns, uint8_t *buf)
 static bool asks_for_life(const struct conn *c)
 {
     /* A record would restart the probe timeout of what is in flight. */
-    const bool is_beside_probes = c->env->config.monitor_peers && c->sent.in_flight_count > 0;
+    const bool is_beside_probes = c->live.is_watching && c->sent.in_flight_count > 0;
 
     return !c->confirm_due && c->probes == 0 && (c->rtt.min_ns > 0 || is_beside_probes);
 }

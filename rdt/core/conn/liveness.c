@@ -8,11 +8,6 @@ enum { PAUSE_PINGS = 2 }; /* a gap between checks counts as silence for so many 
 
 static const uint64_t exit_wait_max_ns = 5000000000;
 
-void liveness_init(struct liveness *live, uint64_t dead_ns, uint64_t ping_ns)
-{
-    *live = (struct liveness){.dead_ns = dead_ns, .ping_ns = ping_ns};
-}
-
 void liveness_check(struct liveness *live, uint64_t valid_ns, uint64_t now_ns)
 {
     if (live->checked_ns <= valid_ns) {
@@ -55,4 +50,16 @@ uint64_t liveness_exit_deadline(const struct liveness *live, uint64_t valid_ns)
         return valid_ns > live->bounced_ns ? valid_ns : live->bounced_ns;
     missed_ns = liveness_silent_from(live, valid_ns) + live->ping_ns + live->ping_ns / 2;
     return missed_ns > live->exit_ns ? missed_ns : live->exit_ns;
+}
+
+uint64_t liveness_suspect_deadline(const struct liveness *live, uint64_t valid_ns)
+{
+    const bool has_limit = live->suspect_ns > 0 && live->suspect_ns < UINT64_MAX - valid_ns;
+
+    if (!has_limit || !is_bounce_pending(live, valid_ns))
+        return UINT64_MAX;
+    const uint64_t end_ns = valid_ns + live->suspect_ns;
+
+    /* An error that comes later follows an outage, and the peer may be on its way back. */
+    return live->bounced_ns < end_ns ? end_ns : live->exit_ns;
 }

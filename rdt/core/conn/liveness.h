@@ -14,6 +14,10 @@
  * keep-alive through a new mapping, so the error counts only if the peer then misses that
  * keep-alive.  After a longer silence the wait is longer: a router that has restarted sends errors
  * before the hosts behind it are back.  Without a NAT, one unanswered PING confirms the error.
+ *
+ * With rdt_config.outage_ns, the error only withdraws the extra patience: the peer keeps the time
+ * that it would have had without that setting.  So neither a NAT nor a forger ends a connection
+ * that would otherwise have lived, and nothing is assumed about the peer's keep-alives.
  */
 
 #include <stdbool.h>
@@ -21,16 +25,16 @@
 
 struct liveness {
     uint64_t dead_ns;
+    uint64_t suspect_ns; /* with outage_ns, the silence allowed after an error; otherwise 0 */
     uint64_t ping_ns;
     uint64_t checked_ns; /* the latest liveness_check */
     uint64_t paused_ns;  /* of the silence that went on then */
     uint64_t bounced_ns; /* an ICMP error came */
     uint64_t exit_ns;    /* it counts an answer's time after this at the earliest; 0: none */
+    bool is_watching;    /* errors count, and PINGs go beside probes */
     bool has_no_nat;     /* the peer's address is that of its socket */
     bool is_conclusive;  /* the error came from the peer's own host, and not after an outage */
 };
-
-void liveness_init(struct liveness *live, uint64_t dead_ns, uint64_t ping_ns);
 
 /* Notes that this process runs.  Without these calls, pauses count as silence. */
 void liveness_check(struct liveness *live, uint64_t valid_ns, uint64_t now_ns);
@@ -54,5 +58,8 @@ static inline void liveness_forget_bounce(struct liveness *live)
 /* When the peer counts as exited, less the time that an answer takes; UINT64_MAX: nothing suggests
  * that it has. */
 uint64_t liveness_exit_deadline(const struct liveness *live, uint64_t valid_ns);
+
+/* When a peer with a pending error has used up suspect_ns; UINT64_MAX: no error is pending. */
+uint64_t liveness_suspect_deadline(const struct liveness *live, uint64_t valid_ns);
 
 #endif

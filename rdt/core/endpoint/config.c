@@ -134,6 +134,7 @@ bool config_is_sound(const struct rdt_config *c)
         {"loss_permille", c->loss_permille, 0, LOSS_PERMILLE_MAX},
         {"dead_ns", c->dead_ns, 2, UINT64_MAX},
         {"ping_ns", c->ping_ns, 1, c->dead_ns - 1}, /* asked, before it is dead */
+        {"outage_ns", or64(c->outage_ns, c->dead_ns), c->dead_ns, UINT64_MAX},
         {"max_ack_delay_ns", c->max_ack_delay_ns, 0, HANDSHAKE_ACK_DELAY_MAX_US * 1000ull},
         {"pool_message_max", c->pool_message_max, CHUNK_ALIGN, UINT32_MAX},
         {"pool_bytes", c->pool_bytes, pool_cost(c->pool_message_max), pool_limit},

@@ -256,6 +256,8 @@ static void on_reset(struct rdt_endpoint *ep, const struct frame *frame,
     c = endpoint_find_sender(ep, frame->cid, &arrival->from);
     if (!c || !is_reset_of(c, token)) {
         ep->stats.stray++;
+        if (c && conn_on_unverified_reset(c, ep->now_ns))
+            endpoint_settle(ep, c);
         return;
     }
     ep->stats.datagrams_received++;

@@ -250,9 +250,13 @@ struct rdt_config {
     const uint8_t *key;
     /* For programs that keep connections through outages and act on silence themselves.  ping_ns
      * defaults to 200 ms at most, however long dead_ns is, and PINGs go beside probes, too.  Time
-     * for which this process was paused is not the peer's silence.  RDT_EV_MOVED and
-     * RDT_CLOSED_EXITED occur only with it; the latter assumes that the peer has it, too. */
+     * for which this process was paused is not the peer's silence.  RDT_EV_MOVED occurs
+     * only with it.  RDT_CLOSED_EXITED comes early, which assumes that the peer has it, too. */
     bool monitor_peers;
+    /* 0, or how long a peer may be silent while nothing suggests that it is gone; at least dead_ns.
+     * dead_ns then applies only after an ICMP "port unreachable" (rdt_input_unreachable) or a RESET
+     * that cannot be verified, and the reason is RDT_CLOSED_EXITED.  PINGs stay as frequent. */
+    uint64_t outage_ns;
 };
 
 struct rdt_endpoint; /* opaque */
@@ -311,7 +315,7 @@ RDT_API void rdt_route_limit(struct rdt_endpoint *ep, const struct rdt_addr *pee
  * The host at `to` answered a datagram with ICMP "port unreachable"; `quoted` is the part of its
  * UDP payload that came back.  With monitor_peers, the connection that sent it ends with
  * RDT_CLOSED_EXITED unless its peer is heard within 1.5 ping_ns and a round trip.  Errors that
- * quote no recent packet of an open connection are ignored.
+ * quote no recent packet of an open connection are ignored.  See also outage_ns.
  */
 RDT_API void rdt_input_unreachable(struct rdt_endpoint *ep, const struct rdt_addr *to,
                                    const void *quoted, size_t len, uint64_t now_ns);
@@ -361,8 +365,8 @@ RDT_API int rdt_peer(const struct rdt_endpoint *ep, struct rdt_conn conn, struct
 RDT_API uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn,
                                 uint64_t now_ns);
 
-/* Replaces rdt_config.dead_ns for this side of one connection; 0 restores it.  The silence so far
- * counts.  PINGs go every fifth of it, if that is less than ping_ns.  RDT_ECONN. */
+/* Replaces dead_ns and outage_ns for this side of one connection; 0 restores them.  The silence so
+ * far counts.  PINGs go every fifth of it, if that is less than ping_ns.  RDT_ECONN. */
 RDT_API int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns,
                          uint64_t now_ns);
 
@@ -538,7 +542,7 @@ enum rdt_closed {
     RDT_CLOSED_KEY_MISMATCH = 8,    /* the two sides have different keys */
     RDT_CLOSED_KEY_REQUIRED = 9,    /* only the listening side has a key */
     RDT_CLOSED_KEY_UNEXPECTED = 10, /* only the connecting side has a key */
-    RDT_CLOSED_EXITED = 11,         /* with monitor_peers: the peer's socket is gone */
+    RDT_CLOSED_EXITED = 11,         /* with monitor_peers or outage_ns: its socket is gone */
 };
 
 RDT_API const char *rdt_closed_name(enum rdt_closed reason);

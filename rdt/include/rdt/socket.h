@@ -35,8 +35,9 @@ struct rdt_socket_config {
     const struct rdt_config *endpoint; /* tuning; `listen` and `send_fifo` are overridden */
     const struct rdt_uring_config *driver; /* tuning; rdt_listen overrides `bind` */
     const char *key_file; /* encrypts with this key (rdt/key.h); overrides endpoint->key */
-    /* endpoint->dead_ns, or else 2.5 s (15 s while on TCP): a peer that is silent for this long is
-     * lost.  To outlast an outage, both sides need about 2 s more than its length.
+    /* endpoint->dead_ns: a peer that is silent for this long is lost.  If neither is set, the limit
+     * is endpoint->outage_ns (here 60 s), but 2.5 s once the peer's port has closed (15 s on TCP).
+     * To outlast an outage, both sides need about 2 s more than its length.
      * RDT_FOREVER has no limit. */
     uint64_t dead_ns;
 };
@@ -92,6 +93,10 @@ RDT_API int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
 
 /* Ends the connection now, which also ends calls that wait in other threads. */
 RDT_API void rdt_socket_abort(struct rdt_socket *s);
+
+/* Flushes and ends the connection as rdt_socket_close does, but keeps the socket.  After
+ * RDT_ETIMEDOUT, call it again to go on waiting. */
+RDT_API int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns);
 
 /* Flushes, ends the connection and frees the socket whatever the result, which is the flush's. */
 RDT_API int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);

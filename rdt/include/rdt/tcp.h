@@ -52,7 +52,7 @@ RDT_API void rdt_uring_path(const struct rdt_uring *u, const struct rdt_addr *pe
 
 /* ---------- the blocking interface ---------- */
 
-/* As rdt_listen and rdt_dial.  While a connection is on TCP, dead_ns defaults to 15 s.  Unless
+/* As rdt_listen and rdt_dial.  By default, a closed stream has 15 s to be replaced.  Unless
  * `path` is NULL, it describes the attempt, also after RDT_ETIMEDOUT. */
 RDT_API int rdt_listen_tcp(struct rdt_listener **out, const char *address,
                            const struct rdt_socket_config *config);

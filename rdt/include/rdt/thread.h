@@ -34,7 +34,7 @@ struct rdt_thread_config {
     /* NULL: defaults.  Zero entropy and receive_buffer_bytes are filled in from the system.
      * With a key, entropy always is. */
     const struct rdt_config *endpoint;
-    const struct rdt_uring_config *driver; /* NULL: defaults; monitor_peers sets icmp_errors */
+    const struct rdt_uring_config *driver; /* NULL: defaults; icmp_errors is set where needed */
     /* Runs on the background thread, with the lock, before every iteration of the loop.  It must
      * take all events, and only it may.  Returns the latest time to run again; UINT64_MAX: none. */
     uint64_t (*step)(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns);

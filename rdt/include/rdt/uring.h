@@ -50,7 +50,7 @@ struct rdt_uring_config {
     enum rdt_uring_backend backend;
     bool reuse_port;    /* share `bind` with other drivers, see below */
     const char *impair; /* NULL, or a simulated link for received datagrams: see rdt_link_parse */
-    bool icmp_errors;   /* read the socket's error queue, for an endpoint with monitor_peers */
+    bool icmp_errors;   /* read the socket's error queue, for monitor_peers or outage_ns */
     /* About so many bytes are sent, and received, in one turn.  128 KiB stay in the cache, which
      * suits a loop that does little else.  0: as many as the buffers hold. */
     uint64_t batch_bytes;
