@@ -46,6 +46,12 @@ static void pass_some(const struct rdt_link_config *config)
     rdt_link_free(link);
 }
 
+static int load_without_files(struct rdt_link_model **out, struct rdt_link_config *config,
+                              const char *text, char *why, size_t cap)
+{
+    return rdt_link_model_parse(out, config, text, NULL, why, cap);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct rdt_link_config config = {0};
@@ -70,10 +76,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     }
     if (rdt_link_warning(text, why, sizeof why))
         assert(strstr(why, " means "));
-    if (settings_parse(&settings, text, why, sizeof why)) {
-        expect_in_range(&settings.link);
+    if (settings_parse(&settings, text, load_without_files, why, sizeof why)) {
+        expect_in_range(&settings.up.config);
+        expect_in_range(&settings.down.config);
         for (int i = 0; i < settings.outages.count; i++)
             assert(outages_cover(&settings.outages, settings.outages.all[i].start_ns));
+        settings_close(&settings);
     }
     free(text);
     return 0;

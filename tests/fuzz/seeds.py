@@ -192,12 +192,21 @@ def endpoint():
     })
 
 
+def net_record() -> None:
+    packets = b""
+    for i, kind in enumerate([3, 5, 5, 4, 6, 7, 7] * 3):
+        head = struct.pack("!IBQQHHxIIIIII", 0x6E726501, kind, 1, 2, 20, 10, i + 1, i * 90000, i // 7 + 1, i, i // 3, 900)
+        packets += bytes([50]) + head + struct.pack("!HBIIHHBi", i, 0, 50000, 9000, 9, 8, 1, 20000)
+    put("net_record", {"listener": b"\0" + packets, "client": b"\1" + packets})
+
+
 def texts():
     put("link", {
         "all": "loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,corrupt=1%,"
                "rate=100mbit,queue=64k,mtu=1500,seed=7",
         "pair": "burst=1:20", "empty": "", "fraction": "loss=0.05,rate=1.5gbit", "bad": "loss=101%",
         "unknown": "speed=3", "twice": "seed=1,seed=2", "two-lines": "lo\nss=1",
+        "down": "rate=1mbit,codel,outage=1s:2s,down.profile=lte,down.loss=1%",
     })
     put("scenario", {
         "all": "link l rate=1gbit\nscenario a long whole # b\n"
@@ -686,7 +695,7 @@ def main():
     for write in (decisions, frame, framing, sharing, handshake, encrypted, files, split, panels, service, match_store,
                   endpoint, texts, command_lines, cluster_messages, collective, coordinator, configs,
                   arrays, safetensors, idx, csv, tables, workbooks, schemas, archives, images, codecs, segments, feeds, federated, secagg,
-                  library):
+                  net_record, library):
         write()
     print(f"{sum(1 for _ in CORPUS.rglob('seed-*'))} seeds")
 

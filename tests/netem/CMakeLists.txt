@@ -5,8 +5,10 @@ endif()
 gradwire_test(NAME test_train SOURCES test_train.c ${PROJECT_SOURCE_DIR}/tools/netem/train.c
   LABELS netem)
 gradwire_test(NAME test_medium SOURCES test_medium.c ${PROJECT_SOURCE_DIR}/tools/netem/medium.c
-  ${PROJECT_SOURCE_DIR}/tools/netem/settings.c LIBS rdt::rdt LABELS netem)
+  ${PROJECT_SOURCE_DIR}/tools/netem/settings.c ${PROJECT_SOURCE_DIR}/tools/netem/history.c
+  LIBS rdt::rdt LABELS netem)
 target_compile_definitions(test_medium PRIVATE _GNU_SOURCE)
+gradwire_test(NAME test_net_record SOURCES test_record.c LIBS netem_record rdt::rdt m LABELS netem)
 gradwire_script_test(NAME netem_stations LABELS netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/stations.py ${PROJECT_BINARY_DIR})
 gradwire_script_test(NAME linkemu LABELS netns TIMEOUT 120
@@ -31,6 +33,14 @@ foreach(case run_shows_output run_in_a_terminal daemons_end mtu_drops study_cont
 endforeach()
 gradwire_label(long netem_mtu_drops netem_holder_frozen netem_damaged_note netem_speed
   netem_study_with_standby netem_study_continues)
+foreach(case late record_and_replay compare_with_model)
+  gradwire_script_test(NAME netem_${case} LABELS netns slow serial TIMEOUT 120
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/varying.py ${PROJECT_BINARY_DIR} ${case})
+endforeach()
+foreach(case traces refusals plots record_interrupted record_unanswered)
+  gradwire_script_test(NAME netem_${case} LABELS netns slow TIMEOUT 120
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/varying.py ${PROJECT_BINARY_DIR} ${case})
+endforeach()
 gradwire_script_test(NAME netem_judgement LABELS netem slow
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/judgement.py)
 gradwire_script_test(NAME netem_real_kernel LABELS integration TIMEOUT 600

@@ -515,7 +515,8 @@ def without_programs():
 def profiles_parse():
     """rdt reads every profile, and tc every netem line made of one: the kernel's no is a later one."""
     table = profiles()
-    check(set(table) == {"lan", "wifi", "wifi-shared", "wan", "lossy5", "lossy20", "satellite"}, str(list(table)))
+    check(set(table) == {"lan", "wifi", "wifi-shared", "wan", "lossy5", "lossy20", "satellite", "lte", "starlink",
+                         "wifi-busy"}, str(list(table)))
     texts = [text for text, _ in table.values()] + ["reorder=2%,corrupt=1%,duplicate=3%", "burst=1:20"]
     for text in texts:
         subprocess.run([LINKEMU, "--check", "--link", text], check=True)
@@ -703,7 +704,7 @@ def study_of_different_weights():
         check(done.returncode == 1 and "DIFFERENT WEIGHTS" in done.stdout, done.stdout + done.stderr)
 
 
-if __name__ == "__main__":
+def skip_without_tun():
     tried = subprocess.Popen([LINKEMU], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     tried.stdout.readline()
     tried.terminate()
@@ -711,6 +712,10 @@ if __name__ == "__main__":
     if os.geteuid() != 0 or tried.returncode == 77:
         print(f"skipped: needs root and /dev/net/tun\n{said}")
         sys.exit(77)
+
+
+if __name__ == "__main__":
+    skip_without_tun()
     main({case.__name__: case for case in (
         up_exec_down, two_at_once, loss_counts, links_are_as_asked, readme, speed, crash, holder_frozen,
         damaged_note, not_ours, run_to_the_end, run_interrupted, run_killed, bad_usage, without_rights,

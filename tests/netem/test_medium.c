@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include "tools/netem/history.h"
 #include "tools/netem/medium.h"
 #include "tools/netem/settings.h"
 
@@ -86,11 +87,12 @@ START_TEST(settings__outages_happen_once_or_periodically)
     struct settings settings;
     char why[256];
 
-    ck_assert(settings_parse(
-        &settings, "rate=2mbit,outage=1s:500ms+12s:4s:16s,medium=shared,loss=1%", why, sizeof why));
+    ck_assert(settings_parse(&settings,
+                             "rate=2mbit,outage=1s:500ms+12s:4s:16s,medium=shared,loss=1%",
+                             rdt_link_model_load, why, sizeof why));
     ck_assert(settings.is_shared);
-    ck_assert_uint_eq(settings.link.rate_bps, 2000000);
-    ck_assert(settings.link.loss > 0);
+    ck_assert_uint_eq(settings.up.config.rate_bps, 2000000);
+    ck_assert(settings.up.config.loss > 0);
     for (size_t i = 0; i < sizeof times / sizeof *times; i++)
         ck_assert_int_eq(outages_cover(&settings.outages, times[i].at_ms * ms), times[i].is_out);
 }
@@ -110,14 +112,34 @@ START_TEST(settings__an_error_names_the_key)
                                         "outage=0s:1sx",
                                         "medium=air",
                                         "medium=shared",
-                                        "medium=shared,rate=1mbit,ecn=8k"};
+                                        "medium=shared,rate=1mbit,ecn=8k",
+                                        "medium=shared,rate=1mbit,pause=1s:2s",
+                                        "medium=shared,rate=1mbit,down.delay=1ms",
+                                        "down.mtu=1400"};
     struct settings settings;
     char why[256];
 
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
-        ck_assert_msg(!settings_parse(&settings, texts[i], why, sizeof why), "%s", texts[i]);
+        ck_assert_msg(!settings_parse(&settings, texts[i], rdt_link_model_load, why, sizeof why),
+                      "%s", texts[i]);
         ck_assert_int_eq(strncmp(why, texts[i], strlen("outage=")), 0);
     }
+}
+END_TEST
+
+START_TEST(history__merges_bins_and_keeps_sums_and_peaks)
+{
+    static struct history history;
+
+    for (uint64_t i = 0; i < UINT64_C(3) * HISTORY_BINS_MAX; i++)
+        history_add(&history, &(struct history_bin){1, i == 0 ? UINT64_MAX : 10, i, i});
+    for (uint64_t i = 0; i < HISTORY_BINS_MAX * 3 / 4; i++) {
+        ck_assert_uint_eq(history.bins[i].length_ns, 4);
+        ck_assert_uint_eq(history.bins[i].capacity_bytes, i == 0 ? UINT64_MAX : 40);
+        ck_assert_uint_eq(history.bins[i].delivered_bytes, 16 * i + 6);
+        ck_assert_uint_eq(history.bins[i].queue_delay_ns, 4 * i + 3);
+    }
+    ck_assert_uint_eq(history.bins[HISTORY_BINS_MAX * 3 / 4].length_ns, 0);
 }
 END_TEST
 
@@ -129,6 +151,7 @@ int main(int argc, char **argv)
         medium__a_full_queue_drops_only_its_own_packets,
         settings__outages_happen_once_or_periodically,
         settings__an_error_names_the_key,
+        history__merges_bins_and_keeps_sums_and_peaks,
     };
 
     return SUITE_MAIN(argc, argv, "medium", tests);

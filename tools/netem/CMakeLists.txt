@@ -2,11 +2,18 @@
 if(NOT EXISTS ${PROJECT_SOURCE_DIR}/rdt/core/endpoint/endpoint.c)
   return()
 endif()
-add_executable(linkemu linkemu.c medium.c place.c settings.c train.c)
+add_executable(linkemu history.c linkemu.c medium.c place.c predict.c settings.c train.c)
 target_compile_definitions(linkemu PRIVATE _GNU_SOURCE)
 target_link_libraries(linkemu PRIVATE rdt::rdt gradwire_options)
-# A tool of ours, not a program of the user's.
-set_target_properties(linkemu PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tools)
+add_library(netem_record STATIC record/meter.c record/packet.c record/rows.c record/sender.c
+  record/session.c)
+target_link_libraries(netem_record PRIVATE gradwire_options m)
+add_executable(linkrec record/linkrec.c record/udp.c)
+target_compile_definitions(linkrec PRIVATE _GNU_SOURCE)
+target_link_libraries(linkrec PRIVATE netem_record rdt::rdt gradwire_options)
+# The scripts run these, and the user does not.
+set_target_properties(linkemu linkrec PROPERTIES
+  RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tools)
 
 # install_link(NAME FROM TO): a relative symbolic link, so the installation can have any prefix.
 function(install_link name from to)
@@ -19,11 +26,11 @@ endfunction()
 # The installed scripts find linkemu and both programs beside themselves.
 set(private ${CMAKE_INSTALL_LIBEXECDIR}/gradwire)
 set(full ${CMAKE_INSTALL_FULL_LIBEXECDIR}/gradwire)
-install(TARGETS linkemu RUNTIME DESTINATION ${private})
+install(TARGETS linkemu linkrec RUNTIME DESTINATION ${private})
 install(PROGRAMS net compare study DESTINATION ${private})
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/version "gradwire VERSION ${PROJECT_VERSION}\n")
-install(FILES interruption.py kernel.py links.py measured.py network.py output.py probe.py
-  processes.py qdiscs.py study_record.py watcher.py profiles
+install(FILES interruption.py kernel.py lateness.py links.py measured.py network.py output.py
+  plot.py probe.py processes.py qdiscs.py recording.py study_record.py watcher.py profiles
   ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
 install_link(gradwire-net ${CMAKE_INSTALL_BINDIR} ${full}/net)
 install_link(gradwire-net-compare ${CMAKE_INSTALL_BINDIR} ${full}/compare)

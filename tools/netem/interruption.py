@@ -2,6 +2,7 @@
 """Turns the first signal into an exception, and keeps later ones from interrupting the cleanup."""
 
 import signal
+from collections.abc import Callable
 
 from links import Failure
 
@@ -25,3 +26,17 @@ def raise_once() -> None:
     for number in _SIGNALS:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _on_signal)
+
+
+def pass_on(stop: Callable[[], None]) -> list[int]:
+    """Calls `stop` instead of raising. Returns a list that collects the signals."""
+    received: list[int] = []
+
+    def on_signal(number: int, _: object) -> None:
+        received.append(number)
+        stop()
+
+    for number in _SIGNALS:
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, on_signal)
+    return received

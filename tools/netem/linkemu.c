@@ -11,13 +11,16 @@
  *
  * Two nodes are joined by a cable.  More hang on a switch: what a node sends passes its own link
  * with all that is wrong with it, and then the rate, the queue and the MTU of the receiver's.
+ * A node with down.KEY= receives through that link instead, on a cable too.
  * A node on the shared medium sends and receives through that instead of at a rate of its own, so a
  * packet between two such nodes crosses it twice, as it does through an access point.
  *
  * The namespaces end with this process.  tools/netem/net is the user's door to it.
  */
+#include "history.h"
 #include "medium.h"
 #include "place.h"
+#include "predict.h"
 #include "settings.h"
 #include "train.h"
 
@@ -45,12 +48,17 @@ enum {
     NODES_MAX = 64,
     TAKE_MAX = 64, /* reads in a row from one node */
     COALESCE_NS = 50000,
-    STREAM_NS = 200000, /* packets closer together than this are a stream */
-    SPIN_NS = 80000,    /* before a lone packet is due, and after, when it may be answered */
+    STREAM_NS = 200000,        /* packets closer together than this are a stream */
+    SPIN_NS = 80000,           /* before a lone packet is due, and after, when it may be answered */
+    LATE_NS = 2000000,         /* a packet that is delivered later than this counts as late */
+    CONTENDED_NS = 1000000000, /* no spinning for this long after it has cost the core */
+    YIELD_MAX_NS = 500000,
+    SAMPLE_NS = 50000000,
+    TIMED_WRITES = 17, /* one in so many is timed; a prime avoids the patterns of protocols */
     COMMAND_MAX = SETTINGS_TEXT_MAX + 16,
-    WHY_MAX = 256,
+    WHY_MAX = 1024,
     QUEUE_DEFAULT_MIN = 65536, /* as in rdt/link.h */
-    REPORT_MAX = NODES_MAX * 512,
+    REPORT_MAX = NODES_MAX * 1024,
     COMMAND_PATIENCE_US = 200000,
 };
 
@@ -67,8 +75,16 @@ struct node {
     uint64_t outages_ns; /* the start of their schedule */
     uint64_t outage_dropped;
     struct coupling coupling;
-    uint64_t astray;  /* sent to an address nobody has */
-    uint64_t too_big; /* for this node's MTU */
+    uint64_t astray;                     /* sent to an address nobody has */
+    uint64_t too_big;                    /* for this node's MTU */
+    uint64_t start_ns;                   /* of its traces and pauses */
+    uint64_t sent_bytes, received_bytes; /* since the last sample */
+    struct history up_history, down_history;
+    struct lateness {
+        uint64_t timed_count, count, sum_ns, max_ns;
+    } late; /* of what it receives */
+    uint64_t write_count;
+    uint64_t kernel_ns; /* CPU time of its kernel's receive path, which runs in this process */
 };
 
 static struct node nodes[NODES_MAX];
@@ -78,9 +94,14 @@ static struct node *senders[MEDIUM_QUEUES_MAX]; /* by queue; NULL: the access po
 static_assert(2 * NODES_MAX <= MEDIUM_QUEUES_MAX, "two queues for each node");
 static const char *texts[NODES_MAX]; /* --link, in their order */
 static int text_count;
+static struct settings first_settings[NODES_MAX]; /* what they say */
 static bool check;
 static bool hold;
 static bool single;
+static bool predicts;
+static const char *history_path;
+static uint64_t sampled_ns;
+static uint64_t contended_until_ns;
 static const char *control_path;
 static int control_fd = -1;
 static volatile sig_atomic_t stop;
@@ -93,12 +114,70 @@ static void on_signal(int signal_number)
     stop = 1;
 }
 
-static uint64_t now_ns(void)
+static uint64_t clock_ns(clockid_t clock)
 {
     struct timespec t;
 
-    clock_gettime(CLOCK_MONOTONIC, &t);
+    clock_gettime(clock, &t);
     return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+}
+
+static uint64_t now_ns(void)
+{
+    return clock_ns(CLOCK_MONOTONIC);
+}
+
+/* ---------- history ---------- */
+
+static struct history_bin sample_link(const struct node *node, const struct rdt_link *link,
+                                      const struct medium_queue *air, uint64_t now)
+{
+    struct history_bin bin = {.length_ns = now - sampled_ns, .capacity_bytes = UINT64_MAX};
+
+    if (node->is_shared) {
+        const double bytes_per_ns = (double)air->rate_bps / 8e9;
+
+        bin.capacity_bytes = (uint64_t)((double)bin.length_ns * bytes_per_ns);
+        bin.queue_delay_ns = (uint64_t)((double)air->bytes / bytes_per_ns);
+    } else if (link) {
+        bin.capacity_bytes = rdt_link_capacity(link, sampled_ns, now);
+        bin.queue_delay_ns = rdt_link_queue_delay(link, now);
+    }
+    if (outages_cover(&node->outages, now - node->outages_ns))
+        bin.capacity_bytes = 0;
+    return bin;
+}
+
+static void sample(uint64_t now)
+{
+    for (struct node *node = nodes; node < nodes + node_count; node++) {
+        struct history_bin up = sample_link(node, node->up, node->air_up, now);
+        struct history_bin down = sample_link(node, node->down, node->air_down, now);
+
+        up.delivered_bytes = node->sent_bytes;
+        down.delivered_bytes = node->received_bytes;
+        history_add(&node->up_history, &up);
+        history_add(&node->down_history, &down);
+        node->sent_bytes = node->received_bytes = 0;
+    }
+    sampled_ns = now;
+}
+
+static bool write_history(void)
+{
+    FILE *file = fopen(history_path, "we");
+
+    if (!file)
+        return false;
+    /* A very short last bin would show one packet as a high rate. */
+    if (nodes[0].up_history.sample_count == 0 || now_ns() - sampled_ns > SAMPLE_NS / 4)
+        sample(now_ns());
+    for (int i = 0; i < node_count; i++) {
+        history_write(&nodes[i].up_history, file, i, "up");
+        if (nodes[i].down || nodes[i].air_down)
+            history_write(&nodes[i].down_history, file, i, "down");
+    }
+    return fclose(file) == 0;
 }
 
 /* ---------- forwarding ---------- */
@@ -171,6 +250,21 @@ static bool take_packets(struct node *from)
     return taken > 0;
 }
 
+static ssize_t write_packet(struct node *to, const struct iovec pieces[2])
+{
+    if (++to->write_count % TIMED_WRITES != 0)
+        return writev(to->place.tun, pieces, 2);
+    const uint64_t before_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
+    const uint64_t start_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
+    const ssize_t written = writev(to->place.tun, pieces, 2);
+    const uint64_t spent_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - start_ns;
+    const uint64_t clock_cost_ns = start_ns - before_ns;
+
+    if (spent_ns > clock_cost_ns)
+        to->kernel_ns += TIMED_WRITES * (spent_ns - clock_cost_ns);
+    return written;
+}
+
 static void flush(struct node *to)
 {
     struct coupling *c = &to->coupling;
@@ -182,12 +276,23 @@ static void flush(struct node *to)
     coupling_finish(c);
     pieces[1].iov_len = c->len;
     do
-        n = writev(to->place.tun, pieces, 2);
+        n = write_packet(to, pieces);
     while (n < 0 && errno == EINTR); /* a packet damaged beyond reading is refused: lost */
     coupling_clear(c);
 }
 
-static void deliver(struct node *to, const struct rdt_arrival *one, uint64_t now)
+static void note_lateness(struct lateness *late, uint64_t late_ns)
+{
+    late->timed_count++;
+    if (late_ns <= LATE_NS)
+        return;
+    late->count++;
+    late->sum_ns += late_ns;
+    if (late_ns > late->max_ns)
+        late->max_ns = late_ns;
+}
+
+static void deliver(struct node *to, const struct rdt_arrival *one, uint64_t due, uint64_t now)
 {
     if (is_cut_off(to, now))
         return;
@@ -195,6 +300,8 @@ static void deliver(struct node *to, const struct rdt_arrival *one, uint64_t now
         to->too_big++;
         return;
     }
+    note_lateness(&to->late, now - due);
+    to->received_bytes += one->len;
     if (one->ecn == TRAIN_ECN)
         train_mark(one->bytes);
     if (!coupling_add(&to->coupling, one->bytes, one->len, !to->place.trains)) {
@@ -203,35 +310,77 @@ static void deliver(struct node *to, const struct rdt_arrival *one, uint64_t now
     }
 }
 
+static void leave_medium(uint64_t due, uint64_t now)
+{
+    struct rdt_arrival one;
+    const struct medium_queue *queue = medium_next(&medium, due, &one);
+
+    assert(queue);
+    const struct node *from = senders[queue - medium.queues];
+
+    if (from) /* A node that has left the medium has put newer packets already. */
+        rdt_link_put(from->up, &one, from->is_shared ? due : now);
+    else
+        deliver(&nodes[one.from.port], &one, due, now);
+}
+
+static void leave_uplink(struct node *from, uint64_t due, uint64_t now)
+{
+    struct rdt_arrival one;
+
+    while (rdt_link_next(from->up, due, &one)) {
+        struct node *to = &nodes[one.from.port];
+
+        from->sent_bytes += one.len;
+        if (to->is_shared)
+            medium_put(to->air_down, &one, due);
+        else if (to->down)
+            rdt_link_put(to->down, &one, due);
+        else
+            deliver(to, &one, due, now);
+    }
+}
+
+/* Packets enter their next stage in order, and at the time when they were due.  Otherwise lateness
+ * would add up, and would make bursts that overflow the next queue.  false: none is due. */
+static bool move_earliest(uint64_t now)
+{
+    uint64_t due = medium_deadline(&medium);
+    struct node *from = NULL;
+
+    for (int i = 0; i < node_count; i++) {
+        const uint64_t up = rdt_link_deadline(nodes[i].up);
+
+        if (up < due) {
+            due = up;
+            from = &nodes[i];
+        }
+    }
+    if (due > now)
+        return false;
+    if (from)
+        leave_uplink(from, due, now);
+    else
+        leave_medium(due, now);
+    return true;
+}
+
 /* What is due goes from the nodes' links to the switch, and from there to the nodes. */
 static bool give_packets(uint64_t now)
 {
     struct rdt_arrival one;
     bool any = false;
 
-    for (const struct medium_queue *queue; (queue = medium_next(&medium, now, &one)); any = true) {
-        const struct node *from = senders[queue - medium.queues];
-
-        if (from)
-            rdt_link_put(from->up, &one, now);
-        else
-            deliver(&nodes[one.from.port], &one, now);
-    }
+    while (move_earliest(now))
+        any = true;
     for (int i = 0; i < node_count; i++) {
-        for (; rdt_link_next(nodes[i].up, now, &one); any = true) {
-            struct node *to = &nodes[one.from.port];
+        while (nodes[i].down) {
+            const uint64_t due = rdt_link_deadline(nodes[i].down);
 
-            if (to->is_shared)
-                medium_put(to->air_down, &one, now);
-            else if (to->down)
-                rdt_link_put(to->down, &one, now);
-            else
-                deliver(to, &one, now);
+            if (!rdt_link_next(nodes[i].down, now, &one))
+                break;
+            deliver(&nodes[i], &one, due, now);
         }
-    }
-    for (int i = 0; i < node_count; i++) {
-        while (nodes[i].down && rdt_link_next(nodes[i].down, now, &one))
-            deliver(&nodes[i], &one, now);
         flush(&nodes[i]);
     }
     if (any) {
@@ -252,25 +401,29 @@ static uint64_t next_due(void)
         due = up < due ? up : due;
         due = down < due ? down : due;
     }
-    return due;
+    return history_path && sampled_ns + SAMPLE_NS < due ? sampled_ns + SAMPLE_NS : due;
 }
 
 /*
  * Packets of a fast link are due microseconds apart.  Waking for each would measure this machine's
  * scheduler, so they are delivered in small groups, up to COALESCE_NS late, as a network card does.
  * A lone packet is on time: its last SPIN_NS are waited for awake, since a sleeper wakes late, and
- * so is what may be its answer.
+ * so is what may be its answer.  On a busy core it is the other way round: a process that yields
+ * waits for the time slices of all others, and one that wakes does not.
  */
 static struct timespec time_to_sleep(bool busy)
 {
     const uint64_t due = next_due();
     const uint64_t now = now_ns();
-    const uint64_t early = due - given_ns < STREAM_NS ? 0 : SPIN_NS;
+    const uint64_t spin = now < contended_until_ns ? 0 : SPIN_NS;
+    const uint64_t early = due - given_ns < STREAM_NS ? 0 : spin;
 
     if (busy || due <= now)
         return (struct timespec){0};
-    if (due <= now + early || (is_lone && now - given_ns < SPIN_NS)) {
+    if (due <= now + early || (is_lone && now - given_ns < spin)) {
         sched_yield(); /* to whoever has got the packet, on this core */
+        if (now_ns() - now > YIELD_MAX_NS)
+            contended_until_ns = now + CONTENDED_NS;
         return (struct timespec){0};
     }
     if (due - now < COALESCE_NS)
@@ -303,7 +456,11 @@ static void forward(void)
             if (watched[node_count].revents & POLLIN)
                 answer();
         }
-        busy |= give_packets(now_ns());
+        const uint64_t now = now_ns();
+
+        busy |= give_packets(now);
+        if (history_path && now - sampled_ns >= SAMPLE_NS)
+            sample(now);
     }
 }
 
@@ -323,14 +480,18 @@ static int report_node(char *at, size_t room, int i)
         up.queue_dropped += n->air_up->dropped;
         down.queue_dropped += n->air_down->dropped;
     }
-    return snprintf(at, room,
-                    "from %d put=%" PRIu64 " delivered=%" PRIu64 " lost=%" PRIu64
-                    " queue_dropped=%" PRIu64 " duplicated=%" PRIu64 " corrupted=%" PRIu64
-                    " reordered=%" PRIu64 " bytes=%" PRIu64 " astray=%" PRIu64
-                    " switch_dropped=%" PRIu64 " too_big=%" PRIu64 " outage_dropped=%" PRIu64 "\n",
-                    i, up.put, up.delivered, up.lost, up.queue_dropped, up.duplicated, up.corrupted,
-                    up.reordered, up.bytes_put, n->astray, down.queue_dropped, n->too_big,
-                    n->outage_dropped);
+    return snprintf(
+        at, room,
+        "from %d put=%" PRIu64 " delivered=%" PRIu64 " lost=%" PRIu64 " queue_dropped=%" PRIu64
+        " duplicated=%" PRIu64 " corrupted=%" PRIu64 " reordered=%" PRIu64 " bytes=%" PRIu64
+        " astray=%" PRIu64 " switch_dropped=%" PRIu64 " too_big=%" PRIu64 " outage_dropped=%" PRIu64
+        " policed=%" PRIu64 " codel_dropped=%" PRIu64 " timed_packets=%" PRIu64
+        " late_packets=%" PRIu64 " late_sum_us=%" PRIu64 " late_max_us=%" PRIu64
+        " kernel_ns=%" PRIu64 " start_ns=%" PRIu64 "\n",
+        i, up.put, up.delivered, up.lost, up.queue_dropped, up.duplicated, up.corrupted,
+        up.reordered, up.bytes_put, n->astray, down.queue_dropped + down.lost, n->too_big,
+        n->outage_dropped, up.policed, up.codel_dropped, n->late.timed_count, n->late.count,
+        n->late.sum_ns / 1000, n->late.max_ns / 1000, n->kernel_ns, n->start_ns);
 }
 
 static size_t report(char *text, size_t cap)
@@ -371,27 +532,49 @@ static void join_medium(struct node *node, struct rdt_link_config *config)
     config->rate_bps = 0;
 }
 
+/* Opens the link if need be.  `stream` gives each link its own random numbers. */
+static void follow(struct rdt_link **link, const struct direction *direction, int stream,
+                   unsigned flags, uint64_t now)
+{
+    const struct rdt_link_config perfect = {.loss = 0};
+    struct rdt_link_config config = direction->config;
+
+    config.mtu = 0;            /* the device sees to that */
+    config.overhead_bytes = 0; /* the headers are among the bytes here */
+    config.seed ^= (uint64_t)stream * UINT64_C(0x5851f42d4c957f2d);
+    if ((!*link && rdt_link_open(link, &perfect, 0)) ||
+        rdt_link_follow(*link, &config, direction->model, flags, now)) {
+        fputs("linkemu: out of memory\n", stderr);
+        exit(1);
+    }
+}
+
 /* Applies all settings but the MTU.  Counters and packets in flight are kept. */
 static void configure_node(int i, const struct settings *settings, uint64_t now)
 {
     struct node *node = &nodes[i];
-    struct rdt_link_config config = settings->link;
+    struct direction up = settings->up;
 
-    node->drops_fragments = node->drops_fragments || config.mtu > 0;
-    config.mtu = 0;            /* the device sees to that */
-    config.overhead_bytes = 0; /* the headers are among the bytes here */
-    config.seed ^= (uint64_t)i * UINT64_C(0x5851f42d4c957f2d);
+    node->drops_fragments = node->drops_fragments || up.config.mtu > 0;
     node->outages = settings->outages;
-    node->outages_ns = now;
+    node->outages_ns = node->start_ns = now;
     node->is_shared = settings->is_shared;
     if (node->is_shared)
-        join_medium(node, &config);
-    rdt_link_change(node->up, &config, now);
-    if (node->down) {
-        const struct rdt_link_config last = {.rate_bps = config.rate_bps,
-                                             .queue_bytes = config.queue_bytes};
-        rdt_link_change(node->down, &last, now);
+        join_medium(node, &up.config);
+    follow(&node->up, &up, i, 0, now);
+    if (node_count > NODES_MIN && !settings->has_down) {
+        const struct direction port = {.config = {.rate_bps = up.config.rate_bps,
+                                                  .queue_bytes = up.config.queue_bytes,
+                                                  .seed = up.config.seed},
+                                       .model = up.model};
+
+        follow(&node->down, &port, i, RDT_LINK_QUEUE_ONLY, now);
+    } else if (settings->has_down || node->down) {
+        follow(&node->down, &settings->down, NODES_MAX + i, 0, now);
     }
+    /* A link that varies releases bursts.  UDP would get each as one batch, but TCP would not. */
+    for (int other = 0; other < node_count && (up.model || settings->down.model); other++)
+        place_stop_trains(&nodes[other].place);
 }
 
 /* Returns the TEXT of "I TEXT", or NULL with an error in `why`. */
@@ -428,9 +611,15 @@ static size_t set_link(const char *words, char *text, size_t cap)
     int i = 0;
     const char *link = read_node(words, &i, why);
 
-    if (!link || !settings_parse(&settings, link, why, sizeof why))
+    if (!link || !settings_parse(&settings, link, rdt_link_model_load, why, sizeof why))
         return (size_t)snprintf(text, cap, "%s\n", why);
-    configure_node(i, &settings, now_ns());
+    const uint64_t now = now_ns();
+
+    give_packets(now); /* so that no link sees an earlier time after this one */
+    if (history_path && now - sampled_ns > SAMPLE_NS / 4)
+        sample(now);
+    configure_node(i, &settings, now);
+    settings_close(&settings);
     return (size_t)snprintf(text, cap, "ok\n");
 }
 
@@ -440,6 +629,7 @@ static size_t set_link(const char *words, char *text, size_t cap)
  *     stay            lives on when its parent ends; answered by "ok"
  *     outage I TEXT   replaces node I's outages, counted from now; answered by "ok" or an error
  *     set I TEXT      replaces all of node I's settings but its MTU; answered likewise
+ *     history         writes the file of --history; answered likewise
  */
 static void answer(void)
 {
@@ -460,6 +650,9 @@ static void answer(void)
         } else if (strcmp(command, "stay") == 0) {
             prctl(PR_SET_PDEATHSIG, 0UL);
             len = (size_t)snprintf(text, sizeof text, "ok\n");
+        } else if (history_path && strcmp(command, "history") == 0) {
+            len = (size_t)snprintf(text, sizeof text, "%s\n",
+                                   write_history() ? "ok" : strerror(errno));
         } else if (strncmp(command, "outage ", strlen("outage ")) == 0) {
             len = set_outages(command + strlen("outage "), text, sizeof text);
         } else if (strncmp(command, "set ", strlen("set ")) == 0) {
@@ -497,60 +690,65 @@ static void usage(FILE *to)
 {
     fputs(
         "usage: linkemu [--nodes N] [--link TEXT]... [--check] [--hold]\n"
-        "               [--single] [--control PATH]\n"
+        "               [--single] [--control PATH] [--history PATH] [--predict]\n"
         "  --nodes N       number of nodes, 2 to 64 (default 2); node i is 10.77.0.(i + 1)\n"
         "  --link TEXT     impair a node's outgoing traffic; repeat for successive nodes.\n"
         "                  The last applies to all remaining nodes.  Example:\n"
         "                  loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,\n"
         "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7,\n"
-        "                  medium=shared,outage=12s:4s:16s\n"
+        "                  medium=shared,outage=12s:4s:16s,down.trace=FILE\n"
         "  --check         validate the links and exit with 0 (valid) or 2 (invalid)\n"
         "  --hold          only create the namespaces, plus one for a switch\n"
         "  --single        forward one packet per system call, as before Linux 6.2\n"
         "  --control PATH  control socket for the commands counters, stay, outage and set\n"
+        "  --history PATH  sample the links, and write that here on the command history\n"
+        "  --predict       simulate packets from node 0 to 1, given as lines SEND_NS LENGTH\n"
         "Prints READY and the namespaces, then forwards until SIGTERM or until its parent exits.\n"
         "Creates a user namespace when run without root.\n",
         to);
 }
 
-static struct rdt_link *open_link(void)
+static void print_warnings(const struct direction *direction, const char *prefix)
 {
-    const struct rdt_link_config perfect = {.loss = 0};
-    struct rdt_link *link;
+    const char *of_model = direction->model ? rdt_link_model_warning(direction->model) : NULL;
 
-    if (rdt_link_open(&link, &perfect, 0)) {
-        fputs("linkemu: out of memory\n", stderr);
-        exit(1);
-    }
-    return link;
+    if (direction->warning[0])
+        fprintf(stderr, "linkemu: warning: %s%s\n", prefix, direction->warning);
+    if (of_model)
+        fprintf(stderr, "linkemu: warning: %s%s\n", prefix, of_model);
 }
 
-static void open_node(int i)
+static void read_link(struct settings *out, const char *text)
 {
-    struct node *node = &nodes[i];
-    const char *text = text_count > 0 ? texts[i < text_count ? i : text_count - 1] : "";
-    struct settings settings;
     char why[WHY_MAX];
 
-    if (!settings_parse(&settings, text, why, sizeof why)) {
+    if (!settings_parse(out, text, rdt_link_model_load, why, sizeof why)) {
         fprintf(stderr, "linkemu: --link: %s\n", why);
         exit(2);
     }
-    const struct rdt_link_config config = settings.link;
+    const uint32_t mtu = out->up.config.mtu;
 
-    if (config.mtu > 0 && config.mtu < PLACE_MTU_MIN) {
-        fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", config.mtu,
-                PLACE_MTU_MIN, PLACE_MTU_MAX);
+    if (mtu > 0 && mtu < PLACE_MTU_MIN) {
+        fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", mtu, PLACE_MTU_MIN,
+                PLACE_MTU_MAX);
         exit(2);
     }
-    snprintf(node->address, sizeof node->address, "10.77.0.%d", i + 1);
-    node->mtu = config.mtu > 0 ? (int)config.mtu : PLACE_MTU_DEFAULT;
-    if (i < text_count && rdt_link_warning(text, why, sizeof why))
-        fprintf(stderr, "linkemu: warning: %s\n", why);
-    node->up = open_link();
-    if (node_count > NODES_MIN)
-        node->down = open_link();
-    configure_node(i, &settings, now_ns());
+    print_warnings(&out->up, "");
+    print_warnings(&out->down, "downlink: ");
+}
+
+static const struct settings *first_settings_of(int i)
+{
+    return &first_settings[i < text_count ? i : text_count - 1];
+}
+
+static void start_links(uint64_t now)
+{
+    for (int i = 0; i < node_count; i++)
+        configure_node(i, first_settings_of(i), now);
+    for (int i = 0; i < text_count; i++)
+        settings_close(&first_settings[i]);
+    sampled_ns = now;
 }
 
 static bool read_count(const char *text)
@@ -569,7 +767,8 @@ static bool is_flag(const char *option)
     static const struct {
         const char *name;
         bool *value;
-    } flags[] = {{"--check", &check}, {"--hold", &hold}, {"--single", &single}};
+    } flags[] = {
+        {"--check", &check}, {"--hold", &hold}, {"--single", &single}, {"--predict", &predicts}};
 
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
         if (strcmp(option, flags[i].name) == 0)
@@ -591,10 +790,14 @@ static bool read_options(int argc, char **argv)
             texts[text_count++] = value;
         else if (value && strcmp(argv[i], "--control") == 0)
             control_path = value;
+        else if (value && strcmp(argv[i], "--history") == 0)
+            history_path = value;
         else if (!value || strcmp(argv[i], "--nodes") != 0 || !read_count(value))
             return false;
         i++;
     }
+    if (text_count == 0)
+        texts[text_count++] = "";
     return true;
 }
 
@@ -617,18 +820,36 @@ static void hold_namespaces(void)
     for (int i = 0; i < node_count; i++)
         place_open(&nodes[i].place);
     place_open(&hub);
+    start_links(now_ns());
     print_ready(&hub);
     forward(); /* no links, no devices: only the control socket */
+}
+
+/* Without the right to do this, the emulator competes with all other processes as an equal. */
+static void raise_priority(void)
+{
+    /* Linux may share the cores between sessions first; see "autogroup" in sched(7). */
+    FILE *group = getsid(0) == getpid() ? fopen("/proc/self/autogroup", "we") : NULL;
+
+    setpriority(PRIO_PROCESS, 0, PRIO_MIN);
+    if (group) {
+        fprintf(group, "%d", PRIO_MIN);
+        fclose(group);
+    }
 }
 
 static void emulate(void)
 {
     for (int i = 0; i < node_count; i++) {
+        const uint32_t mtu = first_settings_of(i)->up.config.mtu;
+
+        snprintf(nodes[i].address, sizeof nodes[i].address, "10.77.0.%d", i + 1);
+        nodes[i].mtu = mtu > 0 ? (int)mtu : PLACE_MTU_DEFAULT;
         place_open(&nodes[i].place);
         place_add_tun(&nodes[i].place, nodes[i].address, nodes[i].mtu, !single);
     }
-    for (int i = 0; i < node_count; i++)
-        nodes[i].outages_ns = now_ns();
+    raise_priority();
+    start_links(now_ns());
     print_ready(NULL);
     forward();
     print_stats();
@@ -644,10 +865,14 @@ int main(int argc, char **argv)
         usage(help ? stdout : stderr);
         return help ? 0 : 2;
     }
-    for (int i = 0; i < (check ? text_count : node_count); i++)
-        open_node(i);
+    for (int i = 0; i < text_count; i++)
+        read_link(&first_settings[i], texts[i]);
     if (check)
         return 0;
+    if (predicts) {
+        start_links(0);
+        return predict(nodes[0].up, nodes[1].down) ? 0 : 2;
+    }
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGHUP, &action, NULL);

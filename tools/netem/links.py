@@ -4,6 +4,7 @@
 The text is that of settings.h ("loss=5%,delay=2ms,...").  Whether it makes sense is for linkemu's
 parser to say, which every text passes before anything is built.
 """
+import os
 import pathlib
 
 TABLE = pathlib.Path(__file__).with_name("profiles")
@@ -11,6 +12,9 @@ MTU_DEFAULT = 1500
 TIMES = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0}
 RATES = {"kbit": 1e3, "mbit": 1e6, "gbit": 1e9, "bit": 1.0}
 SIZES = {"k": 1024, "m": 1 << 20, "g": 1 << 30}
+STEADY_KEYS = {"loss", "burst", "reorder", "duplicate", "corrupt", "delay", "jitter", "rate", "queue", "mtu", "seed",
+               "ecn", "medium", "outage"}
+FILE_KEYS = ("trace", "delays", "down.trace", "down.delays")
 
 
 class Failure(Exception):
@@ -32,11 +36,26 @@ def profiles():
 
 
 def split(text):
-    return dict(pair.partition("=")[::2] for pair in text.split(",") if pair)
+    """A bare word, such as codel, has the value None."""
+    pairs = (pair.partition("=") for pair in text.split(",") if pair)
+    return {key: value if equals else None for key, equals, value in pairs}
 
 
 def join(keys):
-    return ",".join(f"{key}={value}" for key, value in keys.items())
+    return ",".join(key if value is None else f"{key}={value}" for key, value in keys.items())
+
+
+def with_absolute_paths(text: str) -> str:
+    """The emulator does not run in the user's directory."""
+    pairs = text.split(",")
+    for i, pair in enumerate(pairs):
+        key, _, name = pair.partition("=")
+        if key in FILE_KEYS and name:
+            path = str(pathlib.Path(os.path.expanduser(name)).absolute())
+            if "," in path or "\n" in path:
+                raise Failure(f"{key}={path!r}: the full path cannot contain a comma or a line break", 2)
+            pairs[i] = f"{key}={path}"
+    return ",".join(pairs)
 
 
 def texts(names, changes):
@@ -50,7 +69,11 @@ def texts(names, changes):
                 raise Failure(f"unknown profile '{name}'; available: {' '.join(table)}", 2)
             keys = split(table[name][0])
         if changes:
-            keys.update(split(changes[min(i, len(changes) - 1)]))
+            change = split(changes[min(i, len(changes) - 1)])
+            if "trace" in change:  # it replaces the profile's capacity
+                keys.pop("rate", None)
+                keys.pop("profile", None)
+            keys.update(change)
         result.append(join(keys))
     return result
 
@@ -80,9 +103,11 @@ class Link:
         self.has_mtu = "mtu" in keys
         self.queue = number(keys["queue"], SIZES) if "queue" in keys else max(65536, self.rate / 80)
         self.ecn = "ecn" in keys
+        # Only linkemu knows what these mean, so the numbers here do not describe such a link.
+        self.model_settings = [join({key: value}) for key, value in keys.items() if key not in STEADY_KEYS]
         # The settings that the kernel's netem cannot emulate.
         self.needs_linkemu = [f"{key}={keys[key]}" for key, off in (("ecn", None), ("medium", "own"), ("outage", "none"))
-                              if keys.get(key, off) != off]
+                              if keys.get(key, off) != off] + self.model_settings
         burst = keys.get("burst", "1")
         if ":" in burst:  # enter and leave in percent; the long-run loss follows from them
             enter, leave = (float(value) / 100 for value in burst.split(":"))

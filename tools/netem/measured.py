@@ -8,6 +8,7 @@ from links import Link
 SIZE = 60  # bytes of payload
 WIRE = SIZE + 28
 SLACK = 0.004  # seconds that a busy machine may add to the minimum delay
+MODEL_SHARE = 0.03  # of the packets may fare differently than in the model, whose send times are approximate
 FALSE_ALARM = 1e-9  # for each statistical check
 
 
@@ -30,7 +31,8 @@ def plausible(hits: int, trials: int, low: float, high: float) -> bool:
 class Measured:
     """What became of `count` datagrams.  `arrivals` holds (number, send time, delay), in order."""
 
-    def __init__(self, count: int, arrivals: list[tuple[int, float, float]]) -> None:
+    def __init__(self, count: int, arrivals: list[tuple[int, float, float]], model: "Measured | None" = None) -> None:
+        self.model = model  # the reference for a link that varies
         self.count = count
         self.sent: dict[int, float] = {}
         self.late = 0  # arrived after a higher number, as in RFC 4737
@@ -52,6 +54,9 @@ class Measured:
 
     def faults(self, link: Link) -> Iterator[str]:
         """Every difference from the settings that chance does not explain."""
+        if self.model:
+            yield from self.differences(self.model)
+            return
         yield from self.loss_faults(link)
         if not self.delivered:
             return
@@ -62,6 +67,21 @@ class Measured:
             yield f"duplicates {self.share(self.copies):.2%}, expected {link.duplicate:.2%}"
         if not plausible(self.late, self.delivered, self.least_reordered(link), link.reorder):
             yield f"reordered {self.share(self.late):.2%}, expected {link.reorder:.2%}"
+
+    def differences(self, model: "Measured") -> Iterator[str]:
+        """Every difference from what the link model does with the same datagrams in simulated time."""
+        for name, found, expected in (("loss", self.lost, model.lost), ("duplicates", self.copies, model.copies),
+                                      ("reordered", self.late, model.late)):
+            if abs(found - expected) > MODEL_SHARE * self.count + 1:
+                yield f"{name} {found / self.count:.2%}, expected {expected / self.count:.2%}"
+        for share in (0.1, 0.5, 0.9):
+            least, most = model.quantile(share - MODEL_SHARE), model.quantile(share + MODEL_SHARE)
+            if not least - SLACK <= self.quantile(share) <= most + SLACK:
+                yield (f"{100 * share:.0f}th percentile of the delay {self.quantile(share) * 1e3:.2f} ms, "
+                       f"expected {model.quantile(share) * 1e3:.2f} ms")
+
+    def quantile(self, share: float) -> float:
+        return self.delays[int(share * len(self.delays))]
 
     def loss_faults(self, link: Link) -> Iterator[str]:
         """Checks both transitions of the loss model.  Corruption adds losses of its own."""

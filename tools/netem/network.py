@@ -26,7 +26,7 @@ import uuid
 from collections.abc import Iterable, Iterator
 
 import kernel
-from links import Failure, Link, join, split
+from links import Failure, Link, join, split, with_absolute_paths
 from processes import PATIENCE, Members, Process, started
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -165,13 +165,13 @@ class Network:
                 # A relative name: the whole path may be longer than a socket's name can be.
                 with chdir(self.path):
                     door.connect("control")
-                door.sendall(command.encode())
+                door.sendall(os.fsencode(command))
                 while piece := door.recv(65536):
                     answer += piece
             except OSError as error:
                 raise Failure(f"{self.name}: holder process {self.state['pid']} does not "
                               f"respond: {error}") from error
-        return answer.decode()
+        return os.fsdecode(answer)
 
     def listener(self):
         """The process at the other end of `control`, which is the holder; 0: there is none."""
@@ -195,6 +195,11 @@ class Network:
         self.ask("counters")  # a stopped holder must fail here, or it would apply the change when it continues
         if (answer := self.ask(text).strip()) != "ok":
             raise Failure(answer, 2)
+
+    def history(self) -> str:
+        """The lines of history.h, from a network that was created with `history`."""
+        self.command("history")
+        return (self.path / "history").read_text()
 
     @contextlib.contextmanager
     def changing(self) -> Iterator[None]:
@@ -243,6 +248,7 @@ class Network:
     def set_links(self, nodes: Iterable[int], text: str) -> None:
         """Replaces the settings of these nodes' links.  All are checked before the first one changes."""
         check_texts([text])
+        text = with_absolute_paths(text)
         with self.changing():
             new_texts = {i: self.with_mtu(i, text) for i in nodes}
             engine = choose(self.state["engine"], [Link(text)])
@@ -364,7 +370,7 @@ def choose(engine, links):
     return "kernel"
 
 
-def start_holder(network, count, texts, engine, batching):
+def start_holder(network, count, texts, engine, batching, history):
     """Returns the process and what it said: {'0': path, ... 'hub': path}."""
     command = [emulator(), "--nodes", str(count), "--control", "control"]
     for text in texts:
@@ -373,6 +379,8 @@ def start_holder(network, count, texts, engine, batching):
         command.append("--hold")
     if not batching:  # linkemu then moves UDP one packet at a time, as it does TCP
         command.append("--single")
+    if history:
+        command += ["--history", "history"]
     with open(network.path / "log", "wb") as log:
         holder = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                   stderr=log, text=True, start_new_session=True, cwd=network.path)
@@ -391,7 +399,7 @@ def check_count(count):
         raise Failure(f"--nodes {count}: expected 2 to {NODES_MAX}", 2)
 
 
-def up(name, count, texts, engine="auto", stay=True, batching=True):
+def up(name, count, texts, engine="auto", stay=True, batching=True, history=False):
     """Makes a network.  Without `stay` it ends with this process."""
     check_count(count)
     if len(texts) > count:
@@ -407,7 +415,8 @@ def up(name, count, texts, engine="auto", stay=True, batching=True):
             check_texts(texts)
             links = [Link(texts[min(i, len(texts) - 1)]) for i in range(count)]
             engine = choose(engine, links)
-            holder, places = start_holder(network, count, texts, engine, batching)
+            texts = [with_absolute_paths(text) for text in texts]
+            holder, places = start_holder(network, count, texts, engine, batching, history)
             network.state = {
                 "name": name, "engine": engine, "pid": holder.pid, "start": started(holder.pid),
                 "user": f"/proc/{holder.pid}/ns/user" if os.geteuid() else "",
@@ -435,8 +444,8 @@ def check_texts(texts):
     """rdt's own parser says what is wrong with a link, before anything is made of it."""
     command = [emulator(), "--check"]
     for text in texts:
-        command += ["--link", text]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+        command += ["--link", with_absolute_paths(text)]
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     lines = [line.removeprefix("linkemu: ") for line in done.stderr.splitlines()]
     if done.returncode != 0:
         raise Failure(" ".join(line for line in lines if not line.startswith("warning: ")), done.returncode)

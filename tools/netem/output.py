@@ -7,7 +7,10 @@ import os
 import select
 import sys
 import threading
+from pathlib import Path
 from typing import IO
+
+from links import Failure
 
 _LINE_MAX = 65536  # a longer line is shown in parts
 _writing = threading.Lock()
@@ -23,6 +26,18 @@ def write_stderr(data: bytes) -> None:
 
 def say(text: str) -> None:
     write_stderr(os.fsencode(f"net: {text}\n"))
+
+
+def check_writable(option: str, path: Path) -> None:
+    """Refuses a file that could not be written after a long run. Leaves it as it was."""
+    try:
+        if not path.exists():
+            path.touch()
+            path.resolve().unlink()
+        elif not path.is_fifo():
+            path.open("ab").close()
+    except OSError as error:
+        raise Failure(f"{option} {path}: {error.strerror}", 2) from error
 
 
 class Labeller(threading.Thread):

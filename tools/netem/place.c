@@ -148,3 +148,12 @@ void place_add_tun(struct place *place, const char *address, int mtu, bool train
     configure(control, SIOCSIFFLAGS, &r, "starting the TUN device");
     close(control);
 }
+
+/* Checksums stay offloaded, because older kernels refuse UDP_SEGMENT otherwise. */
+void place_stop_trains(struct place *place)
+{
+    if (place->trains)
+        must(ioctl(place->tun, TUNSETOFFLOAD, (unsigned long)TUN_F_CSUM), "ending UDP batches",
+             tun_needs);
+    place->trains = false;
+}

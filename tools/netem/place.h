@@ -36,4 +36,7 @@ void place_open(struct place *place);
  * kernel has them. */
 void place_add_tun(struct place *place, const char *address, int mtu, bool trains);
 
+/* From now on the device takes and gives single packets. */
+void place_stop_trains(struct place *place);
+
 #endif

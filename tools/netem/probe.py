@@ -4,6 +4,7 @@
     probe.py receive PORT SECONDS        prints the arrivals as JSON, once standard input has ended
                                          and nothing has come for SECONDS
     probe.py send ADDRESS PORT COUNT BYTES PER_SECOND
+                                         prints the send times as JSON
     probe.py flood ADDRESS PORT SECONDS  trains of full packets, as fast as they go
 """
 import json
@@ -56,6 +57,7 @@ def send(address, port, count, size, per_second):
     # veth has one queue for each CPU, so a sender that migrates can reorder its own packets.
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     filler = bytes(size - 2 * HEAD.size)
+    times = []
     with open_socket() as door:
         due = time.clock_gettime(time.CLOCK_MONOTONIC)
         for number in range(count):
@@ -65,6 +67,8 @@ def send(address, port, count, size, per_second):
                 now = time.clock_gettime(time.CLOCK_MONOTONIC)
             door.sendto(2 * HEAD.pack(number, now) + filler, (address, port))
             due = max(due, now - CATCH_UP) + 1 / per_second
+            times.append(now)
+    print(json.dumps(times))
 
 
 def flood(address, port, seconds):

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "settings.h"
 
+#include <assert.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,6 +9,7 @@
 
 static const char medium_key[] = "medium=";
 static const char outage_key[] = "outage=";
+static const char down_prefix[] = "down.";
 static const double time_max_ns = 1e17;
 
 /* Reads a time such as "4s" or "250ms", and moves past it. */
@@ -85,12 +87,57 @@ static bool read_medium(bool *is_shared, const char *text, char *why, size_t cap
     return false;
 }
 
-bool settings_parse(struct settings *out, const char *text, char *why, size_t cap)
+static void append(char list[SETTINGS_TEXT_MAX], const char *pair)
+{
+    const size_t len = strlen(list);
+
+    snprintf(list + len, SETTINGS_TEXT_MAX - len, "%s%s", len > 0 ? "," : "", pair);
+}
+
+static bool read_direction(struct direction *out, const char *text, settings_load_fn *load,
+                           char *why, size_t cap)
+{
+    const bool is_steady = rdt_link_parse(&out->config, text, why, cap) == RDT_OK;
+
+    if (!is_steady && load(&out->model, &out->config, text, why, cap) < 0)
+        return false;
+    if (!rdt_link_warning(text, out->warning, sizeof out->warning))
+        out->warning[0] = '\0';
+    return true;
+}
+
+static bool read_downlink(struct direction *out, const char *text, settings_load_fn *load,
+                          char *why, size_t cap)
+{
+    const size_t len = (size_t)snprintf(why, cap, "downlink: ");
+
+    assert(len < cap);
+    return read_direction(out, text, load, why + len, cap - len);
+}
+
+static bool check_combination(const struct settings *settings, char *why, size_t cap)
+{
+    const struct rdt_link_config *up = &settings->up.config;
+    const char *error = NULL;
+
+    if (settings->is_shared && (settings->up.model || settings->has_down))
+        error = "medium=shared has one steady queue; it cannot be combined with trace=, delays=, "
+                "profile=, offset=, police=, bunch=, pause=, codel or down.KEY=";
+    else if (settings->is_shared && (up->rate_bps == 0 || up->ecn_bytes > 0))
+        error = "medium=shared requires rate= and cannot be combined with ecn=";
+    else if (settings->down.config.mtu > 0)
+        error = "down.mtu=: a node has one MTU for both directions; use mtu=";
+    if (error)
+        snprintf(why, cap, "%s", error);
+    return !error;
+}
+
+bool settings_parse(struct settings *out, const char *text, settings_load_fn *load, char *why,
+                    size_t cap)
 {
     struct settings settings = {.is_shared = false};
-    char copy[SETTINGS_TEXT_MAX], others[SETTINGS_TEXT_MAX] = "";
+    char copy[SETTINGS_TEXT_MAX], up[SETTINGS_TEXT_MAX] = "", down[SETTINGS_TEXT_MAX] = "";
     char *rest = copy;
-    size_t len = 0;
     bool is_valid = true;
 
     if (snprintf(copy, sizeof copy, "%s", text) >= (int)sizeof copy) {
@@ -103,16 +150,24 @@ bool settings_parse(struct settings *out, const char *text, char *why, size_t ca
             is_valid = read_medium(&settings.is_shared, pair + strlen(medium_key), why, cap);
         else if (strncmp(pair, outage_key, strlen(outage_key)) == 0)
             is_valid = outages_parse(&settings.outages, pair + strlen(outage_key), why, cap);
+        else if (strncmp(pair, down_prefix, strlen(down_prefix)) == 0 && pair[strlen(down_prefix)])
+            append(down, pair + strlen(down_prefix));
         else
-            len +=
-                (size_t)snprintf(others + len, sizeof others - len, "%s%s", len ? "," : "", pair);
+            append(up, pair);
     }
-    if (!is_valid || rdt_link_parse(&settings.link, others, why, cap) < 0)
-        return false;
-    if (settings.is_shared && (settings.link.rate_bps == 0 || settings.link.ecn_bytes > 0)) {
-        snprintf(why, cap, "medium=shared requires rate= and cannot be combined with ecn=");
+    settings.has_down = down[0] != '\0';
+    if (!is_valid || !read_direction(&settings.up, up, load, why, cap) ||
+        !read_downlink(&settings.down, down, load, why, cap) ||
+        !check_combination(&settings, why, cap)) {
+        settings_close(&settings);
         return false;
     }
     *out = settings;
     return true;
+}
+
+void settings_close(struct settings *settings)
+{
+    rdt_link_model_free(settings->up.model);
+    rdt_link_model_free(settings->down.model);
 }

@@ -3,17 +3,18 @@
 #define NETEM_SETTINGS_H
 
 /*
- * A node's link as text: the keys of rdt/link.h, and two that only a whole network can have.
+ * A node's link as text: the keys of rdt/link.h, and those that only a whole network can have.
  *
  *     medium=shared                  the node is on the shared medium
  *     outage=START:LENGTH[:PERIOD]   it neither sends nor receives; join several with "+"
+ *     down.KEY=VALUE                 a key of rdt/link.h, for what the node receives
  *
  * On failure the parsers write one line to `why`.
  */
 
 #include <rdt/link.h>
 
-enum { OUTAGES_MAX = 16, SETTINGS_TEXT_MAX = 1024 };
+enum { OUTAGES_MAX = 16, SETTINGS_TEXT_MAX = 8192, SETTINGS_WARNING_MAX = 256 };
 
 struct outages {
     struct outage {
@@ -23,13 +24,27 @@ struct outages {
     int count;
 };
 
+struct direction {
+    struct rdt_link_config config;
+    struct rdt_link_model *model;       /* NULL: the link is steady */
+    char warning[SETTINGS_WARNING_MAX]; /* of rdt_link_warning, or empty */
+};
+
 struct settings {
-    struct rdt_link_config link;
+    struct direction up, down;
+    bool has_down;
     bool is_shared;
     struct outages outages;
 };
 
-bool settings_parse(struct settings *out, const char *text, char *why, size_t cap);
+/* rdt_link_model_load, or a replacement that reads no files. */
+typedef int settings_load_fn(struct rdt_link_model **out, struct rdt_link_config *config,
+                             const char *text, char *why, size_t cap);
+
+/* After success, the settings must be closed. */
+bool settings_parse(struct settings *out, const char *text, settings_load_fn *load, char *why,
+                    size_t cap);
+void settings_close(struct settings *settings);
 
 /* The value of "outage=", or "none". */
 bool outages_parse(struct outages *out, const char *text, char *why, size_t cap);
