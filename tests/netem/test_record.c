@@ -103,12 +103,14 @@ static struct row mean(const struct row *all, int first, int end)
     return sum;
 }
 
-/* Allows 10% of the rate, 2 ms, and a third of the loss. */
+/* Allows 10% of the rate, 2 ms, and a third of the loss.  A probe that is overtaken counts as lost
+ * in one slot and as received in the next, which leaves a trace of loss. */
 static void expect(const char *what, struct row found, struct row wanted)
 {
-    const bool is_near = fabs(found.rate_mbit - wanted.rate_mbit) <= wanted.rate_mbit / 10 &&
-                         fabs(found.delay_ms - wanted.delay_ms) <= 2 &&
-                         fabs(found.loss_percent - wanted.loss_percent) <= wanted.loss_percent / 3;
+    const bool is_near =
+        fabs(found.rate_mbit - wanted.rate_mbit) <= wanted.rate_mbit / 10 &&
+        fabs(found.delay_ms - wanted.delay_ms) <= 2 &&
+        fabs(found.loss_percent - wanted.loss_percent) <= wanted.loss_percent / 3 + 0.05;
 
     ck_assert_msg(is_near, "%s: %.3f Mbit/s, %.1f ms, %.2f%%", what, found.rate_mbit,
                   found.delay_ms, found.loss_percent);
