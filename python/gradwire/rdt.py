@@ -42,6 +42,8 @@ _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: Inp
                                    -10: _Refused, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError,
                                    -16: Interrupted}
 _TEXT_MAX = 256
+_CONNECTIONS_MAX = 1 << 20
+_GUESS_MIN, _GUESS_MAX = 2048, 1 << 18  # bytes that a receive provides before it knows the length
 _LINGER_S = 5
 _OUTAGE_S = 60  # how long `close` waits for a silent peer that has all messages
 _FOREVER_NS = 2**64 - 1
@@ -49,6 +51,18 @@ _SILENCE_MIN_S = 0.1
 _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
 _DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
+
+
+# Given no source, it returns uninitialized bytes, which their creator may fill before anyone else sees them.
+_new_bytes = ctypes.PYFUNCTYPE(ctypes.py_object, c_void_p, ctypes.c_ssize_t)(
+    ("PyBytes_FromStringAndSize", ctypes.pythonapi))
+
+
+class _EndpointConfig(ctypes.Structure):
+    """The first fields of struct rdt_config."""
+
+    _fields_ = [("size", c_size_t), ("entropy", ctypes.c_uint8 * 32), ("allocator", c_void_p * 3),
+                ("listen", ctypes.c_bool), ("cc", ctypes.c_int), ("connections_max", ctypes.c_uint32)]
 
 
 class _Config(ctypes.Structure):
@@ -64,6 +78,12 @@ class _Config(ctypes.Structure):
                 raise InputError(f"silence_timeout is {silence_timeout!r}; expected seconds, at least "
                                  f"{_SILENCE_MIN_S}, or None")
             self.dead_ns = round(min(float(silence_timeout) * 1e9, _FOREVER_NS))
+
+    def set_connections_max(self, count: int) -> None:
+        if not (isinstance(count, numbers.Integral) and 1 <= count <= _CONNECTIONS_MAX):
+            raise InputError(f"connections_max is {count!r}; expected an integer from 1 to {_CONNECTIONS_MAX}")
+        self._endpoint = _EndpointConfig(size=ctypes.sizeof(_EndpointConfig), connections_max=count)
+        self.endpoint = ctypes.addressof(self._endpoint)
 
 
 class _Stats(ctypes.Structure):
@@ -278,8 +298,10 @@ class Endpoint:
         self.peer = _address("socket_peer", pointer)
         final_stats: dict[str, int] = {}  # a reference from the handle to `self` would keep the endpoint open
         self._final_stats = final_stats
-        self._closing = _Closing(pointer)
-        self._handle = _Handle(pointer, self._closing, before_close=lambda: final_stats.update(_stats(pointer)))
+        self._guessed_length = _GUESS_MIN
+        closing = _Closing(pointer)
+        self._handle = _Handle(pointer, closing, before_close=lambda: final_stats.update(_stats(pointer)))
+        self._closing = closing
         self._close = self._handle.closer(self)
 
     @classmethod
@@ -340,19 +362,28 @@ class Endpoint:
 
     def send(self, message: bytes | bytearray | memoryview, timeout: float | None = None) -> None:
         """Queues one message, waiting while the queue is full."""
-        data = message if isinstance(message, bytes) else memoryview(message).tobytes()
-        _check(self._handle.call("socket_send", timeout, data, c_size_t(len(data))), f"send to {self.peer}")
+        with memoryview(message) as view:
+            data: bytes | c_void_p
+            if isinstance(message, bytes):
+                data = message
+            elif view.c_contiguous and not view.readonly and view.nbytes > 0:
+                data = c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(view)))
+            else:
+                data = view.tobytes()
+            status = self._handle.call("socket_send", timeout, data, c_size_t(view.nbytes))
+        _check(status, f"send to {self.peer}")
 
     def receive(self, timeout: float | None = None) -> bytes | None:
         """The next message, or None once the peer has closed the connection."""
-        length, status = c_size_t(2048), _EMSGSIZE
+        length, status = c_size_t(self._guessed_length), _EMSGSIZE
         while status == _EMSGSIZE:
-            buffer = ctypes.create_string_buffer(length.value)
+            buffer: bytes = _new_bytes(None, length.value)
             status = self._handle.call("socket_receive", timeout, buffer, c_size_t(len(buffer)), byref(length))
         if status == _ECLOSED:
             return None
         _check(status, f"receive from {self.peer}")
-        return ctypes.string_at(buffer, length.value)
+        self._guessed_length = length.value if _GUESS_MIN < length.value <= _GUESS_MAX else _GUESS_MIN
+        return buffer[:length.value]  # A slice of the whole is not a copy.
 
     def close(self, timeout: float | None = None) -> None:
         """Waits until the peer has every message, and raises if it does not. Closes in either case."""
@@ -395,12 +426,14 @@ class Listener:
     """Accepts connections at "HOST:PORT" or ":PORT". Port 0 picks a free port; `address` says which.
 
     With `tcp`, it also listens on the TCP port of the same number. `message_max` and `silence_timeout` apply to each
-    accepted connection, as in `Endpoint.connect`.
+    accepted connection, as in `Endpoint.connect`. Peers beyond `connections_max` at a time are refused.
     """
 
     def __init__(self, address: str, *, key_file: KeyFile = None, message_max: int = 0, tcp: bool = False,
-                 silence_timeout: float | None = None) -> None:
-        self._open("listen_tcp" if tcp else "listen", address, _Config(key_file, message_max, silence_timeout))
+                 silence_timeout: float | None = None, connections_max: int = 64) -> None:
+        config = _Config(key_file, message_max, silence_timeout)
+        config.set_connections_max(connections_max)
+        self._open("listen_tcp" if tcp else "listen", address, config)
 
     def _open(self, name: str, address: str, config: _Config, *further: int) -> None:
         pointer = c_void_p()

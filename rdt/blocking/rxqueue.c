@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include "rxqueue.h"
 
-#include <stdlib.h>
 #include <string.h>
+
+enum { BURST_START_MAX = 128 << 10 }; /* with more bytes unread, the program is not keeping up */
 
 void rxqueue_init(struct rxqueue *q)
 {
@@ -11,25 +12,25 @@ void rxqueue_init(struct rxqueue *q)
     q->ready = (struct list){0};
 }
 
-static void free_all(struct list *list)
+static void free_all(struct rxqueue *q, struct list *list)
 {
     for (struct rxmsg *m = list_first(list), *next; m; m = next) {
         next = list_next(&m->link);
-        free(m);
+        buffers_give(q->buffers, m);
     }
     *list = (struct list){0};
 }
 
 void rxqueue_fini(struct rxqueue *q)
 {
-    free_all(&q->offered);
-    free_all(&q->posted);
-    free_all(&q->ready);
+    free_all(q, &q->offered);
+    free_all(q, &q->posted);
+    free_all(q, &q->ready);
 }
 
 static int add_offer(struct rxqueue *q, const struct rxmsg *offer)
 {
-    struct rxmsg *m = malloc(sizeof *m);
+    struct rxmsg *m = buffers_take(q->buffers, &q->cursor, sizeof *m);
 
     if (!m)
         return RDT_ENOMEM;
@@ -50,13 +51,16 @@ int rxqueue_on_message(struct rxqueue *q, const struct rdt_event *event, uint64_
     int err = 0;
 
     if (event->pooled) {
-        m = event->len <= q->message_max ? malloc(sizeof *m + event->len) : NULL;
+        m = event->len <= q->message_max
+                ? buffers_take(q->buffers, &q->cursor, sizeof *m + event->len)
+                : NULL;
         if (!m) {
             rdt_release(q->ep, event->bytes, now_ns);
             return event->len > q->message_max ? RDT_ELIMIT : RDT_ENOMEM;
         }
         m->pooled = event->bytes;
-        memcpy(m->bytes, event->bytes, event->len);
+        if (event->len > RDT_SMALL_MAX && q->ready_bytes > 0 && q->ready_bytes <= BURST_START_MAX)
+            q->is_deferring = true;
         q->holding_count++;
     } else {
         remove_posted(q, m);
@@ -81,22 +85,24 @@ void rxqueue_on_cancelled(struct rxqueue *q, const struct rdt_event *event)
 {
     if (event->user) {
         remove_posted(q, event->user);
-        free(event->user);
+        buffers_give(q->buffers, event->user);
         return;
     }
     for (struct rxmsg *m = list_first(&q->offered); m; m = list_next(&m->link)) {
         if (m->tag == event->tag && m->channel == event->channel && m->len == event->len) {
             list_remove(&q->offered, &m->link);
-            free(m);
+            buffers_give(q->buffers, m);
             return;
         }
     }
 }
 
-static void return_credit(struct rxqueue *q, struct rxmsg *m, uint64_t now_ns)
+static void return_credit(struct rxqueue *q, struct rxmsg *m, void *copy, uint64_t now_ns)
 {
     if (!m->pooled)
         return;
+    if (m->len > 0)
+        memcpy(copy, m->pooled, m->len);
     rdt_release(q->ep, m->pooled, now_ns);
     m->pooled = NULL;
     q->holding_count--;
@@ -105,28 +111,30 @@ static void return_credit(struct rxqueue *q, struct rxmsg *m, uint64_t now_ns)
 static void return_all_credit(struct rxqueue *q, uint64_t now_ns)
 {
     for (struct rxmsg *m = list_last(&q->ready); m && q->holding_count > 0; m = list_prev(&m->link))
-        return_credit(q, m, now_ns);
+        return_credit(q, m, m->bytes, now_ns);
 }
 
 void rxqueue_on_closed(struct rxqueue *q, uint64_t now_ns)
 {
     return_all_credit(q, now_ns);
-    free_all(&q->offered);
-    free_all(&q->posted);
+    free_all(q, &q->offered);
+    free_all(q, &q->posted);
 }
 
 /* Later messages that overtook the next one cannot be delivered, so they must not lock it out. */
 static bool may_post(const struct rxqueue *q, const struct rxmsg *offer)
 {
     const bool is_next = offer->tag <= q->delivered_count;
+    const bool is_fixed = q->limit.due_ns == UINT64_MAX;
+    const uint64_t highest_limit = is_fixed ? q->limit.bytes : QUEUE_LIMIT_MAX;
+    const uint64_t excess = q->posted_bytes > highest_limit ? q->posted_bytes - highest_limit : 0;
 
-    return q->posted_bytes < q->buffer_bytes ||
-           (is_next && q->posted_bytes - q->buffer_bytes < q->message_max);
+    return q->posted_bytes < q->limit.bytes || (is_next && excess < q->message_max);
 }
 
 static int post(struct rxqueue *q, struct rxmsg *offer, uint64_t now_ns)
 {
-    struct rxmsg *m = malloc(sizeof *m + offer->len);
+    struct rxmsg *m = buffers_take(q->buffers, &q->cursor, sizeof *m + offer->len);
     struct rdt_landing buffer = {
         .cap = offer->len, .tag = offer->tag, .channel = offer->channel, .user = m};
 
@@ -135,11 +143,13 @@ static int post(struct rxqueue *q, struct rxmsg *offer, uint64_t now_ns)
     *m = *offer;
     buffer.buf = m->bytes;
     if (rdt_post(q->ep, q->conn, &buffer, now_ns)) {
-        free(m); /* the connection is closing, or an older offer with this tag comes first */
+        buffers_give(
+            q->buffers,
+            m); /* the connection is closing, or an older offer with this tag comes first */
         return 0;
     }
     list_remove(&q->offered, &offer->link);
-    free(offer);
+    buffers_give(q->buffers, offer);
     list_append(&q->posted, &m->link, m);
     q->posted_bytes += m->len;
     return 0;
@@ -151,7 +161,8 @@ int rxqueue_admit(struct rxqueue *q, uint64_t now_ns)
 
     if (q->ready_bytes >= q->buffer_bytes)
         return 0;
-    return_all_credit(q, now_ns);
+    if (!q->is_deferring)
+        return_all_credit(q, now_ns);
     for (struct rxmsg *m = list_first(&q->offered), *next; m && !err; m = next) {
         next = list_next(&m->link);
         if (may_post(q, m))
@@ -160,12 +171,17 @@ int rxqueue_admit(struct rxqueue *q, uint64_t now_ns)
     return err;
 }
 
-struct rxmsg *rxqueue_pop(struct rxqueue *q, uint64_t now_ns)
+struct rxmsg *rxqueue_pop(struct rxqueue *q, void *buf, uint64_t now_ns)
 {
     struct rxmsg *m = q->ready.head->item;
 
     list_remove(&q->ready, &m->link);
     q->ready_bytes -= sizeof *m + m->len;
-    return_credit(q, m, now_ns);
-    return m;
+    if (list_is_empty(&q->ready))
+        q->is_deferring = false;
+    if (!m->pooled)
+        return m;
+    return_credit(q, m, buf, now_ns);
+    buffers_give(q->buffers, m);
+    return NULL;
 }

@@ -3,17 +3,23 @@
 #define RDT_BLOCKING_RXQUEUE_H
 
 /*
- * Messages of one socket that the program has not read yet, on the heap.  While buffer_bytes are
+ * Messages of one socket that the program has not read yet.  While buffer_bytes are
  * unread, pooled messages keep their credit and offered ones get no buffer, which stops the sender.
+ *
+ * DESIGN: a pooled message is copied out when its credit is returned.  In a burst that is deferred
+ * for a moment, so that a program that keeps up reads straight from the pool.  A single message is
+ * not deferred, because waking the thread to return its credit would cost more than the copy.
  */
 
+#include "buffers.h"
 #include "list.h"
+#include "queue_limit.h"
 
 #include <rdt/rdt.h>
 
 struct rxmsg {
     struct list_link link;
-    const void *pooled; /* the original, until its credit is returned */
+    const void *pooled; /* where the bytes are until its credit is returned */
     uint64_t tag;
     size_t len;
     uint16_t channel;
@@ -25,6 +31,9 @@ struct rxqueue {
     struct rdt_conn conn;
     uint64_t buffer_bytes;
     uint64_t message_max;
+    struct buffers *buffers;
+    struct queue_limit limit; /* of posted_bytes */
+    struct buffer_cursor cursor;
     struct list offered; /* without `bytes` */
     struct list posted;
     struct list ready;
@@ -32,9 +41,10 @@ struct rxqueue {
     uint64_t posted_bytes;
     uint64_t ready_bytes;
     uint64_t delivered_count; /* also the tag of the next message, if the peer is a socket */
+    bool is_deferring;        /* until `ready` is empty, or the caller clears it and admits */
 };
 
-/* The first four fields are the caller's to set.  fini follows the end of the connection. */
+/* The first six fields are the caller's to set.  fini follows the end of the connection. */
 void rxqueue_init(struct rxqueue *q);
 void rxqueue_fini(struct rxqueue *q);
 
@@ -47,7 +57,8 @@ void rxqueue_on_closed(struct rxqueue *q, uint64_t now_ns);
 /* Returns credit and posts buffers as far as capacity allows.  RDT_ENOMEM. */
 int rxqueue_admit(struct rxqueue *q, uint64_t now_ns);
 
-/* Removes the first ready message, which the caller frees. */
-struct rxmsg *rxqueue_pop(struct rxqueue *q, uint64_t now_ns);
+/* Removes the first ready message.  One that is still pooled is copied to `buf`, and the result is
+ * NULL.  Any other is the caller's to copy and to give back to `buffers`. */
+struct rxmsg *rxqueue_pop(struct rxqueue *q, void *buf, uint64_t now_ns);
 
 #endif

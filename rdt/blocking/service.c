@@ -10,12 +10,12 @@
 #include <stdlib.h>
 
 enum {
-    BUFFER_BYTES_DEFAULT = 16 << 20,
     MESSAGE_MAX_DEFAULT = 1 << 30,
     POOL_BYTES_DEFAULT = 32 << 20,
-    BACKLOG_MAX = 128,
+    BACKLOG_MIN = 128,
     DIAL_CONNECTIONS = 2,   /* an attempt, and the one before it while that closes */
     LINGER_NS = 2000000000, /* to repeat a lost CLOSE */
+    DEFER_NS = 4000000,     /* about a time slice, for a reader that waits for this core */
     REVIEW_NS = 100000000,
     REVIEWS_PER_STEP = 8,
     RECENT_NS = 1000000000, /* two keep-alive intervals */
@@ -47,8 +47,11 @@ struct rdt_socket *service_attach(struct service *service, struct rdt_endpoint *
                              .conn = conn,
                              .rx = {.ep = ep,
                                     .conn = conn,
-                                    .buffer_bytes = service->buffer_bytes,
+                                    .buffers = &service->buffers,
                                     .message_max = service->message_max}};
+    queue_limit_init(&s->limit, service->buffer_bytes);
+    s->rx.limit = s->limit;
+    s->rx.buffer_bytes = s->limit.bytes;
     rxqueue_init(&s->rx);
     rdt_peer(ep, conn, &s->peer);
     s->peer = service_path(service, &s->peer).remote;
@@ -104,6 +107,13 @@ void service_abort(struct rdt_socket *s, int error)
     notify_of_end(s);
 }
 
+static void unlist_deferring(struct rdt_socket *s)
+{
+    if (s->deferred_until_ns > 0)
+        list_remove(&s->service->deferring, &s->deferring);
+    s->deferred_until_ns = 0;
+}
+
 void service_detach(struct rdt_socket *s)
 {
     service_abort(s, RDT_ECLOSED);
@@ -112,11 +122,12 @@ void service_detach(struct rdt_socket *s)
         continue;
     for (struct txmsg *m = list_first(&s->unacked), *next; m; m = next) {
         next = list_next(&m->link); /* left only if the thread has failed */
-        free(m);
+        buffers_give(&s->service->buffers, m);
     }
     if (s->service->unreviewed == s)
         s->service->unreviewed = list_next(&s->attached);
     list_remove(&s->service->sockets, &s->attached);
+    unlist_deferring(s);
     rxqueue_fini(&s->rx);
     free(s);
 }
@@ -127,7 +138,7 @@ static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct
 {
     struct rdt_socket *s;
 
-    if (!service->is_listening || service->backlog_count == BACKLOG_MAX) {
+    if (!service->is_listening || service->backlog_count == service->backlog_max) {
         rdt_abort(ep, conn, rdt_thread_now(service->thread));
         return;
     }
@@ -139,13 +150,27 @@ static void on_incoming(struct service *service, struct rdt_endpoint *ep, struct
     thread_notify_one(service->thread, &service->acceptors);
 }
 
+static int on_message(struct rdt_socket *s, const struct rdt_event *event, uint64_t now_ns)
+{
+    const bool was_deferring = s->rx.is_deferring;
+    const int err = rxqueue_on_message(&s->rx, event, now_ns);
+
+    if (s->rx.is_deferring && !was_deferring) {
+        unlist_deferring(s);
+        list_append(&s->service->deferring, &s->deferring, s);
+        s->deferred_until_ns = now_ns + DEFER_NS;
+    }
+    thread_notify_one(s->service->thread, &s->receivers);
+    return err;
+}
+
 static void on_released(struct rdt_socket *s, struct txmsg *m, int status)
 {
     s->has_undelivered = s->has_undelivered || status != RDT_OK;
     s->unacked_bytes -= m->len;
     list_remove(&s->unacked, &m->link);
-    free(m);
-    if (s->unacked_bytes < s->service->buffer_bytes)
+    buffers_give(&s->service->buffers, m);
+    if (s->unacked_bytes < s->limit.bytes)
         thread_notify_all(s->service->thread, &s->senders);
     if (list_is_empty(&s->unacked))
         thread_notify_all(s->service->thread, &s->observers);
@@ -167,14 +192,29 @@ static void on_closed(struct rdt_socket *s, enum rdt_closed reason, uint64_t now
     notify_of_end(s);
 }
 
+static void update_limits(struct rdt_socket *s, uint64_t now_ns)
+{
+    struct rdt_stats stats = {.size = sizeof stats};
+
+    if (rdt_conn_stats(s->rx.ep, s->conn, &stats))
+        return;
+    struct queue_sample sample = {.now_ns = now_ns, .rtt_min_ns = stats.rtt_min_ns};
+
+    sample.delivered_bytes = stats.payload_delivered;
+    queue_limit_update(&s->limit, &sample);
+    sample.delivered_bytes = stats.payload_received;
+    queue_limit_update(&s->rx.limit, &sample);
+}
+
 static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_t now_ns)
 {
     int err = 0;
 
+    if (now_ns >= s->limit.due_ns)
+        update_limits(s, now_ns);
     switch (event->kind) {
     case RDT_EV_MESSAGE:
-        err = rxqueue_on_message(&s->rx, event, now_ns);
-        thread_notify_one(s->service->thread, &s->receivers);
+        err = on_message(s, event, now_ns);
         break;
     case RDT_EV_OFFER:
         err = rxqueue_on_offer(&s->rx, event);
@@ -254,6 +294,24 @@ static void adapt_timeouts(struct service *service, struct rdt_endpoint *ep, uin
     }
 }
 
+/* Returns the credit of bursts that were not read in time.  The result is when the next is due. */
+static uint64_t end_deferrals(struct service *service, uint64_t now_ns)
+{
+    struct rdt_socket *s;
+
+    while ((s = list_first(&service->deferring)) != NULL) {
+        if (s->rx.is_deferring && now_ns < s->deferred_until_ns)
+            return s->deferred_until_ns;
+        unlist_deferring(s);
+        s->rx.is_deferring = false;
+        const int err = rxqueue_admit(&s->rx, now_ns);
+
+        if (err)
+            service_abort(s, err);
+    }
+    return RDT_FOREVER;
+}
+
 static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
 {
     struct service *service = ctx;
@@ -276,7 +334,10 @@ static uint64_t step(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns)
     if (service->tcp_dead_ns > 0)
         adapt_timeouts(service, ep, now_ns);
     service->network_error = loop_network_error(thread_driver(service->thread));
-    return RDT_FOREVER;
+    const uint64_t deferred_ns = end_deferrals(service, now_ns);
+    const uint64_t trim_ns = buffers_trim(&service->buffers, now_ns);
+
+    return deferred_ns < trim_ns ? deferred_ns : trim_ns;
 }
 
 static void on_failure(void *ctx, int error)
@@ -332,6 +393,8 @@ static int start(struct service *service, const struct rdt_socket_config *config
         return sized_reject("rdt_uring_config", config->why, config->why_cap);
     endpoint.listen = bind != NULL;
     endpoint.send_fifo = true;
+    service->backlog_max =
+        endpoint.connections_max > BACKLOG_MIN ? endpoint.connections_max : BACKLOG_MIN;
     choose_timeouts(service, config->dead_ns, &endpoint);
     if (!bind)
         driver.icmp_errors = true; /* to tell a closed port from silence */
@@ -362,16 +425,19 @@ int service_open(struct service **out, const struct rdt_socket_config *config,
         snprintf(config->why, config->why_cap, "%s", rdt_strerror(RDT_ENOMEM));
         return RDT_ENOMEM;
     }
-    service->buffer_bytes = config->buffer_bytes ? config->buffer_bytes : BUFFER_BYTES_DEFAULT;
+    service->buffer_bytes = config->buffer_bytes;
     service->message_max = config->message_max ? config->message_max : MESSAGE_MAX_DEFAULT;
     service->is_listening = bind != NULL;
     service->mode = mode;
     atomic_init(&service->references, 1);
+    buffers_open(&service->buffers);
     err = start(service, config, bind);
-    if (err)
+    if (err) {
+        buffers_close(&service->buffers);
         free(service);
-    else
+    } else {
         *out = service;
+    }
     return err;
 }
 
@@ -381,7 +447,11 @@ void service_unref(struct service *service)
 
     if (atomic_fetch_sub(&service->references, 1) > 1)
         return;
+    const bool is_inherited = thread_is_inherited(service->thread);
+
     rdt_thread_stop(service->thread, LINGER_NS);
+    if (!is_inherited) /* a fork may have caught them in the middle of a change */
+        buffers_close(&service->buffers);
     free(service);
     errno = saved;
 }

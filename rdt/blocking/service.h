@@ -25,6 +25,8 @@ struct rdt_socket {
     struct service *service;
     struct list_link link; /* in the backlog */
     struct list_link attached;
+    struct list_link deferring;
+    uint64_t deferred_until_ns; /* 0: it is not in that list */
     struct rdt_conn conn;
     struct rdt_addr peer;
     struct rxqueue rx;
@@ -34,6 +36,8 @@ struct rdt_socket {
         observers;       /* they wait for the handshake, the last acknowledgement or the end */
     struct list unacked; /* of struct txmsg */
     uint64_t unacked_bytes;
+    struct queue_limit limit; /* of unacked_bytes */
+    struct buffer_cursor cursor;
     uint64_t sent_count;
     uint64_t tcp_dead_ns;         /* replaces the limits on silence because of TCP; 0: they apply */
     struct rdt_stats final_stats; /* valid once has_ended */
@@ -48,7 +52,8 @@ struct rdt_socket {
 
 struct service {
     struct rdt_thread *thread;
-    uint64_t buffer_bytes;
+    struct buffers buffers;
+    uint64_t buffer_bytes; /* 0: the limits follow the path */
     uint64_t message_max;
     uint64_t dead_ns; /* of rdt_socket_config; 0: the endpoint's applies */
     uint64_t endpoint_dead_ns;
@@ -58,8 +63,10 @@ struct service {
     atomic_uint references; /* the listener and the sockets that the program holds */
     struct list backlog;    /* of struct rdt_socket */
     uint32_t backlog_count;
+    uint32_t backlog_max;
     struct waitlist acceptors; /* each connection notifies one of them */
     struct list sockets;       /* of struct rdt_socket */
+    struct list deferring;     /* sockets whose rxqueue began to defer, the earliest first */
     struct loop_mode mode;
     uint64_t review_ns;            /* when to adapt the limits to TCP next */
     struct rdt_socket *unreviewed; /* where the present review continues; NULL: it is complete */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The calls of rdt/socket.h on a connected socket.  They copy messages outside the lock. */
+/* The calls of rdt/socket.h on a connected socket.  They copy buffers outside the lock. */
 #include "cause.h"
 #include "interrupt.h"
 #include "service.h"
@@ -52,7 +52,7 @@ static int try_send(struct rdt_socket *s, struct rdt_endpoint *ep, struct txmsg 
 
     if (s->error)
         return s->error;
-    if (s->unacked_bytes >= s->service->buffer_bytes)
+    if (s->unacked_bytes >= s->limit.bytes)
         return RDT_EAGAIN;
     err = rdt_send(ep, s->conn, &message, rdt_thread_now(s->service->thread));
     if (err)
@@ -81,7 +81,7 @@ int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_
                             (uint64_t)RDT_MESSAGE_MAX);
     if (len > 0 && !bytes)
         return cause_record(RDT_EINVAL, "bytes is NULL, but len is %zu", len);
-    m = malloc(sizeof *m + len);
+    m = buffers_take(&s->service->buffers, &s->cursor, sizeof *m + (uint64_t)len);
     if (!m)
         return cause_from_code(RDT_ENOMEM);
     m->len = len;
@@ -94,21 +94,23 @@ int rdt_socket_send(struct rdt_socket *s, const void *bytes, size_t len, uint64_
             break;
     }
     explain(s, err);
-    rdt_thread_unlock(t);
     if (err)
-        free(m);
+        buffers_give(&s->service->buffers, m);
+    if (s->error)
+        rdt_thread_wake(t); /* without a connection, nothing else makes it trim that buffer */
+    rdt_thread_unlock(t);
     return err;
 }
 
-static struct rxmsg *take_message(struct rdt_socket *s)
+static struct rxmsg *take_message(struct rdt_socket *s, void *buf)
 {
     const uint64_t now_ns = rdt_thread_now(s->service->thread);
-    struct rxmsg *m = rxqueue_pop(&s->rx, now_ns);
+    struct rxmsg *m = rxqueue_pop(&s->rx, buf, now_ns);
     const int err = rxqueue_admit(&s->rx, now_ns);
 
     if (err)
         service_abort(s, err);
-    if (rdt_has_output(s->rx.ep))
+    if (!s->rx.is_deferring && rdt_has_output(s->rx.ep)) /* once for a whole burst */
         rdt_thread_wake(s->service->thread);
     return m;
 }
@@ -136,7 +138,7 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
 
         *len = first->len;
         if (*len <= cap) {
-            m = take_message(s);
+            m = take_message(s, buf);
         } else {
             err = cause_record(RDT_EMSGSIZE, "the message has %zu bytes, but the buffer holds %zu",
                                *len, cap);
@@ -146,7 +148,8 @@ int rdt_socket_receive(struct rdt_socket *s, void *buf, size_t cap, size_t *len,
     rdt_thread_unlock(t);
     if (m && cap > 0)
         memcpy(buf, m->bytes, m->len);
-    free(m);
+    if (m)
+        buffers_give(&s->service->buffers, m);
     return err;
 }
 

@@ -71,6 +71,10 @@ next message, even after the connection has ended. Unread messages total at most
 twice _buffer_bytes_, two messages, and the socket's share of the endpoint's
 _pool_bytes_ (32 MiB).
 
+Unless _buffer_bytes_ is set, the bytes that may be under way grow with the path,
+up to 128 MiB in each direction. Each port keeps up to 128 MiB of free buffers
+for reuse, for at most 2 s.
+
 *rdt_socket_flush*() waits until everything is acknowledged.
 *rdt_socket_close*() flushes, closes, and frees the socket whatever the result.
 The last close on a port may take up to 2 s longer to notify the peer.

@@ -42,6 +42,21 @@ class EndpointTest(unittest.TestCase):
         self.assertRaisesRegex(gradwire.PeerError, "closed by the peer", self.server.send, b"late")
         self.assertRaisesRegex(gradwire.Error, "closed", self.client.send, b"late")
 
+    def test_any_buffer_and_any_order_of_lengths(self):
+        data = bytearray(range(256)) * 40
+        view = memoryview(data)
+        messages = [data, data[::-1], view[7:5000], view.cast("I"), view[::2], view.toreadonly(), bytearray(), b"x"]
+        for message in messages:
+            self.client.send(message)
+        self.assertEqual([self.server.receive() for _ in messages], [bytes(message) for message in messages])
+
+    def test_connections_max_limits_the_peers(self):
+        for wrong in (0, 2**32, 1.5):
+            with self.assertRaisesRegex(gradwire.InputError, "connections_max is .* from 1 to"):
+                rdt.Listener("127.0.0.1:0", connections_max=wrong)
+        with rdt.Listener("127.0.0.1:0", connections_max=1) as listener, rdt.Endpoint.connect(listener.address, 60):
+            self.assertRaisesRegex(gradwire.PeerError, "connections_max", rdt.Endpoint.connect, listener.address, 60)
+
     def test_statistics_outlive_the_connection(self):
         self.client.send(bytes(5000))
         self.client.close()
@@ -58,7 +73,6 @@ class EndpointTest(unittest.TestCase):
                 rdt.Listener("127.0.0.1:0", silence_timeout=wrong)
 
     def test_silence_ends_only_the_connection_with_the_short_timeout(self):
-        """The default has passed when the short timeout does."""
         script = """if True:
             import math, sys
             from gradwire import rdt

@@ -55,6 +55,7 @@ gradwire_test(NAME test_uring_sharing SOURCES test_sharing.c backend.c LIBS rdt_
 target_compile_definitions(test_uring_sharing PRIVATE _GNU_SOURCE)
 with_epoll(test_uring_sharing)
 gradwire_test(NAME test_uring_coalesce SOURCES test_coalesce.c LIBS rdt_inside)
+gradwire_test(NAME test_uring_buffers SOURCES test_buffers.c LIBS rdt_inside)
 foreach(name sender receiver)
   gradwire_test(NAME test_uring_${name} SOURCES test_${name}.c fake_port.c LIBS rdt_inside LABELS e2e)
   target_compile_definitions(test_uring_${name} PRIVATE _GNU_SOURCE)

@@ -128,6 +128,21 @@ START_TEST(socket__a_receiver_that_does_not_read_stops_the_sender)
 }
 END_TEST
 
+START_TEST(socket__an_unread_burst_does_not_keep_its_credit)
+{
+    start(0, 0); /* the burst is seven times as large as the pool */
+    for (int i = 0; i < MESSAGES; i++)
+        ck_assert_int_eq(rdt_socket_send(client, pattern + i, 60000, 0), 0);
+    ck_assert_int_eq(rdt_socket_shutdown(client, RDT_FOREVER), 0);
+    ck_assert(rdt_socket_ended(client, NULL));
+    for (int i = 0; i < MESSAGES; i++)
+        expect(server, pattern + i, 60000);
+    expect_end(server, RDT_ECLOSED, RDT_CLOSED_PEER);
+    ck_assert(rdt_socket_peer_finished(server));
+    stop();
+}
+END_TEST
+
 START_TEST(socket__a_message_outlives_a_short_buffer_and_the_connection)
 {
     size_t len;
@@ -258,6 +273,7 @@ int main(void)
     tcase_add_test(tcase, socket__a_closed_listener_keeps_only_accepted_connections);
     tcase_add_test(tcase, socket__bad_input_is_explained);
     tcase_add_test(tcase, socket__statistics_outlive_the_connection);
+    tcase_add_test(tcase, socket__an_unread_burst_does_not_keep_its_credit);
     suite_add_tcase(suite, tcase);
     if (can_run)
         srunner_run_all(runner, CK_NORMAL);
