@@ -122,7 +122,7 @@ DOORS = {
     "dlfcn.h":     ("nn/src/blas/", "nn/src/io/gunzip.c", "rdt/core/crypto/ipsec_mb.c", "rdt/cmake/", "tests/",
                     "tools/bench/matmul/scalapack_peer.c"),
     "sys/auxv.h":  ("rdt/core/crypto/ipsec_mb.c", "nn/src/base/cpu.c"),
-    "cpuid.h":     ("nn/src/base/cpu.c",),
+    "cpuid.h":     ("nn/src/base/cpu.c", "tests/packaging/blas_on_zen4.c"),
     "arm_neon.h":  ("nn/src/kernels/lanes.h", "cluster/collective/equalize.c"),
     "immintrin.h": ("nn/src/kernels/lanes.h", "blocks/elements.c", "cluster/collective/equalize.c"),
     "zlib.h":      ("nn/src/io/file.c", "tests/"),

@@ -154,6 +154,21 @@ START_TEST(gemm__refuses_kernels_that_cannot_run)
 }
 END_TEST
 
+START_TEST(gemm__narrow_kernels_of_0_3_34_are_faulty_on_zen4)
+{
+    const struct cpu zen4 = {.vendor = "AuthenticAMD", .avx2_fma = true, .avx512 = true};
+    const char *config = "OpenBLAS 0.3.34 DYNAMIC_ARCH NO_AFFINITY Haswell MAX_THREADS=128";
+
+    ck_assert(gemm_is_faulty(&zen4, config, "Haswell"));
+    ck_assert(gemm_is_faulty(&zen4, config, "Zen"));
+    ck_assert(!gemm_is_faulty(&zen4, config, "Cooperlake"));
+    ck_assert(!gemm_is_faulty(&plain_amd, config, "Haswell"));
+    ck_assert(!gemm_is_faulty(&new_intel, config, "Haswell"));
+    ck_assert(!gemm_is_faulty(&zen4, "OpenBLAS 0.3.33 DYNAMIC_ARCH Haswell", "Haswell"));
+    ck_assert(!gemm_is_faulty(&zen4, "OpenBLAS 0.3.34 NO_AFFINITY HASWELL", "HASWELL"));
+}
+END_TEST
+
 static void fill(float *out, size_t count, uint64_t seed)
 {
     for (size_t i = 0; i < count; i++) {
@@ -386,6 +401,7 @@ int main(void)
         gemm__the_users_variable_wins,
         gemm__the_run_names_the_kernel,
         gemm__refuses_kernels_that_cannot_run,
+        gemm__narrow_kernels_of_0_3_34_are_faulty_on_zen4,
 #ifndef GRADWIRE_SANITIZED
         gemm__without_room_it_is_not_loaded,
 #endif

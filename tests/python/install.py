@@ -160,6 +160,13 @@ class Wheel(unittest.TestCase):
         self.call("gradwire-coordinator", "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2")
         np.testing.assert_array_equal(np.load(self.home / "c.npy"), a @ b)
 
+    @unittest.skipIf(AARCH64, "emulates an x86-64 CPU")
+    def test_its_openblas_gives_the_same_bits_on_zen4(self):
+        (library,) = self.home.glob("env/lib/python3.*/site-packages/gradwire/lib/libopenblas-gradwire.so.0")
+        program = self.home / "blas_on_zen4"
+        subprocess.run(["cc", SOURCE / "tests/packaging/blas_on_zen4.c", "-ldl", "-o", program], check=True)
+        subprocess.run([program, library], check=True, timeout=TIMEOUT / 3)
+
     def test_it_finds_the_nearest_rows(self):
         shutil.copy(SOURCE / "tests/python/installed_nearest.py", self.home)
         self.call("python", "installed_nearest.py")

@@ -84,13 +84,19 @@ static bool has_room(void)
     return true;
 }
 
-/* Distributions give such a build another name, but one made from source can have the usual one. */
-static bool has_64_bit_sizes(void *handle)
+static const char *config_of(void *handle)
 {
     get_config_fn *get_config;
 
-    return gemm_resolve(handle, "openblas_get_config", &get_config, sizeof get_config) &&
-           strstr(get_config(), "USE64BITINT") != NULL;
+    if (!gemm_resolve(handle, "openblas_get_config", &get_config, sizeof get_config))
+        return "";
+    return get_config();
+}
+
+/* Distributions give such a build another name, but one made from source can have the usual one. */
+static bool has_64_bit_sizes(void *handle)
+{
+    return strstr(config_of(handle), "USE64BITINT") != NULL;
 }
 
 static int load(struct library *out, struct nn_error *error)
@@ -174,6 +180,31 @@ const char *gemm_better(const struct cpu *cpu, const char *chosen)
     return best;
 }
 
+/* On Zen 4 and later, 0.3.34 gives every kernel the block sizes of the AVX-512 one.  They overrun
+ * a buffer on the stack of the narrower kernels (OpenMathLib/OpenBLAS#6021). */
+bool gemm_is_faulty(const struct cpu *cpu, const char *config, const char *kernel)
+{
+    const bool enlarges_blocks =
+        strstr(config, "OpenBLAS 0.3.34") && strstr(config, "DYNAMIC_ARCH");
+    const bool is_zen4_or_later = cpu->avx512 && strcmp(cpu->vendor, "AuthenticAMD") == 0;
+
+    return enlarges_blocks && is_zen4_or_later && cpu_kernel_class(kernel) < CPU_AVX512;
+}
+
+/* Makes it the library of this process, or closes it. */
+static int adopt(const struct cpu *cpu, const struct library *lib, struct nn_error *error)
+{
+    if (gemm_is_faulty(cpu, config_of(lib->handle), lib->kernel)) {
+        dlclose(lib->handle);
+        return nn_fail(error, NN_EINVAL, NULL,
+                       "kernel %s of OpenBLAS 0.3.34 can crash on AMD CPUs with AVX-512; use "
+                       "kernel SkylakeX, or a different version such as 0.3.33",
+                       lib->kernel);
+    }
+    blas = *lib;
+    return 0;
+}
+
 static int open_best(const struct cpu *cpu, struct nn_error *error)
 {
     struct library lib = {.handle = NULL};
@@ -185,8 +216,7 @@ static int open_best(const struct cpu *cpu, struct nn_error *error)
     const char *better = gemm_better(cpu, lib.kernel);
     if (better == NULL) {
         snprintf(note, sizeof note, "kernel=%s chosen_by=openblas", lib.kernel);
-        blas = lib;
-        return 0;
+        return adopt(cpu, &lib, error);
     }
     memcpy(own, lib.kernel, sizeof own);
     dlclose(lib.handle);
@@ -204,8 +234,7 @@ static int open_best(const struct cpu *cpu, struct nn_error *error)
                  "=%s\"",
                  lib.kernel, better, better);
     }
-    blas = lib;
-    return 0;
+    return adopt(cpu, &lib, error);
 }
 
 static int open_named(const struct cpu *cpu, const char *kernel, const char *asked_by,
@@ -231,8 +260,7 @@ static int open_named(const struct cpu *cpu, const char *kernel, const char *ask
     const char *better = gemm_better(cpu, lib.kernel);
     snprintf(note, sizeof note, "kernel=%s chosen_by=%s%s%s", lib.kernel, asked_by,
              better == NULL ? "" : " slower_than=", better == NULL ? "" : better);
-    blas = lib;
-    return 0;
+    return adopt(cpu, &lib, error);
 }
 
 int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)

@@ -48,4 +48,8 @@ int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)
 /* Which kernel to demand of OpenBLAS that chose `chosen` on its own, or NULL: it chose well. */
 const char *gemm_better(const struct cpu *cpu, const char *chosen);
 
+/* Whether this kernel is unsafe on this processor, in the build that openblas_get_config()
+ * describes as `config`. */
+bool gemm_is_faulty(const struct cpu *cpu, const char *config, const char *kernel);
+
 #endif
