@@ -29,6 +29,7 @@ find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
   src/io/array.c
+  src/io/checked_rows.c
   src/data/augment.c
   src/kernels/best.c
   src/ops/conv.c

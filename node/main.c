@@ -8,6 +8,7 @@
 #include <cluster/util/cpus.h>
 #include <cluster/util/options.h>
 #include <cluster/util/text.h>
+#include <nn/mapping.h>
 #include <nn/parallel.h>
 #include <node/doctor/doctor.h>
 #include <node/federated/state_dir.h>
@@ -403,6 +404,7 @@ int main(int argc, char **argv)
     int code;
 
     process_init();
+    nn_set_changed_file_handler(process_exit_for_changed_data);
     if (read_args(&args, argv + (argc > 0), why) < 0) {
         fprintf(stderr, "gradwire-node: %s\n", why);
         return EXIT_BAD_USAGE;

@@ -111,20 +111,25 @@ void process_unwatch_stop(void)
 
 static char lost_data[160]; /* said by a handler: made before */
 
-/* Files of samples are mapped: where one has no bytes any more, reading them is this signal. */
-static void on_bus_error(int number, siginfo_t *info, void *context)
+/* Several threads may meet a bad file at once; the first reports it and ends the process. */
+static void wait_unless_first(void)
 {
     static atomic_flag reported = ATOMIC_FLAG_INIT;
 
+    while (atomic_flag_test_and_set(&reported))
+        pause();
+}
+
+/* Files of samples are mapped: where one has no bytes any more, reading them is this signal. */
+static void on_bus_error(int number, siginfo_t *info, void *context)
+{
     (void)context;
     if (info->si_code != BUS_ADRERR) {
         signal(number, SIG_DFL); /* our fault, or the memory's, or somebody's wish */
         raise(number);
         return;
     }
-    /* Several threads may fault at once; the first reports it and ends the process. */
-    while (atomic_flag_test_and_set(&reported))
-        pause();
+    wait_unless_first();
     if (write(STDERR_FILENO, lost_data, strlen(lost_data)) < 0)
         errno = 0;
     _exit(PROCESS_EXIT_DATA);
@@ -155,6 +160,16 @@ void process_init(void)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* under ulimit -f: write() says EFBIG, and we which file */
     catch_lost_data();
+}
+
+void process_exit_for_changed_data(const char *path)
+{
+    wait_unless_first();
+    dprintf(STDERR_FILENO,
+            "%s%s: %s: was modified while in use; a data file must keep its contents until the job "
+            "ends\n",
+            isatty(STDERR_FILENO) ? "\n" : "", program_invocation_short_name, path);
+    _exit(PROCESS_EXIT_DATA);
 }
 
 void process_choose_name(char out[BODY_NAME_MAX], const char *given)

@@ -22,6 +22,10 @@ enum { PROCESS_EXIT_DATA = 2, PROCESS_EXIT_STOPPED = 4, PROCESS_EXIT_FORCED = 7 
  * with PROCESS_EXIT_DATA. */
 void process_init(void);
 
+/* Reports that a data file was modified while in use, and exits with PROCESS_EXIT_DATA.  Any thread
+ * may call it. */
+_Noreturn void process_exit_for_changed_data(const char *path);
+
 /* From now on a stop request is recorded and `notice` is written to stderr.  The notice includes
  * its newline and must stay valid until exit; NULL writes nothing. */
 void process_defer_stop(const char *notice);

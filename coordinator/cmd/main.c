@@ -5,6 +5,7 @@
 #include <coordinator/cmd/command.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/setup/image_loading.h>
+#include <nn/mapping.h>
 
 #include <errno.h>
 #include <stdio.h>
@@ -115,6 +116,7 @@ int main(int argc, char **argv)
 
     (void)argc;
     process_init();
+    nn_set_changed_file_handler(process_exit_for_changed_data);
     switch (command_read(&args, command_list, argv, why)) {
     case COMMAND_INVALID:
         return command_fail(EXIT_USAGE, why);

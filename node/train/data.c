@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 
 #include <nn/data.h>
+#include <nn/mapping.h>
 
 #include <assert.h>
 #include <string.h>
@@ -140,6 +141,20 @@ int data_find(struct data_store *store, const struct body_set *want, const char 
     put_first(store, DATA_STORE_MAX - 1, kept);
     *out = kept.data;
     return 0;
+}
+
+void data_store_drop_mapped(struct data_store *store)
+{
+    struct data_store rest = {.sets = {{.data = NULL}}};
+    size_t count = 0;
+
+    for (size_t i = 0; i < DATA_STORE_MAX; i++) {
+        if (store->sets[i].data && nn_dataset_is_mapped(store->sets[i].data))
+            nn_dataset_free(store->sets[i].data);
+        else
+            rest.sets[count++] = store->sets[i];
+    }
+    *store = rest;
 }
 
 void data_store_close(struct data_store *store)

@@ -30,6 +30,10 @@ struct data_store {
  * it until DATA_STORE_MAX others have been wanted. */
 int data_find(struct data_store *store, const struct body_set *want, const char *dir,
               uint32_t classes, struct nn_dataset **out);
+
+/* Call it when a job no longer uses its sets.  The digest of a mapped set says nothing about what
+ * its file will hold later, so the next job reads and compares the file again. */
+void data_store_drop_mapped(struct data_store *store);
 void data_store_close(struct data_store *store);
 
 #endif

@@ -25,6 +25,9 @@ void engine_close(struct engine *engine)
     engine_drop_workers(engine);
     if (engine->model && engine->model != engine->config->loan.model)
         nn_model_free(engine->model);
+    if (engine->train && engine->config->store)
+        data_store_drop_mapped(engine->config->store);
+    engine->train = engine->test = NULL;
     engine->replica = NULL;
     engine->model = NULL;
     engine->has_state = false;

@@ -33,7 +33,8 @@ gradwire_script_test(NAME e2e_early_signals TIMEOUT 180 LABELS e2e slow
 gradwire_script_test(NAME e2e_b04_half_a_minute TIMEOUT 180 LABELS e2e slow long
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py b04_half_a_minute)
 foreach(case formats_are_one_curve augmented_images_are_one_curve floats_travel evaluation predicted_in_c
-             a_file_that_gets_shorter b19_b20_bad_files)
+             a_file_that_gets_shorter a_file_that_changes_between_jobs a_file_that_changes_in_a_job
+             b19_b20_bad_files)
   gradwire_script_test(NAME e2e_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/data.py ${case})
 endforeach()

@@ -216,6 +216,59 @@ def a_file_that_gets_shorter():
             one_line(finish(victim, expect=2)[1], "a data file was truncated")
 
 
+def write_mapped(place, *folders):
+    """Writes the training images without compression into each folder, and configures the first."""
+    for folder in folders:
+        (place.path / folder).mkdir(exist_ok=True)
+        write_idx(place.path / folder / "images", (600, SIDE, SIDE), read_set(place, "train")[0])
+        (place.path / folder / "train-labels.gz").write_bytes((place.path / "train-labels.gz").read_bytes())
+    place.config["data"]["train"]["images"] = f"{folders[0]}/images"
+    place.write()
+
+
+def overwrite(path):
+    """Changes the last 500 images, but not the file's inode, length or modification time."""
+    before = path.stat()
+    with path.open("r+b") as file:
+        file.seek(-500 * PIXELS, os.SEEK_END)
+        file.write(bytes(500 * PIXELS))
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def a_file_that_changes_between_jobs():
+    """Each job names a new copy of the same data, after the copy that the waiting node has used was spoiled."""
+    with Place() as place:
+        port = free_port()
+        place.node(port, "--stay")
+        for job, spoil in enumerate((overwrite, lambda path: os.truncate(path, 0), os.remove)):
+            write_mapped(place, f"copy{job}")
+            place.train(f"job{job}", "--listen", f"127.0.0.1:{port}")
+            check(place.hash(f"job{job}") == place.hash("job0"), f"job {job} has different weights")
+            spoil(place.path / f"copy{job}/images")
+
+
+def a_file_that_changes_in_a_job():
+    """The process that maps the file ends, and the run reaches the right weights once it has the right data."""
+    with Place(epochs=100000) as place:
+        write_mapped(place, "host", "node")
+
+        # The coordinator must not send changed samples, which the node would keep under the old digest.
+        run, port = listen(place, "sent", 1)
+        overwrite(place.path / "host/images")
+        place.node(port)
+        one_line(finish(run, expect=2)[1], "host/images: was modified while in use")
+
+        write_mapped(place, "host")
+        run, port = listen(place, "own", 1)
+        node = place.node(port, "--data", "node")
+        steps_done(place, "own", 5)
+        overwrite(place.path / "node/images")
+        one_line(finish(node, expect=2)[1], "node/images: was modified while in use")
+        place.node(port, "--data", "node")
+        more_steps(place, "own")
+        stop_and_compare(place, run, "own")
+
+
 def b19_b20_bad_files():
     """One line that names the file and what is wrong with it, code 2, and nothing was started."""
     with Place() as place:
@@ -265,4 +318,5 @@ def b19_b20_bad_files():
 if __name__ == "__main__":
     main({function.__name__: function for function in (
         formats_are_one_curve, augmented_images_are_one_curve, floats_travel, evaluation,
-        predicted_in_c, a_file_that_gets_shorter, b19_b20_bad_files)})
+        predicted_in_c, a_file_that_gets_shorter, a_file_that_changes_between_jobs, a_file_that_changes_in_a_job,
+        b19_b20_bad_files)})

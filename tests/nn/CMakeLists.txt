@@ -4,7 +4,7 @@ foreach(module philox hash kernels steps tiles conv gemm model optim init leaf d
 endforeach()
 gradwire_test(NAME test_gradient SOURCES test_gradient.c nets.c reference.c LIBS nn LABELS nn heavy)
 
-foreach(module order dataset augment cell date)
+foreach(module order dataset checked_rows augment cell date)
   gradwire_test(NAME test_${module} SOURCES test_${module}.c LIBS nn LABELS nn)
 endforeach()
 find_package(ZLIB REQUIRED)

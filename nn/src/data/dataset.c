@@ -9,6 +9,7 @@
  */
 #include "dataset.h"
 
+#include "nn/mapping.h"
 #include "packed.h"
 
 #include <assert.h>
@@ -60,6 +61,38 @@ int dataset_take_answers(struct nn_dataset *data)
     return data->answers ? NN_OK : NN_ENOMEM;
 }
 
+static size_t values_len(const struct nn_dataset *data)
+{
+    return data->inputs * dataset_item(data->element);
+}
+
+static uint8_t *values_of(const struct nn_dataset *data, uint64_t id)
+{
+    assert(id < data->count);
+    return data->values + (size_t)id * values_len(data);
+}
+
+int dataset_seal(struct nn_dataset *data, const char *path)
+{
+    if (!data->contents.mapped)
+        return NN_OK;
+    data->checked = checked_rows_open(path, data->values, (size_t)data->count, values_len(data));
+    return data->checked ? NN_OK : NN_ENOMEM;
+}
+
+bool nn_dataset_is_mapped(const struct nn_dataset *data)
+{
+    return data->contents.mapped;
+}
+
+/* false: the sample has changed in its file. */
+static bool copy_values(const struct nn_dataset *data, uint64_t id, uint8_t *to)
+{
+    memcpy(to, values_of(data, id), values_len(data));
+    return !data->checked ||
+           checked_rows_verify(data->checked, id, checked_rows_hash(0, to, values_len(data)));
+}
+
 int dataset_make_writable(struct nn_dataset *data, enum nn_element element)
 {
     const size_t count = (size_t)data->count * data->inputs, len = count * dataset_item(element);
@@ -70,13 +103,21 @@ int dataset_make_writable(struct nn_dataset *data, enum nn_element element)
     void *values = malloc(len);
     if (!values)
         return NN_ENOMEM;
-    if (element == data->element) {
-        memcpy(values, data->values, len);
-    } else {
-        assert(element == NN_F32);
-        for (size_t i = 0; i < count; i++)
-            ((float *)values)[i] = data->values[i];
+    for (uint64_t id = 0; id < data->count; id++) {
+        void *sample = (uint8_t *)values + id * data->inputs * dataset_item(element);
+
+        if (!copy_values(data, id, sample)) {
+            free(values);
+            return NN_EIO;
+        }
+        if (element != data->element) {
+            assert(element == NN_F32);
+            for (size_t i = data->inputs; i-- > 0;) /* in place, so from the end */
+                ((float *)sample)[i] = ((const uint8_t *)sample)[i];
+        }
     }
+    checked_rows_close(data->checked);
+    data->checked = NULL;
     file_unload(&data->contents);
     data->contents = (struct file_bytes){.at = values, .len = len};
     data->values = values;
@@ -141,6 +182,7 @@ void nn_dataset_free(struct nn_dataset *data)
         return;
     file_unload(&data->contents);
     free(data->answers);
+    checked_rows_close(data->checked);
     free(data->present);
     nn_names_close(&data->files);
     free(data);
@@ -192,8 +234,8 @@ struct nn_digest nn_dataset_digest(const struct nn_dataset *data)
 
     for (uint64_t id = 0; id < data->count; id++)
         assert(nn_dataset_has(data, id));
-    all.values =
-        nn_hash128(data->values, (size_t)data->count * data->inputs * dataset_item(data->element));
+    all.values = data->checked ? checked_rows_digest(data->checked)
+                               : nn_hash128(data->values, (size_t)data->count * values_len(data));
     all.answers = nn_hash128(data->answers, (size_t)data->count * answer_len(data));
     return nn_hash128(&all, sizeof all);
 }
@@ -201,12 +243,6 @@ struct nn_digest nn_dataset_digest(const struct nn_dataset *data)
 static uint8_t *answer_of(const struct nn_dataset *data, uint64_t id)
 {
     return data->answers + (size_t)id * answer_len(data);
-}
-
-static uint8_t *values_of(const struct nn_dataset *data, uint64_t id)
-{
-    assert(id < data->count);
-    return data->values + (size_t)id * data->inputs * dataset_item(data->element);
 }
 
 bool nn_dataset_has(const struct nn_dataset *data, uint64_t id)
@@ -219,9 +255,8 @@ bool nn_dataset_get(const struct nn_dataset *data, uint64_t id, uint8_t *sample)
 {
     size_t len = data->inputs * dataset_item(data->element);
 
-    if (!nn_dataset_has(data, id))
+    if (!nn_dataset_has(data, id) || !copy_values(data, id, sample))
         return false;
-    memcpy(sample, values_of(data, id), len);
     memcpy(sample + len, answer_of(data, id), answer_len(data));
     return true;
 }
@@ -242,6 +277,7 @@ struct gather {
     const struct nn_normalize *normalize;
     float table[BYTE_VALUES]; /* of bytes, normalized */
     const uint8_t *from[SIDE_BY_SIDE];
+    uint8_t copies[SIDE_BY_SIDE][CHECKED_PIECE_LEN];
 };
 
 static float normalized(const struct nn_normalize *normalize, double value)
@@ -301,6 +337,37 @@ static size_t gather_bytes(const struct gather *gather, size_t inputs, size_t co
     return done;
 }
 
+/* Fills `samples` columns of x, which has `count`.  Mapped values are copied piece by piece, so
+ * that the bytes that are checked are those that are used.  false: one has changed. */
+static bool gather_samples(const struct nn_dataset *data, struct gather *gather,
+                           const uint64_t *ids, size_t samples, size_t count, float *x)
+{
+    const size_t item = dataset_item(data->element), piece_inputs = CHECKED_PIECE_LEN / item;
+    uint64_t hashes[SIDE_BY_SIDE] = {0};
+
+    for (size_t first = 0; first < data->inputs; first += piece_inputs) {
+        const size_t left = data->inputs - first,
+                     inputs = left < piece_inputs ? left : piece_inputs;
+        size_t j = 0;
+
+        for (size_t i = 0; i < samples; i++)
+            gather->from[i] = values_of(data, ids[i]) + first * item;
+        for (size_t i = 0; data->checked && i < samples; i++)
+            gather->from[i] = memcpy(gather->copies[i], gather->from[i], inputs * item);
+        for (size_t i = 0; data->checked && i < samples; i++)
+            hashes[i] = checked_rows_hash(hashes[i], gather->from[i], inputs * item);
+        if (data->element == NN_U8 && samples == SIDE_BY_SIDE)
+            j = gather_bytes(gather, inputs, count, x + first * count);
+        for (; j < inputs; j++)
+            gather_values(data, gather, j, samples, x + (first + j) * count);
+    }
+    for (size_t i = 0; data->checked && i < samples; i++) {
+        if (!checked_rows_verify(data->checked, ids[i], hashes[i]))
+            return false;
+    }
+    return true;
+}
+
 /* Packed samples may come from the network, so values beyond a sample's end are dropped. */
 static void gather_packed(const struct nn_dataset *data, const struct nn_normalize *normalize,
                           const uint64_t *ids, size_t count, float *x, uint32_t *labels)
@@ -338,18 +405,12 @@ int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *
     }
     for (size_t first = 0; first < count; first += SIDE_BY_SIDE) {
         size_t samples = count - first < SIDE_BY_SIDE ? count - first : SIDE_BY_SIDE;
-        size_t j = 0;
 
-        for (size_t i = 0; i < samples; i++) {
-            gather.from[i] = values_of(data, ids[first + i]);
-            if (data->targets == 0 && labels != NULL)
-                memcpy(&labels[first + i], answer_of(data, ids[first + i]), sizeof *labels);
-        }
-        if (data->element == NN_U8 && samples == SIDE_BY_SIDE)
-            j = gather_bytes(&gather, data->inputs, count, x + first);
-        for (; j < data->inputs; j++)
-            gather_values(data, &gather, j, samples, x + j * count + first);
+        if (!gather_samples(data, &gather, ids + first, samples, count, x + first))
+            return NN_EIO;
     }
+    for (size_t i = 0; data->targets == 0 && labels != NULL && i < count; i++)
+        memcpy(&labels[i], answer_of(data, ids[i]), sizeof *labels);
     return NN_OK;
 }
 

@@ -8,6 +8,7 @@
  */
 
 #include "../io/array.h"
+#include "../io/checked_rows.h"
 #include "../text/names.h"
 
 struct nn_dataset {
@@ -17,12 +18,13 @@ struct nn_dataset {
     uint32_t rank;   /* of a sample in its file; 0: a line of a table, or from a stranger */
     size_t shape[ARRAY_RANK_MAX];
     enum nn_element element;
-    struct file_bytes contents; /* what the values lie in */
-    uint8_t *values;            /* (count, inputs) elements; not aligned */
-    struct names files;         /* of an image folder: one per sample */
-    uint32_t targets;           /* numbers that a sample has instead of a label; 0: it has one */
-    uint8_t *answers;           /* (count) labels, u32, or (count, targets) f32 */
-    _Atomic uint64_t *present;  /* a bit for each sample; NULL: all are here */
+    struct file_bytes contents;   /* what the values lie in */
+    uint8_t *values;              /* (count, inputs) elements; not aligned */
+    struct checked_rows *checked; /* guards values that stay in a mapped file; otherwise NULL */
+    struct names files;           /* of an image folder: one per sample */
+    uint32_t targets;             /* numbers that a sample has instead of a label; 0: it has one */
+    uint8_t *answers;             /* (count) labels, u32, or (count, targets) f32 */
+    _Atomic uint64_t *present;    /* a bit for each sample; NULL: all are here */
 };
 
 /* Bytes of one. */
@@ -37,6 +39,10 @@ int dataset_take_answers(struct nn_dataset *data);
 
 /* Labels or targets of a sample. */
 uint32_t dataset_answers(const struct nn_dataset *data);
+
+/* Ends the loading of the file at `path`.  From now on, mapped values are checked whenever they are
+ * read.  NN_ENOMEM. */
+int dataset_seal(struct nn_dataset *data, const char *path);
 
 /* Moves the values to aligned memory of their own if necessary.  Bytes may be widened to floats. */
 int dataset_make_writable(struct nn_dataset *data, enum nn_element element);

@@ -29,6 +29,25 @@ int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *
     return NN_OK;
 }
 
+void nn_load_begin(struct load *load)
+{
+    if (load->contents)
+        return;
+    load->stamp = file_stamp(load->path);
+    load->answers_stamp = file_stamp(load->source->answers_path);
+}
+
+int nn_load_end(const struct load *load, struct nn_dataset *data)
+{
+    if (load->contents)
+        return NN_OK;
+    if (dataset_seal(data, load->path))
+        return load_no_memory(load);
+    const int err = file_check_stamp(load->path, load->stamp, load->error);
+    return err ? err
+               : file_check_stamp(load->source->answers_path, load->answers_stamp, load->error);
+}
+
 size_t nn_load_inputs(const struct load *load)
 {
     const struct nn_shape input = load->options->input;

@@ -28,6 +28,7 @@ struct load {
     bool is_inspection;        /* no trained model depends on how the file is read */
     /* NULL: workbooks are refused, so that the program need not link their libraries. */
     int (*read_workbook)(struct grid *grid, const struct file_bytes *file);
+    struct file_stamp stamp, answers_stamp; /* from nn_load_begin */
 };
 
 /* With an empty schema: plain numbers by position, labels from 0. */
@@ -36,6 +37,11 @@ struct load nn_load_plain(const struct nn_source *source, const struct nn_data_o
 
 /* The bytes of a file, or a copy of the contents. */
 int nn_load_bytes(const struct load *load, const char *path, struct file_bytes *out);
+
+/* These enclose the reading of a dataset, and the second seals it.  NN_EIO: a file was written in
+ * between, so the samples may be a mixture of two versions. */
+void nn_load_begin(struct load *load);
+int nn_load_end(const struct load *load, struct nn_dataset *data);
 
 /* Values in a sample of the model; 0: any number. */
 size_t nn_load_inputs(const struct load *load);

@@ -240,6 +240,27 @@ void file_release(const struct file_bytes *bytes, size_t *from, size_t to)
     *from = to;
 }
 
+struct file_stamp file_stamp(const char *path)
+{
+    struct stat info;
+
+    if (!path || stat(path, &info) < 0 || !S_ISREG(info.st_mode))
+        return (struct file_stamp){.inode = 0};
+    const uint64_t modified_ns =
+        (uint64_t)info.st_mtim.tv_sec * 1000000000 + (uint64_t)info.st_mtim.tv_nsec;
+    return (struct file_stamp){info.st_ino, (uint64_t)info.st_size, modified_ns};
+}
+
+int file_check_stamp(const char *path, struct file_stamp stamp, struct nn_error *error)
+{
+    const struct file_stamp now = file_stamp(path);
+    const bool differs = now.len != stamp.len || now.modified_ns != stamp.modified_ns;
+
+    if (path && now.inode == stamp.inode && differs)
+        return file_fail(error, NN_EIO, path, "was modified while it was being read");
+    return NN_OK;
+}
+
 static int write_all(int fd, const struct file_span *span)
 {
     const char *from = span->bytes;

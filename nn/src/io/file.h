@@ -66,6 +66,17 @@ void file_unload(struct file_bytes *bytes);
  * *from.  They stay readable. */
 void file_release(const struct file_bytes *bytes, size_t *from, size_t to);
 
+/* The metadata that a write changes.  It is zero unless the path, which may be NULL, is a file. */
+struct file_stamp {
+    uint64_t inode, len, modified_ns;
+};
+
+struct file_stamp file_stamp(const char *path);
+
+/* NN_EIO: the file has been written since the stamp.  Replacing or removing it does not count,
+ * because a reader keeps the file that it has opened. */
+int file_check_stamp(const char *path, struct file_stamp stamp, struct nn_error *error);
+
 struct file_span {
     const void *bytes;
     size_t len;

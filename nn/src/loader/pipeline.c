@@ -220,8 +220,11 @@ static int run(struct nn_data *out, struct load load)
     options.input.width += options.input.width == 0;
     load.options = &options;
     load.read_workbook = load.contents ? NULL : nn_worksheet_read;
-    const int err = data.samples && (data.held_out || !splits) ? run_stages(&data, &load)
-                                                               : load_no_memory(&load);
+    nn_load_begin(&load);
+    int err = data.samples && (data.held_out || !splits) ? run_stages(&data, &load)
+                                                         : load_no_memory(&load);
+    if (!err)
+        err = nn_load_end(&load, data.samples);
     if (err)
         nn_data_free(&data);
     else

@@ -24,7 +24,7 @@ static int read_plain(struct nn_dataset **out, const struct nn_source *source, u
                       struct nn_error *error)
 {
     const struct nn_data_options options = {.outputs = outputs};
-    const struct load load = nn_load_plain(source, &options, error);
+    struct load load = nn_load_plain(source, &options, error);
 
     if (outputs == 0 && (source->columns || source->answers_path))
         return file_fail(error, NN_EINVAL, source->path,
@@ -32,8 +32,10 @@ static int read_plain(struct nn_dataset **out, const struct nn_source *source, u
     struct nn_dataset *data = dataset_new();
     if (!data)
         return load_no_memory(&load);
-    const int err =
-        source->format == NN_TABLE ? nn_encode_table(data, &load) : read_arrays(data, &load);
+    nn_load_begin(&load);
+    int err = source->format == NN_TABLE ? nn_encode_table(data, &load) : read_arrays(data, &load);
+    if (!err)
+        err = nn_load_end(&load, data);
     if (err)
         nn_dataset_free(data);
     else
