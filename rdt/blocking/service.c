@@ -243,18 +243,12 @@ static int on_event(struct rdt_socket *s, const struct rdt_event *event, uint64_
     return err ? err : rxqueue_admit(&s->rx, now_ns);
 }
 
-/* Whether the other end has closed or refused the socket's TCP stream.  An outage does neither. */
 static bool has_closed_stream(const struct rdt_socket *s)
 {
     struct rdt_addr peer;
 
-    if (rdt_peer(s->rx.ep, s->conn, &peer))
-        return false;
-    const struct rdt_path path = service_path(s->service, &peer);
-    const int error = path.tcp_error;
-    const bool was_rejected = error == ECONNREFUSED || error == ECONNRESET || error == EPIPE;
-
-    return path.is_tcp && (was_rejected || rdt_addr_is_stream(&path.remote));
+    return rdt_peer(s->rx.ep, s->conn, &peer) == 0 &&
+           loop_has_closed_stream(thread_driver(s->service->thread), &peer);
 }
 
 /* The silence so far counts against a new limit, so it must not be shortened late in a silence. */

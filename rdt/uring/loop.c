@@ -337,6 +337,11 @@ int loop_network_error(const struct rdt_uring *u)
     return u->carriers.has_met_closed_port ? ECONNREFUSED : u->sender.stats.last_error;
 }
 
+bool loop_has_closed_stream(const struct rdt_uring *u, const struct rdt_addr *peer)
+{
+    return u->carriers.tcp && tcp_has_closed_stream(u->carriers.tcp, peer);
+}
+
 bool loop_warning(const struct rdt_uring *u, char *why, size_t why_cap)
 {
     enum { HARMLESS_DROPS = 16 };

@@ -28,6 +28,9 @@ bool loop_is_inherited(const struct rdt_uring *u);
 /* ECONNREFUSED if a datagram has met a closed port, or else the errno of the last failed send. */
 int loop_network_error(const struct rdt_uring *u);
 
+/* As tcp_has_closed_stream; false without TCP. */
+bool loop_has_closed_stream(const struct rdt_uring *u, const struct rdt_addr *peer);
+
 /* As rdt_socket_warning.  Any thread may call it. */
 bool loop_warning(const struct rdt_uring *u, char *why, size_t why_cap);
 

@@ -150,6 +150,16 @@ void tcp_path(struct tcp *t, const struct rdt_addr *peer, struct rdt_path *out)
         *out = fallback_path(f);
 }
 
+bool tcp_has_closed_stream(struct tcp *t, const struct rdt_addr *peer)
+{
+    if (rdt_addr_is_stream(peer))
+        return !acceptor_find(&t->acceptor, peer);
+    const struct fallback *f = find_fallback(t, peer);
+    const int error = f && f->is_tcp ? f->tcp_error : 0;
+
+    return error == ECONNREFUSED || error == ECONNRESET || error == EPIPE;
+}
+
 int tcp_prefer(struct tcp *t, const struct rdt_addr *peer)
 {
     struct fallback *f = find_fallback(t, peer);

@@ -35,6 +35,10 @@ int tcp_fd(const struct tcp *t);
 int tcp_allow(struct tcp *t, const struct rdt_addr *peer, uint64_t now_ns);
 void tcp_path(struct tcp *t, const struct rdt_addr *peer, struct rdt_path *out);
 
+/* Whether the other end has closed or refused the stream that `peer` depends on.  An outage does
+ * neither. */
+bool tcp_has_closed_stream(struct tcp *t, const struct rdt_addr *peer);
+
 /* As rdt_uring_prefer_tcp. */
 int tcp_prefer(struct tcp *t, const struct rdt_addr *peer);
 

@@ -226,6 +226,20 @@ START_TEST(tcp__a_connection_survives_a_broken_or_stalled_stream)
 }
 END_TEST
 
+START_TEST(tcp__a_closed_stream_is_not_an_outage)
+{
+    size_t len;
+
+    endpoint.dead_ns = 1000000000;
+    endpoint.outage_ns = RDT_FOREVER;
+    drop_udp();
+    connect_pair();
+    netns_run("nft 'add rule inet test in tcp flags & rst == 0 reject with tcp reset'");
+    ck_assert_int_eq(rdt_socket_receive(client, NULL, 0, &len, RDT_FOREVER), RDT_ECONN);
+    ck_assert_int_eq(rdt_socket_receive(server, NULL, 0, &len, RDT_FOREVER), RDT_ECONN);
+}
+END_TEST
+
 START_TEST(tcp__unauthenticated_streams_are_limited_in_number_and_time)
 {
     uint8_t probe[PROBE] = "rdt-tcp1\xf2token of a test";
@@ -309,6 +323,7 @@ int main(void)
     tcase_add_test(tcase, tcp__the_delivery_rate_is_reported);
     tcase_add_test(tcase, tcp__a_connection_leaves_udp_and_returns);
     tcase_add_loop_test(tcase, tcp__a_connection_survives_a_broken_or_stalled_stream, 0, 2);
+    tcase_add_test(tcase, tcp__a_closed_stream_is_not_an_outage);
     tcase_add_test(tcase, tcp__unauthenticated_streams_are_limited_in_number_and_time);
     tcase_add_test(tcase, tcp__malformed_bytes_end_only_their_stream);
     tcase_add_test(tcase, tcp__a_wrong_key_is_refused_and_its_source_reported);
