@@ -2,8 +2,11 @@
 # SPDX-License-Identifier: MIT
 """tools/bench/transport works: a small round of it, over loopback, and the tables it prints."""
 import pathlib
+import socket
 import subprocess
 import sys
+import tempfile
+import time
 import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -13,6 +16,9 @@ HERE = ROOT / "tools" / "bench" / "transport"
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(HERE))
 import measure  # noqa: E402
+import places  # noqa: E402
+import programs  # noqa: E402
+import recordings  # noqa: E402
 
 
 def run(*words):
@@ -26,7 +32,7 @@ class Run(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertNotIn("failed", done.stdout)
         self.assertIn("too short", done.stdout)
-        for who in ("rdt ", "tcp-cubic", "enet", "udp-uring"):
+        for who in ("rdt ", "rdt-blocking-key", "tcp-cubic", "enet", "udp-uring"):
             self.assertIn(who, done.stdout)
 
     def test_only_the_chosen_cases_and_contenders_run(self):
@@ -66,6 +72,59 @@ class Measuring(unittest.TestCase):
                                        {"rate": 1e9, "loss": 0.2})
         self.assertAlmostEqual(figures["possible"], 1)
         self.assertAlmostEqual(figures["over_ideal"], 1)
+
+    def test_each_side_pays_for_its_kernel_in_the_emulator(self):
+        self.assertEqual(measure.cpu_per_gigabyte(2, 4, [6, 10], 2e9),
+                         {"cpu_send": 4, "cpu_receive": 7, "cpu": 11, "cpu_emulator": 8})
+
+
+class Interval(unittest.TestCase):
+    def setUp(self):
+        self.built = programs.build(BUILD / "bin/rdt-bench", BUILD / "peers", ["peer_tcp"])
+        self.addCleanup(programs.stop_all)
+
+    def test_a_final_stall_counts_and_a_partial_message_does_not(self):
+        port = programs.free_port()
+        receiver = programs.Program([self.built["peer_tcp"], "recv", "--port", port, "--chunk", 100, "--secs", 2,
+                                     "--start", time.monotonic_ns()], programs.RECEIVER_CPU)
+        receiver.wait_until_bound(port)
+        with socket.create_connection(("127.0.0.1", port)) as sender:
+            sender.sendall(bytes(250))
+            got = programs.fields(receiver.finish(LIMIT_S), "RECV")
+        self.assertEqual((got["bytes"], got["secs"]), (200, 2))
+        self.assertTrue(1 < got["wait"] < 2, got)
+
+    def test_a_late_sender_measures_nothing(self):
+        command = [self.built["defaults-bench"], "send", "--port", str(programs.free_port()), "--start", "1"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("--start passed", done.stderr)
+
+    def test_the_event_loop_delivers_whole_messages(self):
+        figures = measure.interval(self.built, "rdt-loop", places.Loopback(1), 50000, 1)
+        self.assertEqual(figures["bps"] / 8 % 50000, 0)
+
+
+class Recordings(unittest.TestCase):
+    def setUp(self):
+        self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
+
+    def test_files_of_one_name_belong_together(self):
+        for name in ("a.up", "a.down", "b.bw", "b.delay", "c.csv", "README.txt", ".hidden"):
+            (self.folder / name).touch()
+        up, down = (f"trace={self.folder}/a.{suffix},delay=20ms" for suffix in ("up", "down"))
+        delays = f"delays={self.folder}/b.delay"
+        self.assertEqual(recordings.links(self.folder),
+                         {"a.up": (up, down), "a.down": (down, up),
+                          "b.bw": (f"trace={self.folder}/b.bw,{delays}", delays),
+                          "c.csv": (f"trace={self.folder}/c.csv", "delay=20ms")})
+
+    def test_a_bad_folder_is_refused_at_the_start(self):
+        for name, message in (("README", "no recordings"), ("bad.up", r"bad\.up\D+3"), ("a,b", "comma")):
+            (self.folder / name).write_text("1\n2\nthree\n")
+            done = run("--recordings", self.folder)
+            self.assertEqual((done.returncode, done.stdout), (2, ""))
+            self.assertRegex(done.stderr, message)
 
 
 if __name__ == "__main__":

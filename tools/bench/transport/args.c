@@ -8,8 +8,6 @@
 #include <string.h>
 #include <time.h>
 
-enum { SIZE_MAX_BYTES = 64 << 20 };
-
 /* What set_option says of words that it does not take. */
 enum { UNKNOWN = 0, BAD_VALUE = -1, NO_VALUE = -2 };
 
@@ -37,6 +35,9 @@ static const char usage[] =
     "                  --peers N (1)\n"
     "  --socket N      size of each socket buffer in bytes (the library's default)\n"
     "  --settle S      recv: exclude the first S seconds from the result (0)\n"
+    "                  defaults-bench, TCP and QUIC also take it for ping\n"
+    "  --start NS      defaults-bench, TCP, QUIC: send connects at this CLOCK_MONOTONIC time,\n"
+    "                  and recv measures the --secs seconds that follow\n"
     "  --dead S        seconds of silence before a peer times out (the library's default)\n"
     "  --mss N         largest UDP payload (from the route's MTU)\n"
     "  --chunk N       recv, send: bytes per message (1048576)\n"
@@ -98,9 +99,10 @@ static const struct number numbers[] = {
     {"--mss", 88, 65507, U32, offsetof(struct args, mss)},
     {"--wnd", 1, UINT64_MAX / 2, U64, offsetof(struct args, window)},
     {"--bytes", 1, UINT64_MAX / 2, U64, offsetof(struct args, bytes)},
-    {"--size", 1, SIZE_MAX_BYTES, SIZE, offsetof(struct args, size)},
-    {"--reply", 1, SIZE_MAX_BYTES, SIZE, offsetof(struct args, reply)},
-    {"--budget", 0, SIZE_MAX_BYTES, SIZE, offsetof(struct args, budget)},
+    {"--start", 1, UINT64_MAX / 2, U64, offsetof(struct args, start_ns)},
+    {"--size", 1, ARGS_MESSAGE_MAX, SIZE, offsetof(struct args, size)},
+    {"--reply", 1, ARGS_MESSAGE_MAX, SIZE, offsetof(struct args, reply)},
+    {"--budget", 0, ARGS_MESSAGE_MAX, SIZE, offsetof(struct args, budget)},
     {"--count", 1, 100000000, SIZE, offsetof(struct args, count)},
     {"--peers", 1, 65536, SIZE, offsetof(struct args, peers)},
     {"--threads", 1, 256, SIZE, offsetof(struct args, threads)},
@@ -304,9 +306,10 @@ void report_ping(double *samples_us, size_t count)
         printf("PING n=0\n");
     } else {
         qsort(samples_us, count, sizeof *samples_us, compare);
-        printf("PING n=%zu p50=%.1f p99=%.1f p999=%.1f max=%.1f\n", count,
-               at_share(samples_us, count, 0.5), at_share(samples_us, count, 0.99),
-               at_share(samples_us, count, 0.999), samples_us[count - 1]);
+        printf("PING n=%zu p50=%.1f p95=%.1f p99=%.1f p999=%.1f max=%.1f\n", count,
+               at_share(samples_us, count, 0.5), at_share(samples_us, count, 0.95),
+               at_share(samples_us, count, 0.99), at_share(samples_us, count, 0.999),
+               samples_us[count - 1]);
     }
     fflush(stdout);
 }

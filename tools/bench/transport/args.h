@@ -19,6 +19,8 @@
 extern "C" {
 #endif
 
+enum { ARGS_MESSAGE_MAX = 64 << 20 };
+
 struct args {
     const char *role;
     const char *ip;     /* recv, pong, mirror, hold: bind to it; the others: go there */
@@ -41,8 +43,9 @@ struct args {
     size_t socket;    /* bytes of the receive buffer of the socket; 0: the program's default */
     size_t chunk;     /* bytes a message or call; 0: the program's default */
     uint64_t bytes;
+    uint64_t start_ns; /* on CLOCK_MONOTONIC, see interval.h; 0: at once */
     double secs;
-    double settle; /* recv, one sender: of secs, so many are not counted */
+    double settle; /* recv with one sender, ping of stream.h: of secs, so many are not counted */
     double dead;   /* seconds of silence after which a peer is dead; 0: the program's default */
 };
 
@@ -61,7 +64,7 @@ double clock_seconds(void);
 /* "RECV bytes=.. secs=.." */
 void report_receive(uint64_t bytes, double secs);
 
-/* "PING n=.. p50=.. p99=.. p999=.. max=.." in microseconds.  Sorts the samples. */
+/* "PING n=.. p50=.. p95=.. p99=.. p999=.. max=.." in microseconds.  Sorts the samples. */
 void report_ping(double *samples_us, size_t count);
 
 #ifdef __cplusplus

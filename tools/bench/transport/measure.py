@@ -8,7 +8,10 @@ from programs import CONTENDERS, RECEIVER_CPU, SENDER_CPU, Program, every, field
 LINGER = 0.3  # a sender has so long to end after its receiver
 SETTLE = 0.02
 START = 9.0  # of a program that waits for somebody
+LEAD_NS = 500_000_000  # Both programs start within this time.
 PACKET = 1500
+REQUEST_BYTES = 70_000
+WARM_UP = 1.0  # seconds of requests that are not counted
 INCAST_PEERS = 32
 INCAST_BYTES = 1 << 20
 INCAST_SOCKET = 256 << 10
@@ -47,27 +50,42 @@ def seconds_taken(contender, got, size, secs):
     return None if contender.startswith("rdt") else secs
 
 
-def bulk(built, contender, place, size, secs):
+def cpu_per_gigabyte(sender_s: float, receiver_s: float, kernel_s: list[float], size: float) -> dict[str, float]:
+    """Charges each side for its program, and for what its kernel did when the emulator delivered a packet."""
+    gigabytes = size / 1e9
+    sending, receiving = sender_s + kernel_s[0], receiver_s + kernel_s[1]
+    return {"cpu_send": sending / gigabytes, "cpu_receive": receiving / gigabytes,
+            "cpu": (sending + receiving) / gigabytes, "cpu_emulator": sum(kernel_s) / gigabytes}
+
+
+def bulk(built, contender, place, size, secs, **more):
     """Goodput, processor seconds per GB, and what it cost the link."""
     receiver, sender = start_pair(built, contender, place, ("recv", "send"), bytes=int(size),
-                                  secs=secs)
+                                  secs=secs, **more)
     got = fields(receiver.finish(secs + START), "RECV")
-    sender.finish(LINGER)
+    sender.stop()  # What it sends from now on would count as the transfer's cost.
     if not got or not got["bytes"] or not got["secs"]:
         return None
     taken = seconds_taken(contender, got, int(size), secs)
     if taken is None:
         print(f"    {contender} ended after {got['bytes']:.0f} bytes and {got['secs']:.1f} s")
         return None
-    gigabytes = got["bytes"] / 1e9
     figures = {"bps": got["bytes"] * 8 / taken,
-               "cpu_send": sender.cpu / gigabytes, "cpu_receive": receiver.cpu / gigabytes,
-               "cpu": (sender.cpu + receiver.cpu) / gigabytes}
+               **cpu_per_gigabyte(sender.cpu, receiver.cpu, place.kernel_seconds(), got["bytes"])}
+    if "wait" in got:
+        figures["wait"] = got["wait"]
     if place.network and place.ip != "127.0.0.1":
         row = place.counters()
         figures["wire"] = row["bytes"] / got["bytes"]
         figures["queue"] = row["queue_dropped"] / row["put"]
     return figures
+
+
+def interval(built, contender, place, message_size, secs):
+    """A transfer during a fixed stretch of the link, the handshake included; see interval.h."""
+    place.restart()
+    start_ns = time.monotonic_ns() + LEAD_NS
+    return bulk(built, contender, place, 10 ** 15, round(secs, 3), chunk=message_size, start=start_ns)
 
 
 def against_link(figures, contender, link):
@@ -97,6 +115,11 @@ def ping(built, contender, place, size, count, secs, **more):
     answerer, asker = start_pair(built, contender, place, ("pong", "ping"), size=size,
                                  count=max(1, int(count)), secs=secs, **more)
     return samples(asker, answerer, secs)
+
+
+def requests(built, contender, place, secs):
+    """Requests and replies of 70 kB, one at a time, on a connection that they have warmed up."""
+    return ping(built, contender, place, REQUEST_BYTES, 10 ** 6, WARM_UP + secs, settle=WARM_UP)
 
 
 def loaded_ping(built, contender, place, size, count, secs):

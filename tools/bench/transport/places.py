@@ -39,6 +39,13 @@ class Place:
         """What side 0's link has counted."""
         return self.network.counters()[0]
 
+    def restart(self) -> None:
+        """Takes a link that varies back to its beginning."""
+
+    def kernel_seconds(self) -> list[float]:
+        """Returns the CPU time that each side's network stack has used in the emulator's process."""
+        return [0, 0]
+
     def close(self):
         if self.network:
             with nets.locked():
@@ -94,21 +101,38 @@ class Link(Place):
 
     narrow = True
     text = ""
+    back = ""  # the return path, if it differs
     batching = False  # the emulator can batch only UDP, which is unfair to TCP
     route = ""  # options of ip-route(8)
+    setup = ""  # a script for both sides
 
     def __init__(self, seed):
         super().__init__(seed)
-        self.network = nets.up(f"bench-{os.getpid()}", 2, [f"{self.text},seed={seed}"], "ours",
-                               stay=False, batching=self.batching)
+        self.texts = [f"{text},seed={seed}" for text in (self.text, self.back or self.text)]
+        self.network = nets.up(f"bench-{os.getpid()}", 2, self.texts, "ours", stay=False, batching=self.batching)
         self.ip = self.network.address(1)
-        if self.route:
-            for side in (0, 1):
+        for side in (0, 1):
+            if self.setup:
+                self.configure(side, self.setup)
+            if self.route:
                 self.configure(side, f"ip route change 10.77.0.0/24 dev link0 {self.route}")
 
     def enter(self, side):
         return self.network.node(side)
 
+    def restart(self) -> None:
+        # The data's direction comes last, so that the time to read a trace does not shift it.
+        for side in (1, 0):
+            self.network.command(f"set {side} {self.texts[side]}")
+
+    def kernel_seconds(self) -> list[float]:
+        return [row["kernel_ns"] / 1e9 for row in self.network.counters()]
+
 
 def link(text, **more):
     return type("Link", (Link,), {"text": text, **more})
+
+
+def profile(name: str) -> type[Link]:
+    """A generated link, which the seed selects."""
+    return link(f"profile={name}")

@@ -18,10 +18,14 @@ ETHERNET = ["--mss", "1472"]  # the largest UDP payload where the MTU is 1500
 UPDATE = 4 << 20  # bytes of a model update ...
 BUDGET = UPDATE // 50  # ... and how many of them rdt-bounded lets be missing
 
+OURS = ("rdt-bench", "defaults-bench")  # The project's build makes these.
+
 # Program -> (source, compiler, libraries, the package that is beyond what the build needs)
 SOURCES = {
     "peer_tcp": ("peer_tcp.c", "cc", [], None),
     "peer_tls": ("peer_tcp.c", "cc", ["-DWITH_TLS", HERE / "tls.c", "-lssl", "-lcrypto"], "libssl-dev"),
+    "peer_quic": ("peer_quic.c", "cc", ["-lngtcp2_crypto_gnutls", "-lngtcp2", "-lgnutls"],
+                  "-t bookworm-backports libngtcp2-dev libngtcp2-crypto-gnutls-dev libgnutls28-dev"),
     "peer_udp": ("peer_udp.c", "cc", [], None),
     "peer_uring": ("peer_uring.c", "cc", ["-luring"], "liburing-dev"),
     "peer_enet": ("peer_enet.c", "cc", ["-lenet"], "libenet-dev"),
@@ -40,6 +44,11 @@ CONTENDERS = {
     "rdt-no-gso": ("rdt-bench", ["--mode", "no-gso,no-gro"], ETHERNET, 1424),
     "rdt-encrypted": ("rdt-bench", ["--mode", "encrypt"], ETHERNET, 1416),
     "rdt-chacha": ("rdt-bench", ["--mode", "chacha"], ETHERNET, 1416),
+    "rdt-blocking": ("defaults-bench", [], [], 1424),
+    "rdt-blocking-key": ("defaults-bench", ["--mode", "encrypt"], [], 1416),
+    "rdt-loop": ("defaults-bench", ["--mode", "loop"], [], 1424),
+    "quic-bbr": ("peer_quic", ["--mode", "bbr"], [], 1438),
+    "quic-cubic": ("peer_quic", ["--mode", "cubic"], [], 1438),
     "tls": ("peer_tls", ["--mode", "cubic"], [], 1446),
     "tcp-spin": ("peer_tcp", ["--mode", "spin"], [], 1448),
     "tcp-cubic": ("peer_tcp", ["--mode", "cubic"], [], 1448),
@@ -65,10 +74,10 @@ def is_newer(made, sources):
 def build(bench, where, names=SOURCES):
     """Returns {program: path}, and says in a line each what is left out."""
     where.mkdir(parents=True, exist_ok=True)
-    built = {"rdt-bench": bench}
+    built = {name: pathlib.Path(bench).with_name(name) for name in OURS} if bench else {}
     flags = ["-O2", "-D_GNU_SOURCE"]
     headers = list(HERE.glob("*.h"))
-    shared = [where / "args.o", where / "stream.o"]
+    shared = [where / "args.o", where / "stream.o", where / "interval.o"]
     for made in shared:
         source = HERE / f"{made.stem}.c"
         if not is_newer(made, [source, *headers]):

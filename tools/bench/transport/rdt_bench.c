@@ -48,6 +48,10 @@ int main(int argc, char **argv)
     const struct args args = args_parse(argc, argv);
 
     check_mode(args.mode);
+    if (args.start_ns > 0) {
+        fputs("rdt-bench: --start is not supported; use defaults-bench\n", stderr);
+        return 2;
+    }
     for (size_t i = 0; i < sizeof roles / sizeof roles[0]; i++)
         if (args_role_is(&args, roles[i].name))
             return roles[i].play(&args);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Bulk and ping-pong over a stream of bytes. */
 #include "stream.h"
+#include "interval.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -12,7 +13,13 @@ enum {
     NOBODY_S = 6, /* so long a receiver that cannot be limited waits for the first byte */
 };
 
-static char bytes[STREAM_CALL_BYTES];
+static char bytes[ARGS_MESSAGE_MAX];
+
+/* A transport of messages needs capacity for all that one put has sent. */
+static size_t get_cap(const struct stream_ops *ops)
+{
+    return ops->put_bytes > STREAM_CALL_BYTES ? ops->put_bytes : STREAM_CALL_BYTES;
+}
 
 static bool put_all(const struct stream_ops *ops, intptr_t connection, size_t len)
 {
@@ -29,7 +36,7 @@ static bool put_all(const struct stream_ops *ops, intptr_t connection, size_t le
 static bool get_all(const struct stream_ops *ops, intptr_t connection, size_t len)
 {
     while (len > 0) {
-        const long n = ops->get(connection, bytes, len < sizeof bytes ? len : sizeof bytes);
+        const long n = ops->get(connection, bytes, len < get_cap(ops) ? len : get_cap(ops));
 
         if (n <= 0)
             return false;
@@ -92,7 +99,7 @@ static void receive(const struct args *args, const struct stream_ops *ops)
     connection = ops->accept(args);
     if (ops->limit)
         ops->limit(connection, args->secs);
-    while ((n = ops->get(connection, bytes, sizeof bytes)) > 0) {
+    while ((n = ops->get(connection, bytes, get_cap(ops))) > 0) {
         count((uint64_t)n, args->settle);
         if (meter.got >= args->bytes || meter.last - meter.begin > args->secs)
             break;
@@ -100,11 +107,25 @@ static void receive(const struct args *args, const struct stream_ops *ops)
     report_receive(meter.got, meter.last - meter.first);
 }
 
+static void receive_interval(const struct args *args, const struct stream_ops *ops)
+{
+    intptr_t connection;
+    long n;
+
+    interval_open(args);
+    connection = ops->accept(args);
+    while ((n = ops->get(connection, bytes, get_cap(ops))) > 0)
+        interval_count((uint64_t)n);
+    interval_finish();
+}
+
 static void send_all(const struct args *args, const struct stream_ops *ops)
 {
     const size_t chunk = args->chunk && args->chunk < ops->put_bytes ? args->chunk : ops->put_bytes;
-    const intptr_t connection = ops->connect(args);
+    intptr_t connection;
 
+    interval_await(args);
+    connection = ops->connect(args);
     for (uint64_t left = args->bytes; left > 0;) {
         const size_t n = left < chunk ? (size_t)left : chunk;
 
@@ -114,7 +135,7 @@ static void send_all(const struct args *args, const struct stream_ops *ops)
     }
     if (ops->shut)
         ops->shut(connection);
-    while (ops->get(connection, bytes, sizeof bytes) > 0)
+    while (ops->get(connection, bytes, get_cap(ops)) > 0)
         continue; /* until the receiver goes */
 }
 
@@ -147,9 +168,12 @@ static void ping(const struct args *args, const struct stream_ops *ops)
     while (count < args->count && clock_seconds() - start < args->secs) {
         const double sent = clock_seconds();
 
-        if (!put_all(ops, connection, args->size) || !get_all(ops, connection, answer_len(args)))
-            break;
-        samples[count++] = (clock_seconds() - sent) * 1e6;
+        if (!put_all(ops, connection, args->size) || !get_all(ops, connection, answer_len(args))) {
+            fprintf(stderr, "%s: the connection ended after %zu replies\n", ops->program, count);
+            exit(1);
+        }
+        if (sent - start >= args->settle)
+            samples[count++] = (clock_seconds() - sent) * 1e6;
     }
     report_ping(samples, count);
     free(samples);
@@ -157,7 +181,9 @@ static void ping(const struct args *args, const struct stream_ops *ops)
 
 void stream_run(const struct args *args, const struct stream_ops *ops)
 {
-    if (args_role_is(args, "recv"))
+    if (args_role_is(args, "recv") && args->start_ns > 0)
+        receive_interval(args, ops);
+    else if (args_role_is(args, "recv"))
         receive(args, ops);
     else if (args_role_is(args, "send"))
         send_all(args, ops);

@@ -13,11 +13,11 @@
 extern "C" {
 #endif
 
-enum { STREAM_CALL_BYTES = 262144 }; /* a get asks for at most so many */
+enum { STREAM_CALL_BYTES = 262144 }; /* a get asks for at most so many, or put_bytes */
 
 struct stream_ops {
     const char *program;
-    size_t put_bytes; /* a put is given at most so many */
+    size_t put_bytes; /* a put is given at most so many, up to ARGS_MESSAGE_MAX */
 
     /* A connection; they end the program when there is none. */
     intptr_t (*accept)(const struct args *args);

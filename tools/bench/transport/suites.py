@@ -4,12 +4,13 @@ import dataclasses
 import typing
 
 import measure
-from places import Link, Loopback, NarrowLoopback, OwnLoopback, PlainLoopback, Port, link
+from places import Link, Loopback, NarrowLoopback, OwnLoopback, PlainLoopback, Port, link, profile
 from programs import CONTENDERS, UPDATE
 
 OTHERS = ["enet", "udt4", "srt", "usrsctp"]
 TCP = ["tcp-cubic", "tcp-bbr"]
-ENCRYPTED = ["rdt-encrypted", "rdt-chacha", "tls"]
+QUIC = ["quic-cubic", "quic-bbr"]
+ENCRYPTED = ["rdt-encrypted", "rdt-chacha", "tls", *QUIC]
 
 GB, MB, KB = 10 ** 9, 10 ** 6, 10 ** 3
 
@@ -45,6 +46,7 @@ class Suite:
 GOODPUT = Column("bps", "MB/s", 8e6)
 CPU = [Column("cpu", "CPU s/GB", 1, 2), Column("cpu_send", "sender", 1, 2),
        Column("cpu_receive", "receiver", 1, 2)]
+LINK_CPU = [CPU[0], Column("cpu_emulator", "of that, in the emulator", 1, 2)]
 POSSIBLE = Column("possible", "% of capacity", 0.01)
 ON_THE_WIRE = [Column("over_ideal", "bytes / ideal", 1, 3),
                Column("queue", "% dropped by the queue", 0.01, 2)]
@@ -101,7 +103,7 @@ def loss_path(name, rate_mbit, rtt_ms, percent):
 
 def link_case(where, size, secs, contenders):
     name, place, gives = where
-    return Case(name, place, contenders, [GOODPUT, POSSIBLE, *ON_THE_WIRE, CPU[0]],
+    return Case(name, place, contenders, [GOODPUT, POSSIBLE, *ON_THE_WIRE, *LINK_CPU],
                 lambda built, who, there, scale: measure.link_bulk(
                     built, who, there, max(size * scale, MB), secs, gives))
 
@@ -191,10 +193,58 @@ IDLE = Suite("Idle connections", "Two processes over loopback for 12 s, which is
          lambda built, who, there, scale: measure.idle(built, who, there, 10000 * scale,
                                                        max(12 * scale, 1), 60))])
 
+# ---------- default settings ----------
+
+UNTUNED = ["rdt-blocking-key", *TCP, *QUIC]
+MEGABITS = Column("bps", "Mbit/s", 1e6, 2)
+LONGEST_WAIT = Column("wait", "longest wait, s", 1, 2)
+SMALL_MESSAGE = 16 << 10
+CLEAN_REQUEST_PATH = loss_path("", 100, 80, 0)[1]
+LOSSY_REQUEST_PATH = loss_path("", 100, 10, 1)[1]
+# Linux's default limits would hold TCP to a third of the long path.
+LARGE_TCP_BUFFERS = "for name in rmem wmem; do echo 4096 131072 67108864 > /proc/sys/net/ipv4/tcp_$name; done"
+
+
+def interval_case(name, place, secs, message_size=SMALL_MESSAGE, contenders=UNTUNED,
+                  columns=(MEGABITS, LONGEST_WAIT, *LINK_CPU)):
+    return Case(name, place, contenders, list(columns),
+                lambda built, who, there, scale: measure.interval(
+                    built, who, there, message_size, max(secs * scale, 1)))
+
+
+def request_case(name, place, secs):
+    median, *others = FEW_TIMES
+    return Case(name, place, UNTUNED, [median, Column("p95", "p95 ms", 1e3), *others],
+                lambda built, who, there, scale: measure.requests(built, who, there, max(secs * scale, 1)))
+
+
+def recorded(links: dict[str, tuple[str, str]]) -> Suite:
+    return Suite("Recorded links", "Messages of 16 KiB during the first 30 s of each recording.",
+                 [interval_case(name, link(text, back=back), 30) for name, (text, back) in links.items()])
+
+
+WAIT = Suite("The longest wait", "Ordered messages of 1 MB for 20 s. The link can carry one every 0.42 s.", [
+    interval_case("20 Mbit/s, 80 ms, 1 % loss", loss_path("", 20, 80, 1)[1], 20, MB,
+                  columns=[LONGEST_WAIT, MEGABITS])])
+REQUEST = Suite("Requests", "A request and a reply of 70 kB each, after 1 s of warm-up. Lower is better.", [
+    request_case("100 Mbit/s, 80 ms, no loss", CLEAN_REQUEST_PATH, 2),
+    request_case("100 Mbit/s, 10 ms, 1 % loss", LOSSY_REQUEST_PATH, 5)])
+VARYING = Suite("Links that vary", "Messages of 16 KiB for 10 s. Each round draws a different link from the profile.",
+                [interval_case(name, profile(name), 10) for name in ("lte", "starlink", "wifi-busy")])
+BUNCHED = Suite("Bunched acknowledgements", "Messages of 16 KiB for 10 s over 20 Mbit/s and 2 ms.", [
+    interval_case("Up to 100 ms apart", link("rate=20mbit,delay=1ms", back="delay=1ms,bunch=0:100ms"), 10)])
+LONG = Suite("A long, fast path", "Messages of 64 KiB for 10 s. TCP's buffers may grow to 64 MiB.", [
+    interval_case("1 Gbit/s, 100 ms", link(path("", 1000, 100)[1].text, setup=LARGE_TCP_BUFFERS), 10, 64 << 10,
+                  [*UNTUNED, "rdt-loop"])])
+CALLS = Suite("The cost of the blocking calls", "Messages of 64 KiB for 2 s over loopback at MTU 1500.", [
+    interval_case("Against the event loop", NarrowLoopback, 2, 64 << 10, ["rdt-blocking", "rdt-loop"],
+                  [*CPU, GOODPUT])])
+
 SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "ping100": PING100, "link": LINK,
           "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
-          "idle": IDLE}
-QUICK = ["loop", "ping", "short", "incast", "idle"]  # every role
+          "idle": IDLE, "wait": WAIT, "request": REQUEST, "varying": VARYING, "bunched": BUNCHED, "long": LONG,
+          "calls": CALLS}
+QUICK = ["loop", "ping", "short", "incast", "idle", "wait", "request"]  # every role
 
 
 def quick(suites):
