@@ -104,6 +104,32 @@ class Publishing(InTree):
         self.assertNotIn("stale", readme)
         self.assertIn("0.50 times the speed of P", ElementTree.fromstring(picture).itertext())
 
+    def test_each_case_keeps_its_commit_and_cpu_through_partial_publications(self):
+        for folder in ("tools/bench", "docs/benchmarks"):
+            shutil.copytree(ROOT / folder, self.tree / folder)
+        shutil.copy(ROOT / "README.md", self.tree)
+        published = self.tree / pages.PUBLISHED
+        first = board()
+        del first["cases"]["request"], first["cases"]["request-tail"]
+        scores.save(first, published)
+        command = [sys.executable, self.tree / "tools/bench/scoreboard", "publish", self.file]
+        for name, commit in (("loopback", "def"), ("request", "123")):
+            scores.save(first | {"setup": {"CPU": "other", "Commit": commit}, "cases": {name: result(6)}}, self.file)
+            self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 1)
+            subprocess.run([*command, "--keep-others"], capture_output=True, check=True)
+
+        page = published.with_name("README.md").read_text()
+        self.assertRegex(page, r"product on one core.* 2.00 .*\| 1 \|\n(?s:.*)Run 1 .* abc .*: some")
+        self.assertRegex(page, r"over loopback.* 3.00 .*\| 2 \|\n(?s:.*)Run 2 .* def .*: other")
+        self.assertRegex(page, r"median.* 3.00 .*\| 3 \|\n(?s:.*)Run 3 .* 123 .*: other")
+        self.assertRegex(page, r"percentile.*Not measured yet[ |]*\n")
+        last = scores.load(published)
+        for path, text in pages.generate(last, self.tree).items():
+            self.assertEqual(path.read_text(), text)
+        self.assertEqual(scores.setup_changes(last, first | {"cases": {"product": result(4)}}), [])
+        self.assertEqual(scores.setup_changes(last, first), ["CPU changed from other to some"])
+        self.assertEqual(list(scores.regressions(board(), last)), [])
+
     def test_trials_partial_runs_and_other_files_are_refused(self):
         for content, reason in (
             (board() | {"is_trial": True}, "from a trial"),
@@ -112,6 +138,7 @@ class Publishing(InTree):
             (board(product=result(float("nan"))), "product has the times"),
             (board(product=result(0)), "product has the times"),
             (board(product=result(1) | {"quality": {"is_met": True}}), "expected a file from"),
+            (board(product=result(1) | {"setup": {"CPU": "some"}}), "expected a file from"),
             ([], "expected a file from"),
         ):
             scores.save(content, self.file)
@@ -164,9 +191,12 @@ class Measuring(InTree):
     def test_all_unmet_needs_are_listed(self):
         self.write("tools/bench/suite.py", "")
         self.write("build/CMakeCache.txt", f"CMAKE_BUILD_TYPE:S=Debug\nCMAKE_HOME_DIRECTORY:S={self.tree}\n")
-        suite = Suite("", "", ("json", "no_module"), ("sh", "no-program"), (str(self.tree), "$NO_DATA/x"))
+        suite = Suite(
+            "", "", ("json", "no_module"), ("sh", "no-program"), (str(self.tree), "$NO_DATA/x"), "", ("no-lib",)
+        )
         unmet = [*needs.of_tree(self.tree / "build", is_trial=False), *needs.of_suites([suite])]
-        for line, word in zip(unmet, ("-dirty", "release", "no-program", "$NO_DATA/x", "no_module"), strict=True):
+        words = ("-dirty", "release", "no-program", "$NO_DATA/x", "no-lib", "no_module")
+        for line, word in zip(unmet, words, strict=True):
             self.assertIn(word, line)
 
 

@@ -11,6 +11,7 @@ class Suite(NamedTuple):
     programs: tuple[str, ...] = ()
     files: tuple[str, ...] = ()  # These may contain environment variables.
     model: str = ""
+    libraries: tuple[str, ...] = ()  # These are conditions for pkg-config.
 
 
 class Case(NamedTuple):
@@ -20,6 +21,7 @@ class Case(NamedTuple):
 
 
 _TRANSPORT = Suite("transport/headline.py", "transport.md", programs=("cc",))
+_WITH_QUIC = _TRANSPORT._replace(libraries=("libngtcp2 >= 1.11", "libngtcp2_crypto_gnutls", "gnutls"))
 _ALL_REDUCE = Suite("train/all_reduce_headline.py", "all-reduce.md", ("torch",), ("mpirun", "tc", "chrt"))
 _MATRICES = Suite("matmul/headline.py", "matrices.md", ("dask.array", "faiss", "psutil", "scipy", "threadpoolctl"))
 _MATRIX_NODES = _MATRICES._replace(
@@ -42,6 +44,10 @@ CASES = {
     "lossy-link": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 40),
     "clean-link": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
     "loopback": Case(_TRANSPORT, "A transfer over loopback", 10),
+    "encrypted-link": Case(_WITH_QUIC, "An encrypted transfer over gigabit with 1 % loss", 20),
+    "varying-link": Case(_WITH_QUIC, "A transfer over a varying cellular link", 100),
+    "request": Case(_WITH_QUIC, "A 70 kB request and reply at 80 ms, median", 55),
+    "request-tail": Case(_WITH_QUIC, "A 70 kB request and reply with 1 % loss, 95th percentile", 95),
     "all-reduce": Case(_ALL_REDUCE, "An all-reduce over gigabit, with lossless packing", 65),
     "all-reduce-unlimited": Case(_ALL_REDUCE, "An all-reduce limited only by the CPU", 25),
     "product": Case(_MATRICES, "A matrix product on one core", 30),

@@ -31,26 +31,47 @@ def _ratio_text(result: Record) -> str:
 
 
 def _cells(result: Record) -> list[str]:
+    if result == scores.NOT_MEASURED:
+        return ["Not measured yet", "", "", ""]
     if "error" in result:
         return ["**Failed**", "", "", ""]
     seconds = f"{_median_text(result['gradwire_s'])}, {_median_text(result['peers_s'][result['peer']])}"
     return [_ratio_text(result), result["peer"], seconds, scores.quality_text(result)]
 
 
+def _measured(board: Record) -> list[str]:
+    return [name for name in CASES if board["cases"][name] != scores.NOT_MEASURED]
+
+
+def _origin(board: Record, name: str) -> tuple[str, str]:
+    setup = scores.setup_of(board, name)
+    return setup["Commit"], setup["CPU"]
+
+
+def _run_numbers(board: Record) -> dict[tuple[str, str], int]:
+    """Numbers the pairs of a commit and a CPU in the table's order."""
+    origins = dict.fromkeys(_origin(board, name) for name in _measured(board))
+    return {origin: number for number, origin in enumerate(origins, 1)}
+
+
 def _table(board: Record) -> Iterator[str]:
+    run_numbers = _run_numbers(board)
     yield f"![{_CHART_TITLE}](scoreboard.svg)\n"
-    yield "| Case | Ratio | Fastest peer | Seconds: Gradwire, peer | Quality: Gradwire, peer |"
-    yield "|---|---|---|---|---|"
+    yield "| Case | Ratio | Fastest peer | Seconds: Gradwire, peer | Quality: Gradwire, peer | Run |"
+    yield "|---|---|---|---|---|---|"
     for name, case in CASES.items():
-        yield f"| [{case.title}]({case.suite.page}) | {' | '.join(_cells(board['cases'][name]))} |"
-    yield f"\nAll cases ran at commit {board['setup']['Commit']} on this CPU: {board['setup']['CPU']}."
+        run = run_numbers[_origin(board, name)] if name in _measured(board) else ""
+        yield f"| [{case.title}]({case.suite.page}) | {' | '.join(_cells(board['cases'][name]))} | {run} |"
+    yield ""
+    for (commit, cpu), number in run_numbers.items():
+        yield f"Run {number} was at commit {commit} on this CPU: {cpu}."
     yield "[scoreboard.json](scoreboard.json) has the libraries' versions, and every setting that was tried."
 
 
 def _headlines(board: Record) -> Iterator[str]:
     yield f"![{_CHART_TITLE}](docs/benchmarks/scoreboard.svg)\n"
-    for name, case in CASES.items():
-        yield f"- {case.title}: {scores.verdict(board['cases'][name])}."
+    for name in _measured(board):
+        yield f"- {CASES[name].title}: {scores.verdict(board['cases'][name])}."
 
 
 def _with_block(page: Path, lines: Iterable[str]) -> str:
@@ -64,7 +85,7 @@ def _with_block(page: Path, lines: Iterable[str]) -> str:
 def generate(board: Record, tree: Path) -> dict[Path, str]:
     """Returns the whole text of each file. No case can be left out: one that failed is shown as such."""
     if missing := [name for name in CASES if name not in board["cases"]]:
-        sys.exit(f"these cases have not been measured: {', '.join(missing)}")
+        sys.exit(f"these cases have not been measured: {', '.join(missing)}; measure them, or use --keep-others")
     readme, page = tree / "README.md", tree / "docs/benchmarks/README.md"
     return {
         tree / PUBLISHED: scores.as_text(board),

@@ -31,6 +31,7 @@ def current_setup() -> dict[str, str]:
     setup |= {"CPU checksum": f"{zlib.crc32(identity.encode()):08x}", "Python": sys.version.split()[0]}
     for name in _PACKAGES:
         setup[name] = next((package.version for package in importlib.metadata.distributions(name=name)), "none")
+    setup["ngtcp2"] = records.library_version("libngtcp2") or "none"
     return setup
 
 

@@ -2,6 +2,7 @@
 """The scoreboard's JSON file, and the ratios that follow from it.
 
 The file has "setup", "date", "is_trial" and "cases". A case has either "error", or what comparison.compare returns.
+A case that was kept from an earlier file has its own "setup" and "date".
 """
 
 import json
@@ -15,6 +16,7 @@ import tables
 from records import Record
 
 TOLERANCE = 0.1  # A ratio has got worse if it has fallen by more than this share.
+NOT_MEASURED = {"error": "not measured yet"}  # A new case has this entry in the published file.
 
 
 def ratios(result: Record) -> list[float]:
@@ -30,6 +32,8 @@ def ratio(result: Record) -> float | None:
 
 
 def verdict(result: Record) -> str:
+    if result == NOT_MEASURED:
+        return NOT_MEASURED["error"]
     if "error" in result:
         return "failed"
     peer = result["peer"].partition(",")[0]  # Its setting follows the comma.
@@ -39,6 +43,22 @@ def verdict(result: Record) -> str:
 
 def quality_text(result: Record) -> str:
     return "{measure} {gradwire:.3f}, {peer:.3f}".format(**result["quality"]) if "quality" in result else ""
+
+
+def setup_of(board: Record, name: str) -> dict[str, str]:
+    return board["cases"][name].get("setup", board["setup"])
+
+
+def merged(earlier: Record, later: Record) -> Record:
+    """Returns `later` with the cases that only `earlier` has. Those keep the setup and date of their measurement."""
+    origin = {"setup": earlier["setup"], "date": earlier["date"]}
+    kept = {name: result if result == NOT_MEASURED else origin | result for name, result in earlier["cases"].items()}
+    return later | {"cases": kept | later["cases"]}
+
+
+def _check_setup(setup: dict[str, str]) -> None:
+    if missing := {"CPU", "Commit"} - setup.keys():
+        raise KeyError(*sorted(missing))
 
 
 def _check_case(name: str, result: Record) -> None:
@@ -57,9 +77,9 @@ def load(path: Path) -> Record:
         board = json.loads(path.read_bytes())
         if missing := {"setup", "date", "is_trial", "cases"} - board.keys():
             raise KeyError(*sorted(missing))
-        if missing := {"CPU", "Commit"} - board["setup"].keys():
-            raise KeyError(*sorted(missing))
+        _check_setup(board["setup"])
         for name, result in board["cases"].items():
+            _check_setup(setup_of(board, name))
             _check_case(name, result)
     except OSError as error:
         sys.exit(f"{path}: {error.strerror}")
@@ -87,7 +107,19 @@ def save(board: Record, path: Path) -> None:
 
 
 def comparable_cases(earlier: Record, later: Record) -> list[str]:
-    return [name for name, result in earlier["cases"].items() if ratio(result) and name in later["cases"]]
+    measured = {name for name, result in later["cases"].items() if result != NOT_MEASURED}
+    return [name for name, result in earlier["cases"].items() if ratio(result) and name in measured]
+
+
+def setup_changes(earlier: Record, later: Record) -> list[str]:
+    """Returns each difference in the machine or the libraries of the comparable cases once."""
+    changes = []
+    for name in comparable_cases(earlier, later):
+        for key, before in setup_of(earlier, name).items():
+            now = setup_of(later, name).get(key, before)
+            if key != "Commit" and now != before:
+                changes.append(f"{key} changed from {before} to {now}")
+    return list(dict.fromkeys(changes))
 
 
 def regressions(earlier: Record, later: Record) -> Iterator[str]:

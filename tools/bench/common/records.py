@@ -29,6 +29,13 @@ def cmake_setting(build: Path, name: str) -> str:
     return next((line.partition("=")[2] for line in lines if line.startswith(f"{name}:")), "")
 
 
+def library_version(condition: str) -> str:
+    """Returns the version of the C library that meets this condition of pkg-config, or "" if there is none."""
+    if not shutil.which("pkg-config"):
+        return ""
+    return subprocess.run(["pkg-config", "--modversion", condition], capture_output=True, text=True).stdout.strip()
+
+
 def cpu_info() -> dict[str, str]:
     lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
     return {key.strip(): value.strip() for key, _, value in lines}
