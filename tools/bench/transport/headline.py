@@ -55,7 +55,7 @@ def _compare(
                 figures = run(built, contender, opened)
             finally:
                 programs.stop_all()
-        print(f"{contender}: {figures}")
+            print(f"{contender}: {figures}", opened.warning())
         return to_seconds(figures) if figures else None
 
     sides = {name: partial(seconds, *peer) for name, peer in peers.items()}

@@ -83,8 +83,7 @@ def bulk(built, contender, place, size, secs, **more):
 
 def interval(built, contender, place, message_size, secs):
     """A transfer during a fixed stretch of the link, the handshake included; see interval.h."""
-    place.restart()
-    start_ns = time.monotonic_ns() + LEAD_NS
+    start_ns = place.restart() + LEAD_NS
     return bulk(built, contender, place, 10 ** 15, round(secs, 3), chunk=message_size, start=start_ns)
 
 

@@ -4,10 +4,12 @@ import os
 import pathlib
 import subprocess
 import sys
+import time
 
 sys.dont_write_bytecode = True
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools" / "netem"))
+import lateness  # noqa: E402
 import network as nets  # noqa: E402
 from links import Failure  # noqa: E402
 
@@ -39,12 +41,17 @@ class Place:
         """What side 0's link has counted."""
         return self.network.counters()[0]
 
-    def restart(self) -> None:
-        """Takes a link that varies back to its beginning."""
+    def restart(self) -> int:
+        """Takes a link that varies back to its beginning, and returns that time in monotonic nanoseconds."""
+        return time.monotonic_ns()
 
     def kernel_seconds(self) -> list[float]:
         """Returns the CPU time that each side's network stack has used in the emulator's process."""
         return [0, 0]
+
+    def warning(self) -> str:
+        """Returns what has distorted the measurement, if anything."""
+        return ""
 
     def close(self):
         if self.network:
@@ -120,10 +127,14 @@ class Link(Place):
     def enter(self, side):
         return self.network.node(side)
 
-    def restart(self) -> None:
-        # The data's direction comes last, so that the time to read a trace does not shift it.
+    def restart(self) -> int:
+        # Network.set_links would check the texts again, and so move the two directions further apart.
         for side in (1, 0):
             self.network.command(f"set {side} {self.texts[side]}")
+        return self.counters()["start_ns"]
+
+    def warning(self) -> str:
+        return lateness.describe(self.network.counters())
 
     def kernel_seconds(self) -> list[float]:
         return [row["kernel_ns"] / 1e9 for row in self.network.counters()]
