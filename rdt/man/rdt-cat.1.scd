@@ -53,7 +53,8 @@ typed or printed there.
 	Print only errors.
 
 *--impair* _LINK_
-	Pass received packets through a simulated link; see *rdt_link_parse*(3).
+	Pass received packets through a simulated link; see *rdt_link_parse*(3) and
+	*rdt_link_model_load*(3).
 
 *-h*, *--help*, *--version*
 	Show the usage or the version.

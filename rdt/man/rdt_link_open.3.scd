@@ -60,4 +60,4 @@ Parsing and opening return 0, *RDT_EINVAL* or *RDT_ENOMEM*.
 
 # SEE ALSO
 
-*rdt*(7)
+*rdt_link_model_load*(3) for traces, policers, pauses and CoDel; *rdt*(7)

@@ -34,7 +34,7 @@ function(fuzz_target name)
 endfunction()
 
 find_package(ZLIB REQUIRED)
-foreach(target frame handshake encrypted addr)
+foreach(target frame handshake encrypted addr link_trace)
   fuzz_target(${target} LIBS rdt_core LABELS rdt)
 endforeach()
 add_library(fuzz_netem_settings STATIC ${PROJECT_SOURCE_DIR}/tools/netem/settings.c)

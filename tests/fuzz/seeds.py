@@ -208,6 +208,12 @@ def texts():
         "unknown": "speed=3", "twice": "seed=1,seed=2", "two-lines": "lo\nss=1",
         "down": "rate=1mbit,codel,outage=1s:2s,down.profile=lte,down.loss=1%",
     })
+    put("link_trace", {
+        "mahimahi": "trace=t,delays=d,offset=1s,codel=1ms:2ms:ecn\n0\n3\n3\n10\n",
+        "csv": "trace=t,pause=1ms:3ms\n# a\ntime_s,rate_mbit,delay_ms,loss_percent\n0,12,20,0\n0.5,0,,1e1\n",
+        "spreadsheet": 'trace=t,duplicate=50%\nTitle\r\n"Time (ms)";rtt;MB/s;note\r\n0;2 us;1,5;a\r\n',
+        "profile": "starlink,police=2mbit:30k,bunch=0:9ms\n",
+    })
     put("scenario", {
         "all": "link l rate=1gbit\nscenario a long whole # b\n"
                "job parameters=1.5k batch=4 micro-batch=2 steps=8 loops=2 costs=0.6 codec=rot8 optimizer=sgd planned\n"

@@ -11,9 +11,12 @@ target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options
 # Without I/O: they link the core alone, which proves that it needs nothing else.
 foreach(module mtu copy frame ack ranges rtt sent loss rate pacer addr link golden pool extents message
     handshake keyed cookie replies credit granter lender timers events acker posts segments inbox outbox cc_cubic ecn
-    inbox_bounded outbox_bounded extent_store)
+    inbox_bounded outbox_bounded extent_store link_model link_profile)
   gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c LIBS rdt_core LABELS rdt)
 endforeach()
+
+gradwire_test(NAME test_rdt_link_trace SOURCES test_link_trace.c LIBS rdt_inside LABELS rdt)
+target_compile_definitions(test_rdt_link_trace PRIVATE _GNU_SOURCE)
 
 # The modules below a connection in a closed loop over a simulated link.
 gradwire_test(NAME test_rdt_cc SOURCES test_cc.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)

@@ -44,8 +44,8 @@ static const struct link_profile profiles[] = {
     {
         .name = "starlink",
         .defaults = "rate=50mbit,delay=8ms",
-        .level_deviation = 0.17,
-        .slow_deviation = 0.02,
+        .level_deviation = 0.14,
+        .slow_deviation = 0.036,
         .slow_kept = 0.95,
         .noise_deviation = 0.11,
         .handover_period_ms = 15000,

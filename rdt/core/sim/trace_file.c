@@ -41,6 +41,7 @@ struct reader {
     uint64_t line_number;
     char separator; /* a space stands for any number of them */
     char decimal_mark;
+    bool is_mark_certain; /* in some number it cannot separate thousands */
     struct trace_column columns[COLUMNS_MAX];
     size_t column_count;
     bool is_assumed[QUANTITY_NONE]; /* a value other than 0 had no unit */
@@ -99,12 +100,18 @@ static bool is_blank(struct text line)
     return true;
 }
 
-/* A comment starts a line or follows white space, so a spreadsheet's #N/A is a bad value. */
+/* A spreadsheet's errors, such as #N/A, are bad values and not comments. */
 static struct text without_comment(struct text line)
 {
+    static const char *const errors[] = {"#N/A", "#DIV/0!", "#VALUE!", "#REF!", "#NUM!", "#NAME?"};
     const size_t len = unquoted_span(line, '#');
     const bool starts_word = len == 0 || line.at[len - 1] == ' ' || line.at[len - 1] == '\t';
+    struct text comment = text_skip(line, len);
 
+    for (size_t i = 0; comment.len > 0 && i < sizeof errors / sizeof *errors; i++) {
+        if (text_take(&comment, errors[i]))
+            return line;
+    }
     return (struct text){line.at, starts_word ? len : line.len};
 }
 
@@ -186,8 +193,10 @@ static int read_value(struct reader *r, struct text cell, const struct trace_col
         return fail_at(r, cell, "a decimal point, and no separator of thousands");
     if (number.decimal_mark && r->decimal_mark && number.decimal_mark != r->decimal_mark)
         return fail_at(r, cell, "the same decimal mark as before, and no separator of thousands");
-    if (number.decimal_mark)
+    if (number.decimal_mark) {
         r->decimal_mark = number.decimal_mark;
+        r->is_mark_certain |= !number.may_be_grouped;
+    }
     if (number.unit.len > 0) {
         unit = trace_cell_unit(number.unit, quantity);
     } else if (unit <= 0) {
@@ -370,28 +379,36 @@ static int append_row(const struct reader *r, const double values[QUANTITY_NONE]
     return err;
 }
 
+/* Starts a further part of the warning. */
+static void warn(const struct reader *r, bool *has_begun, const char *text)
+{
+    if (!*has_begun)
+        complaint_say(r->file->warning, r->file->name);
+    complaint_say(r->file->warning, *has_begun ? "; " : ": ");
+    complaint_say(r->file->warning, text);
+    *has_begun = true;
+}
+
 static void warn_of_assumptions(const struct reader *r)
 {
-    struct complaint *warning = r->file->warning;
     bool has_begun = false;
 
     for (int i = 0; i < QUANTITY_NONE; i++) {
         if (!r->is_assumed[i])
             continue;
-        if (!has_begun)
-            complaint_say(warning, r->file->name);
-        complaint_say(warning, has_begun ? "," : ": numbers without a unit are read as ");
-        complaint_say(warning, quantities[i].assumption);
-        has_begun = true;
+        if (has_begun)
+            complaint_say(r->file->warning, ",");
+        else
+            warn(r, &has_begun, "numbers without a unit are read as ");
+        complaint_say(r->file->warning, quantities[i].assumption);
     }
     if (has_begun)
-        complaint_say(warning, "; name the units in the header");
+        warn(r, &has_begun, "name the units in the header");
+    if (r->separator == ';' && r->decimal_mark && !r->is_mark_certain)
+        warn(r, &has_begun, "numbers like 1.500 and 1,500 are read as 1.5");
     if (r->ignored.len > 0) {
-        if (!has_begun)
-            complaint_say(warning, r->file->name);
-        complaint_say(warning, has_begun ? "; " : ": ");
-        complaint_say(warning, "unknown columns are ignored, such as ");
-        quote(warning, r->ignored);
+        warn(r, &has_begun, "unknown columns are ignored, such as ");
+        quote(r->file->warning, r->ignored);
     }
 }
 
