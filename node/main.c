@@ -4,6 +4,7 @@
 #include <cluster/member/sampler.h>
 #include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
+#include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/cpus.h>
 #include <cluster/util/options.h>
@@ -292,7 +293,7 @@ static int configure_join(const struct node_args *args, struct worker_config *wo
 static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
 {
-    char reason[256];
+    char reason[IMPAIR_WHY_MAX];
     const char *impair = args->impair ? args->impair : args->impair_peers;
     const struct option cpu_limit = {"--cpu-limit", .number = &host->cpu_percent, .min = 1,
                                      .max = 100};
@@ -301,13 +302,13 @@ static int configure(const struct node_args *args, struct node_config *node,
     if (options_number(&cpu_limit, args->cpu_limit, why) < 0)
         return EXIT_BAD_USAGE;
     host->connections_max = PEERING_CONNECTIONS_MAX;
-    host->impaired = impair != NULL;
+    host->impair = impair;
     host->impair_except = args->impair_peers ? node->worker.peers : NULL;
-    if (impair && rdt_link_parse(&host->impair, impair, reason, sizeof reason) < 0) {
+    if (impair && !impair_check(impair, reason)) {
         bad(why, args->impair ? "--impair: " : "--impair-peers: ", reason);
         return EXIT_BAD_USAGE;
     }
-    if (impair && rdt_link_warning(impair, reason, sizeof reason))
+    if (impair && reason[0] != '\0')
         fprintf(stderr, "warning: %s: %s\n", args->impair ? "--impair" : "--impair-peers", reason);
     err = configure_join(args, &node->worker, why);
     if (err != 0)

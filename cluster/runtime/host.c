@@ -224,7 +224,7 @@ static void stop_thread(struct host *host)
 
 static uint32_t datagram_max(const struct host_config *config)
 {
-    if (config->datagram_max || !config->impaired)
+    if (config->datagram_max || !config->impair)
         return config->datagram_max;
     return DATAGRAM_IMPAIRED;
 }
@@ -315,8 +315,8 @@ static int open_parts(struct host *host)
         err = open_endpoint(host);
     if (err == 0)
         err = wire_open(&host->wire, host->ep);
-    if (err == 0 && host->config.impaired)
-        err = impair_open(&host->impair, &host->config.impair);
+    if (err == 0 && host->config.impair)
+        err = impair_open(&host->impair, host->config.impair);
     if (err == 0)
         err = start_thread(host);
     return err;

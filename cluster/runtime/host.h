@@ -41,8 +41,9 @@ struct host_config {
     int port_fd; /* unless 0, it leads to the process that owns `bind`: see rdt/sharing.h */
     bool listen;
     bool is_embedded; /* in another program, whose signals it leaves alone */
-    bool impaired;    /* pass every datagram through `impair`, one link per peer and way */
-    struct rdt_link_config impair; /* its seed is varied by peer and direction */
+    /* NULL, or the settings of a simulated link for each peer and direction, whose seeds differ.
+     * Borrowed until host_open returns. */
+    const char *impair;
     /* Unless NULL: impair only what is sent, and only to addresses other than this.  Borrowed. */
     const struct rdt_addr *impair_except;
     uint64_t dead_ns;      /* 0: rdt's default, as for the next three */

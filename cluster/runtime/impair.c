@@ -2,6 +2,7 @@
 #include <cluster/runtime/impair.h>
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,6 +18,7 @@ struct peer {
 
 struct impair {
     struct rdt_link_config config;
+    struct rdt_link_model *model;
     uint64_t ordinal; /* of the next new peer */
     size_t count;
     struct peer peers[IMPAIR_PEERS_MAX];
@@ -39,7 +41,7 @@ static void close_links(struct peer *peer)
     peer->held = false;
 }
 
-static int open_links(struct impair *impair, struct peer *peer)
+static int open_links(struct impair *impair, struct peer *peer, uint64_t now_ns)
 {
     uint64_t ordinal = impair->ordinal++;
     int err = 0;
@@ -49,27 +51,42 @@ static int open_links(struct impair *impair, struct peer *peer)
 
         config.seed = mix(config.seed + mix(2 * ordinal + way + 1));
         err = rdt_link_open(&peer->links[way], &config, 0);
+        if (err == 0)
+            err = rdt_link_follow(peer->links[way], &config, impair->model, 0, now_ns);
     }
     if (err)
         close_links(peer);
     return err;
 }
 
-int impair_open(struct impair **out, const struct rdt_link_config *config)
+bool impair_check(const char *text, char why[IMPAIR_WHY_MAX])
+{
+    struct rdt_link_config config;
+    struct rdt_link_model *model;
+
+    if (rdt_link_model_load(&model, &config, text, why, IMPAIR_WHY_MAX) < 0)
+        return false;
+    const char *of_trace = rdt_link_model_warning(model);
+    const size_t len = rdt_link_warning(text, why, IMPAIR_WHY_MAX) ? strlen(why) : 0;
+
+    if (of_trace)
+        snprintf(why + len, IMPAIR_WHY_MAX - len, "%s%s", len > 0 ? "; " : "", of_trace);
+    rdt_link_model_free(model);
+    return true;
+}
+
+int impair_open(struct impair **out, const char *text)
 {
     struct impair *impair = calloc(1, sizeof *impair);
-    struct rdt_link *probe;
     int err;
 
     if (!impair)
         return RDT_ENOMEM;
-    err = rdt_link_open(&probe, config, 0);
+    err = rdt_link_model_load(&impair->model, &impair->config, text, NULL, 0);
     if (err) {
         free(impair);
         return err;
     }
-    rdt_link_free(probe);
-    impair->config = *config;
     *out = impair;
     return 0;
 }
@@ -80,6 +97,7 @@ void impair_free(struct impair *impair)
         return;
     for (size_t i = 0; i < impair->count; i++)
         close_links(&impair->peers[i]);
+    rdt_link_model_free(impair->model);
     free(impair);
 }
 
@@ -103,7 +121,7 @@ static struct peer *find_peer(struct impair *impair, const struct rdt_addr *addr
     close_links(peer);
     peer->addr = *addr;
     peer->heard_ns = now_ns;
-    return open_links(impair, peer) == 0 ? peer : NULL;
+    return open_links(impair, peer, now_ns) == 0 ? peer : NULL;
 }
 
 void impair_in(struct impair *impair, const struct rdt_arrival *arrival, uint64_t now_ns)

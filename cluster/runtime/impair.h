@@ -16,8 +16,14 @@ enum { IMPAIR_PEERS_MAX = 1088 }; /* the one unheard of for longest makes room *
 
 struct impair; /* opaque */
 
-/* RDT_ENOMEM, or what rdt_link_open says of the config. */
-int impair_open(struct impair **out, const struct rdt_link_config *config);
+enum { IMPAIR_WHY_MAX = 512 };
+
+/* Checks the settings and the files that they name, before a host is opened.  Returns false with an
+ * error in `why`, or true with a warning for the user or an empty text. */
+bool impair_check(const char *text, char why[IMPAIR_WHY_MAX]);
+
+/* Fails as rdt_link_model_load does.  A peer's traces start with its first datagram. */
+int impair_open(struct impair **out, const char *text);
 void impair_free(struct impair *impair);
 
 /* A datagram that the driver received; impair_next_in gives those that are due. */

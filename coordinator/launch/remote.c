@@ -2,6 +2,7 @@
 #include <coordinator/launch/remote.h>
 
 #include <cluster/runtime/host.h>
+#include <cluster/runtime/impair.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>
@@ -74,14 +75,14 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         return 0;
     warn_of_mode("--token-file", args->token_file);
     if (args->impair) {
-        char reason[256];
+        char reason[IMPAIR_WHY_MAX];
 
-        config->impaired = true;
-        if (rdt_link_parse(&config->impair, args->impair, reason, sizeof reason) < 0) {
+        config->impair = args->impair;
+        if (!impair_check(args->impair, reason)) {
             text_format(why, cap, "--impair: %s", reason);
             return EXIT_USAGE;
         }
-        if (rdt_link_warning(args->impair, reason, sizeof reason))
+        if (reason[0] != '\0')
             fprintf(stderr, "warning: --impair: %s\n", reason);
     }
     if (args->token_file) {
@@ -133,7 +134,6 @@ int remote_listen(struct host **out, const struct remote_config *config,
         .listen = true,
         .port_fd = config->port_fd,
         .tcp = config->tcp ? HOST_TCP_LISTEN : HOST_TCP_OFF,
-        .impaired = config->impaired,
         .impair = config->impair,
         .dead_ns = dead_ns,
         .connections_max = connections_max(),

@@ -8,7 +8,7 @@
 #include <cluster/runtime/host.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/launch/args.h>
-#include <rdt/link.h>
+#include <rdt/rdt.h>
 
 /* What is known before anything heavy: where to listen, what to impair. */
 struct remote_config {
@@ -20,8 +20,7 @@ struct remote_config {
     bool is_group;                    /* its members are the user's own programs */
     bool tcp;
     int port_fd; /* as in struct host_config */
-    bool impaired;
-    struct rdt_link_config impair;
+    const char *impair;
     struct recorder *recorder; /* NULL: nothing is recorded */
     bool has_token;
     uint8_t key[RDT_KEY_BYTES];

@@ -12,7 +12,7 @@
 #include <rdt/key.h>
 #include <rdt/thread.h>
 
-enum { PORT_IMPAIR_MAX = 256 };
+enum { PORT_IMPAIR_MAX = 1024 };
 
 /* What groups must have in common to share a port. */
 struct port_config {

@@ -14,7 +14,7 @@ from ctypes import c_char_p, c_size_t, c_void_p
 from typing import NamedTuple, NoReturn
 
 from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, Args, Options, api, check
-from ._impair import warn_of_fractions
+from ._impair import warn_of_fractions, warn_of_trace
 from ._keys import KeyFile, key_path, warn_if_exposed
 from ._waiting import slices
 from .errors import Error, InputError, Timeout
@@ -181,6 +181,7 @@ class Communicator:
                           _text(interfaces), _text(os.environ.get("GRADWIRE_ADVERTISE")), flags,
                           _io_threads(io_threads))
         warn_of_fractions(options.impair)
+        warn_of_trace(options.impair)
         warn_if_exposed(options.bind, options.key_file)
         self.rank, self.size, self.forked = rank, size, False
         self._api, self._handle = api(), c_void_p()

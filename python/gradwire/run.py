@@ -13,7 +13,7 @@ from typing import Self
 from ._coordinator import SCRATCH, FilePath, Json, failure
 from ._coordinator_process import Coordinator
 from ._keys import key_path
-from ._impair import warn_of_fractions
+from ._impair import warn_of_fractions, warn_of_trace
 from ._messages import resume_call, reword
 from .errors import InputError
 
@@ -53,6 +53,7 @@ class Run:
         self._on_end: Callable[[Json | None], None] | None = on_end
         self._nodes = nodes if isinstance(nodes, Nodes) else Nodes(nodes)
         warn_of_fractions(self._nodes.impair)
+        warn_of_trace(self._nodes.impair)
         self._coordinator = Coordinator([*arguments, *self._nodes.arguments()])
         atexit.register(self._at_exit, os.getpid())
 

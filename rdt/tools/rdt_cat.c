@@ -175,6 +175,22 @@ static struct rdt_config endpoint_config(const struct options *o)
     return endpoint;
 }
 
+/* Errors are left to the driver, which reads the settings again. */
+static void warn_of_link(const char *text)
+{
+    struct rdt_link_config config;
+    struct rdt_link_model *model;
+    char why[256];
+
+    if (rdt_link_warning(text, why, sizeof why))
+        fprintf(stderr, "rdt-cat: warning: --impair: %s\n", why);
+    if (rdt_link_model_load(&model, &config, text, NULL, 0) < 0)
+        return;
+    if (rdt_link_model_warning(model))
+        fprintf(stderr, "rdt-cat: warning: --impair: %s\n", rdt_link_model_warning(model));
+    rdt_link_model_free(model);
+}
+
 int main(int argc, char **argv)
 {
     char why[400] = "";
@@ -203,8 +219,8 @@ int main(int argc, char **argv)
     }
     if (!o.quiet && o.key_file && rdt_key_warning(o.key_file, why, sizeof why))
         fprintf(stderr, "rdt-cat: warning: %s\n", why);
-    if (!o.quiet && o.impair && rdt_link_warning(o.impair, why, sizeof why))
-        fprintf(stderr, "rdt-cat: warning: --impair: %s\n", why);
+    if (!o.quiet && o.impair)
+        warn_of_link(o.impair);
     why[0] = '\0';
     signal(SIGPIPE, SIG_IGN);
     if (o.listen)

@@ -193,11 +193,20 @@ static int open_parts(struct rdt_uring *u, const struct rdt_uring_config *config
     return err || !u->carriers.tcp ? err : rdt_uring_watch(u, tcp_fd(u->carriers.tcp));
 }
 
+static int open_link(struct rdt_uring *u, const struct rdt_link_config *config,
+                     struct rdt_link_model *model)
+{
+    const int err = rdt_link_open(&u->link, config, 0);
+
+    return err ? err : rdt_link_follow(u->link, config, model, 0, loop_now());
+}
+
 int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, struct loop_mode mode)
 {
     struct rdt_uring_config own = {.size = 0};
     enum refusal what = REFUSAL_MEMORY;
     struct rdt_link_config link;
+    struct rdt_link_model *model = NULL;
     struct rdt_uring *u;
     int err = RDT_ENOMEM;
     int saved;
@@ -207,7 +216,7 @@ int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, str
     if (!sized_read(&own, sizeof own, config))
         return sized_reject("rdt_uring_config", own.why, own.why_cap);
     if (!is_valid(&own, mode) || !read_environment(&own) ||
-        (own.impair && rdt_link_parse(&link, own.impair, own.why, own.why_cap)))
+        (own.impair && rdt_link_model_load(&model, &link, own.impair, own.why, own.why_cap)))
         return RDT_EINVAL;
     u = calloc(1, sizeof *u);
     if (u) {
@@ -216,15 +225,16 @@ int loop_open(struct rdt_uring **out, const struct rdt_uring_config *config, str
         u->socket.fd = -1;
         u->wake_fd = -1;
         carriers_init(&u->carriers, &u->socket, &u->sender, &u->receiver, &u->coalesce);
-        err = own.impair ? rdt_link_open(&u->link, &link, 0) : 0;
+        err = own.impair ? open_link(u, &link, model) : 0;
         if (!err)
             err = open_parts(u, &own, mode, &what);
     }
+    saved = errno;
+    rdt_link_model_free(model);
     if (err == 0) {
         *out = u;
         return 0;
     }
-    saved = errno;
     if (own.why)
         refusal_explain(own.why, own.why_cap, what, saved, &own.bind);
     rdt_uring_free(u);

@@ -196,12 +196,7 @@ static void guest_run(void *state, void *job)
 
 static struct host_config config_of(const char *impair)
 {
-    struct host_config config = {.bind = rdt_addr_v4(127, 0, 0, 1, 0), .impaired = impair != NULL};
-    char why[128];
-
-    if (impair)
-        ck_assert_int_eq(rdt_link_parse(&config.impair, impair, why, sizeof why), 0);
-    return config;
+    return (struct host_config){.bind = rdt_addr_v4(127, 0, 0, 1, 0), .impair = impair};
 }
 
 static int be_guest(struct guest *guest)

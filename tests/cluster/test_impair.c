@@ -9,12 +9,9 @@ enum { SEGMENT = 100, COUNT = 1000 };
 
 static struct impair *open_impaired(const char *text)
 {
-    struct rdt_link_config config;
     struct impair *impair;
-    char why[128];
 
-    ck_assert_msg(rdt_link_parse(&config, text, why, sizeof why) == 0, "%s", why);
-    ck_assert_int_eq(impair_open(&impair, &config), 0);
+    ck_assert_int_eq(impair_open(&impair, text), 0);
     return impair;
 }
 
@@ -48,6 +45,18 @@ static unsigned pass_out(struct impair *impair, struct rdt_addr to, bool *came)
     }
     return count;
 }
+
+START_TEST(impair__a_model_starts_with_the_first_datagram_of_a_peer)
+{
+    struct impair *impair = open_impaired("pause=3ms:10ms,offset=8ms");
+    uint8_t byte = 0;
+    const struct rdt_arrival arrival = {.bytes = &byte, .len = 1};
+
+    impair_in(impair, &arrival, 123456789);
+    ck_assert_uint_eq(impair_deadline(impair), 125456789);
+    impair_free(impair);
+}
+END_TEST
 
 START_TEST(impair__a_perfect_link_changes_nothing)
 {
@@ -176,6 +185,7 @@ int main(void)
     SRunner *runner;
     int failed;
 
+    tcase_add_test(tcase, impair__a_model_starts_with_the_first_datagram_of_a_peer);
     tcase_add_test(tcase, impair__a_perfect_link_changes_nothing);
     tcase_add_test(tcase, impair__loss_repeats_with_its_seed_and_differs_by_peer);
     tcase_add_test(tcase, impair__both_ways_of_a_peer_are_links_of_their_own);

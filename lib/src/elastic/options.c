@@ -5,6 +5,7 @@
 
 #include <cluster/member/peering.h>
 #include <cluster/proto/token.h>
+#include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 
@@ -165,6 +166,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
 {
     const bool waits = options->wait_ms > 0 && options->wait_ms < INT64_MAX / NS_PER_MS;
     char why[ERROR_TEXT_MAX];
+    char reason[IMPAIR_WHY_MAX];
 
     if (!worker_config_set_coordinator(worker, options->coordinator, why, sizeof why))
         return error_set(GRADWIRE_EINVAL, "%s", why);
@@ -175,7 +177,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
                                  .is_embedded = true,
                                  .handshake_ns = worker->resolver ? worker_handshake_ns : 0,
                                  .connections_max = PEERING_CONNECTIONS_MAX,
-                                 .impaired = options->impair,
+                                 .impair = options->impair,
                                  .key = options->key_file ? key : NULL};
     const char *tcp = getenv("GRADWIRE_TCP");
 
@@ -186,8 +188,8 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
     else if (tcp && tcp[0] && strcmp(tcp, "0") != 0)
         return error_set(GRADWIRE_EINVAL, "GRADWIRE_TCP is \"%.20s\" (allowed: 0, 1 or prefer)",
                          tcp);
-    if (options->impair && rdt_link_parse(&host->impair, options->impair, why, sizeof why) < 0)
-        return error_set(GRADWIRE_EINVAL, "impair: %s", why);
+    if (options->impair && !impair_check(options->impair, reason))
+        return error_set(GRADWIRE_EINVAL, "impair: %s", reason);
     if (options->key_file && token_read_key(key, options->key_file, why, sizeof why) < 0)
         return error_set(GRADWIRE_EINVAL, "%s", why);
     const char *packing = getenv(PACKING_VARIABLE);

@@ -49,7 +49,7 @@ struct rdt_uring_config {
     size_t why_cap;
     enum rdt_uring_backend backend;
     bool reuse_port;    /* share `bind` with other drivers, see below */
-    const char *impair; /* NULL, or a simulated link for received datagrams: see rdt_link_parse */
+    const char *impair; /* NULL, or a simulated link for received datagrams: rdt_link_model_load */
     bool icmp_errors;   /* read the socket's error queue, for monitor_peers or outage_ns */
     /* About so many bytes are sent, and received, in one turn.  128 KiB stay in the cache, which
      * suits a loop that does little else.  0: as many as the buffers hold. */

@@ -141,24 +141,32 @@ static enum rdt_cc parse_cc(const struct args *args)
 static void open_links(struct host *h, const struct args *args)
 {
     struct rdt_link_config config;
-    char why[160];
+    struct rdt_link_model *model;
+    char why[512];
     int err;
 
     if (args_mode_has(args, "segments")) {
         fprintf(stderr, "rdt-bench: --mode segments cannot be used with --impair\n");
         exit(2);
     }
-    if (rdt_link_parse(&config, args->impair, why, sizeof why)) {
+    if (rdt_link_model_load(&model, &config, args->impair, why, sizeof why)) {
         fprintf(stderr, "rdt-bench: --impair: %s\n", why);
         exit(2);
     }
     if (rdt_link_warning(args->impair, why, sizeof why))
         fprintf(stderr, "rdt-bench: warning: --impair: %s\n", why);
+    if (rdt_link_model_warning(model))
+        fprintf(stderr, "rdt-bench: warning: --impair: %s\n", rdt_link_model_warning(model));
     h->scratch = malloc(SCRATCH_BYTES);
     err = h->scratch ? rdt_link_open(&h->out, &config, 0) : RDT_ENOMEM;
+    if (!err)
+        err = rdt_link_follow(h->out, &config, model, 0, host_now(h));
     config.seed ^= UINT64_C(0x5851f42d4c957f2d); /* the way back has a fate of its own */
     if (!err)
         err = rdt_link_open(&h->in, &config, 0);
+    if (!err)
+        err = rdt_link_follow(h->in, &config, model, 0, host_now(h));
+    rdt_link_model_free(model);
     if (err)
         fail("--impair", err);
 }
