@@ -17,4 +17,5 @@ gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS 
 gradwire_test(NAME test_product_scaling SOURCES test_scaling.c LIBS matmul_world LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul COMMAND sim_matmul 1 50 LABELS sim quick TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_seeds COMMAND sim_matmul 51 1000 LABELS sim long TIMEOUT 600)
+gradwire_script_test(NAME sim_matmul_varying_links COMMAND sim_matmul 2000000000 20 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_broken_chain COMMAND sim_matmul 642965063 1 LABELS sim TIMEOUT 300)

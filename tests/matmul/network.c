@@ -3,17 +3,20 @@
 
 #include "require.h"
 #include "tests/cluster/random.h"
+#include "tests/sim/variation.h"
 
 #include <sys/param.h>
 
 enum { FIRST_PORT = 9000, BATCH_LEN_MAX = 65507 };
 
-static struct rdt_link *open_link(struct rdt_link_config config, uint64_t *random)
+static struct rdt_link *open_link(struct rdt_link_config config, const char *variation,
+                                  uint64_t *random)
 {
     struct rdt_link *link = NULL;
 
     config.seed = random_next(random);
     require(rdt_link_open(&link, &config, 0) == 0, "cannot open a link");
+    variation_apply(link, config, variation, 0);
     return link;
 }
 
@@ -26,11 +29,12 @@ void network_open(struct network *network, const struct scenario *scenario)
         const bool is_node = i < network->hub;
         const struct rdt_link_config to_peers = {.rate_bps =
                                                      is_node ? scenario->nodes[i].peer_bps : 0};
+        const char *variation = is_node ? scenario->nodes[i].variation : NULL;
         struct port *port = &network->ports[i];
 
-        port->up = open_link(scenario->link, &random);
-        port->down = open_link(scenario->link, &random);
-        port->to_peers = open_link(to_peers, &random);
+        port->up = open_link(scenario->link, variation, &random);
+        port->down = open_link(scenario->link, variation, &random);
+        port->to_peers = open_link(to_peers, NULL, &random);
         port->cut_until_ns = is_node && scenario->nodes[i].is_isolated ? UINT64_MAX : 0;
     }
 }

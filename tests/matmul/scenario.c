@@ -68,8 +68,8 @@ void scenario_print(const struct scenario *scenario)
 
         fprintf(stderr,
                 "n%" PRIu32 " threads=%" PRIu32 " cost_ns=%g memory=%" PRIu64
-                " flaw=%d late=%d isolated=%d peer_bps=%" PRIu64 "\n",
+                " flaw=%d late=%d isolated=%d peer_bps=%" PRIu64 " link=%s\n",
                 i, node->threads, node->cost_ns, node->memory, node->flaw, node->is_late,
-                node->is_isolated, node->peer_bps);
+                node->is_isolated, node->peer_bps, node->variation ? node->variation : "steady");
     }
 }

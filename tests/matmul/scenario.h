@@ -40,9 +40,10 @@ struct node_plan {
     double cost_ns;  /* that a thread takes for one unit of block_cost */
     uint64_t memory; /* 0: the default */
     enum flaw flaw;
-    bool is_late;      /* only MISHAP_START starts it */
-    bool is_isolated;  /* it reaches only the coordinator */
-    uint64_t peer_bps; /* a further limit on what it sends to peers; 0: none */
+    bool is_late;          /* only MISHAP_START starts it */
+    bool is_isolated;      /* it reaches only the coordinator */
+    uint64_t peer_bps;     /* a further limit on what it sends to peers; 0: none */
+    const char *variation; /* of its link in both directions; see tests/sim/variation.h */
 };
 
 enum mishap {

@@ -5,6 +5,7 @@
 #include "request.h"
 #include "require.h"
 #include "tests/cluster/random.h"
+#include "tests/sim/variation.h"
 #include "world.h"
 
 #include <coordinator/dispatch/block_plan.h>
@@ -238,6 +239,8 @@ static void draw_handicaps(struct scenario *scenario, uint64_t least_memory)
         node->flaw = one_in(10) ? FLAW_PANELS : FLAW_NONE;
         if (i > 0 && scenario->check && one_in(5))
             node->flaw = FLAW_RESULTS;
+        if (scenario->seed >= VARIATION_SEEDS)
+            node->variation = variation_draw(random_next(&state));
     }
 }
 

@@ -18,6 +18,8 @@ gradwire_script_test(NAME sim_seeds COMMAND sim --seeds ${GRADWIRE_SIM_SEEDS} LA
 set_tests_properties(sim_seeds PROPERTIES PROCESSORS 4 COST 200) # it takes two processors, and long
 gradwire_script_test(NAME sim_strategies COMMAND sim --seeds 200 --from 1000000000 --jobs 1
   LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_varying_links COMMAND sim --seeds 40 --from 2000000000 --jobs 1
+  LABELS sim TIMEOUT 300)
 # A sanitizer looks at memory, not at how late a run is over: the beginning is enough for it.
 set(sweep 300)
 set(nodes 1024)

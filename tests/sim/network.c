@@ -3,6 +3,7 @@
 /* One switch, with an uplink and a downlink for each machine, and a source of garbage. */
 
 #include "state.h"
+#include "variation.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +24,12 @@ void network_open(struct world *world)
             rdt_link_open(&world->machines[i].down,
                           is_node ? &plan->node[i].down : &plan->coordinator_link, 0) < 0)
             abort();
+    }
+    for (uint32_t i = 0; i < plan->processes; i++) {
+        const struct plan_node *node = &plan->node[i];
+
+        variation_apply(world->machines[i].up, node->up, node->up_variation, plan->epoch_ns);
+        variation_apply(world->machines[i].down, node->down, node->down_variation, plan->epoch_ns);
     }
     world->garbage_left = world->plan->garbage;
     world->garbage_next = world->plan->epoch_ns + world->plan->coordinator_start_ns + 1;

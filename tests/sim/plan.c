@@ -2,6 +2,7 @@
 #include "plan.h"
 
 #include "problem.h"
+#include "variation.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -193,7 +194,7 @@ void plan_make(struct plan *plan, uint64_t seed)
     plan->busy_max = seed % 4 == 0 ? 1 + (uint32_t)(seed / 4 % 5) : 0;
     plan->problem = problem_make(&state);
     plan->reduce = (enum coord_reduce)below(&state, REDUCE_RING + 1);
-    if (seed >= PLAN_STRATEGY_SEEDS) {
+    if (seed >= VARIATION_SEEDS ? one_in(&state, 3) : seed >= PLAN_STRATEGY_SEEDS) {
         plan->problem = PROBLEM_INT8 + (uint32_t)below(&state, PROBLEM_AUTO + 1 - PROBLEM_INT8);
         if (plan->problem >= PROBLEM_SSP && plan->problem <= PROBLEM_SWITCH)
             plan->reduce = REDUCE_AUTO; /* servers allow no other */
@@ -218,6 +219,10 @@ void plan_make(struct plan *plan, uint64_t seed)
     end_make(plan, &state);
     faults_make(plan, &state);
     restart_make(plan, &state);
+    for (uint32_t i = 0; seed >= VARIATION_SEEDS && i < plan->processes; i++) {
+        plan->node[i].up_variation = variation_draw(plan_random(&state));
+        plan->node[i].down_variation = variation_draw(plan_random(&state));
+    }
 }
 
 void plan_make_perfect(struct plan *plan, uint32_t problem, uint32_t nodes)
@@ -240,14 +245,15 @@ void plan_make_perfect(struct plan *plan, uint32_t problem, uint32_t nodes)
 
 /* ---------- for people ---------- */
 
-static void link_print(const char *name, const struct rdt_link_config *link, FILE *out)
+static void link_print(const char *name, const struct rdt_link_config *link, const char *variation,
+                       FILE *out)
 {
     fprintf(out,
             "    %s loss=%.3f burst=%.0f duplicate=%.3f reorder=%.3f corrupt=%.3f delay=%.2fms "
-            "jitter=%.2fms rate=%" PRIu64 " queue=%" PRIu64 "\n",
+            "jitter=%.2fms rate=%" PRIu64 " queue=%" PRIu64 " %s\n",
             name, link->loss, link->burst, link->duplicate, link->reorder, link->corrupt,
             (double)link->delay_ns / 1e6, (double)link->jitter_ns / 1e6, link->rate_bps,
-            link->queue_bytes);
+            link->queue_bytes, variation ? variation : "steady");
 }
 
 static void node_print(const struct plan_node *node, uint32_t idx, FILE *out)
@@ -267,8 +273,8 @@ static void node_print(const struct plan_node *node, uint32_t idx, FILE *out)
         fprintf(out, ", stalls for %.3f s at %.3f s", (double)node->stall_ns / 1e9,
                 (double)node->stall_from_ns / 1e9);
     fprintf(out, "\n");
-    link_print("up  ", &node->up, out);
-    link_print("down", &node->down, out);
+    link_print("up  ", &node->up, node->up_variation, out);
+    link_print("down", &node->down, node->down_variation, out);
 }
 
 void plan_print(const struct plan *plan, FILE *out)

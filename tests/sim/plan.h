@@ -85,6 +85,7 @@ struct plan_node {
     uint32_t unreachable;             /* bit i: no datagram ever passes between it and node i */
     uint64_t stall_from_ns, stall_ns; /* the process does not run: SIGSTOP, a busy machine */
     struct rdt_link_config up, down;
+    const char *up_variation, *down_variation; /* see variation.h */
 };
 
 /* The coordinator vanishes, and another one goes on from the nodes or its newest checkpoint. */
