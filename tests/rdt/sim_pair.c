@@ -131,7 +131,8 @@ static void note_event(struct sim_pair *sim, int side, const struct rdt_event *e
     case RDT_EV_WRITABLE:
     case RDT_EV_SEGMENT:
     case RDT_EV_CANCELLED:
-        ck_assert(!sim->is_closed[side]);
+        if (sim->is_closed[side])
+            ck_abort_msg("an event follows RDT_EV_CLOSED");
         break;
     }
 }

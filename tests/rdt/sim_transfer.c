@@ -164,6 +164,20 @@ static void summarize_queue_delay(struct transfer *t)
         t->result.queue_delay_mean_ns = t->queue_delay_sum_ns / t->queue_delay_count;
 }
 
+static uint64_t longest_span_ns(const struct transfer *t, const struct transfer_config *config)
+{
+    const uint64_t until_ns = t->sim.now_ns + (uint64_t)(config->seconds * 1e9);
+    uint64_t span_ns = 0;
+
+    for (uint64_t from_ns = t->sim.now_ns; from_ns + span_ns < until_ns;) {
+        if (rdt_link_capacity(t->sim.link[0], from_ns, from_ns + span_ns) < config->span_bytes)
+            span_ns += SIM_MS(10);
+        else
+            from_ns += SIM_MS(10);
+    }
+    return span_ns;
+}
+
 static void measure(struct transfer *t, double seconds)
 {
     struct transfer_result *result = &t->result;
@@ -196,6 +210,7 @@ struct transfer_result transfer_run(const struct transfer_config *config)
     connect_pair(t, config);
     fill_send_queue(t);
     sim_run(&t->sim, t->sim.now_ns + (uint64_t)(config->warm_up_s * 1e9));
+    t->result.longest_span_ns = longest_span_ns(t, config);
     measure(t, config->seconds);
     result = t->result;
 

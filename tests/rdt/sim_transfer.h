@@ -19,6 +19,7 @@ struct transfer_config {
     double seconds;   /* measured */
     uint64_t seed;
     struct rdt_config endpoint; /* of both sides; dead_ns 0 means 60 s */
+    uint64_t span_bytes;        /* see longest_span_ns */
 };
 
 struct transfer_result {
@@ -28,6 +29,7 @@ struct transfer_result {
     uint64_t sent_bytes;          /* put into the forward link, with IP and UDP headers */
     uint64_t returned_bytes;      /* the same for the link back */
     uint64_t longest_wait_ns;     /* for a message, including the first and the unfinished last */
+    uint64_t longest_span_ns;     /* that the forward link needed to carry span_bytes, to 10 ms */
     uint64_t queue_delay_mean_ns; /* that datagrams found in the forward link */
     uint64_t queue_delay_p95_ns;  /* rounded up to 100 us */
     bool is_closed;               /* the connection ended */
