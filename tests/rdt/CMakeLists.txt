@@ -44,10 +44,10 @@ gradwire_test(NAME test_rdt_paths SOURCES test_paths.c LIBS rdt_harness rdt_core
 gradwire_test(NAME test_rdt_fair SOURCES test_fair.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
-# Seeded links that vary, and messages of all sizes.  63 seeds pair each kind with each range of sizes.
+# Seeded links that vary, and messages of all sizes.  Nine seeds have each kind and each range of sizes.
 gradwire_test(NAME test_rdt_real_links SOURCES test_real_links.c LIBS rdt_harness rdt_core
-  LABELS rdt slow TIMEOUT 120 ARGS 1 21)
-gradwire_script_test(NAME test_rdt_real_links_seeds COMMAND test_rdt_real_links 22 168
+  LABELS rdt slow TIMEOUT 120 ARGS 1 9)
+gradwire_script_test(NAME test_rdt_real_links_seeds COMMAND test_rdt_real_links 10 180
   LABELS rdt slow long TIMEOUT 300)
 
 # Fixed ticks, narrow return paths and small messages.
