@@ -91,7 +91,7 @@ static void blame(struct dispatcher *d, const struct local_task *task, const str
     if (d->status.wrong < COORD_NODES_MAX)
         d->wrong[d->status.wrong++] = task->instance;
     for (uint32_t i = 0; i < members->end; i++)
-        if (member_is_able(&members->all[i]) && members->all[i].instance == task->instance)
+        if (member_is_ready(&members->all[i]) && members->all[i].instance == task->instance)
             member_drop(members, &members->all[i], MEMBER_WRONG);
 }
 
@@ -136,7 +136,7 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
     const struct tile tile = operation_tile(operation, task->idx);
     const uint64_t io_ns = task->read_ns + task->write_ns;
     const uint64_t computing_ns = task->busy_ns > io_ns ? task->busy_ns - io_ns : 0;
-    const struct member *reader = members_by_id(&d->life.members, task->member_id);
+    const struct member *reader = members_ready_by_id(&d->life.members, task->member_id);
 
     operation->local_tasks--;
     operation->usage.read_ns += task->read_ns;
@@ -631,7 +631,7 @@ static void on_released(void *job, struct member *member)
     struct dispatcher *d = job;
     struct node_queue *node = d->scheduler.nodes[member->idx];
 
-    if (node->supply.is_late && node->sent_slices == 0 && node->count > 0)
+    if (node->supply.is_late && node->sent_slices == 0 && node->count > 0 && !member->absent)
         reinstate(d, node);
     queue_on_released(node);
     d->changed |= queue_advance(node);
@@ -678,14 +678,41 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     return true;
 }
 
+static void describe_work(const struct dispatcher *d, const struct node_queue *node, char *details)
+{
+    text_append(details, ACTION_TEXT_MAX, " blocks=%" PRIu32 " finished=%" PRIu64 " nodes=%" PRIu32,
+                node ? node->count : 0, node ? node->finished : 0, d->life.members.able);
+}
+
+/* A silent node is treated as a late one, so a link that pauses costs it no panel and no slice. */
+static void on_member_absent(void *job, struct member *member, char *details)
+{
+    struct dispatcher *d = job;
+    struct node_queue *node = d->scheduler.nodes[member->idx];
+
+    describe_work(d, node, details);
+    panel_supply_set_absent(&node->supply, true);
+    reissue(d, node);
+}
+
+static void on_member_returned(void *job, struct member *member, char *details)
+{
+    struct dispatcher *d = job;
+    struct node_queue *node = d->scheduler.nodes[member->idx];
+
+    text_append(details, ACTION_TEXT_MAX, " blocks=%" PRIu32, node->count);
+    panel_supply_set_absent(&node->supply, false);
+    node->progress_ns = d->life.members.now;
+    reinstate(d, node);
+}
+
 static void on_member_down(void *job, struct member *member, enum member_end end, char *details)
 {
     struct dispatcher *d = job;
     struct node_queue *node = d->scheduler.nodes[member->idx];
 
     (void)end;
-    text_append(details, ACTION_TEXT_MAX, " blocks=%" PRIu32 " finished=%" PRIu64 " nodes=%" PRIu32,
-                node ? node->count : 0, node ? node->finished : 0, d->life.members.able);
+    describe_work(d, node, details);
     if (!node)
         return;
     reissue(d, node);
@@ -724,6 +751,8 @@ static const struct job_type dispatching = {
     .welcome = on_welcome,
     .member_up = on_member_up,
     .member_down = on_member_down,
+    .member_absent = on_member_absent,
+    .member_returned = on_member_returned,
     .start = on_start,
     .message = on_message,
     .released = on_released,

@@ -88,8 +88,24 @@ void panel_supply_close(struct panel_supply *supply)
         if (supply->cache.slots[slot])
             disconnect(supply, supply->cache.slots[slot]);
     cache_close(&supply->cache);
-    supply->network->link.in_flight -= supply->in_flight;
-    supply->network->receivers -= supply->in_flight > 0;
+    panel_supply_set_absent(supply, true);
+}
+
+void panel_supply_set_absent(struct panel_supply *supply, bool is_absent)
+{
+    struct panel_network *network = supply->network;
+
+    if (supply->is_absent == is_absent)
+        return;
+    supply->is_absent = is_absent;
+    if (is_absent) {
+        network->link.in_flight -= supply->in_flight;
+        network->receivers -= supply->in_flight > 0;
+        return;
+    }
+    for (uint32_t i = 0; i < supply->in_flight; i++)
+        link_on_sent(&network->link, network->members->ep, now_of(supply));
+    network->receivers += supply->in_flight > 0;
 }
 
 struct panel_supply *panel_supply_of(const struct cache_entry *entry)
@@ -320,7 +336,10 @@ bool panel_supply_send(struct panel_supply *supply)
 
 void panel_supply_on_released(struct panel_supply *supply)
 {
-    supply->network->receivers -= --supply->in_flight == 0;
+    supply->in_flight--;
+    if (supply->is_absent)
+        return;
+    supply->network->receivers -= supply->in_flight == 0;
     link_on_delivered(&supply->network->link, supply->network->members->ep, now_of(supply));
 }
 

@@ -59,6 +59,7 @@ struct panel_supply {
     uint64_t uploads;      /* panels that peers have been told to pull from it */
     uint64_t delivered_ns; /* when one of them last arrived */
     bool is_late;          /* its tiles were offered to others, and nothing is pulled from it */
+    bool is_absent;
 };
 
 /* On zeroed memory. */
@@ -67,6 +68,9 @@ void panel_supply_init(struct panel_supply *supply, struct panel_network *networ
 
 /* No slice may use its panels any more.  The nodes that pull them get them from the coordinator. */
 void panel_supply_close(struct panel_supply *supply);
+
+/* The parts in flight to an absent node do not count as load on the coordinator's link. */
+void panel_supply_set_absent(struct panel_supply *supply, bool is_absent);
 
 struct panel_supply *panel_supply_of(const struct cache_entry *entry);
 

@@ -12,13 +12,16 @@ static const uint64_t second_ns = 1000000000;
 static const uint64_t goodbye_ns = 1000000000;
 static const uint64_t tick_every_ns = 100000000;
 static const uint64_t suspended_ns = 5000000000; /* a tick this late: this process did not run */
+/* A joining node has little to lose, but its link may pause too often for it to start over. */
+static const uint64_t joining_absence_ns = 30000000000;
 
 void lifecycle_init(struct lifecycle *life, const struct lifecycle_config *config,
                     const struct job_type *type, void *job)
 {
     assert(config->nodes >= 1 || config->needs_no_nodes);
     assert(config->nodes <= COORD_NODES_MAX);
-    assert(!type->member_absent == !type->member_returned);
+    assert(type->member_absent);
+    assert(type->member_returned);
     life->config = *config;
     if (config->min_nodes == 0 || config->needs_no_nodes)
         life->config.min_nodes = !config->needs_no_nodes;
@@ -39,6 +42,17 @@ static uint64_t silence_limit_ns(const struct lifecycle *life)
     const uint64_t given_ns = life->config.members.silence_ns;
 
     return given_ns > 0 ? given_ns : MESSAGE_SILENCE_MS * millisecond_ns;
+}
+
+/* Keeps the connection for this long after the member counts as silent. */
+static void allow_absence(struct lifecycle *life, const struct member *member, uint64_t absence_ns)
+{
+    if (!life->members.ep)
+        return;
+    struct action *action = actions_add(life->members.out, ACT_SET_DEAD);
+
+    action->conn = member->conn;
+    action->dead_ns = silence_limit_ns(life) + absence_ns;
 }
 
 static void record_members(struct lifecycle *life, uint32_t preparing)
@@ -67,6 +81,7 @@ static void on_joined(struct lifecycle *life, struct member *member)
                     (struct message){.kind = MSG_TIMEOUT,
                                      .count = (uint32_t)(silence_limit_ns(life) / millisecond_ns)});
     life->type->welcome(life->job, member, member_send(members, member, head));
+    allow_absence(life, member, joining_absence_ns);
     /* Reading large data takes a while, and would look like a missing node. */
     if (life->phase == LIFECYCLE_GATHER && members->able + preparing >= life->config.nodes)
         record_members(life, preparing);
@@ -89,12 +104,7 @@ static void on_ready(struct lifecycle *life, struct member *member, const struct
     if (!life->type->member_up(life->job, member, ready, details))
         return;
     member_accept(members, member);
-    if (life->type->member_absent && members->ep) {
-        struct action *action = actions_add(members->out, ACT_SET_DEAD);
-
-        action->conn = member->conn;
-        action->dead_ns = silence_limit_ns(life) + MESSAGE_ABSENCE_MS * millisecond_ns;
-    }
+    allow_absence(life, member, MESSAGE_ABSENCE_MS * millisecond_ns);
     if (!life->config.in_process)
         actions_event(members->out, EVENT_JOINED, "node=%s%s nodes=%" PRIu32, member->name, details,
                       members->able);
@@ -169,9 +179,7 @@ static void watch_silence(struct lifecycle *life)
         const uint64_t silence_ns = member_silence_ns(members, member);
         const bool is_silent = silence_ns >= silence_limit_ns(life);
 
-        if (is_silent && !life->type->member_absent)
-            member_drop(members, member, MEMBER_SILENT);
-        else if (is_silent && !member->absent)
+        if (is_silent && !member->absent)
             on_absent(life, member, silence_ns);
         else if (!is_silent && member->absent)
             on_returned(life, member);
@@ -372,7 +380,7 @@ static void tick(struct lifecycle *life)
         return;
     members_tick(members);
     watch_silence(life);
-    unreached_poll(&life->unreached, members->ep, members->now, members->out);
+    unreached_poll(&life->unreached, members);
     if (has_started(life))
         life->type->tick(life->job);
 }
@@ -431,12 +439,13 @@ void lifecycle_release(struct lifecycle *life, bool dismisses)
 {
     assert(life->phase == LIFECYCLE_END);
     life->holds_nodes = false;
-    life->until_ns = life->members.now + 2 * goodbye_ns;
     life->tick_ns = life->members.now; /* the next step may exit */
     actions_event(life->members.out, EVENT_END, "code=%d step=%" PRIu64 " reason=\"%s\"",
                   (int)life->code, life->step, life->text);
-    if (dismisses)
-        members_goodbye(&life->members, (int)life->code, goodbye_ns);
+    const uint64_t flush_ns =
+        dismisses ? members_goodbye(&life->members, (int)life->code, goodbye_ns) : goodbye_ns;
+
+    life->until_ns = life->members.now + flush_ns + goodbye_ns;
 }
 
 void lifecycle_compute(struct lifecycle *life, void *task)

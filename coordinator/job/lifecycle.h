@@ -34,8 +34,7 @@ struct job_type {
     bool (*member_up)(void *job, struct member *member, const struct body_ready *ready,
                       char *details);
     void (*member_down)(void *job, struct member *member, enum member_end end, char *details);
-    /* Optional, but both or neither.  Without them, a silent member loses its connection.  With
-     * them it becomes absent instead: it is not able, but messages in both directions are kept and
+    /* A silent member becomes absent: it is not able, but messages in both directions are kept and
      * bodies stay borrowed.  It returns before its next message, which may answer an old request.
      * If it does not, member_down follows with member->absent still set. */
     void (*member_absent)(void *job, struct member *member, char *details);

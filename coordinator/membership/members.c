@@ -11,6 +11,8 @@ static const uint64_t join_ns = 10 * UINT64_C(1000000000); /* from the connectio
 static const uint64_t twin_silence_ns = 1000000000;        /* several keep-alives */
 static const uint64_t tick_max_ns = 200000000; /* the rest of a longer one was our own pause */
 static const uint64_t unacked_min_ns = MESSAGE_SILENCE_MS * UINT64_C(1000000); /* above any RTT */
+static const uint64_t pause_flush_ns = 10 * UINT64_C(1000000000);
+static const uint64_t send_once_ns = 20000000;
 static const double mebibyte = 1 << 20;
 static const double memory_low = 0.05; /* of what a process could use is still free */
 
@@ -136,6 +138,7 @@ void member_set_absent(struct members *members, struct member *member, bool abse
     assert(member->absent != absent);
     members->able -= member_is_able(member);
     member->absent = absent;
+    member->has_returned = member->has_returned || !absent;
     if (!absent)
         member->unacked_ns = 0;
     members->able += member_is_able(member);
@@ -507,17 +510,35 @@ enum member_end member_closed(struct members *members, struct member *member,
     return end;
 }
 
-void members_goodbye(struct members *members, int code, uint64_t flush_ns)
+/* A node that misses the end of a finished run would wait for its coordinator for ever.  One that
+ * has returned before is likely to do so again.  To any other, a paused link may still carry a
+ * packet. */
+static uint64_t goodbye_flush_ns(const struct member *member, bool is_finished, uint64_t usual_ns)
 {
+    if (is_finished && member->has_returned)
+        return pause_flush_ns;
+    if (member->absent)
+        return is_finished ? send_once_ns : 0;
+    return usual_ns;
+}
+
+uint64_t members_goodbye(struct members *members, int code, uint64_t flush_ns)
+{
+    uint64_t longest_ns = flush_ns;
+
     members->closed = true;
     for (size_t i = 0; i < members->end; i++) {
         struct member *member = &members->all[i];
 
         if (member->state == MEMBER_FREE || member->state == MEMBER_LEAVING)
             continue;
+        const uint64_t own_ns = goodbye_flush_ns(member, code == 0, flush_ns);
+
         member_send(members, member, (struct message){.kind = MSG_BYE, .aux = (uint64_t)code});
-        close_member(members, member, member->absent ? 0 : flush_ns);
+        close_member(members, member, own_ns);
+        longest_ns = own_ns > longest_ns ? own_ns : longest_ns;
     }
+    return longest_ns;
 }
 
 void members_ended(struct members *members, const char *name)

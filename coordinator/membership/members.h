@@ -97,6 +97,7 @@ struct member {
     bool was_ready;
     bool wanted_constants;
     bool absent;
+    bool has_returned; /* from an absence */
     uint64_t heard_ns; /* absent: when it was last heard */
     bool dropped;      /* its connection is being aborted, for this reason: */
     enum member_end end;
@@ -215,8 +216,9 @@ void member_delivered(struct members *members, struct member *member, enum patie
 void member_judge(struct members *members, struct member *member, enum patience_kind kind,
                   uint64_t units);
 
-/* Tells everyone that the run is over. */
-void members_goodbye(struct members *members, int code, uint64_t flush_ns);
+/* Tells everyone that the run is over.  Returns the longest time that it allows for a delivery,
+ * which is at least `flush_ns`. */
+uint64_t members_goodbye(struct members *members, int code, uint64_t flush_ns);
 
 /* The process of this name has exited: the next members_tick drops it. */
 void members_ended(struct members *members, const char *name);

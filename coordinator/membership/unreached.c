@@ -27,21 +27,30 @@ static struct unreached_host *entry_for(struct unreached *unreached, const struc
     return expired;
 }
 
-void unreached_poll(struct unreached *unreached, const struct rdt_endpoint *ep, uint64_t now_ns,
-                    struct actions *out)
+/* A member dials again while its link pauses, and those attempts arrive together afterwards. */
+static bool is_member(const struct members *members, const struct rdt_addr *peer)
 {
+    for (uint32_t i = 0; i < members->end; i++)
+        if (members->all[i].state != MEMBER_FREE && rdt_addr_equal(&members->all[i].peer, peer))
+            return true;
+    return false;
+}
+
+void unreached_poll(struct unreached *unreached, const struct members *members)
+{
+    const uint64_t now_ns = members->now;
     struct rdt_addr peers[PEERS_MAX];
-    const size_t count = ep ? rdt_unreached_peers(ep, peers, PEERS_MAX) : 0;
+    const size_t count = members->ep ? rdt_unreached_peers(members->ep, peers, PEERS_MAX) : 0;
 
     for (size_t i = 0; i < count; i++) {
         struct unreached_host *host = entry_for(unreached, &peers[i], now_ns);
         char addr[RDT_ADDR_TEXT_MAX];
 
-        if (!host)
+        if (!host || is_member(members, &peers[i]))
             continue;
         if (host->expires_ns <= now_ns) {
             rdt_addr_format(&peers[i], addr);
-            actions_event(out, EVENT_WARNING_TEXT,
+            actions_event(members->out, EVENT_WARNING_TEXT,
                           "packets from %s arrive, but the replies do not reach it; allow "
                           "incoming UDP from the coordinator there, and check the route back",
                           addr);

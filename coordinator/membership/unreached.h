@@ -7,7 +7,7 @@
  * so the table is fixed, and an entry is logged once and reused only after ten quiet minutes.
  */
 
-#include <cluster/runtime/step.h>
+#include <coordinator/membership/members.h>
 
 enum { UNREACHED_MAX = 16 };
 
@@ -21,8 +21,7 @@ struct unreached {
 };
 
 /* Asks the transport and warns of new hosts. */
-void unreached_poll(struct unreached *unreached, const struct rdt_endpoint *ep, uint64_t now_ns,
-                    struct actions *out);
+void unreached_poll(struct unreached *unreached, const struct members *members);
 
 void unreached_on_connected(struct unreached *unreached, const struct rdt_addr *peer);
 

@@ -216,7 +216,7 @@ def two_thousand():
 
 
 def a_frozen_node():
-    """It is given up after 2.5 s and comes back as a new member, whose help is taken."""
+    """It counts as absent after 2.5 s, and returns on its old connection."""
     with Bench() as place:
         write_npy(place.path / "a.npy", 700, 700, 1)
         place.matmul("a.npy", "a.npy", "--standalone", 0, out="here.npy")
@@ -228,7 +228,7 @@ def a_frozen_node():
         nodes[1].send_signal(signal.SIGSTOP)
         wait_for(run, "lost node=n2 reason=silent")
         nodes[1].send_signal(signal.SIGCONT)
-        wait_for(run, "(?s)lost node=n2 .*joined node=n2 nodes=2")
+        wait_for(run, "(?s)lost node=n2 .*returned node=n2 .* nodes=2")
         finish(run)
         check(place.bytes("c.npy") == place.bytes("here.npy"), "other bits")
         finish(nodes[0])

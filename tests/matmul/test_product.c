@@ -298,6 +298,24 @@ START_TEST(service__a_kept_matrix_travels_once_for_both_orientations)
 }
 END_TEST
 
+/* No tile could finish between two pauses, so the node must keep its panels and its work. */
+START_TEST(product__a_node_keeps_its_work_through_pauses)
+{
+    scenario = scenario_plain(1, product(256, 1200, 256), (struct tiling){1, 256, 256, 300, 0});
+    scenario.link.rate_bps = 2 * megabit;
+    for (uint64_t i = 0; i < 3; i++) {
+        scenario_add_fault(&scenario, (struct fault_plan){.kind = MISHAP_PAUSE,
+                                                          .delay_ns = (2 + 7 * i) * second,
+                                                          .length_ns = 4 * second});
+    }
+    run(EXIT_DONE);
+    ck_assert_msg(has_logged("absent_s="), "%s", outcome.events);
+    ck_assert_uint_eq(outcome.status.helped, 1);
+    ck_assert_uint_eq(outcome.requests[0].repeated, 0);
+    ck_assert_uint_lt(outcome.requests[0].coordinator_bytes, 2500000); /* the operands, once */
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("product");
@@ -309,6 +327,7 @@ int main(void)
     tcase_add_test(tcase, product__a_large_operand_comes_in_pieces);
     tcase_add_test(tcase, product__the_least_memory_is_enough);
     tcase_add_test(tcase, product__blocks_of_the_dead_go_to_the_others);
+    tcase_add_test(tcase, product__a_node_keeps_its_work_through_pauses);
     tcase_add_test(tcase, product__with_no_node_left_it_waits_then_ends);
     tcase_add_test(tcase, product__a_late_node_ends_the_wait);
     tcase_add_test(tcase, product__too_few_nodes_are_named);

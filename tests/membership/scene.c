@@ -218,16 +218,17 @@ static void start_process(struct machine *machine, struct rdt_addr addr, struct 
 
 void scene_start_coordinator(struct rdt_addr addr)
 {
-    static struct job_type type = {.welcome = on_welcome,
-                                   .member_up = on_up,
-                                   .member_down = on_down,
-                                   .start = do_nothing,
-                                   .message = on_answer,
-                                   .tick = on_tick,
-                                   .advance = do_nothing,
-                                   .interrupt = on_interrupt};
+    static const struct job_type type = {.welcome = on_welcome,
+                                         .member_up = on_up,
+                                         .member_down = on_down,
+                                         .member_absent = on_presence,
+                                         .member_returned = on_presence,
+                                         .start = do_nothing,
+                                         .message = on_answer,
+                                         .tick = on_tick,
+                                         .advance = do_nothing,
+                                         .interrupt = on_interrupt};
 
-    type.member_absent = type.member_returned = scene.drops_silent ? NULL : on_presence;
     free(scene.life);
     scene.life = calloc(1, sizeof *scene.life);
     ck_assert_ptr_nonnull(scene.life);

@@ -32,7 +32,6 @@ struct scene {
 
     /* For the next start of a process. */
     struct lifecycle_config run;
-    bool drops_silent; /* the job has no hooks for absence */
     struct worker_config worker;
 
     struct rdt_addr name; /* what the coordinator's name resolves to; port 0: nothing */

@@ -106,17 +106,34 @@ START_TEST(absence__ends_after_minutes_and_the_node_joins_again)
 }
 END_TEST
 
-START_TEST(absence__a_job_without_hooks_loses_the_member_and_gets_a_new_one)
+START_TEST(absence__a_joining_node_keeps_its_connection)
 {
-    scene.drops_silent = true;
-    begin();
-    scene.node.is_deaf = true;
-    scene.node.is_mute = _i;
-    scene_run(3);
-    ck_assert_uint_eq(scene.downs, 1);
-    cut(1);
+    ck_assert(worker_config_set_coordinator(&scene.worker, "10.0.0.1:7171", NULL, 0));
+    scene_start_coordinator(address(1));
+    scene_start_node();
+    while (scene.life->members.all[0].state != MEMBER_JOINING)
+        scene_run(0.0001);
+    scene.node.is_mute = true;
+    scene_run(8);
+    scene.node.is_mute = false;
     scene_run(2);
-    assert_works(2);
+    assert_works(1);
+    assert_logged(&scene.coordinator, "joining node=n", 1);
+}
+END_TEST
+
+START_TEST(absence__the_goodbye_waits_for_a_node_that_has_returned_before)
+{
+    begin();
+    cut(4);
+    scene_run(2);
+    cut(_i ? 3 : 0.5);
+    lifecycle_fail(scene.life, EXIT_DONE, "done");
+    cut(4);
+    scene_run(5);
+    ck_assert(scene.coordinator.process.exited);
+    ck_assert(scene.node.process.exited);
+    ck_assert_int_eq(scene.node.process.code, WORKER_DONE);
 }
 END_TEST
 
@@ -353,7 +370,8 @@ int main(void)
     tcase_add_loop_test(tcase, absence__an_outage_costs_no_connection_and_no_message, 0, 3);
     tcase_add_test(tcase, absence__both_sides_follow_dead_ms);
     tcase_add_test(tcase, absence__ends_after_minutes_and_the_node_joins_again);
-    tcase_add_loop_test(tcase, absence__a_job_without_hooks_loses_the_member_and_gets_a_new_one, 0,
+    tcase_add_test(tcase, absence__a_joining_node_keeps_its_connection);
+    tcase_add_loop_test(tcase, absence__the_goodbye_waits_for_a_node_that_has_returned_before, 0,
                         2);
     tcase_add_test(tcase, absence__a_node_that_only_sends_is_absent);
     tcase_add_loop_test(tcase, absence__a_paused_process_does_not_blame_the_other, 0, 2);
