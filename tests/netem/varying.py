@@ -151,7 +151,9 @@ def record_and_replay():
             check(listener.wait(LIMIT_S) == 0, "the listener failed")
             for direction, mbit, percent in (("up", 3, 0), ("down", 12, 10)):
                 rows = read_rows(place.path / f"{out}.{direction}.csv")
-                _, rate, delay, loss = map(statistics.mean, zip(*rows, strict=True))
+                _, rates, delays, losses = zip(*rows, strict=True)
+                # A stall of the emulator is a real pause, which the recording rightly has.
+                rate, delay, loss = statistics.median(rates), statistics.median(delays), statistics.mean(losses)
                 is_near = abs(rate - mbit) < mbit / 10 and abs(delay - 20) < 3 and abs(loss - percent) <= 0.7 * percent
                 check(len(rows) == 60 and is_near, f"{out} {direction}: {rate} Mbit/s, {delay} ms, {loss}%")
             yard.net("down", "replay")

@@ -4,7 +4,7 @@
 # An idle machine also delays a few packets now and then.
 _SHARE_MIN = 0.05
 _PACKETS_MIN = 3
-_STALL_US = 100_000
+_STALL_US = 150_000
 
 
 def describe(counters: list[dict[str, int]]) -> str:

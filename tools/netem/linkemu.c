@@ -38,6 +38,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/un.h>
 #include <time.h>
@@ -53,6 +54,7 @@ enum {
     LATE_NS = 2000000,         /* a packet that is delivered later than this counts as late */
     CONTENDED_NS = 1000000000, /* no spinning for this long after it has cost the core */
     YIELD_MAX_NS = 500000,
+    SLICE_NS = 100000, /* the shortest that Linux allows */
     SAMPLE_NS = 50000000,
     TIMED_WRITES = 17, /* one in so many is timed; a prime avoids the patterns of protocols */
     COMMAND_MAX = SETTINGS_TEXT_MAX + 16,
@@ -825,6 +827,25 @@ static void hold_namespaces(void)
     forward(); /* no links, no devices: only the control socket */
 }
 
+/* Since Linux 6.12, a process with a short time slice runs at once when it wakes.  That needs no
+ * privilege.  Older C libraries declare neither the call nor its structure. */
+static void shorten_time_slice(void)
+{
+    struct {
+        uint32_t size, policy;
+        uint64_t flags;
+        int32_t nice;
+        uint32_t priority;
+        uint64_t runtime_ns, deadline_ns, period_ns;
+    } attributes = {0};
+
+    if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) == 0 &&
+        attributes.policy == SCHED_OTHER) {
+        attributes.runtime_ns = SLICE_NS;
+        syscall(SYS_sched_setattr, 0, &attributes, 0);
+    }
+}
+
 /* Without the right to do this, the emulator competes with all other processes as an equal. */
 static void raise_priority(void)
 {
@@ -849,6 +870,7 @@ static void emulate(void)
         place_add_tun(&nodes[i].place, nodes[i].address, nodes[i].mtu, !single);
     }
     raise_priority();
+    shorten_time_slice();
     start_links(now_ns());
     print_ready(NULL);
     forward();
