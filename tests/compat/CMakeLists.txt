@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# Compatibility with releases 0.1.0, 0.2.0, ed2dce32, 0.3.0, 0.4.0 and 0.5.0; see README.md.
+# Compatibility with the releases from 0.1.0 to 0.6.0; see README.md.
 function(compat_test case)
   gradwire_script_test(NAME compat_${case} TIMEOUT 180 LABELS compat ${ARGN}
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/check.py ${PROJECT_BINARY_DIR} ${case})
@@ -13,30 +13,35 @@ endfunction()
 
 foreach(case configs resume edges finished_run matmul cluster exit_codes strategies strategies_on_nodes
     resume_workers replay federated preprocessing status fast_math robust_preprocessing
-    image_preprocessing init_settings resume_servers resume_auto product_status matmul_0_5_0)
+    image_preprocessing init_settings resume_servers resume_auto product_status matmul_0_5_0
+    unfinished_searches nearest decision_log resume_auto_0_6_0)
   compat_test(${case} e2e)
 endforeach()
 foreach(case configs_on_nodes examples)
   compat_test(${case} e2e slow)
 endforeach()
-foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0 headers_0_4_0 headers_0_5_0)
+foreach(case libraries wire headers headers_ed2dce32 headers_0_3_0 headers_0_4_0 headers_0_5_0
+    wire_0_6_0 headers_0_6_0)
   compat_test(${case} checks)
 endforeach()
 gradwire_label(long compat_configs_on_nodes)
-gradwire_label(quick compat_headers_0_5_0)
-gradwire_label("quick;rdt/" compat_wire)
+gradwire_label(quick compat_headers_0_6_0)
+gradwire_label("quick;rdt/" compat_wire compat_wire_0_6_0)
 gradwire_label("quick;train/" compat_resume)
 gradwire_label("quick;${matrix_folders}" compat_matmul)
 # Programs built without a sanitizer cannot load libraries built with one.
 if(NOT GRADWIRE_SANITIZE)
   foreach(case libgradwire blocking_rdt python elastic_c group_directory elastic_c_0_3_0 tickets flags
       python_0_4_0 elastic_c_0_4_0 group_directory_0_4_0 flags_0_4_0 stored_status unfinished_products
-      matrix_service python_0_5_0 flags_0_5_0 stored_status_0_5_0)
+      matrix_service python_0_5_0 flags_0_5_0 stored_status_0_5_0
+      search_service python_0_6_0 blocking_rdt_0_6_0 released_peer)
     compat_test(${case} e2e)
   endforeach()
   gradwire_label("quick;python/" compat_python_0_5_0 compat_matrix_service)
   gradwire_label("lib/;coordinator/serve/;${matrix_folders}" compat_matrix_service)
-  foreach(case tickets_0_4_0 tickets_0_5_0 elastic_c_0_5_0 group_directory_0_5_0)
+  foreach(case tickets_0_4_0 tickets_0_5_0 elastic_c_0_5_0 group_directory_0_5_0 tickets_0_6_0
+      elastic_c_0_6_0 group_directory_0_6_0 stored_status_0_6_0 matrix_service_0_6_0
+      unfinished_products_0_6_0 flags_0_6_0)
     compat_test(${case} e2e long)
   endforeach()
   foreach(case pytorch elastic split estimators finetune_elastic finetune_split finetune_nf4
@@ -46,7 +51,9 @@ if(NOT GRADWIRE_SANITIZE)
   foreach(case finetune_elastic_0_4_0 finetune_split_0_4_0 finetune_full chat merge continued_adapter
       elastic_0_3_0 split_0_3_0 pool elastic_0_4_0 run_and_join_0_4_0 trainer_0_4_0 split_0_4_0
       finetune_elastic_0_5_0 finetune_split_0_5_0 finetune_nf4_0_5_0 finetune_full_0_5_0 held_out
-      pool_0_5_0 elastic_0_5_0 run_and_join_0_5_0 trainer_0_5_0 split_0_5_0)
+      pool_0_5_0 elastic_0_5_0 run_and_join_0_5_0 trainer_0_5_0 split_0_5_0 pending_answers
+      finetune_elastic_0_6_0 finetune_split_0_6_0 pool_0_6_0 elastic_0_6_0 run_and_join_0_6_0
+      trainer_0_6_0 split_0_6_0)
     compat_torch_test(${case} integration)
   endforeach()
 endif()

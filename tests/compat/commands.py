@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.3.0 to 0.5.0 that run the `gradwire` command and a Trainer script as a user does."""
+"""Cases of releases 0.3.0 to 0.6.0 that run the `gradwire` command and a Trainer script as a user does."""
 import contextlib
 import hashlib
 import json
@@ -33,7 +33,8 @@ FINETUNE_0_4_0 = {
     "nf4": f"{TRACKED} --rank 2 --frozen-nf4 --out out",
     "full": f"{FINETUNE}/text.txt --steps 10 --batch 4 --context 12 --validation 2 --lr 0.01 --full --out out",
 }
-FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0, "0.5.0": FINETUNE_0_4_0}
+FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0, "0.5.0": FINETUNE_0_4_0,
+                      "0.6.0": {name: FINETUNE_0_4_0[name] for name in ("elastic", "split")}}
 LISTED_FLAG = r"^  (?:-\w, )?(--?[\w-]+)"
 HOST_FLAGS = "--nodes 2 --out out --listen :7171 --address localhost --address [::1]:7000"
 COMMAND_LINES = (
@@ -74,6 +75,12 @@ COMMAND_LINES_0_5_0 = (
     "clean -n --results",
 )
 MISTAKES_0_5_0 = ("eval", "drain", "clean now", "merge OUT --dtype int8")
+COMMAND_LINES_0_6_0 = (
+    "eval OUT --request-field reasoning_effort=low --drop-field temperature",
+    "merge OUT --gguf auto --no-check",
+    "explain RUN --set link=1gbit --step 3 --thresholds --json",
+)
+MISTAKES_0_6_0 = ("explain missing", "merge OUT --gguf q1")
 # PyTorch's kernels round differently on other CPUs and in other builds.  The last step changes a weight by about 1e-3.
 TOLERANCE = {"rtol": 1e-4, "atol": 2e-5}
 
@@ -292,13 +299,19 @@ def flags_0_4_0(work):
     return flags(work, COMMAND_LINES_0_4_0, MISTAKES_0_4_0)
 
 
-def flags_0_5_0(work):
+def flags_0_5_0(work, lines=COMMAND_LINES_0_5_0, mistakes=MISTAKES_0_5_0):
     """Also lists the flags of both C programs."""
-    seen = flags(work, COMMAND_LINES_0_5_0, MISTAKES_0_5_0)
+    seen = flags(work, lines, mistakes)
     for start in (work.coordinator, work.node):
         usage = finish(start("--help"))[0]
         seen[start.__name__] = dict.fromkeys(re.findall(LISTED_FLAG, usage, re.M), True)
     return seen
+
+
+def flags_0_6_0(work):
+    usage = finish(work.start(work.build / "bin/rdt-cat", "--help"))[0]
+    seen = flags_0_5_0(work, COMMAND_LINES_0_6_0, MISTAKES_0_6_0)
+    return seen | {"rdt-cat": dict.fromkeys(re.findall(r"--[\w-]+", usage), True)}
 
 
 # ---------- make_elastic ----------

@@ -80,6 +80,19 @@ def group_directory_0_5_0(work):
     return group_directory(work, "0.5.0")
 
 
+def decision_log(work):
+    """`explain` reads every line of the release's logs.  A later planner may decide differently on them."""
+    seen = {}
+    for state in ("finished", "killed"):
+        explained = work.result(f"explain 0.6.0/groups/{state}")
+        assert explained["decisions"] > 0 and explained["skipped"] == 0, explained["notes"]
+        logged = {"decisions", "time", "view", "step", "reason", "mode", "codec", "batch"}
+        seen[state] = shape({key: explained[key] for key in ("decisions", "differing", "timeline")}, logged)
+        seen[state]["members"] = shape(explained["decision"]["members"], {"name", "samples_per_s"})
+    what_if = work.result("explain 0.6.0/groups/finished --set link=100mbit --set delay=5ms")["what_if"]
+    return seen | {"what_if": dict.fromkeys(what_if, True)}
+
+
 def elastic(work, *arguments, release="ed2dce32"):
     coordinator, address = start_group(work, "group")
     seen = run_python(work, os.environ["GRADWIRE_PYTHON"], "elastic_runs.py", release, address, *arguments)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of release 0.5.0 on matrix products."""
+"""The cases of releases 0.5.0 and 0.6.0 on matrix products."""
 
 import dataclasses
 import hashlib
@@ -13,7 +13,6 @@ from cases import STABLE, shape
 from commands import exit_code
 from workspace import finish
 
-STOPPED = "0.5.0/products"
 JOURNAL = "matmul.journal"
 HEAD_LEN, RECORD_LEN, TILES_OFFSET = 64, 24, 48
 VALUES_OFFSET = {"result": 128, "sums": 0}
@@ -73,11 +72,11 @@ def blocks_of(directory):
     return (len(journal) - HEAD_LEN) // RECORD_LEN, struct.unpack_from("<Q", journal, TILES_OFFSET)[0]
 
 
-def unpack(work, name, factor):
+def unpack(work, release, name, factor):
     """Restores the directory that the release left, with all stored values multiplied by `factor`."""
     product, directory = PRODUCTS[name], work.path / f"{name}.npy.partial"
     directory.mkdir()
-    for packed in (work.path / STOPPED / name).iterdir():
+    for packed in (work.path / release / "products" / name).iterdir():
         content = bytearray(lzma.decompress(packed.read_bytes()))
         if packed.stem in VALUES_OFFSET:
             values = np.frombuffer(content, product.dtype, offset=VALUES_OFFSET[packed.stem])
@@ -86,9 +85,10 @@ def unpack(work, name, factor):
     return directory
 
 
-def resume(work, name, nodes, factor):
-    product, directory = PRODUCTS[name], unpack(work, name, factor)
-    finish(work.start("./reseal", directory / JOURNAL, *product.inputs))
+def resume(work, release, name, nodes, factor):
+    product, directory = PRODUCTS[name], unpack(work, release, name, factor)
+    identities = product.inputs if release == "0.5.0" else [directory / "digests"]
+    finish(work.start("./reseal", directory / JOURNAL, *identities))
     recorded, _ = blocks_of(directory)
 
     resumed = work.result(f"{product.command(name)} --standalone {nodes}")["blocks_resumed"]
@@ -97,17 +97,18 @@ def resume(work, name, nodes, factor):
     return np.load(work.path / f"{name}.npy")
 
 
-def unfinished_products(work):
+def unfinished_products(work, release="0.5.0"):
     """Doubling the stored values shows which blocks are kept, because one that is computed again loses the factor."""
     libraries = (work.build / "nn/libnn.a", "-ljansson", "-lxxhash", "-lz", "-ldl", "-lm")
-    finish(work.start(*programs.CC, "-I0.5.0/include", programs.PROGRAMS / "reseal.c", *libraries, "-o", "reseal"))
+    options = (f"-I{release}/include", f"-DRELEASE_{release.replace('.', '_')}")
+    finish(work.start(*programs.CC, *options, programs.PROGRAMS / "reseal.c", *libraries, "-o", "reseal"))
     seen = {}
     for name, product in PRODUCTS.items():
         expected = product.write_inputs(work)
         for nodes in (0, 2):
-            result = resume(work, name, nodes, factor=1)
+            result = resume(work, release, name, nodes, factor=1)
             assert np.array_equal(result, expected), f"{name}: wrong result with --standalone {nodes}"
-            kept = resume(work, name, nodes, factor=2) - expected
+            kept = resume(work, release, name, nodes, factor=2) - expected
             assert 0 < kept.sum() < expected.sum(), f"{name}: the stored blocks were not used"
             if product.b is None:  # A block of a symmetric result may also serve as its mirror image.
                 kept = np.maximum(kept, kept.T)
@@ -120,7 +121,7 @@ def unfinished_products(work):
 
 
 def product_status(work):
-    unpack(work, "general", factor=1)
+    unpack(work, "0.5.0", "general", factor=1)
     status = work.result("status general.npy")
     return status | shape({"advice": status["advice"]})
 
@@ -152,12 +153,12 @@ def matmul_0_5_0(work):
     return seen
 
 
-def matrix_service(work):
-    client = programs.old_binary(work, "matrix_client", "lib/libgradwire.so.0", "0.5.0")
+def matrix_service(work, release="0.5.0", program="matrix_client"):
+    client = programs.old_binary(work, program, "lib/libgradwire.so.0", release)
     service = work.coordinator("serve --socket service.sock --standalone 1 --threads 1")
     assert service.stdout.readline().startswith("ready "), "the service did not announce that it is ready"
     seen = client("service.sock", "local")
     assert client("service.sock", "nodes") == seen, "the node's results differ"
-    seen |= programs.run_python(work, sys.executable, "matrix_client.py", "service.sock")
+    seen |= programs.run_python(work, sys.executable, f"{program}.py", "service.sock")
     service.terminate()
     return seen | {"exit_code": exit_code(service)}

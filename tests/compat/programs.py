@@ -45,6 +45,10 @@ def headers_0_5_0(work):
     return headers(work, "0.5.0", HEADERS_0_5_0)
 
 
+def headers_0_6_0(work):
+    return headers(work, "0.6.0", HEADERS_0_5_0)
+
+
 def old_binary(work, name, library, release="0.2.0"):
     """Builds a program with the released headers, and returns a function that runs it with the build's library."""
     folder = (work.build / library).parent
@@ -64,8 +68,8 @@ def libgradwire(work):
     return seen
 
 
-def blocking_rdt(work):
-    return old_binary(work, "blocking", "rdt/librdt.so.1")(*map(work.private, KEYS))
+def blocking_rdt(work, release="0.2.0"):
+    return old_binary(work, "blocking", "rdt/librdt.so.1", release)(*map(work.private, KEYS))
 
 
 def python_environment(work):
@@ -92,6 +96,10 @@ def python_0_4_0(work):
 
 
 def python_0_5_0(work):
+    return python_0_4_0(work)
+
+
+def python_0_6_0(work):
     return python_0_4_0(work)
 
 

@@ -25,7 +25,10 @@ import models
 import numpy as np
 import products
 import programs
+import results
+import searches
 import strategies
+import transport
 import unfinished
 from releases import CASES, COMMITS, RELEASES
 from workspace import FIXTURES, Workspace, finish
@@ -524,12 +527,10 @@ def write_0_4_0(release, names):
     write_hosted_runs(release, "0.4.0", programs.HEADERS_0_4_0)
 
 
-def write_product(work, name, product):
-    """The slow link leaves time to stop the product in the middle."""
-    result = product.write_inputs(work)
-    elements = max(result.size, np.prod(product.a))
-    process = work.coordinator(f"{product.command(name)} --standalone 1 --impair rate={elements // 200}kbit")
-    directory = work.path / f"{name}.npy.partial"
+def write_partial(work, command, name, fixture):
+    """Stops a product or search with the output `name`.  The command's slow link leaves time for that."""
+    process = work.coordinator(f"{command} --standalone 1")
+    directory = work.path / f"{name}.partial"
     journal = directory / products.JOURNAL
     while not journal.exists() or journal.stat().st_size < products.HEAD_LEN + 3 * products.RECORD_LEN:
         assert process.poll() is None, f"{name} ended early: {process.stderr.read()}"
@@ -539,11 +540,19 @@ def write_product(work, name, product):
     recorded, blocks = products.blocks_of(directory)
     assert recorded < blocks, f"{name} has finished all of its {blocks} blocks"
     for path in directory.iterdir():
-        write(f"{products.STOPPED}/{name}/{path.name}.xz", lzma.compress(path.read_bytes()))
+        write(f"{fixture}/{path.name}.xz", lzma.compress(path.read_bytes()))
 
 
-def write_auto(release):
-    run = "0.5.0/auto"
+def write_products(release, version):
+    with Workspace(release, release / "build") as work:
+        for name, product in products.PRODUCTS.items():
+            elements = max(product.write_inputs(work).size, np.prod(product.a))
+            command = f"{product.command(name)} --impair rate={elements // 200}kbit"
+            write_partial(work, command, f"{name}.npy", f"{version}/products/{name}")
+
+
+def write_auto(release, version):
+    run = f"{version}/auto"
     shutil.rmtree(FIXTURES / run, ignore_errors=True)
     with Workspace(release, release / "build") as work:
         source = strategies.arguments(f"{strategies.ADAPTIVE['auto_adam'][0]} epochs=5")
@@ -556,15 +565,48 @@ def write_auto(release):
 
 def write_0_5_0(release, names):
     if "resume_auto" in names:
-        write_auto(release)
+        write_auto(release, "0.5.0")
     if names:
         return
     shutil.rmtree(FIXTURES / "0.5.0", ignore_errors=True)
-    write_auto(release)
+    write_auto(release, "0.5.0")
     write_hosted_runs(release, "0.5.0", programs.HEADERS_0_5_0)
+    write_products(release, "0.5.0")
+
+
+def write_searches(release):
     with Workspace(release, release / "build") as work:
-        for name, product in products.PRODUCTS.items():
-            write_product(work, name, product)
+        searches.write_inputs(work)
+        for name in searches.SEARCHES:
+            command = f"{searches.command(name)} --impair rate=500kbit"
+            write_partial(work, command, f"{name}.npz", f"0.6.0/searches/{name}")
+
+
+def write_answers(release):
+    records = ({"prompt": f"Is {number} odd?", "completion": ("no", "yes")[number % 2]} for number in range(6))
+    write("0.6.0/eval/questions.jsonl", "".join(json.dumps(record) + "\n" for record in records))
+    with Workspace(release, release / "build") as work:
+        assert results.ask_server(work, "yes", count=3)["exit_code"] == 3
+        copy_run(work, "0.6.0/eval")
+
+
+def write_librdt(release):
+    paths = (".", ":!docs", ":!man", ":!examples", ":!README.md")
+    archive = subprocess.check_output(["git", "-C", release / "rdt", "archive", "HEAD", *paths])
+    write(transport.SOURCE, lzma.compress(archive))
+
+
+def write_0_6_0(release, names):
+    if "resume_auto_0_6_0" in names:
+        write_auto(release, "0.6.0")
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.6.0", ignore_errors=True)
+    write_auto(release, "0.6.0")
+    write_hosted_runs(release, "0.6.0", programs.HEADERS_0_5_0)
+    write_products(release, "0.6.0")
+    for writer in (write_searches, write_answers, write_librdt):
+        writer(release)
 
 
 def name_of(release):
@@ -584,7 +626,7 @@ def main():
     if not set(names) <= set(own):
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
     writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0,
-               "0.4.0": write_0_4_0, "0.5.0": write_0_5_0}
+               "0.4.0": write_0_4_0, "0.5.0": write_0_5_0, "0.6.0": write_0_6_0}
     writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The release from which each case was recorded."""
+from functools import partial
+
 import cases
 import commands
 import groups
@@ -7,11 +9,23 @@ import models
 import products
 import programs
 import results
+import searches
 import strategies
+import transport
 
 # A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
 COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32", "0.3.0": "7cae5d31", "0.4.0": "e34cfd2c",
-           "0.5.0": "7691cd78"}
+           "0.5.0": "7691cd78", "0.6.0": "e61a3fe1"}
+
+
+def repeated(release, **earlier_cases):
+    """Returns cases NAME_X_Y_Z, which run the given ones on the fixtures of release X.Y.Z."""
+    for name, earlier_case in earlier_cases.items():
+        case = partial(earlier_case, release=release)
+        case.__name__ = f"{name}_{release.replace('.', '_')}"
+        yield case
+
+
 RELEASES = {
     "0.1.0": (cases.configs, cases.configs_on_nodes, cases.examples, cases.resume, cases.finished_run, cases.matmul,
               cases.cluster, cases.edges, cases.exit_codes, cases.libraries, cases.wire),
@@ -35,5 +49,15 @@ RELEASES = {
               results.stored_status_0_5_0, results.held_out, commands.run_and_join_0_5_0, commands.pool_0_5_0,
               commands.tickets_0_5_0, commands.flags_0_5_0, commands.trainer_0_5_0, groups.elastic_0_5_0,
               groups.split_0_5_0, groups.elastic_c_0_5_0, groups.group_directory_0_5_0),
+    "0.6.0": (searches.unfinished_searches, searches.nearest, searches.search_service, groups.decision_log,
+              transport.wire_0_6_0, transport.released_peer, programs.headers_0_6_0, programs.python_0_6_0,
+              commands.flags_0_6_0, results.pending_answers,
+              *repeated("0.6.0", unfinished_products=products.unfinished_products, resume_auto=strategies.resume_auto,
+                        matrix_service=products.matrix_service, blocking_rdt=programs.blocking_rdt,
+                        elastic_c=groups.elastic_c, group_directory=groups.group_directory, tickets=commands.tickets,
+                        stored_status=results.stored_status, run_and_join=commands.run_and_join, pool=commands.pool,
+                        finetune_elastic=partial(results.resumed, name="elastic"),
+                        finetune_split=partial(results.resumed, name="split"),
+                        trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}

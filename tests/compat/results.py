@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.4.0 and 0.5.0 about the result of `gradwire finetune`: reaching it after a stop, and using it."""
+"""Cases of releases 0.4.0 to 0.6.0 about the result of `gradwire finetune`: reaching it after a stop, and using it."""
 import json
+import os
 
 import numpy as np
 import unfinished
 from cases import json_lines, shape
 from commands import MODEL, TOLERANCE, TRACKED, assert_same_result, free_port_pair, gradwire, resume_finetune
+from programs import PROGRAMS, python_environment
 from workspace import finish
 
 STOPPED, FINISHED = "finetune/stopped", "finetune/finished"
@@ -158,3 +160,18 @@ def held_out(work):
         np.testing.assert_allclose(loss, read_json(work, out / "report.json")["after"]["loss"], **TOLERANCE)
         seen[name] = shape(answers, {"prompt", "text", "expected", "generated", "match", "tokens"})
     return seen
+
+
+def ask_server(work, answer, count):
+    """Runs `eval --url` against a server that gives this answer `count` times, and then fails."""
+    command = (os.environ["GRADWIRE_PYTHON"], PROGRAMS / "served_eval.py", "0.6.0/eval", answer, str(count))
+    process = work.start("unshare", "--map-root-user", "--net", *command, env=python_environment(work))
+    return json.loads(finish(process)[0])
+
+
+def pending_answers(work):
+    """The release's server said "yes" and today's says "no", so the file shows which answers were kept."""
+    seen = ask_server(work, "no", count=100)
+    answers = json_lines(work.text("0.6.0/eval/answers.jsonl"))
+    assert {answer["generated"] for answer in answers} == {"yes", "no"}, "the pending answers were not used"
+    return seen | {"answers": answers}

@@ -170,17 +170,19 @@ def resume_servers(work):
     return seen
 
 
-def resume_auto(work):
-    """Its further rounds depend on timing, but have the release's rule, which the log does not name."""
-    run = "0.5.0/auto"
+def resume_auto(work, release="0.5.0"):
+    """Its further rounds depend on timing, but have the release's rule.  The log of 0.5.0 does not name it."""
+    run = f"{release}/auto"
     options = f"--threads 1 {moved_data(work, run)}"
     before = len(json_lines(work.text(f"{run}/run.jsonl")))
     work.run(f"resume {run} --standalone 2 --impair delay=2ms {options}")
     work.run(f"train {run}/config.json --replay {run} --out replayed --standalone 0 {options}")
     steps = json_lines(work.text(f"{run}/run.jsonl"))
     assert trained(work, "replayed")["hashes"] == trained(work, run)["hashes"]
+    # Neither all-reduce nor the steps on one node that lead back to it have a rule.
+    rounds = [step for step in steps if "rule" in step or (step["exchange"] == "deltas" and step["workers"] > 1)]
     return {"steps": len(steps), "next_exchange": steps[before]["exchange"],
-            "rules": sorted({step.get("rule", 0) for step in steps})}
+            "rules": sorted({step.get("rule", 0) for step in rounds})}
 
 
 def start_federation(work, command, node_options=""):

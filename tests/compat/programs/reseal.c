@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: MIT */
 
 /*
- * usage: reseal JOURNAL A B
+ * usage: reseal JOURNAL A B        (with -DRELEASE_0_5_0)
+ *        reseal JOURNAL DIGESTS    (release 0.6.0)
  *
- * Rewrites a journal of `matmul` as release 0.5.0 would have written it on this machine, for these
- * copies of its inputs.  It knows that release's format only, so it does not change when the
+ * Rewrites a journal of `matmul` as the release would have written it on this machine, for these
+ * copies of its inputs.  It knows those releases' formats only, so it does not change when the
  * product does.
  */
 
+#include <nn/blas.h>
 #include <nn/nn.h>
 
 #include <stddef.h>
@@ -34,6 +36,8 @@ static void require(bool holds, const char *action)
     }
 }
 
+#ifdef RELEASE_0_5_0
+
 static uint64_t identity(const char *path)
 {
     struct stat info;
@@ -44,25 +48,56 @@ static uint64_t identity(const char *path)
     return XXH3_64bits(facts, sizeof facts);
 }
 
+static void adapt(struct head *head, int argc, char **argv)
+{
+    require(argc == 4, "run without A and B");
+    head->inputs[0] = identity(argv[2]);
+    head->inputs[1] = identity(argv[3]);
+    head->checksum = XXH3_64bits(head, offsetof(struct head, checksum));
+}
+
+#else
+
+/* The inputs keep their old identities, so the product must recognize them by their digests. */
+static void adapt(struct head *head, int argc, char **argv)
+{
+    uint64_t fingerprints[2] = {head->blas}, digests[10];
+
+    require(argc == 3, "run without DIGESTS");
+    if (head->blas != 0) {
+        require(nn_multiply_fingerprint(&fingerprints[1]) == 0, "take the second fingerprint");
+        head->blas = XXH3_64bits(fingerprints, sizeof fingerprints);
+    }
+    head->checksum = XXH3_64bits(head, offsetof(struct head, checksum));
+
+    FILE *file = fopen(argv[2], "r+b");
+    require(file && fread(digests, sizeof digests, 1, file) == 1, "read the digests");
+    const uint64_t covered[] = {head->checksum, XXH3_64bits(digests, sizeof digests)};
+    const uint64_t checksum = XXH3_64bits(covered, sizeof covered);
+    require(fseek(file, sizeof digests, SEEK_SET) == 0, "find the digests' checksum");
+    require(fwrite(&checksum, sizeof checksum, 1, file) == 1, "write the digests' checksum");
+    require(fclose(file) == 0, "close the digests");
+}
+
+#endif
+
 int main(int argc, char **argv)
 {
     struct head head;
     struct record records[RECORDS_MAX];
     struct nn_error error;
 
-    require(argc == 4, "run without JOURNAL, A and B");
+    require(argc > 1, "run without JOURNAL");
     FILE *journal = fopen(argv[1], "r+b");
     require(journal && fread(&head, sizeof head, 1, journal) == 1, "read the journal's head");
     const size_t count = fread(records, sizeof *records, RECORDS_MAX, journal);
     require(feof(journal), "read all records");
 
-    head.inputs[0] = identity(argv[2]);
-    head.inputs[1] = identity(argv[3]);
     if (head.blas != 0) { /* Element-wise operations have no fingerprint. */
         require(nn_blas_open(NULL, &error) == 0, "load OpenBLAS");
         require(nn_product_fingerprint(&head.blas) == 0, "take the fingerprint");
     }
-    head.checksum = XXH3_64bits(&head, offsetof(struct head, checksum));
+    adapt(&head, argc, argv);
     for (size_t i = 0; i < count; i++) {
         const uint64_t covered[] = {head.checksum, records[i].idx, records[i].flags};
 
