@@ -2,31 +2,47 @@
 #include "rdt/core/util/extent_store.h"
 #include "suite.h"
 
-START_TEST(extent_store__long_arrays_are_shared_and_reused)
+enum { MESSAGES = 64 };
+
+/* Adds separate extents until one is refused. */
+static void fill(struct extent_store *store, struct extents *set, uint32_t limit)
 {
-    const struct extent_store_config config = {
-        .slot_count = 4, .long_count = 2, .long_capacity = 10, .short_capacity = 3};
-    struct extent memory[2 * 10 + 4 * 3];
+    uint32_t fresh;
+
+    do
+        extent_store_reserve(store, set, limit);
+    while (extents_add(set, (struct extent){2 * set->count, 2 * set->count + 1}, &fresh));
+    ck_assert_uint_eq(extents_total(set), set->count);
+}
+
+START_TEST(extent_store__sets_grow_and_leave_space_for_others)
+{
+    void *memory = malloc(extent_store_bytes(MESSAGES));
+    struct extent own[2 * MESSAGES][EXTENTS_SHORT];
+    struct extents sets[2 * MESSAGES];
     struct extent_store store;
 
-    ck_assert_uint_eq(extent_store_bytes(&config), sizeof memory);
-    extent_store_init(&store, memory, &config);
+    memset(memory, 0xCC, extent_store_bytes(MESSAGES));
+    extent_store_init(&store, memory, MESSAGES);
     for (int round = 0; round < 2; round++) {
-        ck_assert_ptr_eq(extent_store_take(&store, 3, false).at, memory + 29);
-        ck_assert_ptr_eq(extent_store_take(&store, 2, true).at, memory);
-        ck_assert_ptr_eq(extent_store_take(&store, 1, true).at, memory + 10);
-        ck_assert_uint_eq(extent_store_take(&store, 0, true).capacity, 3);
-        extent_store_give(&store, memory + 20);
-        ck_assert_uint_eq(store.lent_count, 2);
-        extent_store_give(&store, memory + 10);
-        extent_store_give(&store, memory);
+        for (int i = 0; i < 2 * MESSAGES; i++) {
+            extents_init(&sets[i], own[i], EXTENTS_SHORT);
+            fill(&store, &sets[i], i == 0 ? EXTENTS_USUAL : EXTENTS_LIMIT);
+        }
+        ck_assert_uint_eq(sets[0].count, EXTENTS_USUAL);
+        ck_assert_uint_eq(sets[1].count, EXTENTS_LIMIT);
+        ck_assert_uint_eq(sets[MESSAGES / 2].count, EXTENTS_USUAL);
+        ck_assert_uint_eq(sets[2 * MESSAGES - 1].count, EXTENTS_SHORT);
+        for (int i = 0; i < 2 * MESSAGES; i++)
+            extent_store_give(&store, &sets[i]);
     }
+    free(memory);
 }
 END_TEST
 
 int main(int argc, char **argv)
 {
-    const TTest *const tests[] = {extent_store__long_arrays_are_shared_and_reused};
+    const TTest *const tests[] = {extent_store__sets_grow_and_leave_space_for_others};
 
     return SUITE_MAIN(argc, argv, "extent_store", tests);
 }

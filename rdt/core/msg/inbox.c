@@ -10,29 +10,21 @@
 
 #define NIL CHAIN_NIL
 
-static struct extent_store_config store_config(const struct inbox_config *config)
-{
-    return (struct extent_store_config){.slot_count = config->incoming_max,
-                                        .long_count = config->incoming_max - config->small_only,
-                                        .long_capacity = INBOX_EXTENTS,
-                                        .short_capacity = INBOX_SMALL_EXTENTS};
-}
-
 size_t inbox_bytes(const struct inbox_config *config)
 {
-    const struct extent_store_config store = store_config(config);
+    const uint32_t large_max = config->incoming_max - config->small_only;
     const size_t per_message = sizeof(struct inmsg) + sizeof(uint32_t);
 
     return MESSAGE_LANES * (INLANE_WORDS * sizeof(uint64_t) + sizeof(struct inlane)) +
            posts_bytes(config->posts_max) + config->incoming_max * per_message +
-           extent_store_bytes(&store) + timers_bytes(config->incoming_max) +
+           extent_store_bytes(large_max) + timers_bytes(config->incoming_max) +
            chain_buckets(config->incoming_max) * sizeof(uint32_t) +
            PROMISES_MAX * sizeof(struct promise);
 }
 
 void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *config)
 {
-    const struct extent_store_config store = store_config(config);
+    const uint32_t large_max = config->incoming_max - config->small_only;
 
     memset(inbox, 0, sizeof *inbox);
     inbox->config = *config;
@@ -45,8 +37,8 @@ void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *co
     inbox->messages = (struct inmsg *)(void *)(inbox->lanes + MESSAGE_LANES);
     inbox->finished = (uint64_t *)(void *)(inbox->messages + config->incoming_max);
     extent_store_init(&inbox->extents, inbox->finished + (size_t)MESSAGE_LANES * INLANE_WORDS,
-                      &store);
-    posts_init(&inbox->posts, (uint8_t *)inbox->extents.memory + extent_store_bytes(&store),
+                      large_max);
+    posts_init(&inbox->posts, (uint8_t *)inbox->extents.pool + extent_store_bytes(large_max),
                config->posts_max);
     inbox->promises.at =
         (struct promise *)(void *)((uint8_t *)inbox->posts.at + posts_bytes(config->posts_max));
@@ -79,7 +71,7 @@ void inbox_free_slot(struct inbox *inbox, uint32_t slot)
 {
     inbox->messages[slot].state = INMSG_FREE;
     inbox->free_messages[inbox->free_message_count++] = slot;
-    extent_store_give(&inbox->extents, inbox->messages[slot].got.at);
+    extent_store_give(&inbox->extents, &inbox->messages[slot].got);
     inbox->messages_limit++;
 }
 
@@ -153,7 +145,7 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
         inbox->free_messages[inbox->free_message_count++] = slot;
         return NIL;
     }
-    m->got = extent_store_take(&inbox->extents, slot, m->len > RDT_SMALL_MAX || m->segments);
+    extents_init(&m->got, m->short_got, EXTENTS_SHORT);
     m->state = INMSG_ARRIVING;
     inbox->messages_begun++;
     bucket = message_bucket(inbox, message_lane(channel, m->ordered), m->id);
@@ -173,6 +165,16 @@ static bool contradicts(const struct inmsg *m, const struct chunk *chunk)
            m->update != (chunk->kind == RDT_UPDATE);
 }
 
+/* The gaps of a message with a budget, and the stretches of one that may yet be posted for
+ * segments, are reported through arrays of a fixed size. */
+static bool add_extent(struct inbox *inbox, struct inmsg *m, struct extent part, uint32_t *fresh)
+{
+    const uint32_t limit = m->budget > 0 || m->pooled ? INBOX_EXTENTS : EXTENTS_LIMIT;
+
+    extent_store_reserve(&inbox->extents, &m->got, limit);
+    return extents_add(&m->got, part, fresh);
+}
+
 /* Tells what of a chunk is new, and how much.  Else not all of it could be; what was is known. */
 static enum inbox_verdict tell_chunk(struct inbox *inbox, uint32_t slot, const struct chunk *chunk,
                                      uint32_t *fresh)
@@ -187,7 +189,7 @@ static enum inbox_verdict tell_chunk(struct inbox *inbox, uint32_t slot, const s
 
         if (segments_room(inbox->config.segments) == 0)
             return INBOX_FULL;
-        if (!extents_add(&m->got, gap, &added))
+        if (!add_extent(inbox, m, gap, &added))
             return INBOX_RAGGED;
         *fresh += added;
         inbox_tell(inbox, slot,
@@ -217,7 +219,7 @@ static enum inbox_verdict land_chunk(struct inbox *inbox, uint32_t slot, const s
 
     if (chunk->len == m->len && m->got.count == 0)
         *fresh = m->len; /* whole at once: there is nothing to remember */
-    else if (!extents_add(&m->got, part, fresh))
+    else if (!add_extent(inbox, m, part, fresh))
         return INBOX_RAGGED;
     if (*fresh > 0)
         copy_chunk(m, part, chunk);

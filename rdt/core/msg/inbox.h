@@ -36,8 +36,8 @@
 #include "segments.h"
 
 enum {
-    INBOX_SMALL_EXTENTS = 4,            /* for a message of up to RDT_SMALL_MAX */
-    INBOX_EXTENTS = 512,                /* stretches of one message that have arrived */
+    INBOX_EXTENTS =
+        512, /* stretches of a message with a budget, or in the pool, that have arrived */
     INBOX_GAPS_MAX = INBOX_EXTENTS + 1, /* and those that have not */
     INBOX_PATIENCE_MAX = 1000000,       /* us that a sender can make us wait for stragglers */
 };
@@ -80,12 +80,13 @@ struct inmsg {
     bool holds_pool;   /* ... but the first pieces were, until all events are taken */
     bool grant_listed;
     struct extents got;
+    struct extent short_got[EXTENTS_SHORT]; /* where that set starts */
 };
 
 struct inbox_config {
     uint32_t connection; /* named in events and as owner of pool blocks */
     uint32_t incoming_max;
-    uint32_t small_only; /* of those, slots that are sized for small messages */
+    uint32_t small_only; /* of those, slots that are meant for small messages */
     uint32_t posts_max;
     uint32_t message_max;
     uint64_t largest_cost; /* of a message that the pool takes */

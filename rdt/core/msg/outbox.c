@@ -19,27 +19,19 @@ enum {
     SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
 };
 
-static struct extent_store_config store_config(const struct outbox_config *config)
-{
-    return (struct extent_store_config){.slot_count = config->messages_max,
-                                        .long_count = config->messages_max - config->small_only,
-                                        .long_capacity = 2 * OUTBOX_EXTENTS,
-                                        .short_capacity = 2 * OUTBOX_SMALL_EXTENTS};
-}
-
 size_t outbox_bytes(const struct outbox_config *config)
 {
-    const struct extent_store_config store = store_config(config);
+    const uint32_t large_max = config->messages_max - config->small_only;
     const size_t per_message = sizeof(struct outmsg) + sizeof(uint32_t);
 
     return sizeof(struct outbox_lists) + config->messages_max * per_message +
-           extent_store_bytes(&store) + timers_bytes(config->messages_max) +
+           extent_store_bytes(large_max) + timers_bytes(config->messages_max) +
            chain_buckets(config->messages_max / NAMES_SHARE) * sizeof(struct chain);
 }
 
 void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config *config)
 {
-    const struct extent_store_config store = store_config(config);
+    const uint32_t large_max = config->messages_max - config->small_only;
     const uint32_t count = config->messages_max;
 
     memset(outbox, 0, sizeof *outbox);
@@ -51,8 +43,9 @@ void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config
     outbox->lists = (struct outbox_lists *)(void *)(outbox->names + outbox->names_mask + 1);
     outbox->promises.at = outbox->lists->promises;
     outbox->messages = (struct outmsg *)(void *)(outbox->lists + 1);
-    extent_store_init(&outbox->extents, outbox->messages + count, &store);
+    extent_store_init(&outbox->extents, outbox->messages + count, large_max);
     outbox->capacity = count;
+    outbox->large_max = large_max;
     outbox->bytes_max = config->bytes_max;
     outbox->fifo = config->fifo;
     outbox->given_up = chain_empty();
@@ -237,7 +230,7 @@ uint32_t outbox_find_begun(const struct outbox *outbox, unsigned lane, uint32_t 
 
 /* There is no place for it yet: what has not been acknowledged by now counts as never sent, and
  * nothing that is heard of those packets counts. */
-static void take_back(struct outmsg *m, uint32_t granted)
+static void take_back(struct outbox *outbox, struct outmsg *m, uint32_t granted)
 {
     const struct extent whole = {.first = 0, .end = m->sent < granted ? m->sent : granted};
     struct extent rest = whole, gap;
@@ -249,6 +242,7 @@ static void take_back(struct outmsg *m, uint32_t granted)
     m->lost.count = 0;
     m->lost_ever = 0;
     while (rest.first < rest.end && extents_next_gap(&m->acked, rest, &gap)) {
+        extent_store_reserve(&outbox->extents, &m->lost, EXTENTS_LIMIT);
         extents_add_coarse(&m->lost, gap);
         rest.first = gap.end;
     }
@@ -263,7 +257,7 @@ void outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t up
         struct outmsg *m = &outbox->messages[slot];
 
         if (m->promised && upto < m->len) {
-            take_back(m, allowed(m, upto));
+            take_back(outbox, m, allowed(m, upto));
             hold_credit(outbox, m);
         }
         m->promised = false;
@@ -297,12 +291,12 @@ int outbox_check(const struct rdt_message *message)
 static bool has_room(const struct outbox *outbox, uint64_t len)
 {
     const uint32_t slots = outbox->free_count + outbox->capacity - outbox->touched;
-    const uint32_t large_max = outbox->extents.config.long_count;
+    const uint32_t large_max = outbox->large_max;
     const uint32_t reserved = large_max / SMALL_SHARE;
 
     if (len <= RDT_SMALL_MAX)
         return slots > 0;
-    if (slots <= reserved || outbox->extents.lent_count >= large_max - reserved)
+    if (slots <= reserved || outbox->large_count >= large_max - reserved)
         return false;
     return outbox->pending_bytes == 0 || outbox->pending_bytes + len <= outbox->bytes_max;
 }
@@ -355,9 +349,8 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     m->bare_repeat = false;
     m->released = false;
     m->told = false;
-    m->acked = extent_store_take(&outbox->extents, slot, len > RDT_SMALL_MAX);
-    m->acked.capacity /= 2;
-    extents_init(&m->lost, m->acked.at + m->acked.capacity, m->acked.capacity);
+    extents_init(&m->acked, m->short_acked, EXTENTS_SHORT);
+    extents_init(&m->lost, m->short_lost, EXTENTS_SHORT);
     if (message->head_len > 0)
         memcpy(m->head, message->head, message->head_len);
     chain_push_back(&outbox->lists->lanes[lane], outbox_siblings(outbox), slot);
@@ -365,6 +358,7 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     outbox->waiting_channels |= 1u << m->channel;
     chain_push_front(outbox_names_of(outbox, m->user), outbox_namesakes(outbox), slot);
     outbox->unfinished++;
+    outbox->large_count += len > RDT_SMALL_MAX;
     outbox->pending_bytes += len;
     timers_set(&outbox->deadlines, slot, deadline_of(message, now_ns));
     outbox_begin_waiting(outbox);
@@ -583,8 +577,12 @@ void outbox_release(struct outbox *outbox, uint32_t slot)
 
 static void free_slot(struct outbox *outbox, uint32_t slot)
 {
-    outbox->messages[slot].state = OUTMSG_FREE;
-    extent_store_give(&outbox->extents, outbox->messages[slot].acked.at);
+    struct outmsg *m = &outbox->messages[slot];
+
+    m->state = OUTMSG_FREE;
+    extent_store_give(&outbox->extents, &m->acked);
+    extent_store_give(&outbox->extents, &m->lost);
+    outbox->large_count -= m->len > RDT_SMALL_MAX;
     outbox->free_slots[outbox->free_count++] = slot;
 }
 
@@ -624,6 +622,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
         return false;
     delivered = !m->released;
     if (!outmsg_is_bare(m) && span.len < m->len) {
+        extent_store_reserve(&outbox->extents, &m->acked, EXTENTS_LIMIT);
         if (!extents_add(&m->acked, part, &fresh)) {
             outbox_lost(outbox, span); /* no room to remember it: it goes once more */
             return false;
@@ -631,6 +630,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
         m->acked_bytes += fresh;
         outbox->bytes_acked += fresh;
         m->promised = m->promised && part.end <= outbox->peer_message_max;
+        extent_store_reserve(&outbox->extents, &m->lost, EXTENTS_LIMIT);
         if (m->lost.count > 0)
             extents_remove(&m->lost, part);
         if (m->acked.at[0].first > 0 || m->acked.at[0].end < m->len) {
@@ -658,6 +658,7 @@ void outbox_lost(struct outbox *outbox, struct sent_span span)
     if (outmsg_is_bare(m))
         m->bare_sent = false;
     while (part.first < part.end && extents_next_gap(&m->acked, part, &gap)) {
+        extent_store_reserve(&outbox->extents, &m->lost, EXTENTS_LIMIT);
         extents_add_coarse(&m->lost, gap);
         m->lost_ever += gap.end - gap.first;
         part.first = gap.end;

@@ -34,9 +34,7 @@
 #include "../wire/message.h"
 
 enum {
-    OUTBOX_SMALL_EXTENTS = 4, /* for a message of up to RDT_SMALL_MAX */
-    OUTBOX_EXTENTS = 256,     /* in each set of each message */
-    OUTBOX_GAPS_MAX = 128,    /* stretches lost and not sent again, for a budget's sake */
+    OUTBOX_GAPS_MAX = 128, /* stretches lost and not sent again, for a budget's sake */
 };
 
 enum outmsg_state {
@@ -83,6 +81,8 @@ struct outmsg {
     bool told;         /* its RDT_EV_RELEASED has been taken */
     struct extents acked;
     struct extents lost;
+    struct extent short_acked[EXTENTS_SHORT]; /* where those two sets start */
+    struct extent short_lost[EXTENTS_SHORT];
     uint8_t head[RDT_HEAD_MAX];
 };
 
@@ -111,6 +111,8 @@ struct outbox {
     uint32_t free_count;
     uint32_t touched; /* slots that were ever used: the others' memory was never written */
     uint32_t capacity;
+    uint32_t large_count; /* slots that hold a message above RDT_SMALL_MAX */
+    uint32_t large_max;
     uint32_t unfinished;     /* not acknowledged, or cancelled and the peer may not know */
     uint32_t holding;        /* of those, with holds_credit */
     uint32_t ready_channels; /* bit masks */
@@ -139,7 +141,7 @@ struct outbox {
 
 struct outbox_config {
     uint32_t messages_max;
-    uint32_t small_only; /* of those, slots that are sized for small messages */
+    uint32_t small_only; /* of those, slots that are meant for small messages */
     uint64_t bytes_max;
     bool fifo;
 };

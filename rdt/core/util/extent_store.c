@@ -1,61 +1,51 @@
 /* SPDX-License-Identifier: MIT */
 #include "extent_store.h"
 
-static bool is_shared(const struct extent_store_config *config)
+#include "pool.h"
+
+#include <string.h>
+
+/* Growing needs the old and the new array at once, so there is space for one more message. */
+static uint64_t region_bytes(uint32_t message_count)
 {
-    return config->long_count < config->slot_count;
+    return ((uint64_t)message_count + 1) * EXTENTS_USUAL * sizeof(struct extent);
 }
 
-static struct extent *long_array(const struct extent_store *store, uint32_t index)
+size_t extent_store_bytes(uint32_t message_count)
 {
-    return store->memory + (size_t)index * store->config.long_capacity;
+    return sizeof(struct pool) + pool_bytes(region_bytes(message_count));
 }
 
-size_t extent_store_bytes(const struct extent_store_config *config)
+void extent_store_init(struct extent_store *store, void *memory, uint32_t message_count)
 {
-    const size_t short_count = is_shared(config) ? config->slot_count : 0;
-
-    return sizeof(struct extent) * ((size_t)config->long_count * config->long_capacity +
-                                    short_count * config->short_capacity);
+    *store = (struct extent_store){.pool = memory, .message_count = message_count};
 }
 
-void extent_store_init(struct extent_store *store, void *memory,
-                       const struct extent_store_config *config)
+void extent_store_grow(struct extent_store *store, struct extents *set, uint32_t limit)
 {
-    *store = (struct extent_store){.config = *config, .memory = memory};
-}
+    const uint64_t region = region_bytes(store->message_count);
+    const uint64_t bytes = pool_cost(2 * sizeof(struct extent) * set->capacity);
+    const uint32_t capacity = (uint32_t)(bytes / sizeof(struct extent));
+    struct extent *array;
 
-static uint32_t lend(struct extent_store *store)
-{
-    const uint32_t index = store->first_free;
-
-    if (store->lent_count++ == store->touched_count)
-        return store->touched_count++;
-    store->first_free = long_array(store, index)->first;
-    return index;
-}
-
-struct extents extent_store_take(struct extent_store *store, uint32_t slot, bool wants_long)
-{
-    const struct extent_store_config *config = &store->config;
-    struct extents set = {.capacity = config->long_capacity};
-
-    if (!is_shared(config)) {
-        set.at = long_array(store, slot);
-    } else if (wants_long && store->lent_count < config->long_count) {
-        set.at = long_array(store, lend(store));
-    } else {
-        set.at = long_array(store, config->long_count) + (size_t)slot * config->short_capacity;
-        set.capacity = config->short_capacity;
-    }
-    return set;
-}
-
-void extent_store_give(struct extent_store *store, struct extent *array)
-{
-    if (!is_shared(&store->config) || array >= long_array(store, store->config.long_count))
+    if (!store->is_initialized)
+        pool_init(store->pool, store->pool + 1, region);
+    store->is_initialized = true;
+    if (capacity > limit)
         return;
-    array->first = store->first_free;
-    store->first_free = (uint32_t)((size_t)(array - store->memory) / store->config.long_capacity);
-    store->lent_count--;
+    if (capacity > EXTENTS_USUAL && store->pool->free_bytes < region / 2 + bytes)
+        return;
+    array = pool_take(store->pool, bytes, (struct pool_owner){.connection = POOL_NO_OWNER});
+    if (!array)
+        return;
+    memcpy(array, set->at, set->count * sizeof *array);
+    extent_store_give(store, set);
+    set->at = array;
+    set->capacity = capacity;
+}
+
+void extent_store_give(struct extent_store *store, const struct extents *set)
+{
+    if (set->capacity > EXTENTS_SHORT)
+        pool_give(store->pool, set->at);
 }

@@ -3,37 +3,46 @@
 #define RDT_CORE_EXTENT_STORE_H
 
 /*
- * Memory for the extents of a connection's messages.  A large message may need kilobytes of them
- * and a small one only a few, so thousands of slots each have a short array and share the long
- * ones. With a long array for every slot, each keeps its own.  Nothing is written before it is
- * used.
+ * Memory for the extents of a connection's messages.
+ *
+ * DESIGN: the number of gaps follows the packets that are lost in a round trip, not the number of
+ * messages.  They may be spread over thousands of messages, or all be in one.  So every set starts
+ * with a short array of its own, and moves to longer ones from a pool as it fills.  The pool's
+ * memory is not written before a set needs it.
  */
 
 #include "extents.h"
 
 #include <stddef.h>
 
-struct extent_store_config {
-    uint32_t slot_count;
-    uint32_t long_count;    /* at most slot_count */
-    uint32_t long_capacity; /* extents in one array */
-    uint32_t short_capacity;
+enum {
+    EXTENTS_SHORT = 4,    /* the capacity that a set starts with */
+    EXTENTS_USUAL = 512,  /* a set grows beyond this only while half of the pool stays free */
+    EXTENTS_LIMIT = 8192, /* the largest capacity */
 };
 
 struct extent_store {
-    struct extent_store_config config;
-    struct extent *memory;  /* the long arrays, then the short ones */
-    uint32_t touched_count; /* long arrays that were ever lent */
-    uint32_t lent_count;
-    uint32_t first_free; /* a returned array holds the index of the next one */
+    struct pool *pool; /* followed by its memory */
+    uint32_t message_count;
+    bool is_initialized;
 };
 
-size_t extent_store_bytes(const struct extent_store_config *config);
-void extent_store_init(struct extent_store *store, void *memory,
-                       const struct extent_store_config *config);
+/* The pool has EXTENTS_USUAL extents for each of `message_count` messages. */
+size_t extent_store_bytes(uint32_t message_count);
+void extent_store_init(struct extent_store *store, void *memory, uint32_t message_count);
 
-/* An empty set for the message in `slot`.  It is short if no long array is free. */
-struct extents extent_store_take(struct extent_store *store, uint32_t slot, bool wants_long);
-void extent_store_give(struct extent_store *store, struct extent *array);
+/* Moves a set to a longer array, unless it has `limit` extents or the pool is exhausted. */
+void extent_store_grow(struct extent_store *store, struct extents *set, uint32_t limit);
+
+/* Call it before a change that can add one extent to the set. */
+static inline void extent_store_reserve(struct extent_store *store, struct extents *set,
+                                        uint32_t limit)
+{
+    if (set->count == set->capacity)
+        extent_store_grow(store, set, limit);
+}
+
+/* Takes back the array of a set that is no longer used. */
+void extent_store_give(struct extent_store *store, const struct extents *set);
 
 #endif

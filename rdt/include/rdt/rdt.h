@@ -653,7 +653,7 @@ struct rdt_stats {
     uint64_t payload_missing;  /* message bytes that never came: the gaps */
     uint64_t messages_gapped;  /* received ones that have any */
     uint64_t messages_lost;    /* own ones released with RDT_ELOST */
-    uint64_t gaps_full;        /* packets dropped because their message had 512 pieces already */
+    uint64_t gaps_full;        /* packets dropped because their message had too many gaps */
     uint64_t unplaced;         /* or the buffer that was posted for it had gone */
     uint64_t cipher;           /* connection only: an enum rdt_cipher */
     uint64_t key_exchanges;    /* endpoint only: incoming handshakes that reached Diffie-Hellman */
