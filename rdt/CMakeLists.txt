@@ -85,7 +85,7 @@ endfunction()
 set(core
   util/addr util/complaint util/copy util/error util/extent_store util/extents
   util/keyed util/pool util/prng
-  util/ranges util/sized util/timers util/version
+  util/ranges util/reservation util/sized util/timers util/version
   wire/ack wire/cookie wire/ecn wire/frame wire/handshake wire/message wire/reset
   crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic ${ipsec_mb_source}
   recovery/acker recovery/delivery recovery/loss recovery/rate recovery/rtt recovery/sent
@@ -98,7 +98,7 @@ set(core
   conn/conn_run conn/conn_tx conn/lender conn/liveness conn/mtu conn/path
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
-  endpoint/endpoint_unreached
+  endpoint/endpoint_trim endpoint/endpoint_unreached
   endpoint/rejections endpoint/replies
   sim/bottleneck sim/codel sim/link sim/link_model sim/link_parse sim/link_profile sim/timeline
   sim/trace_cell sim/trace_file)
@@ -106,6 +106,7 @@ set(core_sources ${core})
 list(TRANSFORM core_sources REPLACE "(.+)" "core/\\1.c")
 add_library(rdt_core_objects OBJECT ${core_sources})
 rdt_compile(rdt_core_objects)
+set_source_files_properties(core/util/reservation.c PROPERTIES COMPILE_DEFINITIONS _DEFAULT_SOURCE)
 set(parts rdt_core_objects) # their objects make the library
 
 # frame.c once more per instruction set, for the hash alone; the CPU chooses when it runs.

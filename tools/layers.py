@@ -37,6 +37,7 @@ LAYERS = {
     "rdt/tools/":           ({"rdt/include/"},               ANY),
     "rdt/cmake/":           (set(),                          ANY),
     "rdt/examples/":        ({"rdt/include/"},               ANY),
+    "rdt/core/util/reservation.c": ({"rdt/core/"}, PURE | {"sys/mman.h", "unistd.h"}),
     "rdt/core/util/copy.c":      ({"rdt/core/", "rdt/include/"}, PURE | {"emmintrin.h"}),
     "nn/include/":          (set(),                          FILES),
     "nn/src/":              ({"nn/include/"},                TEXT),

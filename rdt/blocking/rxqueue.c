@@ -143,9 +143,8 @@ static int post(struct rxqueue *q, struct rxmsg *offer, uint64_t now_ns)
     *m = *offer;
     buffer.buf = m->bytes;
     if (rdt_post(q->ep, q->conn, &buffer, now_ns)) {
-        buffers_give(
-            q->buffers,
-            m); /* the connection is closing, or an older offer with this tag comes first */
+        /* The connection is closing, or an older offer with this tag comes first. */
+        buffers_give(q->buffers, m);
         return 0;
     }
     list_remove(&q->offered, &offer->link);

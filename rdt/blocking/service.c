@@ -11,7 +11,7 @@
 
 enum {
     MESSAGE_MAX_DEFAULT = 1 << 30,
-    POOL_BYTES_DEFAULT = 32 << 20,
+    FIXED_POOL_BYTES = 32 << 20,
     BACKLOG_MIN = 128,
     DIAL_CONNECTIONS = 2,   /* an attempt, and the one before it while that closes */
     LINGER_NS = 2000000000, /* to repeat a lost CLOSE */
@@ -365,6 +365,18 @@ static void choose_timeouts(struct service *service, uint64_t dead_ns, struct rd
     service->monitors_peers = endpoint->monitor_peers;
 }
 
+/* The core's default pool grows with the path.  It cannot with the program's own allocator, takes
+ * no message above 16 MiB, and should not if the program has bounded its queues. */
+static bool needs_fixed_pool(const struct rdt_config *endpoint,
+                             const struct rdt_socket_config *config)
+{
+    const bool has_small_buffers =
+        config->buffer_bytes > 0 && config->buffer_bytes < FIXED_POOL_BYTES;
+
+    return endpoint->allocator.alloc || endpoint->pool_message_max > FIXED_POOL_BYTES / 2 ||
+           has_small_buffers;
+}
+
 static int start(struct service *service, const struct rdt_socket_config *config,
                  const struct rdt_addr *bind)
 {
@@ -392,8 +404,8 @@ static int start(struct service *service, const struct rdt_socket_config *config
     choose_timeouts(service, config->dead_ns, &endpoint);
     if (!bind)
         driver.icmp_errors = true; /* to tell a closed port from silence */
-    if (endpoint.pool_bytes == 0)
-        endpoint.pool_bytes = POOL_BYTES_DEFAULT;
+    if (endpoint.pool_bytes == 0 && needs_fixed_pool(&endpoint, config))
+        endpoint.pool_bytes = FIXED_POOL_BYTES;
     if (bind)
         driver.bind = *bind;
     else

@@ -69,7 +69,7 @@ that is missing, unreadable or malformed gives *RDT_EINVAL*.
 _buffer_bytes_ (16 MiB) are unacknowledged. *rdt_socket_receive*() takes the
 next message, even after the connection has ended. Unread messages total at most
 twice _buffer_bytes_, two messages, and the socket's share of the endpoint's
-_pool_bytes_ (32 MiB).
+_pool_bytes_, which grows with the path.
 
 Unless _buffer_bytes_ is set, the bytes that may be under way grow with the path,
 up to 128 MiB in each direction. Each port keeps up to 128 MiB of free buffers

@@ -14,6 +14,7 @@ rdt_open - create an endpoint; versions and error names
 int rdt_open(struct rdt_endpoint **out,
         const struct rdt_config *config);
 void rdt_free(struct rdt_endpoint *ep);
+uint64_t rdt_trim(struct rdt_endpoint *ep, uint64_t now_ns);
 const char *rdt_version(void);
 int rdt_version_number(void);
 const char *rdt_strerror(int err);
@@ -22,7 +23,7 @@ const char *rdt_cc_name(enum rdt_cc algorithm);
 
 # DESCRIPTION
 
-*rdt_open*() creates an endpoint and reserves all memory that it will use. An
+*rdt_open*() creates an endpoint and reserves addresses for all its memory. An
 endpoint belongs to one thread at a time. *rdt_free*() frees it without
 notifying peers. The main fields of _config_ are:
 
@@ -48,10 +49,16 @@ _outage_ns_
 	suggests that the peer is gone. It must be at least _dead_ns_.
 
 _messages_max_, _incoming_max_, _small_messages_max_, _pool_bytes_
-	The sizes of the queues and of the receive pool.
+	The sizes of the queues and of the receive pool. By default they grow with
+	the path.
 
 _why_, _why_cap_
 	An optional buffer for a one-line error message.
+
+*rdt_trim*() returns the memory of closed connections and of an idle pool to the
+system, unless it came from an _allocator_. *rdt_uring_turn*(3) calls it, and a
+loop of your own may do so in every iteration. It returns the time at which it
+has more to do, or *RDT_FOREVER*.
 
 *rdt_version*() and *rdt_version_number*() give the library's version, and
 *RDT_VERSION* and *RDT_VERSION_NUMBER* that of the headers. Version 1.2.3 has

@@ -765,7 +765,11 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
                 u->carriers.sharing.unsent.kind == PARCEL_NONE;
     if (u->is_due)
         *until_ns = 0;
+    const uint64_t trim_ns = rdt_trim(ep, now);
+
     u->due_ns = rdt_deadline(ep);
+    if (trim_ns < u->due_ns)
+        u->due_ns = trim_ns;
     if (u->carriers.sharing.unsent.kind !=
         PARCEL_NONE) /* nothing reports space in the local socket */
         u->due_ns = now + MILLISECOND_NS;

@@ -72,6 +72,14 @@ set_target_properties(rdt-explore PROPERTIES
 # What a buffer posted ahead saves.
 gradwire_test(NAME test_rdt_promises SOURCES test_promises.c LIBS rdt_harness rdt_core LABELS rdt)
 
+# Large messages that are sent ahead of their grants.
+gradwire_test(NAME test_rdt_early SOURCES test_early.c LIBS rdt_harness rdt_core LABELS rdt)
+
+# Long, fast paths and many connections with default settings.
+gradwire_test(NAME test_rdt_growth SOURCES test_growth.c LIBS rdt_harness rdt_core LABELS rdt slow
+  TIMEOUT 120)
+target_compile_definitions(test_rdt_growth PRIVATE _GNU_SOURCE)
+
 # What a loss budget saves.
 gradwire_test(NAME test_rdt_bounded_time SOURCES test_bounded_time.c LIBS rdt_harness rdt_core
   LABELS rdt slow TIMEOUT 120)
@@ -137,7 +145,7 @@ gradwire_test(NAME test_rdt_shared_train SOURCES test_shared_train.c LIBS rdt_co
 # What the core calls of the heap comes to the test.
 gradwire_test(NAME test_rdt_allocation SOURCES test_allocation.c LIBS rdt_core LABELS rdt)
 target_link_options(test_rdt_allocation PRIVATE
-  LINKER:--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc,--wrap=free)
+  LINKER:--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=aligned_alloc,--wrap=mmap,--wrap=free)
 
 # What a trace is told, and files of it; and Wireshark reads them.
 gradwire_test(NAME test_rdt_trace SOURCES test_trace.c LIBS rdt_harness rdt_inside

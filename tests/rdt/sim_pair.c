@@ -57,7 +57,7 @@ void sim_open(struct sim_pair *sim, const struct sim_config *config)
         endpoint.size = sizeof endpoint;
         endpoint.listen = side == 1;
         usual_config(&endpoint);
-        if (!endpoint.allocator.alloc)
+        if (!endpoint.allocator.alloc && !config->uses_default_allocator)
             endpoint.allocator = regions_allocator();
         if (endpoint.connections_max == 0)
             endpoint.connections_max = 4;

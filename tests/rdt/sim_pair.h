@@ -45,7 +45,8 @@ struct sim_config {
     struct rdt_link_config link[2]; /* from side 0, from side 1 */
     struct sim_app app;
     uint64_t seed;
-    uint64_t start_ns; /* what the clock shows first */
+    uint64_t start_ns;           /* what the clock shows first */
+    bool uses_default_allocator; /* and so the default pool that grows, instead of regions.h */
 };
 
 struct sim_pair {

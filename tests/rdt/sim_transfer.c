@@ -144,6 +144,7 @@ static void connect_pair(struct transfer *t, const struct transfer_config *confi
         .app = {.on_event = on_event, .on_datagram = on_datagram, .ctx = t},
         .seed = config->seed,
         .start_ns = SIM_S(1),
+        .uses_default_allocator = true,
     };
 
     sim_open(&t->sim, &pair);

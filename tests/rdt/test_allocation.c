@@ -25,6 +25,8 @@ void *__real_malloc(size_t size);
 void *__real_calloc(size_t count, size_t size);
 void *__real_realloc(void *ptr, size_t size);
 void *__real_aligned_alloc(size_t alignment, size_t size);
+void *__real_mmap(void *at, size_t len, int protection, int flags, int fd, off_t offset);
+void *__wrap_mmap(void *at, size_t len, int protection, int flags, int fd, off_t offset);
 void __real_free(void *ptr);
 void *__wrap_malloc(size_t size);
 void *__wrap_calloc(size_t count, size_t size);
@@ -54,6 +56,12 @@ void *__wrap_aligned_alloc(size_t alignment, size_t size)
 {
     calls++;
     return __real_aligned_alloc(alignment, size);
+}
+
+void *__wrap_mmap(void *at, size_t len, int protection, int flags, int fd, off_t offset)
+{
+    calls++;
+    return __real_mmap(at, len, protection, flags, fd, offset);
 }
 
 void __wrap_free(void *ptr)
@@ -186,7 +194,7 @@ START_TEST(allocation__none_after_open)
         usual_config(&config);
         opened = calls;
         must(rdt_open(&sides[i].ep, &config));
-        ck_assert_uint_eq(calls, opened + 1); /* the calls do come here */
+        ck_assert_uint_gt(calls, opened); /* the calls do come here */
     }
     opened = calls;
     play();

@@ -76,12 +76,39 @@ START_TEST(credit__promises_are_covered)
 }
 END_TEST
 
+/* The peer sends all that it may, and the reader takes at most `read_max` in a round trip. */
+static uint64_t window_after_stream(uint64_t read_max)
+{
+    enum { RTT_NS = 50000000, ORDINARY = 2 << 20, RESERVE = 4 * CREDIT_DEMAND_MAX };
+    struct credit_bank bank = {.left = ORDINARY + RESERVE, .reserve = RESERVE};
+    struct credit credit;
+
+    credit_init(&credit, &bank, 0);
+    for (uint64_t round = 1; round < 20; round++) {
+        const uint64_t unread = credit.limit - credit.returned;
+
+        spend(&credit, credit.limit - credit.begun);
+        credit_return(&credit, &bank, unread < read_max ? unread : read_max);
+        credit_measure(&credit, RTT_NS, round * RTT_NS);
+    }
+    return credit_window(&credit);
+}
+
+START_TEST(credit__the_reserve_goes_only_to_a_fast_reader)
+{
+    ck_assert_uint_eq(window_after_stream(100000), 1 << 20);
+    ck_assert_uint_eq(window_after_stream(1000000), 1000000 * (uint64_t)CREDIT_DEMAND_RTTS);
+    ck_assert_uint_eq(window_after_stream(UINT64_MAX), CREDIT_DEMAND_MAX);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         credit__first_takes_half_of_the_bank,
         credit__limit_rises_by_what_is_returned,
         credit__promises_are_covered,
+        credit__the_reserve_goes_only_to_a_fast_reader,
     };
 
     return SUITE_MAIN(argc, argv, "credit", tests);

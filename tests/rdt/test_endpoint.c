@@ -289,7 +289,7 @@ START_TEST(endpoint__credit_is_backed_by_the_pool)
         ck_assert_uint_ge(credit_window(&server->conns[i].inbox.credit), 65536);
         promised += credit_window(&server->conns[i].inbox.credit);
     }
-    ck_assert_uint_le(promised, 16u << 20);
+    ck_assert_uint_le(promised, (12u << 20) + 64 * server->env.credit_base);
     rdt_free(client);
     rdt_free(server);
 }

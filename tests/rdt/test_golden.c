@@ -360,6 +360,29 @@ START_TEST(golden__promise)
 }
 END_TEST
 
+START_TEST(golden__early_window_and_chunk)
+{
+    const struct frame frame = {
+        .seq = 12, .type = FRAME_DATA, .flags = FRAME_ACK_FIRST, .channel = 1, .cid = 0x55667788};
+    const struct ack ack = {.credit = 8388608,
+                            .messages = 256,
+                            .share = UINT32_MAX,
+                            .grant_count = 1,
+                            .grants = {{.channel = GRANT_EARLY_WINDOW, .upto = 32 << 20}}};
+    const struct chunk chunk = {
+        .message_id = 6, .message_len = 70000, .offset = 65536, .len = 8, .tag = 7, .early = true};
+
+    ack_encode(&body, &ack);
+    chunk_encode(&body, &chunk);
+    put_payload("abcdefgh");
+    assert_golden(&frame, &key,
+                  "0c0000000000000000020100887766553f4945f2a97cc07a"
+                  "00000000000000000000000000000000000080000000000000010000ffffffff"
+                  "0000000000000000000000000000010000100000000000000002060000007011"
+                  "0100000001000800200007000000000000006162636465666768");
+}
+END_TEST
+
 START_TEST(golden__cancel)
 {
     const struct frame frame = {
@@ -448,6 +471,7 @@ int main(int argc, char **argv)
         golden__ack,
         golden__refusal,
         golden__promise,
+        golden__early_window_and_chunk,
         golden__cancel,
         golden__padding,
         golden__ping,

@@ -281,11 +281,14 @@ START_TEST(inbox__grants_are_told_until_known)
     ck_assert(!inbox.grant_fresh);
     inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 2);
     ck_assert_uint_eq(ack.grant_count, 1);
-    inbox_grants_known(&inbox, 1); /* an older one: the newest may still be lost */
+    inbox_list_grants(&inbox, &ack, 0, 3);
+    inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 4);
+    inbox_grants_known(&inbox, 3); /* it was not in that block, and the first two were lost */
     ck_assert_uint_eq(inbox.grant_count, 1);
-    inbox_grants_known(&inbox, 2);
+    inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 5);
+    inbox_grants_known(&inbox, 4); /* it need not be the newest */
     ck_assert_uint_eq(inbox.grant_count, 0);
-    inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 3);
+    inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 6);
     ck_assert_uint_eq(ack.grant_count, 0);
     tear_down();
 }

@@ -76,8 +76,12 @@ START_TEST(chunk__unknown_flags_are_malformed)
     for (unsigned bit = 3; bit < 16; bit++) { /* 3 and 4 only with a budget */
         encode(&chunk, "x");
         bytes[14 + bit / 8] |= (uint8_t)(1u << bit % 8);
-        ck_assert(!decode(len, &out));
+        ck_assert(decode(len, &out) == (1u << bit == CHUNK_EARLY));
     }
+    const struct chunk lossy = {
+        .message_len = 1, .len = 1, .kind = RDT_UPDATE, .budget = 1, .early = true};
+
+    ck_assert(!decode(encode(&lossy, "x"), &out));
 }
 END_TEST
 

@@ -128,6 +128,25 @@ START_TEST(outbox__lower_channels_first_and_turns_within)
 }
 END_TEST
 
+START_TEST(outbox__only_unordered_messages_overtake_an_ordered_one)
+{
+    const struct rdt_message ordered = {.body = body, .body_len = 4000, .ordered = true};
+    static const uint32_t slots[] = {0, 0, 0, 2, 0, 1, 1, 1, 1};
+    struct piece piece;
+
+    set_up();
+    open_wide();
+    ck_assert_int_eq(outbox_put(&outbox, &ordered, 0), 0);
+    ck_assert_int_eq(outbox_put(&outbox, &ordered, 0), 0);
+    ck_assert_int_eq(put(10, 0), 0);
+    for (size_t i = 0; i < sizeof slots / sizeof slots[0]; i++) {
+        ck_assert(next(1024, &piece));
+        ck_assert_uint_eq(piece.slot, slots[i]);
+    }
+    free(memory);
+}
+END_TEST
+
 /* Grants and losses arrive in a mixed order. */
 START_TEST(outbox__fifo_sends_repairs_and_then_the_oldest)
 {
@@ -618,6 +637,7 @@ int main(int argc, char **argv)
         outbox__large_ones_wait_for_their_grant,
         outbox__lower_channels_first_and_turns_within,
         outbox__fifo_sends_repairs_and_then_the_oldest,
+        outbox__only_unordered_messages_overtake_an_ordered_one,
         outbox__fifo_finishes_one_message_before_the_next,
         outbox__urgent_is_what_would_go,
         outbox__what_begins_together_does_not_end_together,

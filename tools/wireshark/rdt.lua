@@ -28,8 +28,9 @@ local PREFIX, CHANNELS, PADDING = 24, 16, 7
 local ACK_NOW, ACK_FIRST, MORE, ENCRYPTED = 1, 2, 4, 128
 local PREFIX_ENCRYPTED, ACCEPT_ENCRYPTED = 32, 209
 local AEGIS_EXTRA = 16 -- Its tag is longer, and the packet does not show the cipher.
-local ORDERED, UPDATE, CANCEL, ALL_SENT, END = 1, 2, 4, 8, 16
+local ORDERED, UPDATE, CANCEL, ALL_SENT, END, EARLY = 1, 2, 4, 8, 16, 32
 local GRANT_ORDERED, GRANT_REFUSED, GRANT_PROMISE = 0x8000, 0x4000, 0x2000
+local GRANT_EARLY_WINDOW = 0x1000
 
 local PRIMARY = 0x40 -- a flag that only drivers see
 
@@ -82,6 +83,7 @@ local f = {
     cancel = ProtoField.bool("librdt.chunk.cancel", "CANCEL", 16, nil, CANCEL),
     all_sent = ProtoField.bool("librdt.chunk.all_sent", "ALL_SENT", 16, nil, ALL_SENT),
     ended = ProtoField.bool("librdt.chunk.end", "END", 16, nil, END),
+    early = ProtoField.bool("librdt.chunk.early", "EARLY", 16, nil, EARLY),
     tag = ProtoField.uint64("librdt.chunk.tag", "Tag", base.HEX),
     budget = ProtoField.uint32("librdt.chunk.budget", "Loss budget"),
     patience = ProtoField.uint32("librdt.chunk.patience_us", "Reordering wait (us)"),
@@ -217,6 +219,8 @@ local function read_grant(r, tree)
     if bit.band(word, GRANT_PROMISE) ~= 0 then
         text = string.format("advance grant %d, channel %d, tag hash 0x%08x, to %s",
                              bit.band(bit.rshift(word, 4), 511), bit.band(word, 15), id, upto)
+    elseif word == GRANT_EARLY_WINDOW then
+        text = "early window of " .. upto
     end
     item:set_text("Grant: " .. text)
     assert(r.at == from + 10)
@@ -273,6 +277,7 @@ local function read_chunk(r)
     item:add_le(f.cancel, range)
     item:add_le(f.all_sent, range)
     item:add_le(f.ended, range)
+    item:add_le(f.early, range)
     r:field(f.tag, 8, tree)
     if bit.band(cflags, UPDATE) ~= 0 then
         r:field(f.budget, 4, tree)

@@ -118,10 +118,11 @@ void conn_tell_moved(struct conn *c)
 static void init_modules(struct conn *c, const struct conn_seed *seed)
 {
     const struct rdt_config *config = &c->env->config;
-    const struct outbox_config outgoing = outbox_config_of(config);
+    struct outbox_config outgoing = outbox_config_of(config);
     struct inbox_config incoming = inbox_config_of(config);
     uint8_t *memory = c->memory;
 
+    outgoing.follows_path = c->env->has_default_queue;
     incoming.connection = c->slot;
     incoming.largest_cost = c->env->largest_cost;
     incoming.credit_base = c->env->credit_base;
@@ -135,7 +136,7 @@ static void init_modules(struct conn *c, const struct conn_seed *seed)
     inbox_init(&c->inbox, memory, &incoming);
     if (psk_is_set(&c->env->psk))
         c->session = (void *)(memory + rounded(inbox_bytes(&incoming)));
-    sent_init(&c->sent, NULL, CONN_SENT_RECORDS, 0);
+    sent_init(&c->sent, NULL, c->env->sent_records, 0);
     c->live = (struct liveness){0};
     conn_set_dead(c, 0);
     ranges_init(&c->received);
@@ -548,7 +549,10 @@ void conn_on_reset(struct conn *c, uint64_t now_ns)
 
 static bool is_flushed(const struct conn *c)
 {
-    return c->outbox.unfinished == 0 && c->news.known_version >= c->flush_news;
+    /* The peer counts an early message as delivered only when it has the grant. */
+    const bool owes_grants = c->flush_news > 0 && c->inbox.grant_count > 0;
+
+    return c->outbox.unfinished == 0 && !owes_grants && c->news.known_version >= c->flush_news;
 }
 
 int conn_close(struct conn *c, uint64_t flush_ns, uint64_t now_ns)
@@ -639,6 +643,7 @@ void conn_on_allowance(struct conn *c, uint64_t now_ns)
         .messages = c->inbox.config.incoming_max / ACKER_NEWS_SHARE + 1,
     };
 
+    credit_measure(&c->inbox.credit, rtt_smoothed_ns(&c->rtt), now_ns);
     if (c->inbox.grant_fresh)
         news_hurry(&c->news);
     if (!peer_has_room(c))
@@ -650,6 +655,7 @@ void conn_release(struct conn *c, uint32_t slot, int status)
 {
     if (slot == UINT32_MAX)
         return;
+    c->stats.messages_sent += status == RDT_OK;
     push_event(c, RDT_EV_RELEASED, slot, status);
     conn_on_room(c);
 }

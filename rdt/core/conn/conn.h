@@ -42,7 +42,8 @@
 #include "path.h"
 
 enum {
-    CONN_SENT_RECORDS = 16384, /* packets in flight at most; the peer's window is as long */
+    CONN_SENT_RECORDS = 16384, /* packets in flight; twice as many where addresses are free */
+    CONN_SPARE_RECORDS = 4096, /* of those, for probes and acknowledgements */
     CONN_PING_BYTES = 96,      /* a PING is padded to this */
     CONN_BRIEF_MAX = 128,      /* PINGs and acknowledgements without gaps are no longer */
     CONN_PING_STEPS = 16,      /* moments in ping_ns at which idle connections ping, all together */
@@ -99,6 +100,8 @@ struct conn_env {
     struct delivery delivery;
     uint64_t largest_cost; /* of a message that the pool takes */
     uint64_t credit_base;
+    uint32_t sent_records;
+    bool has_default_queue; /* messages_max was not set */
     uint64_t instance;
     struct keyed reset_key;
     struct psk psk;
@@ -397,7 +400,7 @@ uint64_t conn_pto_ns(const struct conn *c);
 /* ---------- conn_desk.c ---------- */
 
 /* How long it is; taking and leaving one.  Who leaves one in the middle of something loses that. */
-size_t conn_desk_bytes(void);
+size_t conn_desk_bytes(uint32_t sent_records);
 void conn_take_desk(struct conn *c, void *memory);
 void conn_clear_desk(struct conn *c);
 

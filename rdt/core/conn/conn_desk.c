@@ -27,9 +27,9 @@ static const uint64_t gap_rest_ns = 10000000000;
 
 static_assert(BITS_BYTES % 64 == 0, "the records behind them are aligned");
 
-size_t conn_desk_bytes(void)
+size_t conn_desk_bytes(uint32_t sent_records)
 {
-    return BITS_BYTES + sent_bytes(CONN_SENT_RECORDS);
+    return BITS_BYTES + sent_bytes(sent_records);
 }
 
 void conn_take_desk(struct conn *c, void *memory)

@@ -68,14 +68,10 @@ static void on_news_known(struct conn *c)
 
 static void on_span_acked(struct conn *c, struct sent_span span)
 {
-    if (outbox_acked(&c->outbox, span)) {
-        c->stats.messages_sent++;
-        events_push(&c->env->events, (struct event_note){.kind = RDT_EV_RELEASED,
-                                                         .connection = c->slot,
-                                                         .subject = span.slot,
-                                                         .detail = RDT_OK});
-    }
-    conn_on_room(c);
+    if (outbox_acked(&c->outbox, span))
+        conn_release(c, span.slot, RDT_OK);
+    else
+        conn_on_room(c);
 }
 
 /* Consecutive bytes of a message, which the outbox is told of together. */
@@ -254,8 +250,10 @@ static void on_grants(struct conn *c, const struct ack *ack)
 
         if (grant->channel & LANE_REFUSED_BIT)
             conn_release(c, outbox_refuse(&c->outbox, lane, grant->message_id), RDT_EREFUSED);
+        else if (grant->channel == GRANT_EARLY_WINDOW)
+            c->outbox.early_window = grant->upto;
         else
-            outbox_grant(&c->outbox, lane, grant->message_id, grant->upto);
+            conn_release(c, outbox_grant(&c->outbox, lane, grant->message_id, grant->upto), RDT_OK);
     }
 }
 
@@ -292,6 +290,7 @@ static bool on_ack(struct conn *c, const struct ack *ack, uint64_t seq, uint64_t
     rtt_ns = has_waited ? 0 : measure(c, ack, &sample, now_ns);
     on_progress(c, rtt_ns, &sample, in_flight_before, now_ns);
     ranges_forget_below(&c->received, ack->floor);
+    c->outbox.cwnd_bytes = c->cc.cwnd_bytes;
     outbox_credit(&c->outbox, ack->credit, ack->messages);
     if (seq >= c->share_seq) { /* it may fall, so an older one must not follow it */
         c->share_seq = seq;

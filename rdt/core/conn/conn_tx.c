@@ -12,7 +12,8 @@ enum {
     ACK_FIRST_RANGE = 20, /* bytes that the newest range may take */
 };
 
-static_assert(FRAME_HASH_AT + AEAD_TAG_MAX + ACK_FIXED + ACK_FIRST_RANGE <= CONN_BRIEF_MAX,
+static_assert(FRAME_HASH_AT + AEAD_TAG_MAX + ACK_FIXED + ACK_FIRST_RANGE + ACK_GRANT <=
+                  CONN_BRIEF_MAX,
               "brief");
 static_assert(CONN_PING_BYTES <= CONN_BRIEF_MAX, "brief");
 
@@ -154,6 +155,7 @@ static void write_ack(struct conn *c, struct draft *d, size_t most, uint64_t now
         inbox_copy_grants(&c->inbox, &ack, grants);
     }
     promises_tell(&c->inbox.promises, &ack, grants);
+    inbox_announce_early_window(&c->inbox, &ack, grants);
     ack_encode(&w, &ack);
     assert(w.written > d->body.written);
     w.left = d->body.left - (w.written - d->body.written);
@@ -357,6 +359,14 @@ static bool is_held(struct conn *c, uint32_t full, uint64_t now_ns)
     return c->hold_blocked;
 }
 
+/* How many more packets with data may be in flight. */
+static uint64_t free_records(const struct conn *c)
+{
+    const uint64_t used = c->sent.next_seq - c->sent.oldest + CONN_SPARE_RECORDS;
+
+    return used < c->sent.capacity ? c->sent.capacity - used : 0;
+}
+
 /* May data leave?  What only the pacer forbids waits for its deadline. */
 static bool may_send_data(struct conn *c, uint64_t now_ns)
 {
@@ -368,7 +378,7 @@ static bool may_send_data(struct conn *c, uint64_t now_ns)
     c->is_urgent = false;
     if (c->probes > 0)
         return true;
-    if (c->sent.next_seq - c->sent.oldest >= CONN_SENT_RECORDS / 2)
+    if (free_records(c) == 0)
         return false; /* the rest is for what must go in any case */
     if (!has_window || !has_share)
         c->is_urgent = passes_window(c);
@@ -491,14 +501,12 @@ static uint64_t least(uint64_t a, uint64_t b)
 /* How many full datagrams may_send_data would admit in a row and last_flags leave without flags. */
 static uint64_t run_room(const struct conn *c)
 {
-    const uint64_t records = c->sent.next_seq - c->sent.oldest;
     const uint64_t room = least(cc_room(&c->cc, c->sent.in_flight_bytes), share_room(c));
     const uint64_t count = room / full_datagram(c);
 
-    if (c->probes > 0 || c->is_urgent || c->is_echo || ack_fits_in(c) || count == 0 ||
-        records >= CONN_SENT_RECORDS / 2)
+    if (c->probes > 0 || c->is_urgent || c->is_echo || ack_fits_in(c) || count == 0)
         return 0;
-    return least(count - 1, CONN_SENT_RECORDS / 2 - records);
+    return least(count - 1, free_records(c));
 }
 
 /* Data fills datagram after datagram; anything else ends the train. */

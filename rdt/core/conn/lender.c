@@ -33,6 +33,7 @@ void lender_init(struct lender *lender, void *memory, const struct lender_config
                               .capacity = config->blocks,
                               .lent = chain_empty(),
                               .free = chain_empty(),
+                              .aside = chain_empty(),
                               .waiting = chain_empty()};
     at += config->blocks * lender->block_bytes;
     lender->blocks = (struct lender_block *)(void *)at;
@@ -52,10 +53,11 @@ static struct chain_array waiting_places(const struct lender *lender)
 
 uint32_t lender_take(struct lender *lender, uint32_t borrower)
 {
-    uint32_t block = lender->free.head;
+    struct chain *unused = lender->free.head != NIL ? &lender->free : &lender->aside;
+    uint32_t block = unused->head;
 
     if (block != NIL)
-        chain_unlink(&lender->free, places(lender), block);
+        chain_unlink(unused, places(lender), block);
     else if (lender->touched < lender->capacity)
         block = lender->touched++;
     else
@@ -81,6 +83,15 @@ void lender_pass(struct lender *lender, uint32_t block, uint32_t borrower)
     chain_unlink(&lender->lent, places(lender), block);
     lender->blocks[block].borrower = borrower;
     chain_push_back(&lender->lent, places(lender), block);
+}
+
+void *lender_set_aside(struct lender *lender)
+{
+    const uint32_t block = lender->free.tail;
+
+    chain_unlink(&lender->free, places(lender), block);
+    chain_push_front(&lender->aside, places(lender), block);
+    return lender_memory(lender, block);
 }
 
 uint32_t lender_oldest(const struct lender *lender)

@@ -34,6 +34,7 @@ struct lender {
     uint32_t touched; /* blocks that were ever lent */
     struct chain lent;
     struct chain free;
+    struct chain aside;   /* free too, but their pages went back to the system */
     struct chain waiting; /* connections */
 };
 
@@ -57,6 +58,9 @@ void *lender_memory(const struct lender *lender, uint32_t block);
 /* Nobody's again, or another's. */
 void lender_give(struct lender *lender, uint32_t block);
 void lender_pass(struct lender *lender, uint32_t block, uint32_t borrower);
+
+/* Makes a block of the list `free` the last choice, and returns its memory. */
+void *lender_set_aside(struct lender *lender);
 
 /* The block that was lent, or looked at, longest ago; CHAIN_NIL when none is lent.  And the same
  * after it has become the one looked at last. */

@@ -12,8 +12,6 @@
 #include "../wire/handshake.h"
 #include "../wire/message.h"
 
-#include <stdlib.h>
-
 enum {
     EVENTS_PER_CONN = 3, /* CONNECTED, WRITABLE, CLOSED; with monitor_peers also MOVED */
     DATAGRAM_MAX = 65507,
@@ -28,18 +26,6 @@ enum {
 static const uint64_t ping_most_ns = 15000000000;  /* a NAT forgets who is silent for longer */
 static const uint64_t ping_monitor_ns = 200000000; /* an exit is noticed within half a second */
 static const uint64_t pool_limit = 1ull << 38;
-
-static void *default_alloc(void *ctx, size_t size)
-{
-    (void)ctx;
-    return aligned_alloc(64, (size + 63) / 64 * 64);
-}
-
-static void default_free(void *ctx, void *ptr)
-{
-    (void)ctx;
-    free(ptr);
-}
 
 static uint32_t or32(uint32_t value, uint32_t fallback)
 {
@@ -63,8 +49,6 @@ struct rdt_config config_complete(const struct rdt_config *given)
 {
     struct rdt_config c = *given;
 
-    if (!c.allocator.alloc)
-        c.allocator = (struct rdt_allocator){.alloc = default_alloc, .free = default_free};
     c.connections_max = or32(c.connections_max, 64);
     c.small_messages_max = or64(c.small_messages_max, default_small_messages(&c));
     c.datagram_max = or32(c.datagram_max, 65507);
@@ -141,16 +125,17 @@ bool config_is_sound(const struct rdt_config *c)
         {"event count from connections_max, messages_max and incoming_max", config_events(c), 0,
          UINT32_MAX},
     };
+    const bool can_free = !c->allocator.alloc || c->allocator.free;
     struct complaint line;
 
     for (size_t i = 0; i < sizeof limits / sizeof limits[0]; i++)
         if (!is_within(c, &limits[i]))
             return false;
-    if (cc_is_known(c->cc) && c->allocator.free)
+    if (cc_is_known(c->cc) && can_free)
         return true;
     line = complaint_begin(c->why, c->why_cap);
-    complaint_say(&line, c->allocator.free ? "cc is not a valid enum rdt_cc value"
-                                           : "allocator.alloc is set but allocator.free is NULL");
+    complaint_say(&line, can_free ? "cc is not a valid enum rdt_cc value"
+                                  : "allocator.alloc is set but allocator.free is NULL");
     return false;
 }
 

@@ -18,8 +18,10 @@ struct conn *endpoint_take_slot(struct rdt_endpoint *ep)
     struct conn *c;
     uint32_t slot;
 
-    if (ep->free_count > 0)
+    if (ep->free_count > 0) {
+        ep->trim.slot_count -= ep->trim.slot_count == ep->free_count;
         return &ep->conns[ep->free_slots[--ep->free_count]];
+    }
     if (ep->touched == ep->env.config.connections_max)
         return NULL;
     slot = ep->touched++;

@@ -17,6 +17,7 @@
  *     endpoint_peers.c  which connections a peer has
  *     endpoint_calls.c  the application
  *     endpoint_lend.c   working memory for the busy ones
+ *     endpoint_trim.c   memory that goes back to the system
  */
 
 #include <rdt/rdt.h>
@@ -46,6 +47,12 @@ struct uncookied {
     uint64_t until_ns;
 };
 
+struct trim {
+    uint64_t due_ns;     /* RDT_FOREVER: nothing is planned */
+    uint32_t slot_count; /* so many at the start of free_slots have no pages */
+    bool was_pool_busy;  /* before its peak was last reset */
+};
+
 struct rdt_endpoint {
     struct conn_env env;
     struct keyed draw_key; /* of nonces, CIDs, and whatever is to be random */
@@ -59,8 +66,9 @@ struct rdt_endpoint {
     struct keyed cookie_secret;
     uint8_t *conn_memory;
     size_t conn_stride;
-    uint64_t now_ns; /* of the last call that named it */
-    void *region;
+    uint64_t now_ns;   /* of the last call that named it */
+    size_t region_len; /* this struct is the start of the region */
+    struct trim trim;
     uint32_t free_count;
     uint32_t touched; /* slots that were ever used */
     uint32_t slot_bits;

@@ -178,8 +178,12 @@ int rdt_post(struct rdt_endpoint *ep, struct rdt_conn conn, const struct rdt_lan
         return RDT_ECONN;
     if (own.segments && own.cap == 0)
         own.cap = RDT_MESSAGE_MAX; /* nothing is kept: any length will do */
+    const uint64_t whole_before = c->inbox.messages_whole;
+
     err = inbox_post(&c->inbox, &own);
     if (err == 0) {
+        if (c->inbox.messages_whole != whole_before)
+            ep->has_late_events = true; /* all of it had arrived early */
         conn_on_allowance(c, now_ns);
         if (c->inbox.promises.count > 0)
             acker_tell(&c->acker, now_ns + ep->env.config.max_ack_delay_ns);

@@ -4,6 +4,7 @@
  */
 #include "../crypto/ipsec_mb.h"
 #include "../util/complaint.h"
+#include "../util/reservation.h"
 #include "../util/sized.h"
 #include "config.h"
 #include "endpoint.h"
@@ -16,7 +17,28 @@
 enum {
     POOL_SHARE_NUM = 3, /* of the pool, what is promised to peers: the rest is room to breathe */
     POOL_SHARE_DEN = 4,
+    USUAL_BASE = 65536 + CREDIT_SMALL, /* a connection's own credit, by default */
 };
+
+/* What an endpoint has for long, fast paths beyond the sizes in its configuration. */
+struct headroom {
+    uint64_t pool_bytes;
+    uint32_t sent_records;
+};
+
+static const struct headroom no_headroom = {.sent_records = CONN_SENT_RECORDS};
+
+/* The default pool also covers every connection's base, however many there are. */
+static struct headroom full_headroom(const struct rdt_config *c, bool has_default_pool)
+{
+    struct headroom headroom = {.sent_records = 2 * CONN_SENT_RECORDS};
+    const uint64_t bases = (uint64_t)c->connections_max * USUAL_BASE;
+    const uint64_t reserve = 2 * (uint64_t)CREDIT_DEMAND_MAX; /* a loan is at most half of it */
+
+    if (has_default_pool)
+        headroom.pool_bytes = (bases + reserve) / POOL_SHARE_NUM * POOL_SHARE_DEN;
+    return headroom;
+}
 
 /* Hands out the parts of the region in turn; without a base it only adds up. */
 struct carver {
@@ -30,6 +52,11 @@ static void *carve(struct carver *carver, size_t bytes)
 
     carver->at += (bytes + 63) / 64 * 64;
     return carver->base ? carver->base + at : NULL;
+}
+
+static size_t page_rounded(size_t bytes)
+{
+    return (bytes + RESERVATION_PAGE - 1) / RESERVATION_PAGE * RESERVATION_PAGE;
 }
 
 struct parts {
@@ -48,19 +75,26 @@ struct parts {
     void *ipsec_mb;
     struct grantee *grantees;
     size_t conn_stride;
+    size_t len; /* of all of them */
+    struct headroom headroom;
 };
 
-static struct lender_config lender_config_of(const struct rdt_config *c)
+static struct lender_config lender_config_of(const struct rdt_config *c, struct headroom headroom)
 {
-    return (struct lender_config){
-        .block_bytes = conn_desk_bytes(), .blocks = c->busy_max, .borrowers = c->connections_max};
+    return (struct lender_config){.block_bytes =
+                                      page_rounded(conn_desk_bytes(headroom.sent_records)),
+                                  .blocks = c->busy_max,
+                                  .borrowers = c->connections_max};
 }
 
-static struct parts carve_all(struct carver *carver, const struct rdt_config *c)
+static struct parts carve_all(struct carver *carver, const struct rdt_config *c,
+                              struct headroom headroom)
 {
-    const struct lender_config lender = lender_config_of(c);
-    struct parts p = {.conn_stride = conn_bytes(c)};
+    const struct lender_config lender = lender_config_of(c, headroom);
+    struct parts p = {.conn_stride = conn_bytes(c), .headroom = headroom};
 
+    /* rdt_trim returns whole pages, so connections must not share one. */
+    p.conn_stride = page_rounded(p.conn_stride);
     p.ep = carve(carver, sizeof *p.ep);
     p.timers = carve(carver, timers_bytes(c->connections_max));
     p.free_slots = carve(carver, c->connections_max * sizeof *p.free_slots);
@@ -72,23 +106,41 @@ static struct parts carve_all(struct carver *carver, const struct rdt_config *c)
     p.segments = carve(carver, SEGMENTS_MAX * sizeof(struct segment));
     p.replies = carve(carver, replies_bytes(c->connections_max));
     p.ipsec_mb = carve(carver, c->key ? IPSEC_MB_BYTES : 0);
-    p.pool = carve(carver, pool_bytes(c->pool_bytes));
-    p.lender = carve(carver, lender_bytes(&lender));
+    p.pool = carve(carver, pool_bytes(c->pool_bytes + headroom.pool_bytes));
+    carver->at = page_rounded(carver->at);
+    p.lender = carve(carver, page_rounded(lender_bytes(&lender)));
     p.conn_memory = carve(carver, p.conn_stride * c->connections_max);
+    p.len = carver->at;
     return p;
+}
+
+/* Without memory, the pointers are NULL. */
+static struct parts allocate(const struct rdt_config *c, struct headroom headroom)
+{
+    const struct rdt_allocator *allocator = &c->allocator;
+    const size_t len = carve_all(&(struct carver){0}, c, headroom).len;
+    void *region = allocator->alloc ? allocator->alloc(allocator->ctx, len) : reservation_open(len);
+
+    return carve_all(&(struct carver){.base = region}, c, headroom);
 }
 
 static void init_env(struct conn_env *env, const struct parts *parts)
 {
     const struct rdt_config *c = &env->config;
-    const struct lender_config lender = lender_config_of(c);
-    const uint64_t promised = c->pool_bytes / POOL_SHARE_DEN * POOL_SHARE_NUM;
+    const struct lender_config lender = lender_config_of(c, parts->headroom);
+    const uint64_t pool_len = c->pool_bytes + parts->headroom.pool_bytes;
+    const uint64_t promised = pool_len / POOL_SHARE_DEN * POOL_SHARE_NUM;
+    const uint64_t ordinary = c->pool_bytes / POOL_SHARE_DEN * POOL_SHARE_NUM;
     const uint64_t each = promised / c->connections_max;
 
     frame_key_init_public(&env->public_key);
     events_init(&env->events, parts->events, (uint32_t)config_events(c));
     segments_init(&env->segments, parts->segments);
-    pool_init(&env->pool, parts->pool, c->pool_bytes);
+    if (c->allocator.alloc)
+        pool_init(&env->pool, parts->pool, pool_len);
+    else
+        pool_init_untouched(&env->pool, parts->pool, pool_len);
+    env->sent_records = parts->headroom.sent_records;
     granter_init(&env->granter, parts->grantees, c->connections_max, c->receive_buffer_bytes);
     lender_init(&env->lender, parts->lender, &lender);
     env->largest_cost = pool_cost(c->pool_message_max);
@@ -98,6 +150,8 @@ static void init_env(struct conn_env *env, const struct parts *parts)
         return;
     env->credit_base = cc_least(env->largest_cost + CREDIT_SMALL, each);
     env->bank.left = promised - env->credit_base * c->connections_max;
+    if (env->bank.left > ordinary)
+        env->bank.reserve = env->bank.left - ordinary;
 }
 
 static void init_slots(struct rdt_endpoint *ep, const struct parts *parts)
@@ -180,28 +234,34 @@ static int explain_no_memory(const struct rdt_config *config, size_t bytes)
 
 int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
 {
-    struct carver measure = {0};
-    struct carver carver = {0};
     struct rdt_config config;
-    struct parts parts;
+    struct parts parts = {.ep = NULL};
 
     if (given->size < offsetof(struct rdt_config, allocator))
         return RDT_EINVAL;
     if (!sized_read(&config, sizeof config, given))
         return sized_reject("rdt_config", config.why, config.why_cap);
     rdt_wipe(config.entropy, sizeof config.entropy); /* for forward secrecy, no copy may stay */
+    const bool has_default_pool = config.pool_bytes == 0;
+    const bool has_default_queue = config.messages_max == 0;
+
     config = config_complete(&config);
     if (!config_is_sound(&config) || (config.key && !has_secrets(&config, given->entropy)))
         return RDT_EINVAL;
-    carve_all(&measure, &config);
-    carver.base = config.allocator.alloc(config.allocator.ctx, measure.at);
-    if (!carver.base)
-        return explain_no_memory(&config, measure.at);
-    parts = carve_all(&carver, &config);
+    /* The program's own allocator may pay for every byte.  Under `ulimit -v`, the program needs its
+     * last addresses more than we do. */
+    if (!config.allocator.alloc && reservation_is_plentiful())
+        parts = allocate(&config, full_headroom(&config, has_default_pool));
+    if (!parts.ep)
+        parts = allocate(&config, no_headroom);
+    if (!parts.ep)
+        return explain_no_memory(&config, parts.len);
     memset(parts.ep, 0, sizeof *parts.ep);
     parts.ep->env.config = config;
     parts.ep->env.now_ns = &parts.ep->now_ns;
-    parts.ep->region = carver.base;
+    parts.ep->env.has_default_queue = has_default_queue;
+    parts.ep->region_len = parts.len;
+    parts.ep->trim.due_ns = RDT_FOREVER;
     init_keys(parts.ep, &parts, given->entropy);
     replies_init(&parts.ep->replies, parts.replies, config.connections_max);
     init_env(&parts.ep->env, &parts);
@@ -223,5 +283,8 @@ void rdt_free(struct rdt_endpoint *ep)
     rdt_wipe(&ep->env.reset_key, sizeof ep->env.reset_key);
     rdt_wipe(ep->env.config.reset_key, sizeof ep->env.config.reset_key);
     allocator = ep->env.config.allocator;
-    allocator.free(allocator.ctx, ep->region);
+    if (allocator.alloc)
+        allocator.free(allocator.ctx, ep);
+    else
+        reservation_close(ep, ep->region_len);
 }

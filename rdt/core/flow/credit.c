@@ -6,9 +6,20 @@
 
 #include <assert.h>
 
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
 static uint64_t fair_loan(const struct credit *credit, const struct credit_bank *bank)
 {
-    return (bank->left + credit->loan) / 2;
+    const uint64_t available = bank->left + credit->loan;
+    const uint64_t ordinary = (available - least(available, bank->reserve)) / 2;
+    const uint64_t per_rtt = least(credit->arrived.peak, credit->consumed.peak);
+    const uint64_t demand = least(CREDIT_DEMAND_RTTS * per_rtt, CREDIT_DEMAND_MAX);
+    const uint64_t demanded = least(demand, available / 2);
+
+    return ordinary > demanded ? ordinary : demanded;
 }
 
 void credit_init(struct credit *credit, struct credit_bank *bank, uint64_t base)
@@ -21,6 +32,7 @@ void credit_init(struct credit *credit, struct credit_bank *bank, uint64_t base)
 
 void credit_fini(struct credit *credit, struct credit_bank *bank)
 {
+    assert(credit->early_loan == 0);
     bank->left += credit->loan;
     credit->loan = 0;
 }
@@ -44,4 +56,49 @@ void credit_return(struct credit *credit, struct credit_bank *bank, uint64_t cos
     limit = credit->returned + credit_window(credit);
     if (limit > credit->limit)
         credit->limit = limit;
+}
+
+/* A connection gets half of the bank, and rounding may double the cost. */
+uint32_t credit_early_window(const struct credit_bank *bank)
+{
+    return (uint32_t)least(bank->left / 4, CREDIT_EARLY_MAX);
+}
+
+bool credit_borrow_early(struct credit *credit, struct credit_bank *bank, uint64_t cost)
+{
+    if (credit->early_loan + cost > (bank->left + credit->early_loan) / 2)
+        return false;
+    bank->left -= cost;
+    credit->early_loan += cost;
+    return true;
+}
+
+void credit_repay_early(struct credit *credit, struct credit_bank *bank, uint64_t cost)
+{
+    assert(cost <= credit->early_loan);
+    bank->left += cost;
+    credit->early_loan -= cost;
+}
+
+static void update_meter(struct credit_meter *meter, uint64_t counter, bool ends_interval)
+{
+    if (ends_interval)
+        meter->peak -= meter->peak / CREDIT_DEMAND_DECAY;
+    if (counter - meter->start > meter->peak)
+        meter->peak = counter - meter->start;
+    if (ends_interval)
+        meter->start = counter;
+}
+
+/* Each has its own peak: behind a loss, messages arrive in one interval and are consumed in the
+ * next. */
+void credit_measure(struct credit *credit, uint64_t rtt_ns, uint64_t now_ns)
+{
+    const uint64_t elapsed_ns = now_ns - credit->interval_ns;
+    const bool ends_interval = elapsed_ns >= rtt_ns && elapsed_ns >= CREDIT_INTERVAL_MIN_NS;
+
+    update_meter(&credit->arrived, credit->begun, ends_interval);
+    update_meter(&credit->consumed, credit->returned, ends_interval);
+    if (ends_interval)
+        credit->interval_ns = now_ns;
 }

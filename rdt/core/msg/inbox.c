@@ -136,6 +136,9 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
     m->all_sent = false;
     m->pooled = false;
     m->posted = false;
+    m->early_cost = 0;
+    m->is_early = chunk->early;
+    m->is_stopped = false;
     m->segments = false;
     m->holds_pool = false;
     m->offered = false;
@@ -155,6 +158,8 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
         m->offered = true;
         m->offer_queued = true;
         inbox_push_event(inbox, RDT_EV_OFFER, slot);
+        if (!m->is_early)
+            inbox->early_copies = INBOX_EARLY_COPIES;
     }
     return slot;
 }
@@ -162,7 +167,7 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
 static bool contradicts(const struct inmsg *m, const struct chunk *chunk)
 {
     return m->len != chunk->message_len || m->tag != chunk->tag || m->budget != chunk->budget ||
-           m->update != (chunk->kind == RDT_UPDATE);
+           m->update != (chunk->kind == RDT_UPDATE) || m->is_early != chunk->early;
 }
 
 /* The gaps of a message with a budget, and the stretches of one that may yet be posted for
@@ -237,7 +242,7 @@ static enum inbox_verdict take_bytes(struct inbox *inbox, uint32_t slot, const s
     inbox->latest = slot;
     m->received += fresh;
     inbox->bytes_new += fresh;
-    if (m->received == m->len)
+    if (m->received == m->len && (m->posted || !m->offered))
         inbox_finish(inbox, slot);
     else if (m->budget > 0 && verdict == INBOX_TAKEN)
         inbox_weigh(inbox, slot, chunk, fresh, now_ns);
@@ -252,12 +257,14 @@ static void init_lanes(struct inbox *inbox)
             (struct inlane){.finished = inbox->finished + (size_t)lane * INLANE_WORDS};
     }
     inbox->has_lanes = true;
+    inbox->early_copies = INBOX_EARLY_COPIES;
 }
 
 /* More than was granted, on a promise that was not kept: the sender hears how much there is room
  * for. */
 static enum inbox_verdict turn_away(struct inbox *inbox, uint32_t slot)
 {
+    inbox->messages[slot].is_stopped = true;
     if (!inbox->messages[slot].grant_listed) {
         inbox_grant_push(inbox, slot);
         inbox->grant_fresh = true;
@@ -269,6 +276,7 @@ enum inbox_verdict inbox_chunk(struct inbox *inbox, unsigned channel, const stru
                                uint64_t now_ns)
 {
     const unsigned lane = message_lane(channel, chunk->ordered);
+    const uint32_t end = chunk->offset + chunk->len;
     uint32_t slot;
     struct inmsg *m;
 
@@ -286,7 +294,7 @@ enum inbox_verdict inbox_chunk(struct inbox *inbox, unsigned channel, const stru
     m = &inbox->messages[slot];
     if (contradicts(m, chunk))
         return INBOX_MALFORMED;
-    if (chunk->offset + chunk->len > m->granted)
+    if (end > m->granted && !inbox_store_early(inbox, slot, end))
         return turn_away(inbox, slot);
     if (chunk->cancel)
         inbox_cancel(inbox, slot);
@@ -343,7 +351,8 @@ void inbox_finish(struct inbox *inbox, uint32_t slot)
     timers_set(&inbox->patience, slot, UINT64_MAX);
     if (m->pooled)
         inbox_unposted_unlink(inbox, slot);
-    inbox_grant_unlink(inbox, slot);
+    if (!m->is_early)
+        inbox_grant_unlink(inbox, slot);
     inbox->messages_whole++;
     if (!ordered)
         deliver(inbox, slot);
@@ -445,8 +454,8 @@ void inbox_fill_event(struct inbox *inbox, uint32_t slot, struct rdt_event *even
     event->pooled = m->pooled;
     if (event->kind == RDT_EV_MESSAGE && m->received < m->len)
         inbox_fill_gaps(inbox, m, event);
-    m->state = INMSG_TAKEN;
-    if (!m->pooled)
+    m->state = m->grant_listed ? INMSG_GRANTING : INMSG_TAKEN;
+    if (!m->pooled && !m->grant_listed)
         inbox_free_slot(inbox, slot);
 }
 
@@ -469,6 +478,7 @@ static bool is_undelivered(const struct inmsg *m)
     case INMSG_FREE:
     case INMSG_DELIVERED:
     case INMSG_TAKEN:
+    case INMSG_GRANTING:
     case INMSG_CANCELLED:
         break;
     }

@@ -14,6 +14,12 @@
  * cancelled there counts as finished in its lane, and ordered ones go on behind it.  A post may ask
  * for segments: then nothing lands anywhere, and what is new in a chunk is told.
  *
+ * Waiting for a grant costs a round trip, so the peer is told an early window: bytes that it may
+ * send ahead of their grants.  Usually the buffer is posted before they come.  If not, the message
+ * moves to a larger block of the pool, and stays an offer even when all of it is there.  The window
+ * reserves nothing, or every idle connection would hold megabytes.  If no block can be had, the
+ * peer is stopped as after an advance grant that was not kept.
+ *
  *     inbox.c          a chunk comes in; messages complete
  *     inbox_landing.c  where messages land
  *     inbox_bounded.c  with some of their bytes missing
@@ -39,6 +45,7 @@ enum {
     INBOX_EXTENTS =
         512, /* stretches of a message with a budget, or in the pool, that have arrived */
     INBOX_GAPS_MAX = INBOX_EXTENTS + 1, /* and those that have not */
+    INBOX_EARLY_COPIES = 3,             /* ACK blocks that announce the early window */
     INBOX_PATIENCE_MAX = 1000000,       /* us that a sender can make us wait for stragglers */
 };
 
@@ -48,6 +55,7 @@ enum inmsg_state {
     INMSG_WHOLE,     /* but an earlier ordered one is not */
     INMSG_DELIVERED, /* its RDT_EV_MESSAGE has not been taken yet */
     INMSG_TAKEN,     /* pooled, until rdt_release */
+    INMSG_GRANTING,  /* taken, but it came early and the peer may not have the grant yet */
     INMSG_REFUSED,   /* the peer may not know yet */
     INMSG_CANCELLED, /* its RDT_EV_CANCELLED has not been taken yet */
     INMSG_GONE,      /* only its RDT_EV_OFFER is still in the queue */
@@ -58,6 +66,8 @@ struct inmsg {
     void *user; /* of the landing */
     uint64_t tag;
     uint64_t cost;
+    uint64_t early_cost;    /* what its block costs beyond that */
+    uint64_t grant_awaited; /* version of an earlier block with the grant, which may yet arrive */
     uint64_t grant_version; /* of the ACK block that last carried the grant */
     uint32_t len;
     uint32_t received;
@@ -73,6 +83,8 @@ struct inmsg {
     bool update;
     bool all_sent; /* every byte has left the peer at least once; with a budget */
     bool pooled;
+    bool is_early;     /* its chunks have the flag EARLY */
+    bool is_stopped;   /* the peer is told that no more than `granted` can be stored */
     bool posted;       /* it has claimed a posted buffer */
     bool offered;      /* RDT_EV_OFFER was queued */
     bool offer_queued; /* ... and was not taken */
@@ -122,6 +134,7 @@ struct inbox {
     uint64_t messages_gapped;
     uint64_t bytes_new;
     uint64_t bytes_missing;
+    uint8_t early_copies; /* ACK blocks that are still to announce the early window */
     bool grant_fresh;     /* there is one that was in no block yet */
     bool has_lanes;       /* what the next points to was written */
     struct inlane *lanes; /* MESSAGE_LANES; not written before the first chunk */
@@ -179,6 +192,9 @@ int inbox_unpost(struct inbox *inbox, uint16_t channel, uint64_t tag);
 /* Room for the bytes of a new message, of which this chunk came first; false: there is none.  One
  * that is over needs none, but takes the buffer that it would have landed in along. */
 bool inbox_find_room(struct inbox *inbox, uint32_t slot, const struct chunk *chunk);
+
+/* Makes space for the early bytes of an offered message, up to `end`; false: there is none. */
+bool inbox_store_early(struct inbox *inbox, uint32_t slot, uint32_t end);
 
 /* A message that holds pool memory will not keep it for want of anything that is yet to come. */
 void inbox_settle(struct inbox *inbox);
@@ -249,6 +265,9 @@ void inbox_list_grants(struct inbox *inbox, struct ack *ack, size_t most, uint64
 
 /* Puts them there once more, in case that the block that asks for an acknowledgement is lost. */
 void inbox_copy_grants(const struct inbox *inbox, struct ack *ack, size_t most);
+
+/* Adds the early window to a block of at most `most` grants, if the peer may not know it. */
+void inbox_announce_early_window(struct inbox *inbox, struct ack *ack, size_t most);
 
 /* The peer has seen the block of that version. */
 void inbox_grants_known(struct inbox *inbox, uint64_t version);

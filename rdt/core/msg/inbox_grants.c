@@ -22,6 +22,7 @@ void inbox_grant_push(struct inbox *inbox, uint32_t slot)
     inbox_grant_unlink(inbox, slot); /* what it had to tell before is out of date */
     chain_push_back(&inbox->grants, CHAIN_ARRAY(inbox->messages, grant), slot);
     m->grant_version = 0;
+    m->grant_awaited = 0;
     m->grant_listed = true;
     inbox->grant_count++;
 }
@@ -46,10 +47,12 @@ void inbox_list_grants(struct inbox *inbox, struct ack *ack, size_t most, uint64
     ack->grant_count = (uint16_t)left;
     for (; left > 0; left--) {
         uint32_t slot = inbox->grants.head;
+        const uint64_t awaited = inbox->messages[slot].grant_awaited;
 
         ack->grants[ack->grant_count - left] = grant_of(&inbox->messages[slot]);
         inbox_grant_push(inbox, slot); /* the next block begins with those without a place here */
         inbox->messages[slot].grant_version = version;
+        inbox->messages[slot].grant_awaited = awaited > 0 ? awaited : version;
     }
     /* Those without a place in this block, if there are any, come first. */
     inbox->grant_fresh =
@@ -66,17 +69,31 @@ void inbox_copy_grants(const struct inbox *inbox, struct ack *ack, size_t most)
         ack->grants[ack->grant_count++] = grant_of(&inbox->messages[slot]);
 }
 
+void inbox_announce_early_window(struct inbox *inbox, struct ack *ack, size_t most)
+{
+    if (inbox->early_copies == 0 || ack->grant_count >= most || ack->grant_count == ACK_GRANTS_MAX)
+        return;
+    inbox->early_copies--;
+    ack->grants[ack->grant_count++] = (struct ack_grant){
+        .channel = GRANT_EARLY_WINDOW, .upto = credit_early_window(inbox->config.bank)};
+}
+
+/* In a stream, a grant is repeated many times in a round trip, so the newest block with it is never
+ * the one that is acknowledged.  It therefore awaits one block until a later one overtakes that. */
 void inbox_grants_known(struct inbox *inbox, uint64_t version)
 {
     uint32_t slot = inbox->grants.head;
 
     while (slot != CHAIN_NIL) {
-        const uint32_t next = inbox->messages[slot].grant.next;
+        struct inmsg *m = &inbox->messages[slot];
+        const uint32_t next = m->grant.next;
 
-        if (inbox->messages[slot].grant_version == version) {
+        if (m->grant_version == version || m->grant_awaited == version) {
             inbox_grant_unlink(inbox, slot);
-            if (inbox->messages[slot].state == INMSG_REFUSED)
+            if (m->state == INMSG_REFUSED || m->state == INMSG_GRANTING)
                 inbox_forget(inbox, slot);
+        } else if (m->grant_awaited < version) {
+            m->grant_awaited = m->grant_version;
         }
         slot = next;
     }

@@ -10,6 +10,8 @@
 
 #define NIL CHAIN_NIL
 
+enum { EARLY_GROWTH = 4 }; /* times the bytes so far, so that few are copied more than once */
+
 static void unposted_push(struct inbox *inbox, uint32_t slot)
 {
     chain_push_back(&inbox->unposted, CHAIN_ARRAY(inbox->messages, turn), slot);
@@ -39,10 +41,12 @@ static void land(struct inbox *inbox, uint32_t slot, const struct rdt_landing *l
         m->bytes = landing->buf;
         credit_return(&inbox->credit, inbox->config.bank, m->cost);
     }
-    if (m->granted < m->len) {
+    if (m->len > inbox->config.message_max) {
         m->granted = m->len;
         inbox_grant_push(inbox, slot);
         inbox->grant_fresh = true;
+        if (m->received == m->len)
+            inbox_finish(inbox, slot);
     }
 }
 
@@ -76,22 +80,59 @@ static int tell_what_came(struct inbox *inbox, uint32_t slot, const struct rdt_l
     return 0;
 }
 
+static void copy_received(const struct inmsg *m, uint8_t *to)
+{
+    for (uint32_t i = 0; i < m->got.count; i++) {
+        const struct extent *part = &m->got.at[i];
+
+        assert(to); /* bytes have come, so the buffer is not empty */
+        memcpy(to + part->first, m->bytes + part->first, part->end - part->first);
+    }
+}
+
+static void free_block(struct inbox *inbox, struct inmsg *m)
+{
+    pool_give(inbox->config.pool, m->bytes);
+    credit_repay_early(&inbox->credit, inbox->config.bank, m->early_cost);
+    m->early_cost = 0;
+}
+
 /* A message that has begun to arrive moves from the pool to a posted buffer. */
 static void move(struct inbox *inbox, uint32_t slot, const struct rdt_landing *landing)
 {
     struct inmsg *m = &inbox->messages[slot];
-    uint8_t *from = m->bytes;
 
-    for (uint32_t i = 0; i < m->got.count; i++) {
-        const struct extent *part = &m->got.at[i];
-
-        assert(landing->buf); /* bytes have come, so cap is not 0 */
-        memcpy((uint8_t *)landing->buf + part->first, from + part->first, part->end - part->first);
-    }
+    copy_received(m, landing->buf);
     inbox_unposted_unlink(inbox, slot);
     inbox_settle(inbox);
-    pool_give(inbox->config.pool, from);
+    free_block(inbox, m);
     land(inbox, slot, landing);
+}
+
+bool inbox_store_early(struct inbox *inbox, uint32_t slot, uint32_t end)
+{
+    const struct pool_owner owner = {.connection = inbox->config.connection, .message = slot};
+    struct inmsg *m = &inbox->messages[slot];
+    const uint64_t grown = EARLY_GROWTH * pool_cost(end);
+    const uint32_t len = grown < m->len ? (uint32_t)grown : m->len;
+    const uint64_t cost = pool_cost(len) - m->cost - m->early_cost;
+    uint8_t *block;
+
+    assert(m->pooled);
+    if (!m->is_early || m->is_stopped ||
+        !credit_borrow_early(&inbox->credit, inbox->config.bank, cost))
+        return false;
+    block = pool_take(inbox->config.pool, len, owner);
+    if (!block) {
+        credit_repay_early(&inbox->credit, inbox->config.bank, cost);
+        return false;
+    }
+    copy_received(m, block);
+    pool_give(inbox->config.pool, m->bytes);
+    m->bytes = block;
+    m->early_cost += cost;
+    m->granted = len;
+    return true;
 }
 
 int inbox_post(struct inbox *inbox, const struct rdt_landing *landing)
@@ -142,7 +183,7 @@ void inbox_give_back(struct inbox *inbox, uint32_t slot)
 {
     struct inmsg *m = &inbox->messages[slot];
 
-    pool_give(inbox->config.pool, m->bytes);
+    free_block(inbox, m);
     credit_return(&inbox->credit, inbox->config.bank, m->cost);
 }
 

@@ -29,6 +29,7 @@ bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t ro
                                         .offset = offset,
                                         .len = (uint16_t)len,
                                         .ordered = m->ordered,
+                                        .early = m->is_early,
                                         .kind = kind},
                               .slot = inbox->latest,
                               .count_max = (limit - offset) / len,

@@ -17,6 +17,8 @@ enum {
     NAMES_SHARE = 4, /* messages to a bucket when all are pending */
 
     SMALL_SHARE = 16, /* one message in so many is kept for small ones, and CREDIT_SMALL */
+
+    PATH_WINDOWS = 2, /* congestion windows of pending messages that keep a path full */
 };
 
 size_t outbox_bytes(const struct outbox_config *config)
@@ -48,6 +50,7 @@ void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config
     outbox->large_max = large_max;
     outbox->bytes_max = config->bytes_max;
     outbox->fifo = config->fifo;
+    outbox->follows_path = config->follows_path;
     outbox->given_up = chain_empty();
 }
 
@@ -249,26 +252,33 @@ static void take_back(struct outbox *outbox, struct outmsg *m, uint32_t granted)
     m->repeating = m->lost.count > 0;
 }
 
-void outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t upto)
+uint32_t outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t upto)
 {
     const uint32_t slot = outbox_find_begun(outbox, lane, id);
 
-    if (slot != NIL) {
-        struct outmsg *m = &outbox->messages[slot];
+    if (slot == NIL)
+        return NIL;
+    struct outmsg *m = &outbox->messages[slot];
+    const bool is_whole = upto >= m->len;
+    const bool is_done = is_whole && m->early_bytes > 0 && m->acked_bytes == m->len;
+    const bool is_ahead = m->promised || (m->is_early && !m->is_known);
 
-        if (m->promised && upto < m->len) {
-            take_back(outbox, m, allowed(m, upto));
-            hold_credit(outbox, m);
-        }
-        m->promised = false;
-        m->is_known = true;
-        if (allowed(m, upto) > m->granted)
-            m->granted = allowed(m, upto);
-        if (m->granted == m->len)
-            outbox_let_go(outbox, m);
+    if (is_ahead && !is_whole)
+        take_back(outbox, m, allowed(m, upto));
+    if (m->promised && !is_whole)
+        hold_credit(outbox, m);
+    m->promised = false;
+    m->is_known = true;
+    if (allowed(m, upto) > m->granted)
+        m->granted = allowed(m, upto);
+    if (is_whole)
+        outbox_let_go(outbox, m);
+    if (is_done)
+        outbox_finish(outbox, slot);
+    else
         outbox_schedule(outbox, slot);
-        outbox_begin_waiting(outbox); /* its credit may have kept another one */
-    }
+    outbox_begin_waiting(outbox); /* its credit may have kept another one */
+    return is_done ? slot : NIL;
 }
 
 /* ---------- queueing ---------- */
@@ -293,10 +303,12 @@ static bool has_room(const struct outbox *outbox, uint64_t len)
     const uint32_t slots = outbox->free_count + outbox->capacity - outbox->touched;
     const uint32_t large_max = outbox->large_max;
     const uint32_t reserved = large_max / SMALL_SHARE;
+    const bool path_needs_more =
+        outbox->follows_path && outbox->pending_bytes / PATH_WINDOWS < outbox->cwnd_bytes;
 
     if (len <= RDT_SMALL_MAX)
         return slots > 0;
-    if (slots <= reserved || outbox->large_count >= large_max - reserved)
+    if (slots <= reserved || (outbox->large_count >= large_max - reserved && !path_needs_more))
         return false;
     return outbox->pending_bytes == 0 || outbox->pending_bytes + len <= outbox->bytes_max;
 }
@@ -332,6 +344,8 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
     m->granted = 0;
     m->promised = false;
     m->is_known = false;
+    m->is_early = false;
+    m->early_bytes = 0;
     m->generation++;
     m->budget = message->loss_budget < len ? (uint32_t)message->loss_budget : len;
     m->acked_bytes = 0;
@@ -456,10 +470,30 @@ static void describe(const struct outbox *outbox, uint32_t slot, struct extent p
                        .budget = m->budget,
                        .len = (uint16_t)(part.end - part.first),
                        .ordered = m->ordered,
+                       .early = m->is_early,
                        .cancel = m->state == OUTMSG_CANCELLED,
                        .all_sent = m->budget > 0 && m->sent == m->len && !outmsg_is_bare(m),
                        .end = m->state == OUTMSG_ENDED,
                        .kind = m->update ? RDT_UPDATE : RDT_DATA};
+}
+
+/* Lets a message that is about to start go on until its grant can be back.  One with a loss budget
+ * does not, since bytes that the peer cannot store would be taken for losses and left out. */
+static void use_early_window(struct outbox *outbox, struct outmsg *m)
+{
+    const uint64_t path_bytes = PATH_WINDOWS * outbox->cwnd_bytes;
+    const uint64_t window = outbox->early_window < path_bytes ? outbox->early_window : path_bytes;
+    const bool needs_grant = m->granted < m->len && !m->promised && !m->is_known;
+
+    if (!needs_grant || m->is_early || m->budget > 0 || outmsg_is_bare(m) ||
+        window < (uint64_t)outbox->early_bytes + CHUNK_ALIGN)
+        return;
+    const uint64_t end = m->granted + window - outbox->early_bytes;
+
+    m->early_bytes = allowed(m, end < m->len ? (uint32_t)end : m->len) - m->granted;
+    m->granted += m->early_bytes;
+    m->is_early = true;
+    outbox->early_bytes += m->early_bytes;
 }
 
 bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct piece *out)
@@ -482,6 +516,8 @@ bool outbox_next(struct outbox *outbox, const struct piece_want *want, struct pi
     kind = m->update ? RDT_UPDATE : RDT_DATA;
     if ((!any && kind != want->kind) || want->room < chunk_header_bytes(kind))
         return false;
+    if (m->sent == 0)
+        use_early_window(outbox, m);
     part = next_part(m);
     part.end = part.first + cut(part, want->room - chunk_header_bytes(kind));
     if (part.first == part.end && !outmsg_is_bare(m))
@@ -590,6 +626,8 @@ void outbox_let_go(struct outbox *outbox, struct outmsg *m)
 {
     outbox->holding -= m->holds_credit;
     m->holds_credit = false;
+    outbox->early_bytes -= m->early_bytes;
+    m->early_bytes = 0;
 }
 
 void outbox_finish(struct outbox *outbox, uint32_t slot)
@@ -621,7 +659,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
     if (!m)
         return false;
     delivered = !m->released;
-    if (!outmsg_is_bare(m) && span.len < m->len) {
+    if (!outmsg_is_bare(m) && (span.len < m->len || m->early_bytes > 0)) {
         extent_store_reserve(&outbox->extents, &m->acked, EXTENTS_LIMIT);
         if (!extents_add(&m->acked, part, &fresh)) {
             outbox_lost(outbox, span); /* no room to remember it: it goes once more */
@@ -633,7 +671,7 @@ bool outbox_acked(struct outbox *outbox, struct sent_span span)
         extent_store_reserve(&outbox->extents, &m->lost, EXTENTS_LIMIT);
         if (m->lost.count > 0)
             extents_remove(&m->lost, part);
-        if (m->acked.at[0].first > 0 || m->acked.at[0].end < m->len) {
+        if (m->acked.at[0].first > 0 || m->acked.at[0].end < m->len || m->early_bytes > 0) {
             if (m->budget > 0)
                 outbox_weigh(outbox, span.slot);
             outbox_schedule(outbox, span.slot);

@@ -16,6 +16,9 @@
  * message that is cancelled gives its body back at once, but keeps its slot until a chunk that says
  * so is acknowledged.
  *
+ * Within the peer's early window (inbox.h), a large message is sent ahead of its grant.  The peer
+ * may still refuse it, so it is done only once it is both acknowledged and granted.
+ *
  * Of a message with a budget, what was lost stays in `lost` and is not sent again while the budget
  * will do; when it will not, all of it is.  See outbox_bounded.c.
  *
@@ -56,6 +59,7 @@ struct outmsg {
     uint32_t id;                /* from OUTMSG_BEGUN on */
     uint32_t sent;              /* bytes that left at least once: [0, sent) */
     uint32_t granted;           /* bytes that may leave */
+    uint32_t early_bytes;       /* its part of the early window, until all of it is granted */
     uint32_t generation;        /* tells the messages apart that used the slot */
     uint32_t budget;            /* bytes that may be missing in the end */
     uint32_t acked_bytes;       /* in `acked` */
@@ -71,6 +75,7 @@ struct outmsg {
     bool is_ready;     /* it is in the ready list */
     bool is_repairing; /* it is in the list of repairs */
     bool promised;     /* there is a place for all, but no byte that needs it was acknowledged */
+    bool is_early;     /* its chunks have the flag EARLY */
     bool is_known;     /* the peer has granted some of it */
     bool holds_credit; /* it is large, and the peer's pool may have to keep it */
     bool repeating;    /* more is lost, or will be, than the budget covers */
@@ -121,6 +126,7 @@ struct outbox {
     struct timers deadlines; /* by slot */
     uint64_t pending_bytes;  /* of messages that were not released */
     uint64_t bytes_max;
+    uint64_t cwnd_bytes; /* the congestion window, which the connection keeps up to date */
     uint64_t next_serial;
     uint64_t credit_limit; /* as announced by the peer; nothing begins before it spoke */
     uint64_t credit_spent;
@@ -128,6 +134,8 @@ struct outbox {
     uint32_t messages_limit;
     uint32_t messages_begun;
     uint32_t peer_message_max;
+    uint32_t early_window;    /* as announced by the peer */
+    uint32_t early_bytes;     /* of all messages */
     struct promises promises; /* the peer's: places for messages that may not have begun */
     uint32_t latest;          /* the slot of the newest piece */
     uint32_t longest_chunk;   /* of all so far */
@@ -136,7 +144,8 @@ struct outbox {
     uint64_t bytes_acked;     /* likewise */
     bool wants_writable;      /* a send was turned away */
     bool fifo;                /* messages do not take turns */
-    bool younger_turn;        /* the oldest message of the channel has had its turn */
+    bool follows_path;
+    bool younger_turn; /* the oldest message of the channel has had its turn */
 };
 
 struct outbox_config {
@@ -144,6 +153,7 @@ struct outbox_config {
     uint32_t small_only; /* of those, slots that are meant for small messages */
     uint64_t bytes_max;
     bool fifo;
+    bool follows_path; /* large messages take the other slots too, if the path needs them */
 };
 
 /* A piece to put into a packet. */
@@ -174,7 +184,9 @@ int outbox_put(struct outbox *outbox, const struct rdt_message *message, uint64_
 /* The peer's receiving end: nothing begins before this.  Limits never shrink. */
 void outbox_open(struct outbox *outbox, uint32_t peer_message_max);
 void outbox_credit(struct outbox *outbox, uint64_t credit_limit, uint32_t messages_limit);
-void outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t upto);
+
+/* Returns the message if it waited only for this, and is now done; otherwise CHAIN_NIL. */
+uint32_t outbox_grant(struct outbox *outbox, unsigned lane, uint32_t id, uint32_t upto);
 
 /* True when something could be sent now. */
 bool outbox_has_work(const struct outbox *outbox);

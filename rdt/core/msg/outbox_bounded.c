@@ -23,7 +23,7 @@ enum {
 /* What the peer has is known to be enough for it: it has a place for all, and misses little. */
 static bool has_enough(const struct outmsg *m)
 {
-    return m->granted == m->len && !m->promised && m->acked_bytes > 0 &&
+    return m->granted == m->len && !m->promised && m->early_bytes == 0 && m->acked_bytes > 0 &&
            m->len - m->acked_bytes <= m->budget;
 }
 

@@ -9,7 +9,8 @@
  *
  * With `fifo`, new bytes are always those of the oldest message.  Otherwise the oldest has every
  * other turn, and a cursor passes the remaining turns among the younger ones.  With equal turns,
- * messages that began together would end together, and leave the sender idle for a round trip.
+ * messages that began together would end together, and leave the sender idle for a round trip.  An
+ * ordered message gives its turns to the oldest if it cannot be delivered before that one anyway.
  */
 #include "outbox.h"
 
@@ -85,6 +86,14 @@ void outbox_schedule(struct outbox *outbox, uint32_t slot)
         outbox->ready_channels &= ~(1u << m->channel);
 }
 
+/* Of at least two ready messages. */
+static uint32_t next_younger(const struct outbox *outbox, const struct outbox_channel *channel)
+{
+    if (channel->cursor == NIL || channel->cursor == channel->ready.head)
+        return outbox->messages[channel->ready.head].turn.next;
+    return channel->cursor;
+}
+
 uint32_t outbox_whose_turn(const struct outbox *outbox, unsigned number)
 {
     const struct outbox_channel *channel = &outbox->lists->channels[number];
@@ -94,23 +103,24 @@ uint32_t outbox_whose_turn(const struct outbox *outbox, unsigned number)
         return channel->repairs.head;
     if (!outbox->younger_turn || oldest == channel->ready.tail)
         return oldest;
-    if (channel->cursor == NIL || channel->cursor == oldest)
-        return outbox->messages[oldest].turn.next;
-    return channel->cursor;
+    const uint32_t younger = next_younger(outbox, channel);
+
+    return outbox->messages[oldest].ordered && outbox->messages[younger].ordered ? oldest : younger;
 }
 
 void outbox_end_turn(struct outbox *outbox, uint32_t slot)
 {
     const struct outmsg *m = &outbox->messages[slot];
     struct outbox_channel *channel = &outbox->lists->channels[m->channel];
-    const struct chain *ready = &channel->ready;
 
-    if (!m->is_repairing && ready->head != ready->tail) {
-        outbox->younger_turn = !outbox->fifo && slot == ready->head;
-        /* A small message keeps the cursor.  Behind thousands of others, its last bytes would hold
-         * up their ordered delivery. */
-        if (slot != ready->head)
-            channel->cursor = m->len > RDT_SMALL_MAX ? m->turn.next : slot;
+    if (!outbox->fifo && !m->is_repairing && channel->ready.head != channel->ready.tail) {
+        const uint32_t younger = next_younger(outbox, channel);
+        /* Behind thousands of others, the last bytes of a small message would be very late. */
+        const bool keeps_cursor = slot == younger && m->len <= RDT_SMALL_MAX;
+
+        if (outbox->younger_turn)
+            channel->cursor = keeps_cursor ? younger : outbox->messages[younger].turn.next;
+        outbox->younger_turn = !outbox->younger_turn;
     }
     outbox_schedule(outbox, slot);
 }

@@ -89,6 +89,15 @@ static void unlink_free(struct pool *pool, uint32_t block, unsigned order)
 
 void pool_init(struct pool *pool, void *memory, uint64_t region_bytes)
 {
+    const size_t blocks = (size_t)(region_rounded(region_bytes) / POOL_BLOCK_MIN);
+    uint8_t *orders = (uint8_t *)memory + pool_bytes(region_bytes) - blocks;
+
+    memset(orders, 0, blocks);
+    pool_init_untouched(pool, memory, region_bytes);
+}
+
+void pool_init_untouched(struct pool *pool, void *memory, uint64_t region_bytes)
+{
     uint64_t region = region_rounded(region_bytes);
     uint32_t at = 0;
 
@@ -98,7 +107,7 @@ void pool_init(struct pool *pool, void *memory, uint64_t region_bytes)
     pool->owners = (struct pool_owner *)(void *)(pool->region + region);
     pool->orders = (uint8_t *)(pool->owners + pool->blocks);
     pool->free_bytes = region;
-    memset(pool->orders, 0, pool->blocks);
+    pool->peak_bytes = 0;
     for (unsigned order = 0; order < POOL_ORDERS; order++)
         pool->heads[order] = pool->kept[order] = NIL;
     while (at < pool->blocks) {
@@ -190,6 +199,8 @@ void *pool_take(struct pool *pool, uint64_t len, struct pool_owner owner)
     pool->orders[block] = (uint8_t)(want + 1);
     pool->owners[block] = owner;
     pool->free_bytes -= (uint64_t)POOL_BLOCK_MIN << want;
+    if (pool_used(pool) > pool->peak_bytes)
+        pool->peak_bytes = pool_used(pool);
     return block_at(pool, block);
 }
 

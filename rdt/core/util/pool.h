@@ -41,6 +41,7 @@ struct pool {
     uint32_t heads[POOL_ORDERS];
     uint32_t kept[POOL_ORDERS]; /* a block that is not merged yet */
     uint64_t free_bytes;
+    uint64_t peak_bytes; /* the most that was in use; the owner may reset it */
 };
 
 /* What a message of `len` bytes takes of the pool: the power of two that holds it. */
@@ -51,6 +52,14 @@ size_t pool_bytes(uint64_t region_bytes);
 
 /* `memory` (64-byte aligned, pool_bytes long) is borrowed for the pool's life. */
 void pool_init(struct pool *pool, void *memory, uint64_t region_bytes);
+
+/* The same, but it writes only a few pages.  The memory is zeros, or that of an empty pool. */
+void pool_init_untouched(struct pool *pool, void *memory, uint64_t region_bytes);
+
+static inline uint64_t pool_used(const struct pool *pool)
+{
+    return (uint64_t)pool->blocks * POOL_BLOCK_MIN - pool->free_bytes;
+}
 
 /* pool_cost(len) bytes, 64-byte aligned, or NULL when there is no block of that size. */
 void *pool_take(struct pool *pool, uint64_t len, struct pool_owner owner);

@@ -22,6 +22,8 @@ void chunk_encode(struct writer *w, const struct chunk *chunk)
         flags |= CHUNK_ALL_SENT;
     if (chunk->end)
         flags |= CHUNK_END;
+    if (chunk->early)
+        flags |= CHUNK_EARLY;
     head = writer_take(w, CHUNK_BYTES);
     if (!head)
         return;
@@ -62,7 +64,8 @@ static bool read_budget(struct reader *r, struct chunk *out)
     }
     if (out->budget == 0)
         return out->patience_us == 0 && !out->all_sent && !out->end;
-    return out->budget <= out->message_len && out->cancel + out->end + out->all_sent <= 1;
+    return !out->early && out->budget <= out->message_len &&
+           out->cancel + out->end + out->all_sent <= 1;
 }
 
 bool chunk_decode(struct reader *r, struct chunk *out)
@@ -84,6 +87,7 @@ bool chunk_decode(struct reader *r, struct chunk *out)
     out->cancel = (flags & CHUNK_CANCEL) != 0;
     out->all_sent = (flags & CHUNK_ALL_SENT) != 0;
     out->end = (flags & CHUNK_END) != 0;
+    out->early = (flags & CHUNK_EARLY) != 0;
     out->kind = (flags & CHUNK_UPDATE) ? RDT_UPDATE : RDT_DATA;
     if (!read_budget(r, out))
         return false;

@@ -38,7 +38,8 @@ enum chunk_flags {
     CHUNK_CANCEL = 4,
     CHUNK_ALL_SENT = 8,
     CHUNK_END = 16,
-    CHUNK_FLAGS_ALL = 31,
+    CHUNK_EARLY = 32,
+    CHUNK_FLAGS_ALL = 63,
 };
 
 /* Where a grant's channel field keeps "ordered", that it is a refusal, and that it is a promise
@@ -49,6 +50,10 @@ enum {
     LANE_PROMISE_BIT = 0x2000,
     LANE_BITS_ALL = LANE_ORDERED_BIT | LANE_REFUSED_BIT | LANE_PROMISE_BIT,
 };
+
+/* The channel field of the entry in a grant list that announces the early window.  A peer without
+ * that extension takes it for the grant of an unknown message, and ignores it. */
+enum { GRANT_EARLY_WINDOW = 0x1000 };
 
 struct chunk {
     const uint8_t *payload;
@@ -63,6 +68,7 @@ struct chunk {
     bool cancel;
     bool all_sent; /* as end, only with a budget */
     bool end;
+    bool early; /* the message uses the early window; never with a budget */
     enum rdt_kind kind;
 };
 

@@ -177,26 +177,27 @@ struct rdt_trace; /* at the end */
 struct rdt_config {
     size_t size;         /* sizeof(struct rdt_config): fields are added at the end only */
     uint8_t entropy[32]; /* from getrandom, or from a seed; all randomness comes from it */
-    struct rdt_allocator allocator; /* aligned_alloc and free */
+    struct rdt_allocator allocator; /* reserved addresses; see rdt_open */
     bool listen;                    /* accept connections */
     enum rdt_cc cc;                 /* RDT_CC_AUTO */
     uint32_t connections_max;       /* 64 */
     uint32_t datagram_max;          /* 65507 bytes of UDP payload, the most; 548 ... 65507 */
     uint32_t train_segments_max;    /* 44 datagrams */
     uint32_t train_bytes_max;       /* 65507; never below datagram_max */
-    uint32_t messages_max;     /* 256 outgoing messages pending per connection; a sixteenth of them
-                                  is kept for those up to RDT_SMALL_MAX */
+    uint32_t
+        messages_max;          /* 256 outgoing messages pending per connection; a sixteenth of them
+                                  is kept for those up to RDT_SMALL_MAX.  Unless it is set, large messages
+                                  also take the slots of small_messages_max if the path needs them */
     uint64_t send_bytes_max;   /* 1 GiB of outgoing bytes pending per connection; a single larger
                                   message is taken when nothing else is pending, and one up to
                                   RDT_SMALL_MAX in any case */
     uint32_t incoming_max;     /* 256 messages arriving or not yet released per connection */
     uint32_t posts_max;        /* 256 posted buffers per connection */
-    uint32_t pool_message_max; /* 65536: larger messages need a posted buffer, and what is beyond
-                                  this leaves a round trip later, when it was granted; at least 8 */
-    uint64_t pool_bytes;       /* 16 MiB for messages without a posted buffer, in all; a message
-                                  of pool_message_max has to fit.  With less than 4/3 of that for
-                                  each of connections_max, what finds no room has to be sent again
-                                  when many send at once */
+    uint32_t pool_message_max; /* 65536: larger messages need a posted buffer; at least 8 */
+    uint64_t pool_bytes; /* For messages without a posted buffer, in all: 16 MiB, and more on demand
+                            (docs/tuning.md); a message of pool_message_max has to fit.  With less
+                            than 4/3 of that for each of connections_max, what finds no room has to
+                            be sent again when many send at once */
     uint64_t fixed_window;     /* 1 MiB, RDT_CC_FIXED */
     uint64_t dead_ns;          /* 2.5 s without a valid packet: the peer is dead.  Raise it for a
                                   peer that may not get round for so long */
@@ -231,7 +232,7 @@ struct rdt_config {
     uint32_t busy_max;      /* connections_max: how many may have packets in flight at a time.  The
                                messages of others wait until one of these has nothing in flight; until
                                then such a connection lives, answers and receives, but what comes out
-                               of order has to be sent again.  Each takes 2.1 MB of address space, of
+                               of order has to be sent again.  Each takes 4.2 MB of address space, of
                                which it touches what it uses, and idle ones use none */
     char *why; /* NULL, or where rdt_open says in one line which field it does not take, and why */
     size_t why_cap;
@@ -267,9 +268,16 @@ struct rdt_conn {
     uint32_t generation; /* never 0: an all-zero handle names nothing */
 };
 
-/* Takes all memory it will ever need.  RDT_EINVAL, RDT_ENOMEM. */
+/* Reserves addresses for all that it will ever need, which take memory only once they are used.
+ * With an allocator of yours, or too few addresses, the default pool stays at 16 MiB and fewer
+ * packets may be in flight.  RDT_EINVAL, RDT_ENOMEM. */
 RDT_API int rdt_open(struct rdt_endpoint **out, const struct rdt_config *config);
 RDT_API void rdt_free(struct rdt_endpoint *ep);
+
+/* Returns the memory of closed connections and of an idle pool to the system, unless it came from
+ * your allocator.  It is cheap enough for every iteration of a loop, and rdt/uring.h calls it for
+ * you.  Returns when it has more to do, or RDT_FOREVER. */
+RDT_API uint64_t rdt_trim(struct rdt_endpoint *ep, uint64_t now_ns);
 
 /* ---------- the wire's side ---------- */
 
@@ -406,6 +414,7 @@ enum rdt_kind {
  * too.)  An ordered message is delivered after every earlier ordered one of its channel; an
  * unordered one as soon as it is whole.  Within a channel every other turn to send is that of the
  * oldest message, and the others take turns in the rest: they do not all end at the same moment.
+ * An ordered one gives its turns to the oldest, if that is ordered too.
  *
  * Lower channels are sent first.  What one train holds may leave before a small message of a lower
  * channel, but nothing else: it passes by what waits for room at the peer.  Up to 336 bytes (of an
@@ -487,7 +496,8 @@ struct rdt_landing {
 
 /*
  * Posts a buffer for the next message with this (channel, tag) that has none.  May come before the
- * message or after its RDT_EV_OFFER; before is a round trip faster, for the peer hears of it.
+ * message or after its RDT_EV_OFFER; before saves a copy, and can save a round trip.
+ * If all of an offered message is there already, its RDT_EV_MESSAGE follows at once.
  * RDT_EEXIST, RDT_ELIMIT, RDT_ECONN, RDT_EINVAL; RDT_EMSGSIZE when the message has been offered and
  * is larger than cap (it stays offered). A message that turns out larger than its posted buffer is
  * offered instead; the post stays until rdt_unpost.

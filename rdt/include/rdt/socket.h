@@ -45,7 +45,7 @@ struct rdt_socket_config {
 /*
  * A socket queues at most buffer_bytes and one message for sending.  It stops its peer once
  * buffer_bytes are unread, but what it has allowed by then still arrives.  So unread messages total
- * at most twice buffer_bytes, two messages, and its share of endpoint->pool_bytes (here 32 MiB).
+ * at most twice buffer_bytes, two messages, and its share of endpoint->pool_bytes.
  *
  * Unless buffer_bytes is set, the bytes that may be under way grow to what the path delivers in
  * eight round trips, at most 128 MiB.  A listener with its sockets, or a dialled socket, keeps up

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: MIT */
+#include "reservation.h"
+
+#include <stdint.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+void *reservation_open(size_t len)
+{
+    void *memory =
+        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    if (memory == MAP_FAILED)
+        return NULL;
+    /* Where transparent huge pages are always on, each connection's first message would take
+     * several megabytes.  A kernel without them refuses the advice, and does not need it. */
+    madvise(memory, len, MADV_NOHUGEPAGE);
+    return memory;
+}
+
+void reservation_close(void *memory, size_t len)
+{
+    munmap(memory, len);
+}
+
+bool reservation_is_plentiful(void)
+{
+    void *probe = reservation_open(UINT32_MAX);
+
+    if (!probe)
+        return false;
+    reservation_close(probe, UINT32_MAX);
+    return true;
+}
+
+void reservation_discard(void *part, size_t len)
+{
+    const size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    const size_t skipped = (page - (uintptr_t)part % page) % page;
+
+    if (len >= skipped + page)
+        madvise((uint8_t *)part + skipped, (len - skipped) / page * page, MADV_DONTNEED);
+}
