@@ -114,6 +114,7 @@ def late():
     rare = {"timed_packets": 1000, "late_packets": 10, "late_sum_us": 50000, "late_max_us": 9000}
     check(not lateness.describe([rare]), "a false alarm")
     check("5.0 ms on average, and up to 9.0" in lateness.describe([{**rare, "timed_packets": 100}]), "no warning")
+    check(lateness.describe([{**rare, "late_sum_us": 1_000_000, "late_max_us": 100_000}]), "rare but long delays")
     with Yard() as yard, mock.patch.dict(os.environ, yard.env):
         yard.net("up", "a", "--engine", "ours", "--link", "delay=2s")
         check(yard.net("show", "a")[1] == "", "a warning without packets")
