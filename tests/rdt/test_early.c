@@ -74,7 +74,7 @@ static void send_and_wait(struct rdt_message message)
 }
 
 /* A connection that has carried one small message, and whose window never limits it. */
-static void set_up(void)
+static void set_up_with(uint32_t pool_message_max)
 {
     struct sim_config config = {.seed = 1,
                                 .uses_default_allocator = true,
@@ -85,9 +85,15 @@ static void set_up(void)
         config.link[side] = (struct rdt_link_config){.delay_ns = SIM_MS(RTT_MS / 2)};
     config.endpoint[0].cc = RDT_CC_FIXED;
     config.endpoint[0].fixed_window = 2 * (uint64_t)LEN_MAX;
+    config.endpoint[1].pool_message_max = pool_message_max;
     sim_open(&t.sim, &config);
     sim_connected(&t.sim);
     send_and_wait((struct rdt_message){.body_len = 100});
+}
+
+static void set_up(void)
+{
+    set_up_with(0);
 }
 
 /* Both sides have got back all that the message took. */
@@ -144,6 +150,28 @@ START_TEST(early__a_late_post_delivers_at_once_and_its_grant_survives_loss)
         ck_assert_uint_gt(t.delivered_ns, 0);
         ck_assert_int_eq(memcmp(landing, body, LEN), 0);
         tear_down(RDT_OK);
+    }
+}
+END_TEST
+
+/* Lost acknowledgements make the chunk arrive more than once. */
+START_TEST(early__an_offer_that_is_one_chunk_keeps_its_bytes)
+{
+    enum { SHORT_LEN = 1000 };
+
+    for (int segments = 0; segments < 2; segments++) {
+        for (unsigned lost = 0; lost < 2; lost++) {
+            set_up_with(256);
+            t.acks_to_lose = lost;
+            send_and_wait((struct rdt_message){.body_len = SHORT_LEN});
+            ck_assert_uint_eq(sim_stats(&t.sim, 0).payload_retransmitted > 0, lost);
+            ck_assert_uint_eq(sim_stats(&t.sim, 1).payload_received, 100 + SHORT_LEN);
+            memset(landing, 0, SHORT_LEN);
+            post(segments);
+            tear_down(RDT_OK);
+            ck_assert_uint_gt(t.delivered_ns, 0);
+            ck_assert_int_eq(memcmp(landing, body, SHORT_LEN), 0);
+        }
     }
 }
 END_TEST
@@ -225,6 +253,7 @@ int main(int argc, char **argv)
     const TTest *const tests[] = {
         early__a_large_message_takes_half_a_round_trip,
         early__a_late_post_delivers_at_once_and_its_grant_survives_loss,
+        early__an_offer_that_is_one_chunk_keeps_its_bytes,
         early__shutdown_confirms_the_message,
         early__a_whole_message_can_be_refused,
         early__a_whole_message_can_be_cancelled_aborted_or_expire,

@@ -222,8 +222,8 @@ static enum inbox_verdict land_chunk(struct inbox *inbox, uint32_t slot, const s
     const struct extent part = {.first = chunk->offset, .end = chunk->offset + chunk->len};
     struct inmsg *m = &inbox->messages[slot];
 
-    if (chunk->len == m->len && m->got.count == 0)
-        *fresh = m->len; /* whole at once: there is nothing to remember */
+    if (chunk->len == m->len && m->got.count == 0 && !m->offered)
+        *fresh = m->len; /* finished at once: there is nothing to remember */
     else if (!add_extent(inbox, m, part, fresh))
         return INBOX_RAGGED;
     if (*fresh > 0)
