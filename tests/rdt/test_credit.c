@@ -77,20 +77,27 @@ START_TEST(credit__promises_are_covered)
 END_TEST
 
 /* The peer sends all that it may, and the reader takes at most `read_max` in a round trip. */
+static void stream(struct credit *credit, struct credit_bank *bank, uint64_t read_max)
+{
+    enum { RTT_NS = 50000000 };
+
+    for (uint64_t round = 1; round < 20; round++) {
+        const uint64_t unread = credit->limit - credit->returned;
+
+        spend(credit, credit->limit - credit->begun);
+        credit_return(credit, bank, unread < read_max ? unread : read_max);
+        credit_measure(credit, RTT_NS, round * RTT_NS);
+    }
+}
+
 static uint64_t window_after_stream(uint64_t read_max)
 {
-    enum { RTT_NS = 50000000, ORDINARY = 2 << 20, RESERVE = 4 * CREDIT_DEMAND_MAX };
+    enum { ORDINARY = 2 << 20, RESERVE = 4 * CREDIT_DEMAND_MAX };
     struct credit_bank bank = {.left = ORDINARY + RESERVE, .reserve = RESERVE};
     struct credit credit;
 
     credit_init(&credit, &bank, 0);
-    for (uint64_t round = 1; round < 20; round++) {
-        const uint64_t unread = credit.limit - credit.returned;
-
-        spend(&credit, credit.limit - credit.begun);
-        credit_return(&credit, &bank, unread < read_max ? unread : read_max);
-        credit_measure(&credit, RTT_NS, round * RTT_NS);
-    }
+    stream(&credit, &bank, read_max);
     return credit_window(&credit);
 }
 
@@ -102,6 +109,31 @@ START_TEST(credit__the_reserve_goes_only_to_a_fast_reader)
 }
 END_TEST
 
+/* A reader that releases nothing until it has a whole batch never shows any demand. */
+START_TEST(credit__loans_from_the_reserve_leave_others_their_first_window)
+{
+    enum { ORDINARY = 12 << 20, RESERVE = 2 * CREDIT_DEMAND_MAX, EARLY = 20 << 20 };
+    struct credit_bank bank = {.left = ORDINARY + RESERVE, .reserve = RESERVE};
+    struct credit fast, second, third;
+
+    credit_init(&fast, &bank, 0);
+    stream(&fast, &bank, UINT64_MAX);
+    ck_assert_uint_eq(credit_window(&fast), CREDIT_DEMAND_MAX);
+    credit_init(&second, &bank, 0);
+    ck_assert_uint_eq(credit_window(&second), ORDINARY / 4);
+    ck_assert(credit_borrow_early(&second, &bank, EARLY));
+    credit_init(&third, &bank, 0);
+    ck_assert_uint_eq(credit_window(&third), ORDINARY / 8);
+
+    credit_repay_early(&second, &bank, EARLY);
+    credit_fini(&fast, &bank);
+    credit_fini(&second, &bank);
+    credit_fini(&third, &bank);
+    credit_init(&fast, &bank, 0);
+    ck_assert_uint_eq(credit_window(&fast), ORDINARY / 2);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
@@ -109,6 +141,7 @@ int main(int argc, char **argv)
         credit__limit_rises_by_what_is_returned,
         credit__promises_are_covered,
         credit__the_reserve_goes_only_to_a_fast_reader,
+        credit__loans_from_the_reserve_leave_others_their_first_window,
     };
 
     return SUITE_MAIN(argc, argv, "credit", tests);

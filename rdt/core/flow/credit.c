@@ -11,10 +11,30 @@ static uint64_t least(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/* a - b, or 0 if that would be negative. */
+static uint64_t excess(uint64_t a, uint64_t b)
+{
+    return a - least(a, b);
+}
+
+/* The fair share of the bank without its reserve, however much of that is lent. */
+static uint64_t ordinary_loan(const struct credit *credit, const struct credit_bank *bank)
+{
+    const uint64_t reserve_left = excess(bank->reserve, bank->on_demand - credit->on_demand);
+
+    return excess(bank->left + credit->loan, reserve_left) / 2;
+}
+
+static void set_on_demand(struct credit *credit, struct credit_bank *bank, uint64_t on_demand)
+{
+    bank->on_demand = bank->on_demand - credit->on_demand + on_demand;
+    credit->on_demand = on_demand;
+}
+
 static uint64_t fair_loan(const struct credit *credit, const struct credit_bank *bank)
 {
     const uint64_t available = bank->left + credit->loan;
-    const uint64_t ordinary = (available - least(available, bank->reserve)) / 2;
+    const uint64_t ordinary = ordinary_loan(credit, bank);
     const uint64_t per_rtt = least(credit->arrived.peak, credit->consumed.peak);
     const uint64_t demand = least(CREDIT_DEMAND_RTTS * per_rtt, CREDIT_DEMAND_MAX);
     const uint64_t demanded = least(demand, available / 2);
@@ -35,10 +55,12 @@ void credit_fini(struct credit *credit, struct credit_bank *bank)
     assert(credit->early_loan == 0);
     bank->left += credit->loan;
     credit->loan = 0;
+    set_on_demand(credit, bank, 0);
 }
 
 void credit_return(struct credit *credit, struct credit_bank *bank, uint64_t cost)
 {
+    const uint64_t ordinary = ordinary_loan(credit, bank);
     uint64_t fair = fair_loan(credit, bank);
     uint64_t limit;
 
@@ -47,11 +69,13 @@ void credit_return(struct credit *credit, struct credit_bank *bank, uint64_t cos
     if (fair >= credit->loan) {
         bank->left -= fair - credit->loan;
         credit->loan = fair;
+        set_on_demand(credit, bank, fair - ordinary);
     } else {
         uint64_t less = credit->loan - fair < cost ? credit->loan - fair : cost;
 
         credit->loan -= less;
         bank->left += less;
+        set_on_demand(credit, bank, excess(credit->on_demand, less));
     }
     limit = credit->returned + credit_window(credit);
     if (limit > credit->limit)
@@ -69,6 +93,7 @@ bool credit_borrow_early(struct credit *credit, struct credit_bank *bank, uint64
     if (credit->early_loan + cost > (bank->left + credit->early_loan) / 2)
         return false;
     bank->left -= cost;
+    bank->on_demand += cost;
     credit->early_loan += cost;
     return true;
 }
@@ -77,6 +102,7 @@ void credit_repay_early(struct credit *credit, struct credit_bank *bank, uint64_
 {
     assert(cost <= credit->early_loan);
     bank->left += cost;
+    bank->on_demand -= cost;
     credit->early_loan -= cost;
 }
 

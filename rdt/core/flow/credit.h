@@ -14,7 +14,8 @@
  *
  * A part of the bank may be a reserve, which is lent only on demand: a multiple of what arrives and
  * is consumed in a round trip, as with TCP's receive buffer.  So a long, fast path gets a large
- * window, while an idle connection or a slow reader holds none of the reserve.
+ * window, while a new connection or a slow reader gets none of the reserve.  One that falls idle
+ * keeps its loan, so the reserve is counted apart and never reduces what the others start with.
  */
 
 #include <rdt/rdt.h>
@@ -41,7 +42,8 @@ enum {
 
 struct credit_bank {
     uint64_t left;
-    uint64_t reserve;               /* the last of `left`, which is lent only on demand */
+    uint64_t reserve;               /* the part of the bank that is lent only on demand */
+    uint64_t on_demand;             /* lent in that way, or for early bytes */
     bool is_short;                  /* the bases of all are more than the pool */
     const struct credit *last_room; /* then: who may fill the last of it, see inbox_landing.c */
 };
@@ -58,6 +60,7 @@ struct credit {
     uint64_t returned; /* cost of those that hold no pool memory any more */
     uint64_t base;
     uint64_t loan;
+    uint64_t on_demand;   /* the part of the loan beyond the ordinary share */
     uint64_t early_loan;  /* for early bytes; it is no part of the window */
     uint64_t interval_ns; /* when the current interval of the meters began */
     struct credit_meter arrived;
