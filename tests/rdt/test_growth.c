@@ -3,11 +3,13 @@
  * With default settings, windows follow the path, and memory follows the connections in use.
  */
 #include "rdt/core/endpoint/endpoint.h"
+#include "rdt/core/util/reservation.h"
 #include "sim_transfer.h"
 #include "suite.h"
 
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 enum { CONNECTIONS = 10000, MB = 1000000 };
@@ -123,14 +125,27 @@ START_TEST(growth__memory_follows_the_connections)
 }
 END_TEST
 
+/* With a sanitizer, these are terabytes. */
+static rlim_t mapped_bytes(void)
+{
+    FILE *file = fopen("/proc/self/statm", "r");
+    char line[128];
+
+    ck_assert_ptr_nonnull(file);
+    ck_assert_ptr_nonnull(fgets(line, sizeof line, file));
+    fclose(file);
+    return (rlim_t)strtoull(line, NULL, 10) * (rlim_t)sysconf(_SC_PAGESIZE);
+}
+
 START_TEST(growth__few_addresses_give_smaller_windows)
 {
+    const rlim_t limit = mapped_bytes() + 2000 * (rlim_t)MB;
     const struct rdt_config config = {.size = sizeof config};
     struct rdt_endpoint *ep;
     struct rlimit before;
 
     ck_assert_int_eq(getrlimit(RLIMIT_AS, &before), 0);
-    ck_assert_int_eq(setrlimit(RLIMIT_AS, &(struct rlimit){2000 * (rlim_t)MB, before.rlim_max}), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_AS, &(struct rlimit){limit, before.rlim_max}), 0);
     ck_assert_int_eq(rdt_open(&ep, &config), 0);
     ck_assert_int_eq(setrlimit(RLIMIT_AS, &before), 0);
     ck_assert_uint_eq(ep->env.pool.free_bytes, 16 << 20);
@@ -138,13 +153,24 @@ START_TEST(growth__few_addresses_give_smaller_windows)
 }
 END_TEST
 
+/* The system call is made directly because the sanitizers ignore mlockall.  MCL_ONFAULT keeps a
+ * failure of this test from filling the machine's memory. */
+START_TEST(growth__locked_memory_is_not_plentiful)
+{
+    ck_assert_int_eq(syscall(SYS_mlockall, MCL_FUTURE | MCL_ONFAULT), 0);
+    const bool is_plentiful = reservation_is_plentiful();
+
+    ck_assert_int_eq(syscall(SYS_munlockall), 0);
+    ck_assert(!is_plentiful);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
-        growth__a_long_gigabit_path_is_full,
-        growth__many_gaps_cause_no_needless_retransmission,
-        growth__memory_follows_the_connections,
-        growth__few_addresses_give_smaller_windows,
+        growth__a_long_gigabit_path_is_full,    growth__many_gaps_cause_no_needless_retransmission,
+        growth__memory_follows_the_connections, growth__few_addresses_give_smaller_windows,
+        growth__locked_memory_is_not_plentiful,
     };
 
     return SUITE_MAIN(argc, argv, "growth", tests);

@@ -23,9 +23,22 @@ void reservation_close(void *memory, size_t len)
     munmap(memory, len);
 }
 
+/* After mlockall(MCL_FUTURE), a mapping takes all of its memory at once and cannot return any. */
+static bool can_discard(void)
+{
+    void *page = reservation_open(RESERVATION_PAGE);
+
+    if (!page)
+        return false;
+    const bool is_discarded = madvise(page, RESERVATION_PAGE, MADV_DONTNEED) == 0;
+
+    reservation_close(page, RESERVATION_PAGE);
+    return is_discarded;
+}
+
 bool reservation_is_plentiful(void)
 {
-    void *probe = reservation_open(UINT32_MAX);
+    void *probe = can_discard() ? reservation_open(UINT32_MAX) : NULL;
 
     if (!probe)
         return false;

@@ -19,7 +19,7 @@ enum { RESERVATION_PAGE = 4096 }; /* the smallest size of a page */
 void *reservation_open(size_t len);
 void reservation_close(void *memory, size_t len);
 
-/* Whether the process could still reserve 4 GiB. */
+/* Whether the process could still reserve 4 GiB, without taking memory for it. */
 bool reservation_is_plentiful(void);
 
 /* Returns the whole pages of a part to the system.  Their contents are lost. */
