@@ -40,7 +40,7 @@ static void open_side(struct play *play, unsigned idx, struct fuzz_input *input)
         .incoming_max = 1 + fuzz_u8(input) % 8,
         .posts_max = 1 + fuzz_u8(input) % 8,
         .pool_message_max = 256u << fuzz_u8(input) % 6,
-        .pool_bytes = 65536,
+        .pool_bytes = 65536u << (flags >> 5) % 4, /* the smallest has no early window */
         .fixed_window = (flags & 4) ? 65536 : 4096,
         .send_bytes_max = (flags & 8) ? 20000 : 0,
         .busy_max = (flags & 16) ? 1 : 0};

@@ -35,6 +35,10 @@ static struct {
     unsigned cancelled_late;  /* it had been delivered */
     unsigned withdrawn;       /* and the receiver heard */
     uint64_t unplaced;        /* packets for a buffer that had been taken back */
+    struct {
+        unsigned posted_in_part, posted_whole, refused, cancelled;
+        unsigned stopped; /* the pool had no larger block for it */
+    } early;
 } seen;
 
 struct plan {
@@ -340,11 +344,38 @@ static void send_next(struct sim_pair *sim, struct world *w, int side)
     w->next_send_ns[side] = sim->now_ns + draw(w, w->gap_ns + 1);
 }
 
+static void count_early_offer(const struct inbox *inbox, const struct plan *p, uint64_t tag)
+{
+    for (uint32_t at = inbox->unposted.head; at != CHAIN_NIL; at = inbox->messages[at].turn.next) {
+        const struct inmsg *m = &inbox->messages[at];
+
+        if (m->tag != tag || !m->is_early)
+            continue;
+        seen.early.stopped += m->is_stopped;
+        if (m->received <= inbox->config.message_max)
+            continue;
+        if (p->is_unwanted)
+            seen.early.refused++;
+        else if (m->received == m->len)
+            seen.early.posted_whole++;
+        else
+            seen.early.posted_in_part++;
+    }
+}
+
+static bool awaits_early_grant(struct outbox *outbox, const struct plan *p)
+{
+    const uint32_t slot = outbox_find_user(outbox, p);
+
+    return slot != CHAIN_NIL && outbox->messages[slot].early_bytes > 0;
+}
+
 static void answer(struct sim_pair *sim, struct world *w, int side, int idx)
 {
     struct plan *p = &w->plans[!side][idx];
     int err;
 
+    count_early_offer(&sim->ep[side]->conns[sim->conn[side].slot].inbox, p, (uint64_t)idx);
     if (!p->is_unwanted) {
         post(sim, w, side, idx);
         return;
@@ -360,6 +391,7 @@ static void answer(struct sim_pair *sim, struct world *w, int side, int idx)
 /* Cancels what has been pending for too long; returns when the next will have been. */
 static uint64_t lose_patience(struct sim_pair *sim, struct world *w, int side)
 {
+    struct outbox *outbox = &sim->ep[side]->conns[sim->conn[side].slot].outbox;
     uint64_t next = UINT64_MAX;
 
     for (int i = 0; i < w->sent[side]; i++) {
@@ -373,6 +405,7 @@ static uint64_t lose_patience(struct sim_pair *sim, struct world *w, int side)
             continue;
         }
         p->cancel_ns = 0;
+        seen.early.cancelled += awaits_early_grant(outbox, p);
         err = rdt_cancel(sim->ep[side], sim->conn[side], p, sim->now_ns);
         ck_assert_int_eq(err, p->is_released ? RDT_EINVAL : 0);
         if (err == 0 && !p->is_delivered && !p->is_refused)
@@ -454,8 +487,11 @@ static void draw_endpoint(struct world *w, struct rdt_config *config)
     if (chance(w, 30))
         config->incoming_max = 1 + (uint32_t)draw(w, 8);
     if (chance(w, 30)) {
+        /* Only the larger pools have space for early bytes. */
+        static const uint64_t pool_messages[] = {4, 5, 6, 7, 8, 9, 10, 11, 32, 64, 128, 256};
+
         config->pool_message_max = 256u << draw(w, 9);
-        config->pool_bytes = config->pool_message_max * (4 + draw(w, 8));
+        config->pool_bytes = config->pool_message_max * pool_messages[draw(w, 12)];
     }
     if (chance(w, 20)) {
         config->cc = RDT_CC_FIXED;
@@ -491,6 +527,7 @@ static void check_counts(const struct sim_pair *sim, const struct world *w,
         ck_assert_uint_eq(stats.messages_received, (uint64_t)w->delivered[!side]);
         ck_assert_uint_eq(sim->ep[side]->env.pool.free_bytes, w->pool_bytes[side]);
         ck_assert_uint_eq(sim->ep[side]->env.bank.left, w->bank_bytes[side]);
+        ck_assert_uint_eq(sim->ep[side]->env.bank.on_demand, 0);
         if (config->link[!side].corrupt <= 0)
             ck_assert_uint_eq(stats.malformed + stats.corrupt, 0);
         ck_assert_uint_eq(stats.pool_full, 0);
@@ -554,6 +591,11 @@ START_TEST(pair__thousand_seeds_deliver_everything)
     ck_assert_uint_gt(seen.cancelled_late, 0);
     ck_assert_uint_gt(seen.withdrawn, 0);
     ck_assert_uint_gt(seen.unplaced, 0);
+    ck_assert_uint_gt(seen.early.posted_in_part, 0);
+    ck_assert_uint_gt(seen.early.posted_whole, 0);
+    ck_assert_uint_gt(seen.early.refused, 0);
+    ck_assert_uint_gt(seen.early.cancelled, 0);
+    ck_assert_uint_gt(seen.early.stopped, 0);
 }
 END_TEST
 
