@@ -146,9 +146,9 @@ def endpoint():
 
     ordered = b"".join(send(0, 1, 2, n) for n in range(6))
 
-    def early(length: int, pool_doublings: int = 3) -> bytes:
+    def early(length: int, pool_doublings: int = 3, message_doublings: int = 0) -> bytes:
         """A small message fetches the early window, and the second is then offered."""
-        sides = bytes([pool_doublings << 5 | 5, 7, 7, 3, 0]) * 2
+        sides = bytes([pool_doublings << 5 | 5, 7, 7, 3, message_doublings]) * 2
         return honest + sides + connect + turn + send() + turn + send(0, 32, 1, length) + turn
 
     post_second, refuse, cancel_second = b"\x83\0\1\1\1\0", b"\x95\0", b"\x14\1"
@@ -157,7 +157,7 @@ def endpoint():
         "early-in-one-chunk": early(1000) + post_second + turn,
         "early-refused": early(20000) + refuse + turn,
         "early-cancelled": early(20000) + cancel_second + turn,
-        "early-short-pool": early(20000, 1) + post_second + turn,
+        "early-short-pool": early(20000, pool_doublings=1, message_doublings=3) + post_second + turn,
         "small": honest + limits + connect + turn + send() + turn,
         "both-ways": honest + limits + connect + turn + (send() + send(1)) * 3 + turn * 2,
         "offer": honest + limits + connect + turn + send(0, 32, 3, 30000) + turn
