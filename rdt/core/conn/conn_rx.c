@@ -445,14 +445,18 @@ void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, b
         c->acker.largest_ns = now_ns;
     ranges_add(&c->received, frame->seq);
     if (gap) {
-        c->hurried = CONN_HURRIED;
+        if (!is_thin || c->hurried == 0)
+            c->hurried = CONN_HURRIED;
         acker_on_gap(&c->acker, c->rtt.min_ns);
     }
     if (!asks_for_ack(frame))
         return;
     if (c->hurried > 0) {
         c->hurried--;
-        is_needed = true;
+        /* Several ACKs for each loss would fill a narrow return path.  A thinly acknowledged stream
+         * gets only the one that lets the sender declare the loss. */
+        if (!is_thin || CONN_HURRIED - c->hurried == LOSS_PACKETS)
+            is_needed = true;
     }
     if (is_thin && !is_needed)
         acker_on_thin_packet(&c->acker, now_ns, ack_wait_ns(c));

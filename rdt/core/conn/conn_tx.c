@@ -227,6 +227,16 @@ static bool would_crowd_acks(const struct conn *c)
            c->rtt.latest_ns > c->rtt.min_ns + c->rtt.min_ns / 4;
 }
 
+/* The pacer will hold the next datagram for longer than a probe timeout, as behind a policer on a
+ * short path.  A peer that acknowledges thinly would wait for it. */
+static bool is_before_long_wait(const struct conn *c)
+{
+    const uint64_t bytes = c->paced_bytes + c->datagram;
+
+    return c->pacer.rate_bps > 0 && c->pacer.burst_bytes <= 2 * (uint64_t)c->datagram &&
+           rate_time_of(c->pacer.rate_bps, bytes) > conn_pto_ns(c);
+}
+
 /* Says what keeps the next datagram back, if something does: the peer can help or only time. */
 static unsigned last_flags(const struct conn *c)
 {
@@ -237,6 +247,8 @@ static unsigned last_flags(const struct conn *c)
         return FRAME_ACK_NOW; /* nothing follows that would hurry the acknowledgement */
     if (share_room(c) < two)
         return FRAME_ACK_NOW | FRAME_MORE;
+    if (is_before_long_wait(c))
+        return FRAME_ACK_NOW;
     return c->probes > 0 ? FRAME_ACK_NOW : 0; /* two probes, two answers: one may get lost */
 }
 
@@ -504,7 +516,8 @@ static uint64_t run_room(const struct conn *c)
     const uint64_t room = least(cc_room(&c->cc, c->sent.in_flight_bytes), share_room(c));
     const uint64_t count = room / full_datagram(c);
 
-    if (c->probes > 0 || c->is_urgent || c->is_echo || ack_fits_in(c) || count == 0)
+    if (c->probes > 0 || c->is_urgent || c->is_echo || ack_fits_in(c) || is_before_long_wait(c) ||
+        count == 0)
         return 0;
     return least(count - 1, free_records(c));
 }
