@@ -90,7 +90,7 @@ set(core
   crypto/aead crypto/key crypto/nnpsk0 crypto/psk crypto/session crypto/traffic ${ipsec_mb_source}
   recovery/acker recovery/delivery recovery/loss recovery/rate recovery/rtt recovery/sent
   cc/cc cc/cc_bbr cc/cc_cubic cc/cc_cut cc/cc_fixed cc/cc_lan
-  cc/cc_duplex cc/cc_model cc/cc_noise cc/pacer
+  cc/cc_duplex cc/cc_model cc/cc_noise cc/cc_policer cc/cc_uneven cc/pacer
   flow/credit flow/granter flow/promises
   msg/events msg/inbox msg/inbox_bounded msg/inbox_grants msg/inbox_landing msg/inbox_run
   msg/inlane msg/outbox msg/outbox_bounded msg/outbox_order msg/posts msg/segments

@@ -54,6 +54,10 @@ gradwire_script_test(NAME test_rdt_real_links_seeds COMMAND test_rdt_real_links 
 gradwire_test(NAME test_rdt_streams SOURCES test_streams.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)
 
+# Bunches, pauses, policers and varying rates, and the time of a request.
+gradwire_test(NAME test_rdt_cc_links SOURCES test_cc_links.c LIBS rdt_harness rdt_core
+  LABELS rdt slow TIMEOUT 120)
+
 # Large messages in both directions at once.
 gradwire_test(NAME test_rdt_duplex SOURCES test_duplex.c LIBS rdt_harness rdt_core LABELS rdt slow
   TIMEOUT 120)

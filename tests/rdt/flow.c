@@ -59,12 +59,16 @@ static bool has_started(const struct flow *f)
 static struct rdt_link *open_link(const char *text, uint64_t seed)
 {
     struct rdt_link_config config;
+    struct rdt_link_model *model;
     struct rdt_link *link;
     char why[200];
 
-    ck_assert_msg(rdt_link_parse(&config, text, why, sizeof why) == 0, "%s", why);
+    ck_assert_msg(rdt_link_model_parse(&model, &config, text, NULL, why, sizeof why) == 0, "%s",
+                  why);
     config.seed = seed;
     ck_assert_int_eq(rdt_link_open(&link, &config, 0), 0);
+    ck_assert_int_eq(rdt_link_follow(link, &config, model, 0, 0), 0);
+    rdt_link_model_free(model);
     return link;
 }
 

@@ -87,6 +87,11 @@ void cc_on_persistent_congestion(struct cc *cc, uint64_t now_ns)
     cc->ops->on_persistent_congestion(cc, now_ns);
 }
 
+void cc_on_losses_explained(struct cc *cc, uint64_t now_ns)
+{
+    cc->model.explained_ns = now_ns;
+}
+
 void cc_set_datagram(struct cc *cc, uint32_t bytes)
 {
     const uint64_t two = 2 * (uint64_t)bytes; /* with one, each would wait for the one before */

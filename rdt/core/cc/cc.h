@@ -118,6 +118,9 @@ void cc_on_ce(struct cc *cc, const struct cc_ce *ce);
 /* Nothing came back for three probe timeouts. */
 void cc_on_persistent_congestion(struct cc *cc, uint64_t now_ns);
 
+/* The recent losses had a cause that is now avoided: datagrams that were too large, or batches. */
+void cc_on_losses_explained(struct cc *cc, uint64_t now_ns);
+
 /* The path carries datagrams of another size now. */
 void cc_set_datagram(struct cc *cc, uint32_t bytes);
 

@@ -37,7 +37,8 @@
  * min_rtt is not always what a busy path needs: Wi-Fi, a scheduler, or jitter that keeps the order
  * stretch the round trip without a queue.  Where the window and not the pacer holds the sender
  * back, up to some milliseconds of rate more are let out, little by little; congestion takes them
- * away again.  cc_duplex.h adds what a short path needs when the peer sends bulk data too.
+ * away again.  cc_duplex.h adds what a short path needs when the peer sends bulk data too,
+ * cc_uneven.h what a path needs that delivers in bunches, and cc_policer.h a policer's limit.
  */
 
 #include "cc.h"
@@ -281,12 +282,21 @@ static uint64_t least_slack_ns(const struct cc *cc)
     return cc_least(slack_first_ns, cc->model.min_rtt_ns);
 }
 
+/* What was in flight when the queue overflowed.  On an uneven path, the losses of a start-up are
+ * judged when most of it has drained, and a bound on the rest would leave nothing for bunches. */
+static uint64_t congested_bytes(const struct cc *cc, const struct cc_ack *ack)
+{
+    if (cc->bbr.uneven.is_active && cc->bbr.up_ns == 0)
+        return cc_most(ack->in_flight_before_bytes, cc->model.last.tally.acked_bytes);
+    return ack->in_flight_before_bytes;
+}
+
 /* Congested, by so many losses: bounds what is in flight by a share of what was. */
 static void reduce(struct cc *cc, const struct cc_ack *ack, uint64_t gain, uint64_t lost_bytes)
 {
     struct cc_bbr *b = &cc->bbr;
     const uint64_t yielded = cc_duplex_yield(&b->duplex, &cc->model);
-    const uint64_t flight = cc_most(ack->in_flight_before_bytes, bdp(cc) + yielded) - yielded;
+    const uint64_t flight = cc_most(congested_bytes(cc, ack), bdp(cc) + yielded) - yielded;
     const uint64_t bound = cc_most(cc_scaled(flight, gain), cc_datagrams(cc, WINDOW_LEAST));
 
     cc_bounds_keep(&b->bounds, lost_bytes);
@@ -402,7 +412,7 @@ static void end_round(struct cc *cc, const struct cc_ack *ack)
         yield_to_marks(cc, ack);
     } else {
         cc_bounds_raise(&b->bounds, cc->datagram_bytes, is_clean(b),
-                        4 * bdp(cc) + first_window(cc));
+                        cc_uneven_window(&b->uneven, &cc->model, 4 * bdp(cc)) + first_window(cc));
         adapt_slack(cc);
     }
     /* before the first probe start-ups, ours and others', may have left a queue that overflows */
@@ -460,22 +470,42 @@ static bool is_min_rtt_old(const struct cc *cc, uint64_t now_ns)
 
     if (m->min_rtt_ns == 0)
         return false;
+    if (cc->bbr.uneven.is_active) /* long round trips are usual there, and a pause costs more */
+        return now_ns - m->min_rtt_at_ns >
+               (cc_uneven_doubts_rtt(&cc->bbr.uneven, m) ? pause_often_ns : 2 * min_rtt_window_ns);
     if (now_ns - m->min_rtt_at_ns > min_rtt_window_ns)
         return true;
     return cc->bbr.longer_rounds >= LONGER_ROUNDS && now_ns > again_ns &&
            (!cc->bbr.is_same_way || m->min_rtt_at_ns > again_ns);
 }
 
+/* A packet that left with nothing in flight has measured what CC_BBR_PROBE_RTT would.  A sender of
+ * requests or replies has many such packets, so it never has to slow down. */
+static bool has_drained_by_itself(const struct cc *cc, const struct cc_ack *ack)
+{
+    const struct cc_model *m = &cc->model;
+    const bool was_alone = ack->rtt_ns > 0 && ack->sample->send_elapsed_ns == 0;
+    const bool may_be_new_route = cc->bbr.longer_rounds >= LONGER_ROUNDS;
+
+    return was_alone || (m->drained_ns > m->min_rtt_at_ns && !may_be_new_route);
+}
+
+static void renew_min_rtt(struct cc *cc, uint64_t now_ns)
+{
+    cc_model_renew_min_rtt(&cc->model, cc_uneven_confirm_rtt(&cc->bbr.uneven, &cc->model), now_ns);
+}
+
 static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
 {
     struct cc_bbr *b = &cc->bbr;
+    const uint64_t probe_ns = cc_most(probe_rtt_ns, cc->model.min_rtt_ns);
     uint64_t old_ns;
 
     if (b->mode != CC_BBR_PROBE_RTT) {
         if (!is_min_rtt_old(cc, ack->now_ns))
             return;
-        if (ack->rtt_ns > 0 && ack->sample->send_elapsed_ns == 0) { /* it was alone after a pause */
-            cc_model_renew_min_rtt(&cc->model, ack->now_ns);
+        if (has_drained_by_itself(cc, ack)) {
+            renew_min_rtt(cc, ack->now_ns);
             return;
         }
         b->is_same_way =
@@ -487,14 +517,16 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
     if (b->probe_until_ns == 0) {
         if (ack->in_flight_bytes > cc_most(bdp(cc) / 2, cc_datagrams(cc, WINDOW_LEAST)))
             return;
-        b->probe_until_ns = ack->now_ns + cc_most(probe_rtt_ns, cc->model.min_rtt_ns);
+        b->probe_until_ns = ack->now_ns + probe_ns;
         cc->model.recent_rtt_ns = UINT64_MAX;
         return;
     }
     if (ack->now_ns < b->probe_until_ns)
         return;
+    if (b->uneven.is_active && ack->sample->newest_sent_ns + probe_ns < b->probe_until_ns)
+        return; /* this packet left before the queue had drained */
     old_ns = cc->model.min_rtt_ns;
-    cc_model_renew_min_rtt(&cc->model, ack->now_ns);
+    renew_min_rtt(cc, ack->now_ns);
     if (cc->model.min_rtt_ns >= old_ns + old_ns / 2) {
         b->is_same_way = false;
         cc_bounds_lift(&b->bounds); /* they were of the queue on another way */
@@ -629,7 +661,7 @@ static void look_for_measure(struct cc *cc, const struct cc_ack *ack)
 /* However slow the path looks, a datagram leaves now and then: a rate that was measured over a
  * pause would take for ever to mend itself.  Where the path is so slow the window bounds what is
  * sent. */
-static void set_pacing(struct cc *cc)
+static void set_pacing(struct cc *cc, const struct cc_ack *ack)
 {
     const struct cc_bbr *b = &cc->bbr;
     uint64_t rate = bw(cc);
@@ -642,10 +674,17 @@ static void set_pacing(struct cc *cc)
      * is spread over a round trip, not over what those would take. */
     if (!b->filled && cc->model.min_rtt_ns > 0)
         rate = cc_most(rate, rate_per_second(cc_datagrams(cc, WINDOW_LEAST), cc->model.min_rtt_ns));
-    if (rate > 0)
-        rate = cc_most(cc_scaled(made_up(cc, rate), pacing_gain(b)),
-                       rate_per_second(cc->datagram_bytes, pause_max_ns));
-    cc->pacing_bps = cc_duplex_pacing(&b->duplex, &cc->model, rate);
+    if (b->filled && b->uneven.is_active) {
+        const uint64_t steered = cc_uneven_rate(&b->uneven, &cc->model, ack->in_flight_bytes);
+
+        rate = cc_least(steered, b->bounds.lo_rate);
+    }
+    if (rate > 0) {
+        rate = cc_scaled(made_up(cc, rate), pacing_gain(b));
+        rate = cc_policer_pacing(&b->policer, cc_duplex_pacing(&b->duplex, &cc->model, rate));
+        rate = cc_most(rate, rate_per_second(cc->datagram_bytes, pause_max_ns));
+    }
+    cc->pacing_bps = rate;
 }
 
 /* A train shows the rate of the path a round trip after the start.  When all that there is to send
@@ -676,7 +715,9 @@ static void set_window(struct cc *cc, const struct cc_ack *ack)
     const uint64_t rate = bw(cc);
     const uint64_t lump = b->filled ? cc_model_lump(&cc->model) : 0;
     const uint64_t headroom = rate_bytes_in(rate, b->slack_ns) + cc_datagrams(cc, 2) + lump;
-    const uint64_t target = cc_most(made_up(cc, cc_scaled(bdp(cc), WINDOW_GAIN) + headroom), least);
+    const uint64_t usual = cc_scaled(bdp(cc), WINDOW_GAIN) + headroom;
+    const uint64_t needed = cc_uneven_window(&b->uneven, &cc->model, usual);
+    const uint64_t target = cc_most(made_up(cc, needed), least);
 
     if (ack->in_flight_before_bytes + cc_datagrams(cc, 2) >= cc->cwnd_bytes)
         b->window_held = true;
@@ -704,24 +745,45 @@ static void bbr_init(struct cc *cc, const struct cc_config *config)
     cc_bounds_lift(&cc->bbr.bounds);
 }
 
+/* An outage starts everything again.  After a pause, the sender resumes where it was. */
+static void end_silence(struct cc *cc, uint64_t now_ns)
+{
+    struct cc_bbr *b = &cc->bbr;
+
+    if (cc->model.was_reset) {
+        set_mode(cc, CC_BBR_STARTUP, now_ns);
+        b->filled = false;
+        b->duplex = (struct cc_duplex){.rate = 0};
+        b->growth = (struct cc_growth){.rate = 0};
+        b->uneven = (struct cc_uneven){.is_active = false};
+        cc_bounds_lift(&b->bounds);
+    } else {
+        cc->cwnd_bytes = b->paused_cwnd_bytes;
+    }
+    b->paused_cwnd_bytes = 0;
+}
+
 static void bbr_on_ack(struct cc *cc, const struct cc_ack *ack)
 {
     cc->bbr.noise.datagram_bytes = cc->datagram_bytes; /* a path may carry more one day */
+    if (cc->bbr.paused_cwnd_bytes > 0)
+        end_silence(cc, ack->now_ns);
     count_all(cc, ack);
+    cc_policer_on_ack(&cc->bbr.policer, &cc->model, ack, cc->datagram_bytes);
+    cc_uneven_on_ack(&cc->bbr.uneven, &cc->model, ack, cc->bbr.mode == CC_BBR_PROBE_RTT);
     cc_duplex_on_ack(&cc->bbr.duplex, &cc->model, ack);
     if (cc->model.round_started)
         end_round(cc, ack);
     update_mode(cc, ack);
     look_for_measure(cc, ack);
     leap(cc, ack);
-    set_pacing(cc);
+    set_pacing(cc, ack);
     set_window(cc, ack);
 }
 
 static void bbr_on_loss(struct cc *cc, const struct cc_loss *loss)
 {
-    (void)cc;
-    (void)loss;
+    cc_policer_on_loss(&cc->bbr.policer, loss);
 }
 
 static void bbr_on_spurious(struct cc *cc, const struct cc_spurious *spurious)
@@ -731,19 +793,15 @@ static void bbr_on_spurious(struct cc *cc, const struct cc_spurious *spurious)
 
     b->probe.tally.lost_bytes -= cc_least(b->probe.tally.lost_bytes, bytes);
     b->calm.lost_bytes -= cc_least(b->calm.lost_bytes, bytes);
+    cc_policer_on_spurious(&b->policer, bytes);
     if (cc_bounds_on_spurious(&b->bounds, bytes))
         b->slack_ns = cc_most(b->slack_ns, b->undo_slack_ns);
 }
 
 static void bbr_on_persistent_congestion(struct cc *cc, uint64_t now_ns)
 {
-    struct cc_bbr *b = &cc->bbr;
-
-    set_mode(cc, CC_BBR_STARTUP, now_ns);
-    b->filled = false;
-    b->duplex = (struct cc_duplex){.rate = 0};
-    b->growth = (struct cc_growth){.rate = 0};
-    cc_bounds_lift(&b->bounds);
+    (void)now_ns;
+    cc->bbr.paused_cwnd_bytes = cc_most(cc->bbr.paused_cwnd_bytes, cc->cwnd_bytes);
     cc->cwnd_bytes = cc_datagrams(cc, WINDOW_LEAST);
     cc->pacing_bps = 0;
 }

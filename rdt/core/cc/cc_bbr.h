@@ -9,6 +9,8 @@
 
 #include "cc_duplex.h"
 #include "cc_noise.h"
+#include "cc_policer.h"
+#include "cc_uneven.h"
 
 struct cc;
 
@@ -88,13 +90,16 @@ struct cc_bbr {
     struct cc_growth growth; /* of a start-up */
     struct cc_noise noise;
     struct cc_duplex duplex;
+    struct cc_policer policer;
+    struct cc_uneven uneven;
     struct cc_bounds bounds;
     uint32_t longer_rounds; /* in a row, that were much longer than the shortest */
     uint64_t longer_rate;   /* the highest in those that had enough to send; 0: there are none */
     uint64_t slack_ns;      /* of rate, held in flight beyond what the model asks for */
     uint64_t undo_slack_ns; /* before the bounds were lowered */
 
-    uint64_t marked_bytes; /* of this round, by ECN */
+    uint64_t paused_cwnd_bytes; /* the window before the current silence; 0: there is none */
+    uint64_t marked_bytes;      /* of this round, by ECN */
 };
 
 #endif

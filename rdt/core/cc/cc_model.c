@@ -10,11 +10,10 @@ enum {
     RATE_ROUNDS = 10, /* the rate is the highest of so many rounds */
     LUMP_ROUNDS = 5,  /* the lump is the largest of once or twice as many */
     QUEUE_NS = 100000,
+    DRAINED_BYTES = 512, /* flow-control updates may be in flight at any time */
     SAME_RTT = 64, /* a round trip that is longer by one part in so many confirms the shortest */
     LONGEST_ROUNDS = 256, /* the longest comes down to those of today in about so many */
 };
-
-static const uint64_t lump_max_ns = 20000000;
 
 uint64_t cc_tally_share(const struct cc_tally *tally)
 {
@@ -79,6 +78,8 @@ void cc_model_init(struct cc_model *m)
 
 void cc_model_on_sent(struct cc_model *m, uint64_t in_flight_before, uint64_t now_ns)
 {
+    if (in_flight_before < DRAINED_BYTES)
+        m->drained_ns = now_ns;
     if (in_flight_before > 0)
         return;
     m->epoch_ns = now_ns;
@@ -177,12 +178,13 @@ static void update_lump(struct cc_model *m, const struct cc_ack *ack)
         expected = 0;
     }
     m->epoch_acked_bytes += ack->sample->acked_bytes;
+    m->early_bytes = m->epoch_acked_bytes - expected;
     if (m->round - m->lump[0].round >= LUMP_ROUNDS) {
         m->lump[1] = m->lump[0];
         m->lump[0] = (struct cc_peak){.value = 0, .round = m->round};
     }
-    m->lump[0].value = cc_most(m->lump[0].value, cc_least(m->epoch_acked_bytes - expected,
-                                                          rate_bytes_in(rate, lump_max_ns)));
+    m->lump[0].value =
+        cc_most(m->lump[0].value, cc_least(m->early_bytes, rate_bytes_in(rate, CC_LUMP_MAX_NS)));
 }
 
 uint64_t cc_model_lost(const struct cc_model *m, const struct cc_ack *ack)
@@ -190,14 +192,26 @@ uint64_t cc_model_lost(const struct cc_model *m, const struct cc_ack *ack)
     return ack->lost_sent_ns >= m->light_ns ? ack->lost_bytes : 0;
 }
 
+/* The first ACK after a long silence shows whether the path lost the packets or only held them. */
+static void end_silence(struct cc_model *m, const struct cc_ack *ack)
+{
+    m->is_dark = false;
+    if (ack->lost_bytes < ack->sample->acked_bytes)
+        return;
+    m->was_reset = true;
+    m->is_dawn = true;
+    m->light_ns = ack->now_ns;
+    m->light_delivered = ack->delivered;
+    cc_model_replace_rate(m, 0);
+    m->min_rtt_ns = 0;
+    m->recent_rtt_ns = UINT64_MAX;
+}
+
 void cc_model_on_ack(struct cc_model *m, const struct cc_ack *ack)
 {
-    if (m->is_dark) {
-        m->is_dark = false;
-        m->is_dawn = true;
-        m->light_ns = ack->now_ns;
-        m->light_delivered = ack->delivered;
-    }
+    m->was_reset = false;
+    if (m->is_dark)
+        end_silence(m, ack);
     if (m->is_dawn && ack->rtt_ns > 0 && ack->sample->newest_sent_ns >= m->light_ns) {
         m->is_dawn = false;
         m->min_rtt_ns = 0; /* so far it was of packets that took the old way there, or back */
@@ -226,10 +240,10 @@ void cc_model_on_spurious(struct cc_model *m, uint64_t bytes)
     m->current.tally.lost_bytes -= cc_least(m->current.tally.lost_bytes, bytes);
 }
 
-void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns)
+void cc_model_renew_min_rtt(struct cc_model *m, uint64_t rtt_ns, uint64_t now_ns)
 {
-    if (m->recent_rtt_ns != UINT64_MAX)
-        m->min_rtt_ns = m->recent_rtt_ns;
+    if (rtt_ns != UINT64_MAX)
+        m->min_rtt_ns = rtt_ns;
     m->recent_rtt_ns = UINT64_MAX;
     m->min_rtt_at_ns = now_ns;
 }
@@ -243,9 +257,6 @@ void cc_model_replace_rate(struct cc_model *m, uint64_t rate)
 void cc_model_on_dark(struct cc_model *m, uint64_t now_ns)
 {
     m->is_dark = true;
-    cc_model_replace_rate(m, 0);
-    m->min_rtt_ns = 0;
-    m->recent_rtt_ns = UINT64_MAX;
     m->longest_rtt_ns = 0;
     m->current.rtt_ns = UINT64_MAX;
     m->current.rtt_max_ns = 0;

@@ -14,7 +14,8 @@
 struct cc_ack;
 
 enum {
-    CC_ONE = 1000, /* gains and shares are in thousandths */
+    CC_ONE = 1000,             /* gains and shares are in thousandths */
+    CC_LUMP_MAX_NS = 20000000, /* at the path's rate; cc_uneven.h handles larger lumps */
 };
 
 struct cc_peak {
@@ -51,15 +52,20 @@ struct cc_model {
     uint64_t min_rtt_ns;     /* 0: none yet */
     uint64_t min_rtt_at_ns;  /* when it was last seen, or measured anew */
     uint64_t recent_rtt_ns;  /* smallest sample since then; UINT64_MAX: none */
+    uint64_t drained_ns;     /* when a packet last left with no data in flight */
     uint64_t longest_rtt_ns; /* of late */
 
     bool is_dark;             /* nothing comes back */
-    uint64_t light_ns;        /* something did again; 0: always */
+    bool was_reset;           /* the newest ACK showed that this was an outage */
+    uint64_t light_ns;        /* the last outage ended; 0: there was none */
     uint64_t light_delivered; /* bytes, then */
     bool is_dawn;             /* nothing that left since has been acknowledged */
 
+    uint64_t explained_ns; /* losses until then had a cause other than the rate */
+
     uint64_t epoch_ns; /* acknowledgements that come in lumps */
     uint64_t epoch_acked_bytes;
+    uint64_t early_bytes;   /* of these, more than the rate explains */
     struct cc_peak lump[2]; /* most that came early: in these rounds and those before */
 };
 
@@ -90,15 +96,15 @@ void cc_model_on_spurious(struct cc_model *m, uint64_t bytes);
 /* What an ACK found lost, unless that left in the dark: that says nothing of the path. */
 uint64_t cc_model_lost(const struct cc_model *m, const struct cc_ack *ack);
 
-/* Forgets the shortest round trip in favour of the shortest seen since. */
-void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns);
+/* Forgets the shortest round trip in favour of `rtt_ns`.  UINT64_MAX keeps it. */
+void cc_model_renew_min_rtt(struct cc_model *m, uint64_t rtt_ns, uint64_t now_ns);
 
 /* Forgets all samples of the rate, and takes `rate` as one of this round. */
 void cc_model_replace_rate(struct cc_model *m, uint64_t rate);
 
-/* Nothing comes back.  Forgets the rate and the shortest round trip (RFC 9002, 5.2), for the path
- * may be another one, and takes no notice of what left before something comes: neither of its
- * losses nor of the time it took. */
+/* Nothing comes back.  If the next ACK reports mostly losses, that was an outage and the path may
+ * be a different one.  The model then forgets the rate and the shortest round trip (RFC 9002, 5.2),
+ * and ignores the packets sent so far.  A pause that only held packets changes nothing. */
 void cc_model_on_dark(struct cc_model *m, uint64_t now_ns);
 
 /* Bytes a second; 0 while unknown. */

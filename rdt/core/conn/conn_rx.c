@@ -40,11 +40,15 @@ struct cc_loss conn_find_lost(struct conn *c, uint64_t now_ns)
         loss.lost_bytes += record->bytes;
         loss.lost_sent_ns = record->sent_ns; /* the oldest is found first */
         on_packet_lost(c, record);
-        if (mtu_on_lost(&c->mtu, record->seq, record->bytes, c->sent.next_seq))
+        if (mtu_on_lost(&c->mtu, record->seq, record->bytes, c->sent.next_seq)) {
             c->stats.mtu_falls++;
+            cc_on_losses_explained(&c->cc, now_ns);
+        }
         if (!record->alone &&
-            batching_on_lost(&c->batching, record->seq, record->bytes, c->sent.next_seq, now_ns))
+            batching_on_lost(&c->batching, record->seq, record->bytes, c->sent.next_seq, now_ns)) {
             c->stats.batching_stops++;
+            cc_on_losses_explained(&c->cc, now_ns);
+        }
     }
     conn_on_mtu(c);
     return loss;

@@ -14,8 +14,8 @@ enum {
 
 static const uint64_t second_ns = 1000000000;
 
-/* a * b / c, saturating, without a 128-bit type (ISO C has none). */
-static uint64_t scale(uint64_t a, uint64_t b, uint64_t c)
+/* ISO C has no 128-bit type. */
+uint64_t rate_scale(uint64_t a, uint64_t b, uint64_t c)
 {
     uint64_t product;
     uint64_t whole;
@@ -38,17 +38,17 @@ static uint64_t scale(uint64_t a, uint64_t b, uint64_t c)
 
 uint64_t rate_per_second(uint64_t bytes, uint64_t ns)
 {
-    return scale(bytes, second_ns, ns);
+    return rate_scale(bytes, second_ns, ns);
 }
 
 uint64_t rate_bytes_in(uint64_t rate_bps, uint64_t ns)
 {
-    return scale(rate_bps, ns, second_ns);
+    return rate_scale(rate_bps, ns, second_ns);
 }
 
 uint64_t rate_time_of(uint64_t rate_bps, uint64_t bytes)
 {
-    return scale(bytes, second_ns, rate_bps);
+    return rate_scale(bytes, second_ns, rate_bps);
 }
 
 void rate_init(struct rate *rate)
@@ -79,6 +79,8 @@ void rate_on_acked(struct rate *rate, const struct sent_record *record, struct r
     if (arrived_ns > rate->delivered_ns)
         rate->delivered_ns = arrived_ns;
     sample->acked_bytes += record->bytes;
+    if (!sample->has_packet || record->sent_ns < sample->oldest_sent_ns)
+        sample->oldest_sent_ns = record->sent_ns;
     if (sample->has_packet && record->seq < sample->newest_seq)
         return;
     sample->has_packet = true;

@@ -37,6 +37,7 @@ struct rate_sample {
     uint64_t interval_ns;     /* it was taken over */
     uint64_t prior_delivered; /* rate.delivered when the newest packet acknowledged here left */
     uint64_t acked_bytes;
+    uint64_t oldest_sent_ns;
     uint64_t newest_sent_ns;
     uint64_t newest_seq;
     uint64_t prior_ns;
@@ -46,6 +47,9 @@ struct rate_sample {
     bool app_limited;
     bool has_packet;
 };
+
+/* a * b / c, saturating; c > 0. */
+uint64_t rate_scale(uint64_t a, uint64_t b, uint64_t c);
 
 /* bytes / ns as bytes a second, without overflow; ns > 0. */
 uint64_t rate_per_second(uint64_t bytes, uint64_t ns);

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * Paths that deliver unevenly; see cc_uneven.h.
+ */
+#include "cc_uneven.h"
+
+#include "cc.h"
+
+enum {
+    MS = 1000000,
+    JUMP_MAX_NS = 50 * MS,       /* that one jump counts for */
+    ACTIVE_NS = 2 * JUMP_MAX_NS, /* so it takes at least three */
+    INACTIVE_NS = 2 * MS,
+    JUMP_RTT_PART = 3,     /* other flows in a long queue cause jumps of up to this part of it */
+    THINNED_BYTES = 36000, /* that an ACK covers on a steady path if the one before was lost */
+    MEAN_NS = 200 * MS,    /* the mean rate's memory, or two round trips */
+    PEAK_OVER_MEAN = 2,    /* a higher peak rate is out of date */
+    QUEUE_NS = 30 * MS,    /* in the target, but within these thousandths of the minimum RTT: */
+    QUEUE_RTT_LEAST = 750,
+    QUEUE_RTT_MOST = 2000,
+    HEADROOM_BYTES = 12000,  /* in the target, for packets that the peer has not acknowledged yet */
+    CORRECTION_NS = 50 * MS, /* to reach the target, or one round trip */
+    SLOWEST_GAIN = 250,      /* in thousandths of the mean rate */
+    BUNCHES = 2,             /* a bunch is at most one window, so this lets the window grow */
+    BUNCHES_MAX_NS = 1000 * MS,
+    RTT_DOUBT_NS = 10 * MS,
+};
+
+static const uint64_t memory_ns = 4000000000; /* of jumps and bunches */
+
+static uint64_t excess(uint64_t value, uint64_t over)
+{
+    return value > over ? value - over : 0;
+}
+
+/* Approximates an exponential decay with the time constant `over_ns`. */
+static uint64_t faded(uint64_t value, uint64_t elapsed_ns, uint64_t over_ns)
+{
+    return rate_scale(value, over_ns, over_ns + elapsed_ns);
+}
+
+/* How much longer this ACK's oldest packet took than the previous ACK's newest one, beyond what a
+ * steady path explains. */
+static uint64_t jump_ns(const struct cc_uneven *u, const struct cc_model *m,
+                        const struct cc_ack *ack)
+{
+    const uint64_t previous_rtt_ns = cc_most(excess(u->acked_ns, u->sent_ns), m->min_rtt_ns);
+    const uint64_t rtt_ns = ack->now_ns - cc_most(ack->sample->oldest_sent_ns, u->sent_ns);
+    const uint64_t by_others_ns = u->is_active ? 0 : previous_rtt_ns / JUMP_RTT_PART;
+    const uint64_t usual_ns = cc_most(CC_LUMP_MAX_NS, by_others_ns);
+    const uint64_t rise_ns = excess(rtt_ns, previous_rtt_ns + usual_ns);
+    const uint64_t bytes = cc_least(ack->sample->acked_bytes + ack->lost_bytes, THINNED_BYTES);
+
+    return rise_ns > 0 ? excess(rise_ns, rate_time_of(cc_model_rate(m), bytes)) : 0;
+}
+
+/* The application's idle time does not count, and a long pause counts only as a short one. */
+static void update_mean(struct cc_uneven *u, const struct cc_model *m, const struct cc_ack *ack)
+{
+    const uint64_t over_ns = cc_most(MEAN_NS, 2 * m->min_rtt_ns);
+    const uint64_t due_ns = ack->sample->oldest_sent_ns + m->min_rtt_ns;
+    const uint64_t from_ns = ack->sample->app_limited ? cc_most(u->acked_ns, due_ns) : u->acked_ns;
+    const uint64_t busy_ns = cc_least(excess(ack->now_ns, from_ns), over_ns);
+
+    u->mean_bytes = faded(u->mean_bytes, busy_ns, over_ns) + ack->sample->acked_bytes;
+    u->mean_ns = faded(u->mean_ns, busy_ns, over_ns) + busy_ns;
+}
+
+void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struct cc_ack *ack,
+                      bool is_draining)
+{
+    const uint64_t elapsed_ns = excess(ack->now_ns, u->acked_ns);
+
+    if (u->acked_ns > 0 && cc_model_rate(m) > 0) {
+        u->late_ns = faded(u->late_ns, elapsed_ns, memory_ns);
+        u->late_ns += cc_least(jump_ns(u, m, ack), JUMP_MAX_NS);
+        u->is_active = u->late_ns > (u->is_active ? INACTIVE_NS : ACTIVE_NS);
+        u->bunch_bytes = cc_most(faded(u->bunch_bytes, elapsed_ns, memory_ns), m->early_bytes);
+        if (!is_draining)
+            update_mean(u, m, ack);
+    }
+    if (ack->rtt_ns > 0)
+        u->measured_rtt_ns = cc_least(u->measured_rtt_ns, ack->rtt_ns);
+    u->acked_ns = ack->now_ns;
+    u->sent_ns = cc_most(u->sent_ns, ack->sample->newest_sent_ns);
+}
+
+static uint64_t mean_rate(const struct cc_uneven *u, const struct cc_model *m)
+{
+    if (u->mean_ns == 0)
+        return cc_model_rate(m);
+    return cc_least(rate_per_second(u->mean_bytes, u->mean_ns), cc_model_rate(m));
+}
+
+static uint64_t peak_rate(const struct cc_model *m, uint64_t mean)
+{
+    return cc_least(cc_model_rate(m), PEAK_OVER_MEAN * mean);
+}
+
+static uint64_t target_bytes(const struct cc_model *m, uint64_t mean)
+{
+    const uint64_t least_ns = cc_scaled(m->min_rtt_ns, QUEUE_RTT_LEAST);
+    const uint64_t most_ns = cc_scaled(m->min_rtt_ns, QUEUE_RTT_MOST);
+    const uint64_t queue_ns = cc_most(least_ns, cc_least(QUEUE_NS, most_ns));
+    const uint64_t bdp = rate_bytes_in(peak_rate(m, mean), m->min_rtt_ns);
+
+    return bdp + rate_bytes_in(mean, queue_ns) + HEADROOM_BYTES;
+}
+
+uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
+                        uint64_t in_flight_bytes)
+{
+    const uint64_t mean = mean_rate(u, m);
+    const uint64_t target = target_bytes(m, mean);
+    const uint64_t within_ns = cc_most(CORRECTION_NS, m->min_rtt_ns);
+    const uint64_t faster = rate_per_second(excess(target, in_flight_bytes), within_ns);
+    const uint64_t slower = rate_per_second(excess(in_flight_bytes, target), within_ns);
+    const uint64_t slowest = cc_most(cc_scaled(mean, SLOWEST_GAIN), 1);
+
+    if (in_flight_bytes < target)
+        return cc_most(mean + faster, peak_rate(m, mean));
+    return cc_most(excess(mean, slower), slowest);
+}
+
+uint64_t cc_uneven_window(const struct cc_uneven *u, const struct cc_model *m, uint64_t bytes)
+{
+    if (!u->is_active)
+        return bytes;
+    const uint64_t mean = mean_rate(u, m);
+    const uint64_t bunches =
+        cc_least(BUNCHES * u->bunch_bytes, rate_bytes_in(mean, BUNCHES_MAX_NS));
+
+    return cc_most(bytes, target_bytes(m, mean) + bunches);
+}
+
+uint64_t cc_uneven_confirm_rtt(struct cc_uneven *u, const struct cc_model *m)
+{
+    const uint64_t confirmed_ns = cc_most(u->measured_rtt_ns, m->min_rtt_ns);
+
+    if (m->recent_rtt_ns == UINT64_MAX)
+        return m->min_rtt_ns;
+    u->measured_rtt_ns = m->recent_rtt_ns;
+    return u->is_active ? cc_least(m->recent_rtt_ns, confirmed_ns) : m->recent_rtt_ns;
+}
+
+bool cc_uneven_doubts_rtt(const struct cc_uneven *u, const struct cc_model *m)
+{
+    return u->measured_rtt_ns > m->min_rtt_ns + m->min_rtt_ns / 2 + RTT_DOUBT_NS;
+}
