@@ -440,6 +440,7 @@ void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, b
 {
     const bool is_thin = frame_has_chunks((enum frame_type)frame->type) &&
                          acker_on_data(&c->acker, (uint32_t)bytes, c->rtt.min_ns, now_ns);
+    const bool is_sparing = is_thin && c->outbox.pending_bytes == 0; /* no data carries the ACK */
     const bool gap = frame->seq != c->received.end;
     bool is_needed = frame->type == FRAME_CONFIRM || (frame->flags & FRAME_ACK_NOW);
 
@@ -449,7 +450,7 @@ void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, b
         c->acker.largest_ns = now_ns;
     ranges_add(&c->received, frame->seq);
     if (gap) {
-        if (!is_thin || c->hurried == 0)
+        if (!is_sparing || c->hurried == 0)
             c->hurried = CONN_HURRIED;
         acker_on_gap(&c->acker, c->rtt.min_ns);
     }
@@ -459,7 +460,7 @@ void conn_note_packet(struct conn *c, const struct frame *frame, size_t bytes, b
         c->hurried--;
         /* Several ACKs for each loss would fill a narrow return path.  A thinly acknowledged stream
          * gets only the one that lets the sender declare the loss. */
-        if (!is_thin || CONN_HURRIED - c->hurried == LOSS_PACKETS)
+        if (!is_sparing || CONN_HURRIED - c->hurried == LOSS_PACKETS)
             is_needed = true;
     }
     if (is_thin && !is_needed)

@@ -7,7 +7,6 @@
 enum {
     DEBT_LIMIT = ACKER_FREE * ACKER_COST_BYTES,
     FEW_PACKETS = 4,
-    GAP_ACKS = 8, /* more would fill a narrow return path, which slows the stream further */
     SLOW_SPACING_NS = 5000000,
     SPACING_DECAY = 16,
     IDLE_NS = 500000000,
@@ -54,8 +53,7 @@ bool acker_on_data(struct acker *acker, uint32_t bytes, uint64_t min_rtt_ns, uin
 void acker_on_gap(struct acker *acker, uint64_t min_rtt_ns)
 {
     if (acker->spacing_ns > min_rtt_ns / FEW_PACKETS && acker->spacing_ns > SLOW_SPACING_NS)
-        acker->debt_bytes =
-            (uint32_t)least(acker->debt_bytes, DEBT_LIMIT - GAP_ACKS * ACKER_COST_BYTES);
+        acker->debt_bytes = 0;
 }
 
 void acker_on_thin_packet(struct acker *acker, uint64_t now_ns, uint64_t delay_ns)

@@ -48,7 +48,7 @@ void acker_on_packet(struct acker *acker, bool urgent, uint64_t now_ns, uint64_t
 /* Counts a packet with data.  Returns whether the stream is acknowledged thinly. */
 bool acker_on_data(struct acker *acker, uint32_t bytes, uint64_t min_rtt_ns, uint64_t now_ns);
 
-/* With only a few packets per round trip, loss recovery needs every ACK: a gap pays for a few. */
+/* With only a few packets per round trip, loss recovery needs every ACK: a gap cancels the debt. */
 void acker_on_gap(struct acker *acker, uint64_t min_rtt_ns);
 
 /* Replaces acker_on_packet in such a stream. */
