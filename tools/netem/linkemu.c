@@ -56,7 +56,8 @@ enum {
     YIELD_MAX_NS = 500000,
     SLICE_NS = 100000, /* the shortest that Linux allows */
     SAMPLE_NS = 50000000,
-    TIMED_WRITES = 17, /* one in so many is timed; a prime avoids the patterns of protocols */
+    TIMED_WRITES = 17,      /* one in so many is timed; a prime avoids the patterns of protocols */
+    WRITE_MAX_NS = 1000000, /* a longer write is a stall of the machine, and not typical */
     COMMAND_MAX = SETTINGS_TEXT_MAX + 16,
     WHY_MAX = 1024,
     QUEUE_DEFAULT_MIN = 65536, /* as in rdt/link.h */
@@ -261,9 +262,9 @@ static ssize_t write_packet(struct node *to, const struct iovec pieces[2])
     const ssize_t written = writev(to->place.tun, pieces, 2);
     const uint64_t spent_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - start_ns;
     const uint64_t clock_cost_ns = start_ns - before_ns;
+    const uint64_t write_ns = spent_ns > clock_cost_ns ? spent_ns - clock_cost_ns : 0;
 
-    if (spent_ns > clock_cost_ns)
-        to->kernel_ns += TIMED_WRITES * (spent_ns - clock_cost_ns);
+    to->kernel_ns += TIMED_WRITES * (write_ns < WRITE_MAX_NS ? write_ns : WRITE_MAX_NS);
     return written;
 }
 
