@@ -100,11 +100,35 @@ time_s,rate_mbit,delay_ms,loss_percent
 
 Times count from the first row. A row holds until the next, and the last lasts
 as long as the one before it. Rate 0 holds datagrams in the queue. An empty cell
-keeps the value above it. A column named rtt is halved.
+keeps the value above it, as do NaN, NA, null and None. A time is a number,
+10:00:00, or an ISO 8601 date and time such as 2024-01-31T10:00:00.5Z.
+
+Columns have these names, in any case. Those on an earlier line are preferred,
+two that are equally good are an error, and all other columns are ignored.
+
+```
+time    time, timestamp, datetime, elapsed, t, ts
+        start, start_time, interval_start
+        end, end_time, date (each read as the start of its row)
+        seconds
+rate    rate, bitrate, bandwidth, bw, capacity, throughput, goodput,
+            or only a unit, such as Mbps or bits_per_second
+        download, upload, or a longer name, such as Speed (Mbps)
+delay   delay, one_way_delay, owd, latency, rtt
+        rtt_min, min_rtt
+        rtt_avg, rtt_mean, ping, or a longer name, such as avg_delay_ms
+loss    loss, loss_rate, packet_loss
+        a longer name, such as up_loss_percent
+```
+
+An rtt or a ping is halved. Beside iperf3's bits_per_second and rttvar, rtt is
+in microseconds.
 
 A unit stands in the header, as in "Rate (kbit/s)" or "loss_fraction", or after
 a value, as in "20ms". Without units or a header, those of the example are
-assumed, with a warning. Semicolons, tabs or spaces may separate the cells.
+assumed, with a warning. The unit is required for a rate above 100 Gbit/s, a
+delay above 2 s, a time above 1e10, and rows more than 999 s apart.
+Semicolons, tabs or spaces may separate the cells.
 
 # PROFILES
 

@@ -73,6 +73,42 @@ START_TEST(link_trace__assumptions_are_reported)
 }
 END_TEST
 
+START_TEST(link_trace__the_best_column_of_each_quantity_is_read)
+{
+    expect_the_sample("seconds,end,start_s,bits_per_second,rtt,rttvar,loss%\n"
+                      ".5,.5,0,12e6,40000,7,0\n.5,1,.5,12e5,40000,7,100\n",
+                      "t: unknown columns are ignored, such as \"seconds\"");
+    expect_the_sample("timezone,time_s,phy_mbps,rate_mbit,rtt_max,rtt_min,loss%\n"
+                      "UTC,0,54,12,90,40ms,0\nUTC,.5,54,1.2,90,40ms,100\n",
+                      "t: unknown columns are ignored, such as \"timezone\"");
+    expect_the_sample("t_s,Speed (Mbps),pop_ping_ms,loss%\n0,12,40,0\n.5,1.2,40,100\n",
+                      "t: the rate is read from \"Speed (Mbps)\"; "
+                      "the delay is read from \"pop_ping_ms\"");
+    expect_the_sample("t_s,kBps_down,delay_ms,loss%\n0,1500,20,0\n.5,150,NaN,100\n",
+                      "t: cells such as NaN keep the value above them; "
+                      "the rate is read from \"kBps_down\"");
+}
+END_TEST
+
+START_TEST(link_trace__dates_and_times_of_day_are_read)
+{
+    static const char *const times[][2] = {
+        {"9:59:59.75", "10:00:00.25"},
+        {"23:59:59.5", "00:00:00"},
+        {"2024-02-29 23:59:59.5", "2024-03-01 00:00:00"},
+        {"2023-12-31T23:59:59.500Z", "2024-01-01T00:00:00Z"},
+        {"2024-10-27T02:59:59.5+02:00", "2024-10-26T21:30:00-0330"},
+    };
+    char content[200];
+
+    for (size_t i = 0; i < sizeof times / sizeof *times; i++) {
+        snprintf(content, sizeof content, "time,Mbps,delay_ms,loss%%\n%s,12,20,0\n%s,1.2,20,100",
+                 times[i][0], times[i][1]);
+        expect_the_sample(content, "");
+    }
+}
+END_TEST
+
 static void expect_error(const char *text, const char *content, const char *start)
 {
     char why[WHY_MAX];
@@ -99,7 +135,18 @@ START_TEST(link_trace__an_error_names_the_file_and_the_line)
         {"time,rate\n0,1,5\n", "t:2: \"0,1,5\": expected 2 values, found 3"},
         {"time,rate\n0,1\n1\n", "t:3: \"1\": expected 2 values, found 1"},
         {"time,rate\n0,-1\n", "t:2: \"-1\": expected a rate"},
-        {"time,rate\n0,nan\n", "t:2: \"nan\": expected a rate"},
+        {"time,rate\n0,inf\n", "t:2: \"inf\": expected a rate"},
+        {"time,rate,delay\n0,nan,5\n", "t:2: the trace carries nothing"},
+        {"seconds,Mbps\n1,5\n1,6\n", "t:3: all rows have the same time"},
+        {"time,rtt\n0,47742\n", "t:2: \"47742\": expected at most 2000 ms, or a header"},
+        {"time,rate\n1700000000000,1\n", "t:2: \"1700000000000\": expected seconds, or a header"},
+        {"time,rate\n0,1\n1000,1\n", "t:3: \"1000,1\": expected rows at most 999 s apart"},
+        {"t,DL_bitrate,up_mbps\n", "t:1: \"up_mbps\": expected only one column of rate, but"},
+        {"Title\nduration,rate\n1,1\n", "t:2: \"duration,rate\": expected a column with the time"},
+        {"t,error_rate,rx_bytes\n", "t:1: \"t,error_rate,rx_bytes\": expected a column of rate"},
+        {"t,rate\n2023-02-29 1:00:00,1\n", "t:2: \"2023-02-29 1:00:00\": expected a time"},
+        {"t,rate\n1:00:01,1\n1:00:00,1\n", "t:3: \"1:00:00,1\": expected a time that is not"},
+        {"t,rate\n1:00:00,1\n5,1\n", "t:3: \"5\": expected a valid time in the format"},
         {"time,rate\n0,#N/A\n", "t:2: \"#N/A\": expected a rate"},
         {"time,rate\n#REF!,1\n", "t:2: \"#REF!\": expected a time"},
         {"time,rate\n0,5ms\n", "t:2: \"5ms\": expected a rate"},
@@ -172,9 +219,13 @@ END_TEST
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
-        link_trace__every_spelling_gives_the_same_link,   link_trace__assumptions_are_reported,
-        link_trace__an_error_names_the_file_and_the_line, link_trace__bad_settings_are_refused,
+        link_trace__every_spelling_gives_the_same_link,
+        link_trace__assumptions_are_reported,
+        link_trace__an_error_names_the_file_and_the_line,
+        link_trace__bad_settings_are_refused,
         link_trace__files_are_read_up_to_the_limit,
+        link_trace__the_best_column_of_each_quantity_is_read,
+        link_trace__dates_and_times_of_day_are_read,
     };
 
     return SUITE_MAIN(argc, argv, "link_trace", tests);

@@ -11,10 +11,20 @@
 
 enum quantity { QUANTITY_TIME, QUANTITY_RATE, QUANTITY_DELAY, QUANTITY_LOSS, QUANTITY_NONE };
 
+/* How well a name fits its quantity.  Of several columns, the one that fits best is read. */
+enum fit {
+    FIT_NONE,
+    FIT_BAD_UNIT, /* the name goes on with something that is no unit of the quantity */
+    FIT_WEAK,     /* "seconds", which may be a duration */
+    FIT_PARTLY,   /* "download_mbps" */
+    FIT_WELL,     /* "start" */
+    FIT_EXACTLY,
+};
+
 struct trace_column {
     enum quantity quantity;
-    double unit;        /* 0: the name has none */
-    bool has_bad_unit;  /* the name goes on with something that is no unit of the quantity */
+    double unit; /* 0: the name has none */
+    enum fit fit;
     bool is_round_trip; /* the one-way delay is half of it */
 };
 
@@ -30,6 +40,9 @@ struct trace_column trace_cell_column(struct text cell);
 
 /* Reads "12", "0,5 %" or "1.5e3kbit".  Returns false unless it starts with a number >= 0. */
 bool trace_cell_number(struct text cell, struct trace_number *out);
+
+/* Whether the cell is a word for no value, such as NaN. */
+bool trace_cell_is_missing(struct text cell);
 
 /* The factor of a unit, or 0 if the quantity has no such unit. */
 double trace_cell_unit(struct text unit, enum quantity quantity);

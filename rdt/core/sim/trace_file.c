@@ -2,10 +2,12 @@
 #include "trace_file.h"
 
 #include "trace_cell.h"
+#include "trace_clock.h"
 
 #include <rdt/link.h>
 
 enum {
+    US = 1000,
     MS = 1000000,
     OPPORTUNITY_BYTES = 1500, /* what one of Mahimahi's lines may deliver */
     DELAY_STEP_NS = 10 * MS,
@@ -17,8 +19,22 @@ enum {
 
 static const double duration_max_ns = 30 * 86400e9;
 
-/* A larger rate without a unit is far more likely in kbit/s or bit/s. */
-static const double assumed_rate_max = 100e9;
+/* Rows that are so far apart, without a unit, are far more likely in ms. */
+static const double assumed_step_max_ns = 999e9;
+
+/* A larger value without a unit is far more likely in a smaller unit than the usual one. */
+static const struct {
+    double max;
+    const char *expected;
+} assumed[QUANTITY_NONE] = {
+    [QUANTITY_TIME] = {1e19, "seconds, or a header with the unit, such as time_ms or time_s"},
+    [QUANTITY_RATE] = {100e9, "Mbit/s, or a header with the unit, such as rate_bit"},
+    [QUANTITY_DELAY] = {2e9,
+                        "at most 2000 ms, or a header with the unit, such as rtt_us or delay_ms"},
+    [QUANTITY_LOSS] = {1, "a loss of 0 to 100 percent"},
+};
+
+static const char *const quantity_names[QUANTITY_NONE] = {"time", "rate", "delay", "loss"};
 
 static const struct {
     double usual_unit;
@@ -26,7 +42,8 @@ static const struct {
     const char *assumption;
     const char *expected;
 } quantities[QUANTITY_NONE] = {
-    [QUANTITY_TIME] = {1e9, 1e19, "time_s", "a time as a number of s, ms, us or ns"},
+    [QUANTITY_TIME] = {1e9, 1e19, "time_s",
+                       "a time in s, ms, us or ns, or as [YYYY-MM-DD] HH:MM:SS"},
     [QUANTITY_RATE] = {1e6, 1e12, "rate_mbit",
                        "a rate of 0 to 1000gbit in bit, kbit, mbit or gbit"},
     [QUANTITY_DELAY] = {1e6, 3600e9, "delay_ms", "a delay of 0 to 3600s in s, ms, us or ns"},
@@ -44,6 +61,9 @@ struct reader {
     bool is_mark_certain; /* in some number it cannot separate thousands */
     struct trace_column columns[COLUMNS_MAX];
     size_t column_count;
+    struct text names[QUANTITY_NONE]; /* of the columns that are read */
+    struct trace_clock clock;
+    bool has_missing;               /* a cell such as NaN */
     bool is_assumed[QUANTITY_NONE]; /* a value other than 0 had no unit */
     struct text ignored;            /* the name of the first unknown column */
 };
@@ -202,8 +222,8 @@ static int read_value(struct reader *r, struct text cell, const struct trace_col
     } else if (unit <= 0) {
         unit = quantities[quantity].usual_unit;
         r->is_assumed[quantity] |= number.value > 0;
-        if (quantity == QUANTITY_RATE && number.value * unit > assumed_rate_max)
-            return fail_at(r, cell, "Mbit/s, or a header with the unit, such as rate_bit");
+        if (number.value * unit > assumed[quantity].max)
+            return fail_at(r, cell, assumed[quantity].expected);
     }
     if (unit <= 0 || number.value * unit > quantities[quantity].max)
         return fail_at(r, cell, quantities[quantity].expected);
@@ -267,42 +287,99 @@ static bool starts_with_number(struct text line)
     return trace_cell_number(line, &number);
 }
 
-/* Whether the line names a time and another quantity. */
-static bool is_header(struct text line)
+/* The best fit among the line's names for any of the quantities from `first` to `last`. */
+static enum fit best_fit(struct text line, enum quantity first, enum quantity last)
 {
     struct text cells[COLUMNS_MAX];
     const size_t count = split(line, find_separator(line), cells);
-    bool has[QUANTITY_NONE + 1] = {false};
+    enum fit best = FIT_NONE;
 
-    for (size_t i = 0; i < count && i < COLUMNS_MAX; i++)
-        has[trace_cell_column(cells[i]).quantity] = true;
-    return has[QUANTITY_TIME] && (has[QUANTITY_RATE] || has[QUANTITY_DELAY] || has[QUANTITY_LOSS]);
+    for (size_t i = 0; i < count && i < COLUMNS_MAX; i++) {
+        const struct trace_column column = trace_cell_column(cells[i]);
+
+        if (column.quantity >= first && column.quantity <= last && column.fit > best)
+            best = column.fit;
+    }
+    return best;
+}
+
+static bool names_time(struct text line)
+{
+    return best_fit(line, QUANTITY_TIME, QUANTITY_TIME) != FIT_NONE;
+}
+
+static bool names_values(struct text line)
+{
+    return best_fit(line, QUANTITY_RATE, QUANTITY_LOSS) != FIT_NONE;
+}
+
+static bool is_header(struct text line)
+{
+    return names_time(line) && names_values(line);
+}
+
+static int fail_header(const struct reader *r)
+{
+    if (names_time(r->line))
+        return fail_at(
+            r, r->line,
+            "a column of rate, delay or loss, such as rate_mbit, delay_ms or loss_percent");
+    if (names_values(r->line))
+        return fail_at(r, r->line,
+                       "a column with the time at which each row starts, such as time_s");
+    return fail_at(r, r->line,
+                   "a time in ms, or a header like time_s,rate_mbit,delay_ms,loss_percent");
+}
+
+static int fail_ambiguous(const struct reader *r, struct text name, enum quantity quantity)
+{
+    fail_at(r, name, "only one column of ");
+    complaint_say(r->file->error, quantity_names[quantity]);
+    complaint_say(r->file->error, ", but there is also ");
+    quote(r->file->error, r->names[quantity]);
+    complaint_say(r->file->error, "; remove one");
+    return RDT_EINVAL;
+}
+
+static bool has_cell(const struct text *cells, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (equals(cells[i], name))
+            return true;
+    }
+    return false;
 }
 
 static int read_header(struct reader *r, struct text line)
 {
     struct text cells[COLUMNS_MAX];
     const size_t count = split(line, find_separator(line), cells);
-    bool is_seen[QUANTITY_NONE] = {false};
 
     if (count > COLUMNS_MAX)
         return fail(r, "a trace may have at most 64 columns");
-    for (size_t i = 0; i < count; i++) {
-        const struct trace_column column = trace_cell_column(cells[i]);
+    const bool is_iperf3 =
+        has_cell(cells, count, "bits_per_second") && has_cell(cells, count, "rttvar");
 
-        r->columns[i] = column;
+    for (size_t i = 0; i < count; i++) {
+        struct trace_column *column = &r->columns[i];
+
+        *column = trace_cell_column(cells[i]);
         if (cells[i].len > 0)
             r->column_count = i + 1;
-        if (column.quantity == QUANTITY_NONE) {
+        if (column->fit < best_fit(line, column->quantity, column->quantity))
+            *column = (struct trace_column){.quantity = QUANTITY_NONE};
+        if (column->quantity == QUANTITY_NONE) {
             r->ignored = r->ignored.len > 0 ? r->ignored : cells[i];
             continue;
         }
-        if (column.has_bad_unit)
+        if (column->fit == FIT_BAD_UNIT)
             return fail_at(r, cells[i],
                            "a name and a unit, as in time_s,rate_mbit,delay_ms,loss_percent");
-        if (is_seen[column.quantity])
-            return fail_at(r, cells[i], "only one column each of time, rate, delay and loss");
-        is_seen[column.quantity] = true;
+        if (r->names[column->quantity].len > 0)
+            return fail_ambiguous(r, cells[i], column->quantity);
+        r->names[column->quantity] = cells[i];
+        if (is_iperf3 && equals(cells[i], "rtt"))
+            column->unit = US;
     }
     return 0;
 }
@@ -310,7 +387,7 @@ static int read_header(struct reader *r, struct text line)
 /* Finds the columns, and moves to the first row.  Titles may stand above a header. */
 static int read_columns(struct reader *r)
 {
-    const struct reader first = *r;
+    struct reader likeliest = *r; /* at the line that is most like a header */
     struct text cells[COLUMNS_MAX];
 
     if (starts_with_number(r->line)) {
@@ -324,9 +401,10 @@ static int read_columns(struct reader *r)
         return 0;
     }
     while (!is_header(r->line)) {
-        if (starts_with_number(r->line) || !next_line(r))
-            return fail_at(&first, first.line,
-                           "a time in ms, or a header like time_s,rate_mbit,delay_ms,loss_percent");
+        if (names_time(r->line) || names_values(r->line))
+            likeliest = *r;
+        if (!next_line(r) || starts_with_number(r->line))
+            return fail_header(&likeliest);
     }
     r->separator = find_separator(r->line);
     const int err = read_header(r, r->line);
@@ -334,6 +412,19 @@ static int read_columns(struct reader *r)
     if (err)
         return err;
     return next_line(r) ? 0 : fail(r, "the trace has a header but no rows");
+}
+
+/* The first row decides whether the times are numbers.  Before it, *time_ns is negative. */
+static int read_time(struct reader *r, struct text cell, const struct trace_column *column,
+                     double *time_ns)
+{
+    const bool may_be_clock = *time_ns < 0 || r->clock.has_begun;
+
+    if (may_be_clock && trace_clock_read(&r->clock, cell, time_ns))
+        return 0;
+    if (r->clock.has_begun || (!may_be_clock && text_has(cell, ':')))
+        return fail_at(r, cell, "a valid time in the format of the first row");
+    return read_value(r, cell, column, time_ns);
 }
 
 /* `values` holds the previous row, or -1 where there is none.  An empty cell keeps that value. */
@@ -357,7 +448,11 @@ static int read_row(struct reader *r, double values[QUANTITY_NONE])
 
         if (quantity == QUANTITY_NONE)
             continue;
-        if (cells[i].len > 0 || quantity == QUANTITY_TIME)
+        if (quantity == QUANTITY_TIME)
+            err = read_time(r, cells[i], &r->columns[i], &values[quantity]);
+        else if (trace_cell_is_missing(cells[i]))
+            r->has_missing = true;
+        else if (cells[i].len > 0)
             err = read_value(r, cells[i], &r->columns[i], &values[quantity]);
     }
     return err;
@@ -406,7 +501,19 @@ static void warn_of_assumptions(const struct reader *r)
         warn(r, &has_begun, "name the units in the header");
     if (r->separator == ';' && r->decimal_mark && !r->is_mark_certain)
         warn(r, &has_begun, "numbers like 1.500 and 1,500 are read as 1.5");
+    if (r->has_missing)
+        warn(r, &has_begun, "cells such as NaN keep the value above them");
+    for (size_t i = 0; i < r->column_count; i++) {
+        if (r->columns[i].fit != FIT_PARTLY)
+            continue;
+        warn(r, &has_begun, "the ");
+        complaint_say(r->file->warning, quantity_names[r->columns[i].quantity]);
+        complaint_say(r->file->warning, " is read from ");
+        quote(r->file->warning, r->names[r->columns[i].quantity]);
+    }
     if (r->ignored.len > 0) {
+        if (r->names[QUANTITY_RATE].len == 0)
+            warn(r, &has_begun, "no column limits the rate");
         warn(r, &has_begun, "unknown columns are ignored, such as ");
         quote(r->file->warning, r->ignored);
     }
@@ -418,6 +525,7 @@ static int parse_table(struct reader *r, struct timelines *out)
     double origin_ns = -1;
     uint64_t last_ns = 0;
     uint64_t step_ns = SINGLE_ROW_NS;
+    size_t row_count = 0;
     int err = read_columns(r);
 
     for (bool has_line = true; has_line && !err; has_line = next_line(r)) {
@@ -434,16 +542,24 @@ static int parse_table(struct reader *r, struct timelines *out)
             return fail_at(r, r->line, "a time at most 30 days after the first");
         const uint64_t time_ns = (uint64_t)(values[QUANTITY_TIME] - origin_ns + 0.5);
 
+        if (r->is_assumed[QUANTITY_TIME] && (double)(time_ns - last_ns) > assumed_step_max_ns)
+            return fail_at(r, r->line,
+                           "rows at most 999 s apart, or a header with the unit, such as time_ms");
+        row_count++;
         step_ns = time_ns > last_ns ? time_ns - last_ns : step_ns;
         last_ns = time_ns;
         err = append_row(r, values, time_ns, out);
     }
     if (err)
         return err;
+    if (row_count > 1 && last_ns == 0)
+        return fail(r, "all rows have the same time: expected the time at which each row starts");
     timelines_finish(out, last_ns + step_ns);
     if (out->capacity.count + out->delay_ns.count + out->loss.count == 0)
         return fail(r, "the trace has no rate, delay or loss");
-    if (out->capacity.count > 0 && out->capacity.period_bytes == 0)
+    const bool has_rates = out->capacity.count > 0 || r->names[QUANTITY_RATE].len > 0;
+
+    if (has_rates && out->capacity.period_bytes == 0)
         return fail(r, "the trace carries nothing: expected a rate above 0 in some row");
     warn_of_assumptions(r);
     return 0;
