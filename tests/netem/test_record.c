@@ -141,6 +141,19 @@ START_TEST(record__measures_the_path_and_not_its_own_queue)
 }
 END_TEST
 
+START_TEST(record__has_the_rate_of_a_link_that_delivers_in_bunches)
+{
+    static const char *const texts[] = {"rate=10mbit,bunch=0:100ms", "rate=10mbit,bunch=50ms",
+                                        "rate=10mbit,bunch=0:100ms,delay=20ms,queue=1m"};
+
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        ck_assert(record((struct path){.up = texts[i], .down = texts[i], .seconds = 20}));
+        ck_assert_double_eq_tol(mean(rows.up, 0, rows.count).rate_mbit, 10, 0.5);
+        ck_assert_double_eq_tol(mean(rows.down, 0, rows.count).rate_mbit, 10, 0.5);
+    }
+}
+END_TEST
+
 START_TEST(record__follows_changes_pauses_and_outages_of_one_direction)
 {
     static const char csv[] = "time_s,rate_mbit,delay_ms,loss_percent\n0,20,20,0\n4,2,50,0\n"
@@ -201,6 +214,7 @@ int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         record__measures_the_path_and_not_its_own_queue,
+        record__has_the_rate_of_a_link_that_delivers_in_bunches,
         record__follows_changes_pauses_and_outages_of_one_direction,
         record__has_the_mean_rate_of_generated_links,
         record__is_not_misled_by_a_drifting_clock,

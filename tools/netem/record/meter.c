@@ -7,6 +7,8 @@ enum {
     SATURATED_QUEUE_US = 10000,
     SATURATED_LOSSES = 4,
     OUTAGE_LOSSES_MIN = 6, /* fewer in a row count as random loss */
+    BUNCH_GAP_RATIO = 8,   /* the gap before a bunch is so many times longer than the bunch */
+    BUNCH_MAX_US = 10000,
 };
 
 static int slot_idx(int64_t time_us)
@@ -36,15 +38,44 @@ static enum slot_state classify_gap(const struct meter *meter, const struct pack
     return lost >= OUTAGE_LOSSES_MIN ? SLOT_DROPPED : SLOT_OPEN;
 }
 
-static void add_busy_time(struct meter *meter, int64_t now_us)
+/* Spreads the bunch's time over the slots.  Its bytes belong to the slot of their arrival. */
+static void count_bunch(struct meter *meter)
 {
-    for (int64_t from_us = meter->newest_us; from_us < now_us;) {
+    struct meter_round *round = &meter->round;
+
+    if (!round->is_saturated || !round->bunch.is_timed)
+        return;
+    for (int64_t from_us = round->bunch.from_us; from_us < round->last_us;) {
         const int64_t slot_end_us = (from_us / SLOT_US + 1) * SLOT_US;
-        const int64_t to_us = slot_end_us < now_us ? slot_end_us : now_us;
+        const int64_t to_us = slot_end_us < round->last_us ? slot_end_us : round->last_us;
 
         meter->slots[slot_idx(from_us)].busy_us += (uint32_t)(to_us - from_us);
         from_us = to_us;
     }
+    meter->slots[slot_idx(round->last_us)].busy_bytes += round->bunch.bytes;
+    round->has_rate = true;
+}
+
+static void advance_bunch(struct meter *meter, enum slot_state gap, int64_t now_us)
+{
+    struct meter_bunch *bunch = &meter->round.bunch;
+    const int64_t length_us = now_us - bunch->first_us;
+
+    if (length_us <= BUNCH_MAX_US &&
+        length_us * BUNCH_GAP_RATIO <= bunch->first_us - bunch->from_us)
+        return;
+    count_bunch(meter);
+    *bunch = (struct meter_bunch){
+        .from_us = meter->newest_us, .first_us = now_us, .is_timed = gap != SLOT_DROPPED};
+}
+
+/* The load ran out at an unknown time before its last bunch, so that bunch understates the rate.
+ * It counts only if the round has no other. */
+static void end_load(struct meter *meter)
+{
+    if (!meter->round.has_rate)
+        count_bunch(meter);
+    meter->round.bunch.is_timed = false;
 }
 
 static void start_round(struct meter *meter, const struct packet *packet, int64_t now_us)
@@ -55,8 +86,10 @@ static void start_round(struct meter *meter, const struct packet *packet, int64_
         slot->has_delay = true;
         slot->delay_us = (int32_t)meter->round.delay_us;
     }
-    meter->round = (struct meter_round){
-        .first_us = now_us, .last_us = now_us, .first_delay_us = now_us - packet->sent_us};
+    meter->round = (struct meter_round){.first_us = now_us,
+                                        .last_us = now_us,
+                                        .first_delay_us = now_us - packet->sent_us,
+                                        .bunch = {.from_us = meter->newest_us, .first_us = now_us}};
 }
 
 static void on_load(struct meter *meter, const struct packet *packet, int64_t now_us)
@@ -107,10 +140,10 @@ static void on_newest(struct meter *meter, const struct packet *packet, int64_t 
     if (packet->round != meter->newest.round)
         start_round(meter, packet, now_us);
     if (is_load(packet)) {
-        if (meter->round.is_saturated && gap != SLOT_DROPPED)
-            add_busy_time(meter, now_us);
+        advance_bunch(meter, gap, now_us);
         on_load(meter, packet, now_us);
     } else {
+        end_load(meter);
         meter->round.was_held = meter->round.was_held || gap == SLOT_HELD;
         on_small_packet(meter, packet, now_us);
     }
@@ -130,16 +163,19 @@ void meter_on_packet(struct meter *meter, const struct packet *packet, size_t wi
     *seen = packet->seq;
     if (packet->kind == PACKET_PROBE)
         slot->probes_received++;
-    if (is_load(packet) && packet->round == meter->newest.round) {
-        meter->round.load_bytes += wire_len;
-        if (meter->round.is_saturated)
-            slot->busy_bytes += (uint32_t)wire_len;
-    }
+    const bool continues_load = is_load(packet) && packet->round == meter->newest.round;
+
     if (packet->seq > meter->newest.seq)
         on_newest(meter, packet, arrival_us);
+    if (continues_load) {
+        meter->round.load_bytes += wire_len;
+        meter->round.bunch.bytes += (uint32_t)wire_len;
+    }
 }
 
 int meter_final_count(const struct meter *meter)
 {
-    return slot_idx(meter->newest_us);
+    const struct meter_bunch *bunch = &meter->round.bunch;
+
+    return slot_idx(bunch->is_timed ? bunch->from_us : meter->newest_us);
 }

@@ -20,6 +20,13 @@ struct meter {
         uint64_t load_bytes;       /* between them */
         int64_t first_delay_us;
         int64_t excess_losses; /* by how many the recent losses outnumber the arrivals */
+        /* The latest load that arrived together.  The path carried it from `from_us` on. */
+        struct meter_bunch {
+            int64_t from_us, first_us;
+            uint32_t bytes;
+            bool is_timed; /* load arrived before it, with no outage in between */
+        } bunch;
+        bool has_rate;
         bool is_saturated;
         bool was_held; /* after the load, so its probes may have waited */
         bool has_delay;
