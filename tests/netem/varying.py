@@ -22,6 +22,7 @@ from networks import ECHO, LIMIT_S, NET, ROOT, TELL, Yard, as_nobody, skip_witho
 # isort: split
 import lateness
 import network as nets
+import plot
 from gradwire import Place, check, finish, main, wait_until
 from links import Link
 
@@ -72,6 +73,7 @@ def refusals():
         for code, says, words in (
             (2, "downlink: .*bad.*3", ("up", "a", "--link", f"down.trace={yard.path}/bad")),
             (2, "missing.*No such file", ("up", "a", "--link", "trace=missing")),
+            (2, "expected a regular file", ("up", "a", "--link", "trace=/dev/fd/63")),
             (2, "cannot be combined", ("up", "a", "--profile", "wifi-shared", "--link", "codel")),
             (3, "profile=lte: the kernel engine", ("up", "a", "--profile", "lte", "--engine", "kernel")),
             (3, "--plot: the kernel engine", ("run", "--plot", "a.svg", "--engine", "kernel", *started)),
@@ -107,6 +109,8 @@ def plots():
         run.stdout.readline()
         os.killpg(run.pid, signal.SIGINT)
         check(run.wait(LIMIT_S) == 130 and len(heights(picture, "throughput")) == 1, "after Ctrl-C")
+        picture.write_text(plot.draw(f"0 up 1000000 {2**64 - 1} 1000 0", [""], ""))
+        check(len(heights(picture, "capacity")) == 1, "an unlimited link is shaded")
 
 
 def late():

@@ -54,6 +54,8 @@ def with_absolute_paths(text: str) -> str:
             path = str(pathlib.Path(os.path.expanduser(name)).absolute())
             if "," in path or "\n" in path:
                 raise Failure(f"{key}={path!r}: the full path cannot contain a comma or a line break", 2)
+            if path.startswith(("/dev/fd/", "/dev/stdin", "/proc/self/fd/")):  # the emulator does not inherit them
+                raise Failure(f"{key}={path}: expected a regular file; save the trace and give its name", 2)
             pairs[i] = f"{key}={path}"
     return ",".join(pairs)
 

@@ -95,8 +95,9 @@ def _draw_link(top: int, series: _Series) -> list[str]:
     largest_mbit = max(filter(math.isfinite, series.capacity_mbit + series.throughput_mbit))
     rates = _Panel(top, _RATE_HEIGHT, series.edges_s, _ticks(largest_mbit or 1, 5))
     queue = _Panel(top + _RATE_HEIGHT + _GAP, _QUEUE_HEIGHT, series.edges_s, _ticks(max(1, *series.queue_ms), 3))
+    shaded_mbit = [mbit if math.isfinite(mbit) else 0 for mbit in series.capacity_mbit]
     return [
-        rates.area("capacity", series.capacity_mbit),
+        rates.area("capacity", shaded_mbit),
         *rates.grid("Mbit/s"),
         rates.line("throughput", series.throughput_mbit),
         *queue.grid("queue, ms"),
