@@ -1,12 +1,19 @@
 # SPDX-License-Identifier: MIT
 """Python handles Ctrl-C only between calls into C, so long waits are made of short ones."""
 import math
+import os
+import threading
 import time
 from collections.abc import Iterator
 
 from .errors import InputError
 
 _SLICE_S = 0.2
+
+
+def handles_signals() -> bool:
+    """Whether this is the thread that handles Ctrl-C, or one of its greenlets."""
+    return threading.current_thread() is threading.main_thread() or threading.get_native_id() == os.getpid()
 
 
 def slices(timeout: float | None, longest: float = _SLICE_S) -> Iterator[float]:

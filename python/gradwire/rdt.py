@@ -3,18 +3,20 @@
 import contextlib
 import ctypes
 import logging
+import math
 import numbers
 import os
 import threading
 import time
 import weakref
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from ctypes import byref, c_char_p, c_size_t, c_uint64, c_void_p
-from typing import Any, NoReturn, Self
+from typing import Any, NoReturn, Self, TypeVar
 
 from ._keys import KeyFile, key_path, warn_if_exposed
 from ._native import library
-from ._waiting import slices
+from ._waiting import handles_signals, slices
 from .errors import Error, InputError, PeerError, Timeout
 
 
@@ -37,10 +39,11 @@ class Interrupted(Error):
     """`Interrupt.set` has ended the wait."""
 
 
-_EMSGSIZE, _ETIMEDOUT, _ECLOSED = -5, -12, -13
+_EMSGSIZE, _ETIMEDOUT, _ECLOSED, _EINTR = -5, -12, -13, -16
 _ERRORS: dict[int, type[Error]] = {-2: InputError, -4: PeerError, _EMSGSIZE: InputError, -9: PeerError,
                                    -10: _Refused, _ETIMEDOUT: Timeout, _ECLOSED: PeerError, -14: InputError,
-                                   -16: Interrupted}
+                                   _EINTR: Interrupted}
+_Result = TypeVar("_Result")
 _TEXT_MAX = 256
 _CONNECTIONS_MAX = 1 << 20
 _GUESS_MIN, _GUESS_MAX = 2048, 1 << 18  # bytes that a receive provides before it knows the length
@@ -49,7 +52,7 @@ _OUTAGE_S = 60  # how long `close` waits for a silent peer that has all messages
 _FOREVER_NS = 2**64 - 1
 _SILENCE_MIN_S = 0.1
 _REFUSAL_LOG_S = 600  # a machine that keeps trying a wrong key is logged once in this time
-_DIAL_S = 2  # each attempt starts a new handshake, so it must outlast a few round trips
+_DIAL_S = 2  # for the first attempt, which Ctrl-C cannot end
 _DIAL_TCP_S = 8  # each attempt also opens a new stream, perhaps through a congested tunnel
 
 
@@ -127,7 +130,11 @@ def _function(name: str) -> Any:
 
 
 def _nanoseconds(seconds: float) -> c_uint64:
-    return c_uint64(round(seconds * 1e9))
+    return c_uint64(round(min(seconds * 1e9, _FOREVER_NS)))
+
+
+def _time_left(timeout: float | None, start: float) -> float:
+    return math.inf if timeout is None else max(0, timeout - (time.monotonic() - start))
 
 
 def _check(status: int, action: str, why: bytes = b"") -> None:
@@ -222,6 +229,27 @@ class Interrupt:
             _function("interrupt_attach")(_attached.interrupts[-1]._pointer)
 
 
+def _call_interruptibly(call: Callable[[], _Result]) -> _Result:
+    """Makes a long call that cannot be cut into short ones. It runs in a thread, so that Ctrl-C works."""
+    own_interrupt = Interrupt()
+    interrupt = _attached.interrupts[-1] if _attached.interrupts else own_interrupt
+    outcome: Future[_Result] = Future()
+
+    def run() -> None:
+        try:
+            with interrupt:
+                outcome.set_result(call())
+        except Exception as error:
+            outcome.set_exception(error)
+
+    thread = threading.Thread(target=run, daemon=True)
+    try:
+        thread.start()
+        return outcome.result()
+    finally:
+        own_interrupt.set()
+
+
 class _Handle:
     """A C object that several threads may use, and that is freed only when none does."""
 
@@ -232,6 +260,7 @@ class _Handle:
         self._pointer, self._free, self._pid = pointer, free, os.getpid()
         self._users: set[object] = set()
         self._changed = threading.Condition()
+        self._on_close = Interrupt()
 
     def __reduce__(self) -> NoReturn:
         raise InputError("an endpoint or listener cannot be passed to a different process; create a new one there")
@@ -261,9 +290,17 @@ class _Handle:
             return int(_function(name)(pointer, *arguments))
 
     def call(self, name: str, timeout: float | None, *arguments: object) -> int:
+        start = time.monotonic()
         for wait_s in slices(timeout):
             status = self.call_once(name, *arguments, _nanoseconds(wait_s))
             if status != _ETIMEDOUT:
+                return status
+            if not handles_signals() and not _attached.interrupts:
+                # A server may have thousands of idle threads, which must not poll. `close` wakes them.
+                with self._on_close:
+                    status = self.call_once(name, *arguments, _nanoseconds(_time_left(timeout, start)))
+                if status == _EINTR:
+                    raise Error("the endpoint is closed")
                 return status
         return _ETIMEDOUT
 
@@ -287,6 +324,7 @@ class _Handle:
             with self._changed:
                 self._before_close()
                 self.closed = True
+                self._on_close.set()
                 self._changed.wait_for(lambda: not self._users)
             self._free()
 
@@ -318,12 +356,20 @@ class Endpoint:
         pointer, config = c_void_p(), _Config(key_file, message_max, silence_timeout)
         if tcp:
             return cls(_dial_tcp(address, timeout, config))
-        for wait_s in slices(timeout, _DIAL_S):
+
+        def dial(wait_s: float) -> Self:
             status = _function("dial")(byref(pointer), address.encode(), byref(config), _nanoseconds(wait_s))
-            if status != _ETIMEDOUT:
-                break
-        _check(status, f"connect to {address}", config.why)
-        return cls(pointer)
+            _check(status, f"connect to {address}", config.why)
+            return cls(pointer)
+
+        start = time.monotonic()
+        try:
+            return dial(next(slices(timeout, _DIAL_S)))
+        except Timeout:
+            if _time_left(timeout, start) == 0:
+                raise
+        # Each attempt starts a new handshake, so short ones would never finish on a slow path.
+        return _call_interruptibly(lambda: dial(_time_left(timeout, start)))
 
     @property
     def is_tcp(self) -> bool:
@@ -391,8 +437,7 @@ class Endpoint:
             if not self._handle.closed:
                 start = time.monotonic()
                 _check(self._handle.call("socket_flush", timeout), f"deliver all messages to {self.peer}")
-                left_s = _OUTAGE_S if timeout is None else timeout - (time.monotonic() - start)
-                self._closing.linger_s = max(_LINGER_S, min(left_s, _OUTAGE_S))
+                self._closing.linger_s = max(_LINGER_S, min(_time_left(timeout, start), _OUTAGE_S))
         finally:
             self._close()
 

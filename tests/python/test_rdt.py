@@ -14,6 +14,7 @@ import textwrap
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import gradwire
 from gradwire import rdt
@@ -117,6 +118,29 @@ class EndpointTest(unittest.TestCase):
             self.assertRaises(TimeoutError, waiting.result, 0.05)
             self.server.close()
             self.assertRaisesRegex(gradwire.Error, "closed", waiting.result)
+
+    def test_an_idle_thread_does_not_poll(self):
+        handle = self.server._handle
+        with ThreadPoolExecutor() as pool, mock.patch.object(handle, "call_once", wraps=handle.call_once) as calls:
+            self.assertRaises(gradwire.Timeout, pool.submit(self.server.receive, 0.7).result)
+            call_count = calls.call_count
+            waiting = pool.submit(self.server.receive)
+            self.assertRaises(TimeoutError, waiting.result, 0.4)
+            self.server.close()
+            self.assertRaisesRegex(gradwire.Error, "closed", waiting.result)
+        self.assertEqual(call_count, 2)
+
+    def test_a_handshake_may_outlast_the_first_attempt(self):
+        silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
+        silent.bind(("127.0.0.1", 0))
+        nowhere = f"127.0.0.1:{silent.getsockname()[1]}"
+        with mock.patch.object(rdt, "_DIAL_S", 0):
+            rdt.Endpoint.connect(self.listener.address, 60).close()
+            self.assertRaises(gradwire.Timeout, rdt.Endpoint.connect, nowhere, 0.1)
+            signal.signal(signal.SIGALRM, signal.default_int_handler)
+            with self.assertRaises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_REAL, 0.1)
+                rdt.Endpoint.connect(nowhere, None)
 
     def test_an_interrupt_ends_other_threads_waits(self):
         def wait(call):
