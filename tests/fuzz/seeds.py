@@ -149,7 +149,7 @@ def endpoint():
     def early(length: int, pool_doublings: int = 3, message_doublings: int = 0) -> bytes:
         """A small message fetches the early window, and the second is then offered."""
         sides = bytes([pool_doublings << 5 | 5, 7, 7, 3, message_doublings]) * 2
-        return honest + sides + connect + turn + send() + turn + send(0, 32, 1, length) + turn
+        return honest + sides + connect + turn + send(0, 32, 1, 256) + turn + send(0, 32, 1, length) + turn
 
     post_second, refuse, cancel_second = b"\x83\0\1\1\1\0", b"\x95\0", b"\x14\1"
     put("endpoint", {

@@ -210,8 +210,11 @@ static struct outcome play(const struct scene *scene, unsigned connections)
 
 static void check(struct scene scene, struct limits most)
 {
-    const struct outcome out = play(&scene, CONNECTIONS);
+    struct outcome out = play(&scene, CONNECTIONS);
 
+    /* Under random loss, the median of 15 exchanges varies by a tenth from seed to seed. */
+    if (scene.loss > 0)
+        out.median = play(&scene, CONNECTIONS_MAX).median;
     ck_assert_msg(out.median <= most.median && out.slowest <= most.slowest &&
                       out.small_ms <= most.small_ms,
                   "%u Mbit/s, delay %u us: median %.3f, slowest %.2f, small messages %.2f ms",

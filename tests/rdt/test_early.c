@@ -73,7 +73,7 @@ static void send_and_wait(struct rdt_message message)
     wait_rtts(5);
 }
 
-/* A connection that has carried one small message, and whose window never limits it. */
+/* A connection that has carried one message, and whose window never limits it. */
 static void set_up_with(uint32_t pool_message_max)
 {
     struct sim_config config = {.seed = 1,
@@ -88,12 +88,12 @@ static void set_up_with(uint32_t pool_message_max)
     config.endpoint[1].pool_message_max = pool_message_max;
     sim_open(&t.sim, &config);
     sim_connected(&t.sim);
-    send_and_wait((struct rdt_message){.body_len = 100});
+    send_and_wait((struct rdt_message){.body_len = pool_message_max / INBOX_WARM_SHARE});
 }
 
 static void set_up(void)
 {
-    set_up_with(0);
+    set_up_with(65536);
 }
 
 /* Both sides have got back all that the message took. */
@@ -114,7 +114,7 @@ static void arrive_unposted(void)
 {
     set_up();
     send_and_wait((struct rdt_message){.body_len = LEN});
-    ck_assert_uint_eq(sim_stats(&t.sim, 1).payload_received, 100 + LEN);
+    ck_assert_uint_eq(sim_stats(&t.sim, 1).payload_received, 8192 + LEN);
     ck_assert_uint_eq(t.offers, 1);
     ck_assert_uint_eq(t.delivered_ns, 0);
     ck_assert_int_eq(t.status, PENDING);
@@ -165,7 +165,7 @@ START_TEST(early__an_offer_that_is_one_chunk_keeps_its_bytes)
             t.acks_to_lose = lost;
             send_and_wait((struct rdt_message){.body_len = SHORT_LEN});
             ck_assert_uint_eq(sim_stats(&t.sim, 0).payload_retransmitted > 0, lost);
-            ck_assert_uint_eq(sim_stats(&t.sim, 1).payload_received, 100 + SHORT_LEN);
+            ck_assert_uint_eq(sim_stats(&t.sim, 1).payload_received, 32 + SHORT_LEN);
             memset(landing, 0, SHORT_LEN);
             post(segments);
             tear_down(RDT_OK);

@@ -281,6 +281,7 @@ START_TEST(inbox__grants_are_told_until_known)
     ck_assert(!inbox.grant_fresh);
     inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 2);
     ck_assert_uint_eq(ack.grant_count, 1);
+    inbox.messages[0].is_early = true;
     inbox_list_grants(&inbox, &ack, 0, 3);
     inbox_list_grants(&inbox, &ack, ACK_GRANTS_MAX, 4);
     inbox_grants_known(&inbox, 3); /* it was not in that block, and the first two were lost */

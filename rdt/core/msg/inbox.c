@@ -113,6 +113,19 @@ void inbox_push_event(struct inbox *inbox, enum rdt_event_kind kind, uint32_t sl
 
 /* ---------- chunks ---------- */
 
+/* The early window is of no use while buffers are posted ahead, or while the peer has sent so
+ * little that its congestion window would make a large message wait anyway. */
+static void plan_announcement(struct inbox *inbox, const struct inmsg *m)
+{
+    const uint32_t warm_bytes = inbox->config.message_max / INBOX_WARM_SHARE;
+    const bool was_cold = inbox->bytes_pooled < warm_bytes;
+    const bool has_to_wait = m->offered && !m->is_early;
+
+    inbox->bytes_pooled += m->len;
+    if (has_to_wait || (was_cold && inbox->bytes_pooled >= warm_bytes))
+        inbox->early_copies = INBOX_EARLY_COPIES;
+}
+
 /* The slot of a message that is new, NIL when there is no room. */
 static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk *chunk)
 {
@@ -158,9 +171,9 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
         m->offered = true;
         m->offer_queued = true;
         inbox_push_event(inbox, RDT_EV_OFFER, slot);
-        if (!m->is_early)
-            inbox->early_copies = INBOX_EARLY_COPIES;
     }
+    if (m->pooled)
+        plan_announcement(inbox, m);
     return slot;
 }
 
@@ -257,7 +270,6 @@ static void init_lanes(struct inbox *inbox)
             (struct inlane){.finished = inbox->finished + (size_t)lane * INLANE_WORDS};
     }
     inbox->has_lanes = true;
-    inbox->early_copies = INBOX_EARLY_COPIES;
 }
 
 /* More than was granted, on a promise that was not kept: the sender hears how much there is room

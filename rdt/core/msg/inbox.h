@@ -46,7 +46,8 @@ enum {
         512, /* stretches of a message with a budget, or in the pool, that have arrived */
     INBOX_GAPS_MAX = INBOX_EXTENTS + 1, /* and those that have not */
     INBOX_EARLY_COPIES = 3,             /* ACK blocks that announce the early window */
-    INBOX_PATIENCE_MAX = 1000000,       /* us that a sender can make us wait for stragglers */
+    INBOX_WARM_SHARE = 8, /* it is announced once this part of message_max has used the pool */
+    INBOX_PATIENCE_MAX = 1000000, /* us that a sender can make us wait for stragglers */
 };
 
 enum inmsg_state {
@@ -134,11 +135,12 @@ struct inbox {
     uint64_t messages_gapped;
     uint64_t bytes_new;
     uint64_t bytes_missing;
-    uint8_t early_copies; /* ACK blocks that are still to announce the early window */
-    bool grant_fresh;     /* there is one that was in no block yet */
-    bool has_lanes;       /* what the next points to was written */
-    struct inlane *lanes; /* MESSAGE_LANES; not written before the first chunk */
-    uint64_t *finished;   /* of all of them */
+    uint64_t bytes_pooled; /* of all messages that began without a posted buffer */
+    uint8_t early_copies;  /* ACK blocks that are still to announce the early window */
+    bool grant_fresh;      /* there is one that was in no block yet */
+    bool has_lanes;        /* what the next points to was written */
+    struct inlane *lanes;  /* MESSAGE_LANES; not written before the first chunk */
+    uint64_t *finished;    /* of all of them */
 };
 
 enum inbox_verdict {

@@ -79,7 +79,8 @@ void inbox_announce_early_window(struct inbox *inbox, struct ack *ack, size_t mo
 }
 
 /* In a stream, a grant is repeated many times in a round trip, so the newest block with it is never
- * the one that is acknowledged.  It therefore awaits one block until a later one overtakes that. */
+ * the one that is acknowledged.  An early message keeps its slot until its grant is known, so it
+ * awaits one block until a later one overtakes that. */
 void inbox_grants_known(struct inbox *inbox, uint64_t version)
 {
     uint32_t slot = inbox->grants.head;
@@ -88,7 +89,7 @@ void inbox_grants_known(struct inbox *inbox, uint64_t version)
         struct inmsg *m = &inbox->messages[slot];
         const uint32_t next = m->grant.next;
 
-        if (m->grant_version == version || m->grant_awaited == version) {
+        if (m->grant_version == version || (m->is_early && m->grant_awaited == version)) {
             inbox_grant_unlink(inbox, slot);
             if (m->state == INMSG_REFUSED || m->state == INMSG_GRANTING)
                 inbox_forget(inbox, slot);
