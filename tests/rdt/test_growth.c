@@ -34,6 +34,20 @@ START_TEST(growth__a_long_gigabit_path_is_full)
 }
 END_TEST
 
+START_TEST(growth__a_large_server_fills_a_path_with_small_messages)
+{
+    const struct transfer_result result =
+        transfer_run(&(struct transfer_config){.forward = "rate=30mbit,delay=140ms,loss=0.5%",
+                                               .back = "delay=140ms",
+                                               .message_len = 1000,
+                                               .warm_up_s = 5,
+                                               .seconds = 10,
+                                               .endpoint = {.connections_max = CONNECTIONS}});
+
+    ck_assert_double_ge(result.goodput_mbit, 24);
+}
+END_TEST
+
 /* Over 600 packets of one message are lost in a round trip. */
 START_TEST(growth__many_gaps_cause_no_needless_retransmission)
 {
@@ -168,8 +182,11 @@ END_TEST
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
-        growth__a_long_gigabit_path_is_full,    growth__many_gaps_cause_no_needless_retransmission,
-        growth__memory_follows_the_connections, growth__few_addresses_give_smaller_windows,
+        growth__a_long_gigabit_path_is_full,
+        growth__many_gaps_cause_no_needless_retransmission,
+        growth__a_large_server_fills_a_path_with_small_messages,
+        growth__memory_follows_the_connections,
+        growth__few_addresses_give_smaller_windows,
         growth__locked_memory_is_not_plentiful,
     };
 

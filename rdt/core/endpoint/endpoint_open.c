@@ -18,6 +18,8 @@ enum {
     POOL_SHARE_NUM = 3, /* of the pool, what is promised to peers: the rest is room to breathe */
     POOL_SHARE_DEN = 4,
     USUAL_BASE = 65536 + CREDIT_SMALL, /* a connection's own credit, by default */
+    SERVER_SLOTS_EACH = 4096,     /* the least default of small_messages_max, given headroom, */
+    SERVER_SLOTS_TOTAL = 1 << 26, /* up to this many over all connections */
 };
 
 /* What an endpoint has for long, fast paths beyond the sizes in its configuration. */
@@ -122,6 +124,21 @@ static struct parts allocate(const struct rdt_config *c, struct headroom headroo
     void *region = allocator->alloc ? allocator->alloc(allocator->ctx, len) : reservation_open(len);
 
     return carve_all(&(struct carver){.base = region}, c, headroom);
+}
+
+/* `given` is the configuration before its defaults.  `c` changes only on success. */
+static struct parts allocate_with_headroom(struct rdt_config *c, const struct rdt_config *given)
+{
+    const uint64_t slots = cc_least(SERVER_SLOTS_EACH, SERVER_SLOTS_TOTAL / c->connections_max);
+    struct rdt_config larger = *c;
+    struct parts parts;
+
+    if (given->messages_max == 0 && given->incoming_max == 0 && given->small_messages_max == 0)
+        larger.small_messages_max = cc_most(c->small_messages_max, slots);
+    parts = allocate(&larger, full_headroom(c, given->pool_bytes == 0));
+    if (parts.ep)
+        *c = larger;
+    return parts;
 }
 
 static void init_env(struct conn_env *env, const struct parts *parts)
@@ -242,8 +259,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     if (!sized_read(&config, sizeof config, given))
         return sized_reject("rdt_config", config.why, config.why_cap);
     rdt_wipe(config.entropy, sizeof config.entropy); /* for forward secrecy, no copy may stay */
-    const bool has_default_pool = config.pool_bytes == 0;
-    const bool has_default_queue = config.messages_max == 0;
+    const struct rdt_config incomplete = config;
 
     config = config_complete(&config);
     if (!config_is_sound(&config) || (config.key && !has_secrets(&config, given->entropy)))
@@ -251,7 +267,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     /* The program's own allocator may pay for every byte.  Under `ulimit -v`, the program needs its
      * last addresses more than we do. */
     if (!config.allocator.alloc && reservation_is_plentiful())
-        parts = allocate(&config, full_headroom(&config, has_default_pool));
+        parts = allocate_with_headroom(&config, &incomplete);
     if (!parts.ep)
         parts = allocate(&config, no_headroom);
     if (!parts.ep)
@@ -259,7 +275,7 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     memset(parts.ep, 0, sizeof *parts.ep);
     parts.ep->env.config = config;
     parts.ep->env.now_ns = &parts.ep->now_ns;
-    parts.ep->env.has_default_queue = has_default_queue;
+    parts.ep->env.has_default_queue = incomplete.messages_max == 0;
     parts.ep->region_len = parts.len;
     parts.ep->trim.due_ns = RDT_FOREVER;
     init_keys(parts.ep, &parts, given->entropy);

@@ -25,6 +25,7 @@ size_t inbox_bytes(const struct inbox_config *config)
 void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *config)
 {
     const uint32_t large_max = config->incoming_max - config->small_only;
+    const uint32_t buckets = chain_buckets(config->incoming_max);
 
     memset(inbox, 0, sizeof *inbox);
     inbox->config = *config;
@@ -32,8 +33,8 @@ void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *co
     timers_init_untouched(&inbox->patience, memory, config->incoming_max);
     inbox->free_messages = inbox->patience.places + config->incoming_max;
     inbox->message_buckets = inbox->free_messages + config->incoming_max;
-    inbox->message_mask = chain_buckets(config->incoming_max) - 1;
-    inbox->lanes = (struct inlane *)(void *)(inbox->message_buckets + inbox->message_mask + 1);
+    inbox->message_mask = (buckets < CHAIN_BUCKETS_FIRST ? buckets : CHAIN_BUCKETS_FIRST) - 1;
+    inbox->lanes = (struct inlane *)(void *)(inbox->message_buckets + buckets);
     inbox->messages = (struct inmsg *)(void *)(inbox->lanes + MESSAGE_LANES);
     inbox->finished = (uint64_t *)(void *)(inbox->messages + config->incoming_max);
     extent_store_init(&inbox->extents, inbox->finished + (size_t)MESSAGE_LANES * INLANE_WORDS,
@@ -50,6 +51,38 @@ void inbox_init(struct inbox *inbox, void *memory, const struct inbox_config *co
 
 /* ---------- slots, lists and tables ---------- */
 
+static uint32_t *message_bucket(struct inbox *inbox, unsigned lane, uint32_t id)
+{
+    return &inbox->message_buckets[(id + lane * 0x9E3779B1u) & inbox->message_mask];
+}
+
+static void add_to_table(struct inbox *inbox, uint32_t slot)
+{
+    struct inmsg *m = &inbox->messages[slot];
+    uint32_t *bucket = message_bucket(inbox, message_lane(m->channel, m->ordered), m->id);
+
+    m->hash_next = *bucket;
+    *bucket = slot;
+}
+
+static void double_table(struct inbox *inbox)
+{
+    const uint32_t count = inbox->message_mask + 1;
+
+    inbox->message_mask += count;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t slot = inbox->message_buckets[i];
+
+        inbox->message_buckets[i] = inbox->message_buckets[count + i] = NIL;
+        while (slot != NIL) {
+            const uint32_t next = inbox->messages[slot].hash_next;
+
+            add_to_table(inbox, slot);
+            slot = next;
+        }
+    }
+}
+
 static uint32_t take_slot(struct inbox *inbox)
 {
     uint32_t slot;
@@ -61,6 +94,8 @@ static uint32_t take_slot(struct inbox *inbox)
     slot = inbox->touched_messages++;
     if (slot == 0)
         memset(inbox->message_buckets, 0xff, (inbox->message_mask + 1) * sizeof(uint32_t));
+    if (slot > inbox->message_mask)
+        double_table(inbox);
     timers_add_slot(&inbox->patience, slot);
     inbox->messages[slot].state = INMSG_FREE;
     inbox->messages[slot].holds_pool = false;
@@ -73,11 +108,6 @@ void inbox_free_slot(struct inbox *inbox, uint32_t slot)
     inbox->free_messages[inbox->free_message_count++] = slot;
     extent_store_give(&inbox->extents, &inbox->messages[slot].got);
     inbox->messages_limit++;
-}
-
-static uint32_t *message_bucket(struct inbox *inbox, unsigned lane, uint32_t id)
-{
-    return &inbox->message_buckets[(id + lane * 0x9E3779B1u) & inbox->message_mask];
 }
 
 uint32_t inbox_find(struct inbox *inbox, unsigned lane, uint32_t id)
@@ -130,7 +160,6 @@ static void plan_announcement(struct inbox *inbox, const struct inmsg *m)
 static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk *chunk)
 {
     uint32_t slot = take_slot(inbox);
-    uint32_t *bucket;
     struct inmsg *m;
 
     if (slot == NIL)
@@ -164,9 +193,7 @@ static uint32_t begin(struct inbox *inbox, unsigned channel, const struct chunk 
     extents_init(&m->got, m->short_got, EXTENTS_SHORT);
     m->state = INMSG_ARRIVING;
     inbox->messages_begun++;
-    bucket = message_bucket(inbox, message_lane(channel, m->ordered), m->id);
-    m->hash_next = *bucket;
-    *bucket = slot;
+    add_to_table(inbox, slot);
     if (m->pooled && m->granted < m->len) {
         m->offered = true;
         m->offer_queued = true;

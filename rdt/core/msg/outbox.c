@@ -35,14 +35,15 @@ void outbox_init(struct outbox *outbox, void *memory, const struct outbox_config
 {
     const uint32_t large_max = config->messages_max - config->small_only;
     const uint32_t count = config->messages_max;
+    const uint32_t buckets = chain_buckets(count / NAMES_SHARE);
 
     memset(outbox, 0, sizeof *outbox);
     /* What the first message touches comes first: it is on few pages. */
     timers_init_untouched(&outbox->deadlines, memory, count);
     outbox->free_slots = outbox->deadlines.places + count;
     outbox->names = (struct chain *)(void *)(outbox->free_slots + count);
-    outbox->names_mask = chain_buckets(count / NAMES_SHARE) - 1;
-    outbox->lists = (struct outbox_lists *)(void *)(outbox->names + outbox->names_mask + 1);
+    outbox->names_mask = (buckets < CHAIN_BUCKETS_FIRST ? buckets : CHAIN_BUCKETS_FIRST) - 1;
+    outbox->lists = (struct outbox_lists *)(void *)(outbox->names + buckets);
     outbox->promises.at = outbox->lists->promises;
     outbox->messages = (struct outmsg *)(void *)(outbox->lists + 1);
     extent_store_init(&outbox->extents, outbox->messages + count, large_max);
@@ -71,6 +72,26 @@ static void init_lists(struct outbox *outbox)
         outbox->names[i] = chain_empty();
 }
 
+/* Each chain keeps its order, newest first. */
+static void double_names(struct outbox *outbox)
+{
+    const uint32_t count = outbox->names_mask + 1;
+
+    outbox->names_mask += count;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t slot = outbox->names[i].head;
+
+        outbox->names[i] = outbox->names[count + i] = chain_empty();
+        while (slot != NIL) {
+            const struct outmsg *m = &outbox->messages[slot];
+            const uint32_t next = m->namesake.next;
+
+            chain_push_back(outbox_names_of(outbox, m->user), outbox_namesakes(outbox), slot);
+            slot = next;
+        }
+    }
+}
+
 /* A slot; there must be one. */
 static uint32_t take_slot(struct outbox *outbox)
 {
@@ -82,6 +103,8 @@ static uint32_t take_slot(struct outbox *outbox)
     slot = outbox->touched++;
     if (slot == 0)
         init_lists(outbox);
+    if (outbox->touched / NAMES_SHARE > outbox->names_mask + 1)
+        double_names(outbox);
     timers_add_slot(&outbox->deadlines, slot);
     outbox->messages[slot].generation = 0;
     return slot;

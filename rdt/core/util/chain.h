@@ -31,6 +31,9 @@ struct chain_array {
 #define CHAIN_ARRAY(array, link)                                                                   \
     ((struct chain_array){.first = &(array)->link, .stride = sizeof *(array)})
 
+/* Tables of messages start with so many chains at most, and double as slots come into use. */
+enum { CHAIN_BUCKETS_FIRST = 64 };
+
 /* How many chains a hash table has for so many links: a power of two. */
 static inline uint32_t chain_buckets(uint32_t links)
 {

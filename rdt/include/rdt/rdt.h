@@ -240,8 +240,8 @@ struct rdt_config {
         send_fifo; /* Send the messages of a channel one after the other instead of interleaved. The
                       first then arrive sooner, but a small one waits for a large one before it. */
     /* Messages up to RDT_SMALL_MAX per connection and direction in addition to messages_max and
-     * incoming_max.  None if one of those is set or connections_max exceeds 1024; otherwise
-     * 524288 / connections_max, at most 16384. */
+     * incoming_max.  None if one of those is set; otherwise 16384 with up to 32 connections, and
+     * fewer with more (docs/tuning.md). */
     uint64_t small_messages_max;
     bool no_aes; /* with a key, always use ChaCha20-Poly1305 */
     /* NULL, or RDT_KEY_BYTES random bytes (rdt/key.h), which rdt_open copies.  Every connection is
