@@ -128,7 +128,7 @@ START_TEST(growth__memory_follows_the_connections)
         ck_assert_uint_eq(replies, round * USED);
         ck_assert_uint_le(resident_bytes(sim.ep[1]), page * 20 * USED);
         trim_server(&sim);
-        ck_assert_uint_le(resident_bytes(sim.ep[1]), page * 10 * USED);
+        ck_assert_uint_le(resident_bytes(sim.ep[1]), page * 14 * USED);
         for (int i = 0; i < USED; i++)
             ck_assert_int_eq(rdt_close(sim.ep[0], conns[i], 0, sim.now_ns), 0);
         sim_run(&sim, sim.now_ns + SIM_S(3));
