@@ -93,6 +93,42 @@ START_TEST(cc_links__the_rate_is_back_at_once_after_a_pause)
 }
 END_TEST
 
+static int read_text(void *text, const char *name, const char **bytes, size_t *len, char *why,
+                     size_t why_len)
+{
+    (void)name;
+    if (why_len > 0)
+        why[0] = '\0';
+    *bytes = text;
+    *len = strlen(text);
+    return 0;
+}
+
+/* The full queue drops the last probes, so only a probe timeout can restart the sender.  The heavy
+ * loss also keeps the search for a policer measuring when the pause begins. */
+START_TEST(cc_links__a_long_pause_leaves_no_silence)
+{
+    for (unsigned start_ms = 600; start_ms < 3200; start_ms += 110) {
+        const unsigned end_ms = start_ms + 15000;
+        char trace[128];
+        const struct rdt_link_files files = {.read = read_text, .ctx = trace};
+        const struct transfer_config config = {.forward = "trace=pause,loss=12%,delay=20ms",
+                                               .back = "delay=20ms",
+                                               .files = &files,
+                                               .message_len = 16384,
+                                               .warm_up_s = end_ms / 1e3 + 1,
+                                               .seconds = 3,
+                                               .seed = suite_seed(0)};
+
+        (void)snprintf(trace, sizeof trace, "time_s,rate_mbit\n0,5\n%.2f,0\n%.2f,5\n100,5\n",
+                       start_ms / 1e3, end_ms / 1e3);
+        const double mbit = transfer_run(&config).goodput_mbit;
+
+        ck_assert_msg(mbit >= 3, "%.2f Mbit/s after a pause from %u ms", mbit, start_ms);
+    }
+}
+END_TEST
+
 START_TEST(cc_links__a_policer_is_not_flooded)
 {
     const struct link_case cases[] = {
@@ -248,6 +284,7 @@ int main(int argc, char **argv)
         cc_links__a_varying_link_is_used_without_filling_its_queue,
         cc_links__a_steady_link_keeps_no_queue,
         cc_links__the_rate_is_back_at_once_after_a_pause,
+        cc_links__a_long_pause_leaves_no_silence,
         cc_links__a_policer_is_not_flooded,
         cc_links__a_lifted_policer_is_noticed,
         cc_links__random_loss_is_no_policer,

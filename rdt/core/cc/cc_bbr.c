@@ -760,6 +760,7 @@ static void end_silence(struct cc *cc, uint64_t now_ns)
     } else {
         cc->cwnd_bytes = b->paused_cwnd_bytes;
     }
+    cc_policer_on_pause(&b->policer);
     b->paused_cwnd_bytes = 0;
 }
 

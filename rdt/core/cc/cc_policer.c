@@ -155,6 +155,11 @@ void cc_policer_on_spurious(struct cc_policer *p, uint64_t bytes)
     p->slice.lost_bytes -= cc_least(p->slice.lost_bytes, bytes);
 }
 
+void cc_policer_on_pause(struct cc_policer *p)
+{
+    p->lossy_count = 0;
+}
+
 uint64_t cc_policer_pacing(const struct cc_policer *p, uint64_t rate)
 {
     return p->limit > 0 ? cc_least(rate, p->limit) : rate;

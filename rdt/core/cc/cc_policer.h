@@ -49,6 +49,9 @@ void cc_policer_on_ack(struct cc_policer *p, const struct cc_model *m, const str
 void cc_policer_on_loss(struct cc_policer *p, const struct cc_loss *loss);
 void cc_policer_on_spurious(struct cc_policer *p, uint64_t bytes);
 
+/* The link has paused.  A rate measured across that time would be far too low. */
+void cc_policer_on_pause(struct cc_policer *p);
+
 /* Returns `rate`, or the limit if that is lower. */
 uint64_t cc_policer_pacing(const struct cc_policer *p, uint64_t rate);
 

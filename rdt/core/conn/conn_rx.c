@@ -166,6 +166,8 @@ static uint64_t measure(struct conn *c, const struct ack *ack, const struct rate
 
     if (!sample->has_packet || sample->newest_seq != ack->ranges[0].last || is_repeated(c, ack))
         return 0;
+    if (sample->newest_sent_ns < c->rtt.resumed_ns)
+        return 0;
     rtt_sample(&c->rtt, rtt_ns, delay_ns);
     return rtt_ns > delay_ns ? rtt_ns - delay_ns : 1;
 }
@@ -287,6 +289,8 @@ static bool on_ack(struct conn *c, const struct ack *ack, uint64_t seq, uint64_t
     for (unsigned i = 0; i < ack->range_count; i++)
         on_range(c, ack->ranges[i], &sample, arrived_ns, now_ns);
     take_marks(c, ack, c->sent.acked_end > acked_end, &sample, now_ns);
+    if (c->is_collapsed && sample.has_packet)
+        rtt_on_resumed(&c->rtt, now_ns - cc_most(c->acked_ns, sample.oldest_sent_ns), now_ns);
     c->urgent = 0;
     const bool has_waited =
         was_away ? passes_over(c, &sample, now_ns) : follows_absence(c, &sample, now_ns);

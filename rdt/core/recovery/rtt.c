@@ -14,6 +14,7 @@ void rtt_sample(struct rtt *rtt, uint64_t sample_ns, uint64_t ack_delay_ns)
     uint64_t adjusted = sample_ns > 0 ? sample_ns : 1;
     uint64_t off;
 
+    rtt->resumed_ns = 0;
     if (rtt->min_ns == 0 || adjusted < rtt->min_ns)
         rtt->min_ns = adjusted;
     /* Taking the delay off must not give less than the path has ever shown. */
@@ -35,6 +36,13 @@ void rtt_sample(struct rtt *rtt, uint64_t sample_ns, uint64_t ack_delay_ns)
 void rtt_on_persistent_congestion(struct rtt *rtt)
 {
     rtt->min_ns = 0;
+}
+
+/* Two pauses with no sample between them may be the round trips of a much longer path. */
+void rtt_on_resumed(struct rtt *rtt, uint64_t silence_ns, uint64_t now_ns)
+{
+    if (silence_ns >= RTT_PAUSE_NS && rtt->resumed_ns == 0 && rtt->smoothed_ns > 0)
+        rtt->resumed_ns = now_ns;
 }
 
 uint64_t rtt_smoothed_ns(const struct rtt *rtt)

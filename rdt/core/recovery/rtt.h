@@ -12,14 +12,16 @@
 enum {
     RTT_GRANULARITY_NS = 50000, /* below this no timer is worth setting */
     RTT_INITIAL_NS = 100000000, /* assumed before the first sample */
+    RTT_PAUSE_NS = 1000000000,  /* a shorter silence counts as the path's own variation */
 };
 
 struct rtt {
     uint64_t smoothed_ns; /* 0 until the first sample */
     uint64_t var_ns;
     uint64_t latest_ns;
-    uint64_t min_ns; /* without taking the ack delay off; 0 until the first sample, or
-                        the next one where the path may have changed */
+    uint64_t min_ns;     /* without taking the ack delay off; 0 until the first sample, or
+                            the next one where the path may have changed */
+    uint64_t resumed_ns; /* when a pause ended; 0 once a later packet has given a sample */
 };
 
 void rtt_init(struct rtt *rtt);
@@ -30,6 +32,10 @@ void rtt_sample(struct rtt *rtt, uint64_t sample_ns, uint64_t ack_delay_ns);
 
 /* Nothing comes back: the path may be another, longer one (section 5.2). */
 void rtt_on_persistent_congestion(struct rtt *rtt);
+
+/* An ACK has ended persistent congestion after `silence_ns`.  Packets sent before resumed_ns must
+ * give no sample: they would stretch the probe timeout to the length of the pause. */
+void rtt_on_resumed(struct rtt *rtt, uint64_t silence_ns, uint64_t now_ns);
 
 /* The estimate, or RTT_INITIAL_NS before the first sample. */
 uint64_t rtt_smoothed_ns(const struct rtt *rtt);
