@@ -56,8 +56,8 @@ END_TEST
 START_TEST(cc_links__a_varying_link_is_used_without_filling_its_queue)
 {
     const struct link_case cases[] = {
-        {"lte,queue=2m", "delay=20ms", 0.87, 400, 1.1},
-        {"wifi-busy,queue=2m", "wifi-busy", 0.85, 200, 1.1},
+        {"lte,queue=2m", "delay=20ms", 0.87, 330, 1.1},
+        {"wifi-busy,queue=2m", "wifi-busy", 0.85, 160, 1.1},
     };
 
     check_cases(cases, COUNT(cases), 40, 2);
@@ -221,6 +221,56 @@ START_TEST(cc_links__flows_share_a_deep_queue)
 }
 END_TEST
 
+struct sharing_case {
+    const char *forward;
+    const char *back;
+    enum rdt_cc other;
+    double least_index; /* the mean over several seeds */
+};
+
+/* Jain's index of the default algorithm and another flow that starts a little later. */
+static double fairness(const struct sharing_case *c, uint64_t seed)
+{
+    const struct flow_config first = {.forward = c->forward,
+                                      .back = c->back,
+                                      .start_ns = SIM_S(1),
+                                      .measure_from_ns = SIM_S(11),
+                                      .duration_ns = SIM_S(41),
+                                      .seed = seed};
+    struct flow_config configs[2] = {first, first};
+    struct flow_result results[2];
+
+    configs[1].algorithm = c->other;
+    configs[1].start_ns += SIM_MS(700);
+    flow_run_all(configs, 2, results);
+    const double ours = results[0].received_bps;
+    const double theirs = results[1].received_bps;
+
+    return (ours + theirs) * (ours + theirs) / (2 * (ours * ours + theirs * theirs));
+}
+
+START_TEST(cc_links__flows_share_an_uneven_link)
+{
+    enum { SEEDS = 6 };
+    const char *const bunched = "delay=5ms,bunch=0:100ms";
+    const struct sharing_case cases[] = {
+        {"rate=20mbit,delay=5ms,queue=100k", bunched, RDT_CC_CUBIC, 0.9},
+        {"rate=20mbit,delay=5ms,queue=500k", bunched, RDT_CC_CUBIC, 0.83},
+        {"rate=20mbit,delay=5ms,queue=500k", bunched, RDT_CC_AUTO, 0.93},
+        {"lte", "delay=20ms", RDT_CC_AUTO, 0.94},
+    };
+
+    for (const struct sharing_case *c = cases; c < cases + COUNT(cases); c++) {
+        double mean = 0;
+
+        for (unsigned i = 0; i < SEEDS; i++)
+            mean += fairness(c, suite_seed(i)) / SEEDS;
+        ck_assert_msg(mean >= c->least_index, "%s beside algorithm %d: index %.3f", c->forward,
+                      (int)c->other, mean);
+    }
+}
+END_TEST
+
 enum { WARM_UP_REQUESTS = 3 };
 
 struct requests {
@@ -290,6 +340,7 @@ int main(int argc, char **argv)
         cc_links__random_loss_is_no_policer,
         cc_links__losses_do_not_fill_a_narrow_return_path,
         cc_links__flows_share_a_deep_queue,
+        cc_links__flows_share_an_uneven_link,
         cc_links__no_request_on_a_warm_connection_is_slow,
     };
 

@@ -408,6 +408,9 @@ static void end_round(struct cc *cc, const struct cc_ack *ack)
         b->longer_rate = cc_most(b->longer_rate, cc->model.last.rate);
     if (kept < CC_ONE) {
         reduce(cc, ack, kept, cc->model.last.tally.lost_bytes);
+        if (b->up_ns > 0) /* a start-up overflows the queue even when it is alone */
+            cc_uneven_on_congestion(&b->uneven, &cc->model.last.tally, is_clean(b),
+                                    cc->datagram_bytes);
     } else if (b->marked_bytes > 0) {
         yield_to_marks(cc, ack);
     } else {
@@ -470,11 +473,10 @@ static bool is_min_rtt_old(const struct cc *cc, uint64_t now_ns)
 
     if (m->min_rtt_ns == 0)
         return false;
-    if (cc->bbr.uneven.is_active) /* long round trips are usual there, and a pause costs more */
-        return now_ns - m->min_rtt_at_ns >
-               (cc_uneven_doubts_rtt(&cc->bbr.uneven, m) ? pause_often_ns : 2 * min_rtt_window_ns);
     if (now_ns - m->min_rtt_at_ns > min_rtt_window_ns)
         return true;
+    if (cc->bbr.uneven.is_active)
+        return false; /* long round trips are usual there */
     return cc->bbr.longer_rounds >= LONGER_ROUNDS && now_ns > again_ns &&
            (!cc->bbr.is_same_way || m->min_rtt_at_ns > again_ns);
 }
@@ -490,11 +492,6 @@ static bool has_drained_by_itself(const struct cc *cc, const struct cc_ack *ack)
     return was_alone || (m->drained_ns > m->min_rtt_at_ns && !may_be_new_route);
 }
 
-static void renew_min_rtt(struct cc *cc, uint64_t now_ns)
-{
-    cc_model_renew_min_rtt(&cc->model, cc_uneven_confirm_rtt(&cc->bbr.uneven, &cc->model), now_ns);
-}
-
 static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
 {
     struct cc_bbr *b = &cc->bbr;
@@ -505,7 +502,7 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
         if (!is_min_rtt_old(cc, ack->now_ns))
             return;
         if (has_drained_by_itself(cc, ack)) {
-            renew_min_rtt(cc, ack->now_ns);
+            cc_model_renew_min_rtt(&cc->model, ack->now_ns);
             return;
         }
         b->is_same_way =
@@ -526,7 +523,7 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
     if (b->uneven.is_active && ack->sample->newest_sent_ns + probe_ns < b->probe_until_ns)
         return; /* this packet left before the queue had drained */
     old_ns = cc->model.min_rtt_ns;
-    renew_min_rtt(cc, ack->now_ns);
+    cc_model_renew_min_rtt(&cc->model, ack->now_ns);
     if (cc->model.min_rtt_ns >= old_ns + old_ns / 2) {
         b->is_same_way = false;
         cc_bounds_lift(&b->bounds); /* they were of the queue on another way */

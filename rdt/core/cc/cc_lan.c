@@ -80,7 +80,7 @@ static void steer(struct cc *cc, const struct cc_ack *ack)
 static void lan_on_ack(struct cc *cc, const struct cc_ack *ack)
 {
     if (ack->now_ns - cc->model.min_rtt_at_ns > min_rtt_window_ns)
-        cc_model_renew_min_rtt(&cc->model, cc->model.recent_rtt_ns, ack->now_ns);
+        cc_model_renew_min_rtt(&cc->model, ack->now_ns);
     if (ack->lost_bytes > 0)
         take_loss(cc, &(struct cc_loss){.now_ns = ack->now_ns,
                                         .lost_bytes = ack->lost_bytes,

@@ -240,10 +240,10 @@ void cc_model_on_spurious(struct cc_model *m, uint64_t bytes)
     m->current.tally.lost_bytes -= cc_least(m->current.tally.lost_bytes, bytes);
 }
 
-void cc_model_renew_min_rtt(struct cc_model *m, uint64_t rtt_ns, uint64_t now_ns)
+void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns)
 {
-    if (rtt_ns != UINT64_MAX)
-        m->min_rtt_ns = rtt_ns;
+    if (m->recent_rtt_ns != UINT64_MAX)
+        m->min_rtt_ns = m->recent_rtt_ns;
     m->recent_rtt_ns = UINT64_MAX;
     m->min_rtt_at_ns = now_ns;
 }

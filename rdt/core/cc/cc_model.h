@@ -96,8 +96,8 @@ void cc_model_on_spurious(struct cc_model *m, uint64_t bytes);
 /* What an ACK found lost, unless that left in the dark: that says nothing of the path. */
 uint64_t cc_model_lost(const struct cc_model *m, const struct cc_ack *ack);
 
-/* Forgets the shortest round trip in favour of `rtt_ns`.  UINT64_MAX keeps it. */
-void cc_model_renew_min_rtt(struct cc_model *m, uint64_t rtt_ns, uint64_t now_ns);
+/* Forgets the shortest round trip in favour of recent_rtt_ns, if there is one. */
+void cc_model_renew_min_rtt(struct cc_model *m, uint64_t now_ns);
 
 /* Forgets all samples of the rate, and takes `rate` as one of this round. */
 void cc_model_replace_rate(struct cc_model *m, uint64_t rate);

@@ -14,19 +14,24 @@ enum {
     JUMP_RTT_PART = 3,     /* other flows in a long queue cause jumps of up to this part of it */
     THINNED_BYTES = 36000, /* that an ACK covers on a steady path if the one before was lost */
     MEAN_NS = 200 * MS,    /* the mean rate's memory, or two round trips */
-    PEAK_OVER_MEAN = 2,    /* a higher peak rate is out of date */
+    PEAK_GAIN = 1500,      /* in thousandths of the mean; a higher peak rate is out of date */
     QUEUE_NS = 30 * MS,    /* in the target, but within these thousandths of the minimum RTT: */
     QUEUE_RTT_LEAST = 750,
     QUEUE_RTT_MOST = 2000,
-    HEADROOM_BYTES = 12000,  /* in the target, for packets that the peer has not acknowledged yet */
-    CORRECTION_NS = 50 * MS, /* to reach the target, or one round trip */
-    SLOWEST_GAIN = 250,      /* in thousandths of the mean rate */
-    BUNCHES = 2,             /* a bunch is at most one window, so this lets the window grow */
-    BUNCHES_MAX_NS = 1000 * MS,
-    RTT_DOUBT_NS = 10 * MS,
+    HEADROOM_BYTES = 12000,      /* in the target, for packets whose ACK the peer delays */
+    HEADROOM_LEAST_BYTES = 3000, /* a slow link gets only this, */
+    HEADROOM_NS = 15 * MS,       /* and what it carries in this time */
+    CORRECTION_NS = 50 * MS,     /* to reach the target, or one round trip */
+    SLOWEST_GAIN = 100,          /* in thousandths of the mean rate */
+    BUNCH_GAIN = 1500,           /* a bunch is at most one window, so this lets the window grow */
+    BUNCHES_MAX_NS = 300 * MS,   /* at the mean rate; this much is queued if the link stops */
+    BUNCH_MEMORY_NS = 1000 * MS,
+    OVERFLOW_SHARE = 30,    /* an overflow loses so many thousandths of a round, */
+    OVERFLOW_DATAGRAMS = 2, /* and more datagrams than these */
 };
 
-static const uint64_t memory_ns = 4000000000; /* of jumps and bunches */
+static const uint64_t memory_ns = 4000000000;      /* of jumps */
+static const uint64_t suspension_ns = 15000000000; /* CUBIC fills a queue again within it */
 
 static uint64_t excess(uint64_t value, uint64_t over)
 {
@@ -74,15 +79,26 @@ void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struc
     if (u->acked_ns > 0 && cc_model_rate(m) > 0) {
         u->late_ns = faded(u->late_ns, elapsed_ns, memory_ns);
         u->late_ns += cc_least(jump_ns(u, m, ack), JUMP_MAX_NS);
-        u->is_active = u->late_ns > (u->is_active ? INACTIVE_NS : ACTIVE_NS);
-        u->bunch_bytes = cc_most(faded(u->bunch_bytes, elapsed_ns, memory_ns), m->early_bytes);
+        u->is_uneven = u->late_ns > (u->is_uneven ? INACTIVE_NS : ACTIVE_NS);
+        u->is_active = u->is_uneven && ack->now_ns >= u->suspended_until_ns;
+        u->bunch_bytes =
+            cc_most(faded(u->bunch_bytes, elapsed_ns, BUNCH_MEMORY_NS), m->early_bytes);
         if (!is_draining)
             update_mean(u, m, ack);
     }
-    if (ack->rtt_ns > 0)
-        u->measured_rtt_ns = cc_least(u->measured_rtt_ns, ack->rtt_ns);
     u->acked_ns = ack->now_ns;
     u->sent_ns = cc_most(u->sent_ns, ack->sample->newest_sent_ns);
+}
+
+void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round, bool is_clean,
+                             uint64_t datagram_bytes)
+{
+    const bool is_suspended = u->acked_ns < u->suspended_until_ns;
+    const bool is_overflow = is_clean && cc_tally_share(round) >= OVERFLOW_SHARE &&
+                             round->lost_bytes > OVERFLOW_DATAGRAMS * datagram_bytes;
+
+    if (is_overflow || is_suspended)
+        u->suspended_until_ns = u->acked_ns + suspension_ns;
 }
 
 static uint64_t mean_rate(const struct cc_uneven *u, const struct cc_model *m)
@@ -94,7 +110,7 @@ static uint64_t mean_rate(const struct cc_uneven *u, const struct cc_model *m)
 
 static uint64_t peak_rate(const struct cc_model *m, uint64_t mean)
 {
-    return cc_least(cc_model_rate(m), PEAK_OVER_MEAN * mean);
+    return cc_least(cc_model_rate(m), cc_scaled(mean, PEAK_GAIN));
 }
 
 static uint64_t target_bytes(const struct cc_model *m, uint64_t mean)
@@ -103,8 +119,9 @@ static uint64_t target_bytes(const struct cc_model *m, uint64_t mean)
     const uint64_t most_ns = cc_scaled(m->min_rtt_ns, QUEUE_RTT_MOST);
     const uint64_t queue_ns = cc_most(least_ns, cc_least(QUEUE_NS, most_ns));
     const uint64_t bdp = rate_bytes_in(peak_rate(m, mean), m->min_rtt_ns);
+    const uint64_t headroom = HEADROOM_LEAST_BYTES + rate_bytes_in(mean, HEADROOM_NS);
 
-    return bdp + rate_bytes_in(mean, queue_ns) + HEADROOM_BYTES;
+    return bdp + rate_bytes_in(mean, queue_ns) + cc_least(headroom, HEADROOM_BYTES);
 }
 
 uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
@@ -128,22 +145,7 @@ uint64_t cc_uneven_window(const struct cc_uneven *u, const struct cc_model *m, u
         return bytes;
     const uint64_t mean = mean_rate(u, m);
     const uint64_t bunches =
-        cc_least(BUNCHES * u->bunch_bytes, rate_bytes_in(mean, BUNCHES_MAX_NS));
+        cc_least(cc_scaled(u->bunch_bytes, BUNCH_GAIN), rate_bytes_in(mean, BUNCHES_MAX_NS));
 
     return cc_most(bytes, target_bytes(m, mean) + bunches);
-}
-
-uint64_t cc_uneven_confirm_rtt(struct cc_uneven *u, const struct cc_model *m)
-{
-    const uint64_t confirmed_ns = cc_most(u->measured_rtt_ns, m->min_rtt_ns);
-
-    if (m->recent_rtt_ns == UINT64_MAX)
-        return m->min_rtt_ns;
-    u->measured_rtt_ns = m->recent_rtt_ns;
-    return u->is_active ? cc_least(m->recent_rtt_ns, confirmed_ns) : m->recent_rtt_ns;
-}
-
-bool cc_uneven_doubts_rtt(const struct cc_uneven *u, const struct cc_model *m)
-{
-    return u->measured_rtt_ns > m->min_rtt_ns + m->min_rtt_ns / 2 + RTT_DOUBT_NS;
 }

@@ -13,31 +13,39 @@
  *   - The pacing rate bounds the queue.  It is the mean delivery rate, corrected so that the bytes
  *     in flight just after an ACK approach a *target*: the BDP and a short queue.  That queue lets
  *     the link use a sudden rise in capacity, which the mean rate then follows.
- *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by twice the
- *     largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A link
+ *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.5 times
+ * the largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A link
  *     that merely stops and resumes makes no bunch, so little is added to its queue meanwhile.
  *
  * A path counts as uneven while its round trip repeatedly jumps by more than BBR's own window
  * absorbs.  Steady paths, which need no queue at all, are left alone.
+ *
+ * Sending on between ACKs would take most of a full queue from flows that wait for theirs.  So an
+ * overflow suspends both corrections, until the path has shown no congestion for a while.
  */
 
 #include "cc_model.h"
 
 /* All zero at first. */
 struct cc_uneven {
-    bool is_active;
+    bool is_uneven;
+    bool is_active; /* is_uneven, and not suspended */
+    uint64_t suspended_until_ns;
     uint64_t acked_ns;    /* when the previous ACK came */
     uint64_t sent_ns;     /* when its newest packet left */
     uint64_t late_ns;     /* fading sum of the round trip's jumps */
     uint64_t bunch_bytes; /* fading maximum */
     uint64_t mean_bytes;  /* fading sums, whose quotient is the mean rate */
     uint64_t mean_ns;
-    uint64_t measured_rtt_ns; /* the last measurement of the minimum RTT, or a lower sample since */
 };
 
 /* is_draining: the sender has slowed down on purpose, so this ACK does not show the mean rate. */
 void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struct cc_ack *ack,
                       bool is_draining);
+
+/* The round that the latest ACK ended was congested.  is_clean: the path has no random loss. */
+void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round, bool is_clean,
+                             uint64_t datagram_bytes);
 
 /* Replaces the model's rate for pacing while is_active.  In bytes per second. */
 uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
@@ -45,12 +53,5 @@ uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
 
 /* Takes BBR's own window, and returns it unchanged on a steady path. */
 uint64_t cc_uneven_window(const struct cc_uneven *u, const struct cc_model *m, uint64_t bytes);
-
-/* Records the model's recent_rtt_ns as a measurement of the minimum RTT, and returns the value to
- * believe.  One measurement may fall into a pause, so on an uneven path a rise takes two. */
-uint64_t cc_uneven_confirm_rtt(struct cc_uneven *u, const struct cc_model *m);
-
-/* Whether a large rise is waiting for its second measurement. */
-bool cc_uneven_doubts_rtt(const struct cc_uneven *u, const struct cc_model *m);
 
 #endif
