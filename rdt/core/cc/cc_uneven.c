@@ -13,6 +13,7 @@ enum {
     INACTIVE_NS = 2 * MS,
     JUMP_RTT_PART = 3,     /* other flows in a long queue cause jumps of up to this part of it */
     THINNED_BYTES = 36000, /* that an ACK covers on a steady path if the one before was lost */
+    TWO_WAY_RATIO = 8,     /* a peer that sends less by this factor sends no bulk data */
     MEAN_NS = 200 * MS,    /* the mean rate's memory, or two round trips */
     PEAK_GAIN = 1500,      /* in thousandths of the mean; a higher peak rate is out of date */
     QUEUE_NS = 30 * MS,    /* in the target, but within these thousandths of the minimum RTT: */
@@ -56,7 +57,16 @@ static uint64_t jump_ns(const struct cc_uneven *u, const struct cc_model *m,
     const uint64_t rise_ns = excess(rtt_ns, previous_rtt_ns + usual_ns);
     const uint64_t bytes = cc_least(ack->sample->acked_bytes + ack->lost_bytes, THINNED_BYTES);
 
-    return rise_ns > 0 ? excess(rise_ns, rate_time_of(cc_model_rate(m), bytes)) : 0;
+    if (rise_ns == 0)
+        return 0;
+    const uint64_t late_ns = excess(rise_ns, rate_time_of(cc_model_rate(m), bytes));
+    const uint64_t spacing_ns = rate_time_of(cc_model_rate(m), THINNED_BYTES);
+
+    if (u->peer_bytes <= u->own_bytes / TWO_WAY_RATIO)
+        return late_ns;
+    /* The ACK may have waited behind the peer's own data.  Only a silence shows a bunch then, and
+     * on a slow path not even that. */
+    return spacing_ns > JUMP_MAX_NS ? 0 : cc_least(late_ns, excess(ack->silence_ns, spacing_ns));
 }
 
 /* The application's idle time does not count, and a long pause counts only as a short one. */
@@ -77,6 +87,10 @@ void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struc
     const uint64_t elapsed_ns = excess(ack->now_ns, u->acked_ns);
 
     if (u->acked_ns > 0 && cc_model_rate(m) > 0) {
+        const uint64_t received = ack->payload_received - u->payload_received;
+
+        u->own_bytes = faded(u->own_bytes, elapsed_ns, memory_ns) + ack->sample->acked_bytes;
+        u->peer_bytes = faded(u->peer_bytes, elapsed_ns, memory_ns) + received;
         u->late_ns = faded(u->late_ns, elapsed_ns, memory_ns);
         u->late_ns += cc_least(jump_ns(u, m, ack), JUMP_MAX_NS);
         u->is_uneven = u->late_ns > (u->is_uneven ? INACTIVE_NS : ACTIVE_NS);
@@ -87,6 +101,7 @@ void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struc
             update_mean(u, m, ack);
     }
     u->acked_ns = ack->now_ns;
+    u->payload_received = ack->payload_received;
     u->sent_ns = cc_most(u->sent_ns, ack->sample->newest_sent_ns);
 }
 

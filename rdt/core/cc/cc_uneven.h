@@ -14,8 +14,8 @@
  *     in flight just after an ACK approach a *target*: the BDP and a short queue.  That queue lets
  *     the link use a sudden rise in capacity, which the mean rate then follows.
  *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.5 times
- * the largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A link
- *     that merely stops and resumes makes no bunch, so little is added to its queue meanwhile.
+ *     the largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A
+ *     link that merely stops and resumes makes no bunch, so little is added to its queue.
  *
  * A path counts as uneven while its round trip repeatedly jumps by more than BBR's own window
  * absorbs.  Steady paths, which need no queue at all, are left alone.
@@ -31,8 +31,11 @@ struct cc_uneven {
     bool is_uneven;
     bool is_active; /* is_uneven, and not suspended */
     uint64_t suspended_until_ns;
-    uint64_t acked_ns;    /* when the previous ACK came */
-    uint64_t sent_ns;     /* when its newest packet left */
+    uint64_t acked_ns;         /* when the previous ACK came */
+    uint64_t sent_ns;          /* when its newest packet left */
+    uint64_t payload_received; /* cc_ack.payload_received at that ACK */
+    uint64_t own_bytes;        /* fading sums of the data in each direction */
+    uint64_t peer_bytes;
     uint64_t late_ns;     /* fading sum of the round trip's jumps */
     uint64_t bunch_bytes; /* fading maximum */
     uint64_t mean_bytes;  /* fading sums, whose quotient is the mean rate */
