@@ -38,10 +38,14 @@ void rtt_on_persistent_congestion(struct rtt *rtt)
     rtt->min_ns = 0;
 }
 
+/* A shorter silence may be the queue of a link that has slowed down.  Without its samples, probes
+ * would fill that queue further. */
+static const uint64_t pause_ns = 3000000000;
+
 /* Two pauses with no sample between them may be the round trips of a much longer path. */
 void rtt_on_resumed(struct rtt *rtt, uint64_t silence_ns, uint64_t now_ns)
 {
-    if (silence_ns >= RTT_PAUSE_NS && rtt->resumed_ns == 0 && rtt->smoothed_ns > 0)
+    if (silence_ns >= pause_ns && rtt->resumed_ns == 0 && rtt->smoothed_ns > 0)
         rtt->resumed_ns = now_ns;
 }
 

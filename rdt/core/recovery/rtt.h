@@ -12,7 +12,6 @@
 enum {
     RTT_GRANULARITY_NS = 50000, /* below this no timer is worth setting */
     RTT_INITIAL_NS = 100000000, /* assumed before the first sample */
-    RTT_PAUSE_NS = 1000000000,  /* a shorter silence counts as the path's own variation */
 };
 
 struct rtt {
