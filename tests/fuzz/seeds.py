@@ -147,11 +147,11 @@ def endpoint():
     ordered = b"".join(send(0, 1, 2, n) for n in range(6))
 
     def early(length: int, pool_doublings: int = 3, message_doublings: int = 0) -> bytes:
-        """A small message fetches the early window, and the second is then offered."""
+        """A first offer fetches the early window, and the second uses it."""
         sides = bytes([pool_doublings << 5 | 5, 7, 7, 3, message_doublings]) * 2
-        return honest + sides + connect + turn + send(0, 32, 1, 256) + turn + send(0, 32, 1, length) + turn
+        return honest + sides + connect + turn + send(0, 32, 1, 3000) + turn + send(0, 32, 1, length) + turn
 
-    post_second, refuse, cancel_second = b"\x83\0\1\1\1\0", b"\x95\0", b"\x14\1"
+    post_second, refuse, cancel_second = b"\x83\0\1\1\1\0", b"\x95\1", b"\x14\1"
     put("endpoint", {
         "early-posted-late": early(20000) + post_second + turn,
         "early-in-one-chunk": early(1000) + post_second + turn,

@@ -144,15 +144,17 @@ void inbox_push_event(struct inbox *inbox, enum rdt_event_kind kind, uint32_t sl
 /* ---------- chunks ---------- */
 
 /* The early window is of no use while buffers are posted ahead, or while the peer has sent so
- * little that its congestion window would make a large message wait anyway. */
+ * little that its congestion window would make a large message wait anyway.  A pool without a
+ * reserve was sized for other messages, so it waits for a large one. */
 static void plan_announcement(struct inbox *inbox, const struct inmsg *m)
 {
     const uint32_t warm_bytes = inbox->config.message_max / INBOX_WARM_SHARE;
     const bool was_cold = inbox->bytes_pooled < warm_bytes;
+    const bool has_reserve = inbox->config.bank->reserve > 0;
     const bool has_to_wait = m->offered && !m->is_early;
 
     inbox->bytes_pooled += m->len;
-    if (has_to_wait || (was_cold && inbox->bytes_pooled >= warm_bytes))
+    if (has_to_wait || (was_cold && has_reserve && inbox->bytes_pooled >= warm_bytes))
         inbox->early_copies = INBOX_EARLY_COPIES;
 }
 
