@@ -35,7 +35,8 @@ def check_settings(**train_keys):
 
 
 def gradients():
-    check_settings()
+    """Each node has one leaf. Unequal shares of more leaves would send further partial sums."""
+    check_settings(batch=64, leaf=32)
 
 
 def rounds():
