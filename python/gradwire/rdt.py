@@ -357,19 +357,19 @@ class Endpoint:
         if tcp:
             return cls(_dial_tcp(address, timeout, config))
 
-        def dial(wait_s: float) -> Self:
+        def dial(kind: type[Self], wait_s: float) -> Self:
             status = _function("dial")(byref(pointer), address.encode(), byref(config), _nanoseconds(wait_s))
             _check(status, f"connect to {address}", config.why)
-            return cls(pointer)
+            return kind(pointer)
 
         start = time.monotonic()
         try:
-            return dial(next(slices(timeout, _DIAL_S)))
+            return dial(cls, next(slices(timeout, _DIAL_S)))
         except Timeout:
             if _time_left(timeout, start) == 0:
                 raise
         # Each attempt starts a new handshake, so short ones would never finish on a slow path.
-        return _call_interruptibly(lambda: dial(_time_left(timeout, start)))
+        return _call_interruptibly(lambda: dial(cls, _time_left(timeout, start)))
 
     @property
     def is_tcp(self) -> bool:
