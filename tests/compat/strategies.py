@@ -180,7 +180,7 @@ def resume_auto(work, release="0.5.0"):
     steps = json_lines(work.text(f"{run}/run.jsonl"))
     assert trained(work, "replayed")["hashes"] == trained(work, run)["hashes"]
     # Neither all-reduce nor the steps on one node that lead back to it have a rule.
-    rounds = [step for step in steps if "rule" in step or (step["exchange"] == "deltas" and step["workers"] > 1)]
+    rounds = [step for step in steps if "rule" in step or (step.get("exchange") == "deltas" and step["workers"] > 1)]
     return {"steps": len(steps), "next_exchange": steps[before]["exchange"],
             "rules": sorted({step.get("rule", 0) for step in rounds})}
 
