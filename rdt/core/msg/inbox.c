@@ -153,7 +153,8 @@ static void plan_announcement(struct inbox *inbox, const struct inmsg *m)
     const bool has_reserve = inbox->config.bank->reserve > 0;
     const bool has_to_wait = m->offered && !m->is_early;
 
-    inbox->bytes_pooled += m->len;
+    if (was_cold)
+        inbox->bytes_pooled += m->len < warm_bytes ? m->len : warm_bytes;
     if (has_to_wait || (was_cold && has_reserve && inbox->bytes_pooled >= warm_bytes))
         inbox->early_copies = INBOX_EARLY_COPIES;
 }

@@ -135,7 +135,7 @@ struct inbox {
     uint64_t messages_gapped;
     uint64_t bytes_new;
     uint64_t bytes_missing;
-    uint64_t bytes_pooled; /* of all messages that began without a posted buffer */
+    uint32_t bytes_pooled; /* of messages without a posted buffer, until the connection is warm */
     uint8_t early_copies;  /* ACK blocks that are still to announce the early window */
     bool grant_fresh;      /* there is one that was in no block yet */
     bool has_lanes;        /* what the next points to was written */
