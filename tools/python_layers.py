@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Checks that the Python package's imports obey the layers of docs/architecture.md. tools/layers.py runs it.
+"""Checks that the Python package's imports obey the layers of docs/design/source.md. tools/layers.py runs it.
 
 Every import statement counts, also one inside a function or only for types.
 """

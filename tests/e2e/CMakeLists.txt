@@ -258,6 +258,8 @@ endforeach()
 
 gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)
+gradwire_script_test(NAME e2e_tutorial LABELS e2e netns slow long TIMEOUT 180
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/tutorial.py)
 
 foreach(case keygen capture_holds_no_plaintext)
   gradwire_script_test(NAME e2e_${case} LABELS e2e TIMEOUT 120

@@ -16,6 +16,7 @@ import sys
 import gradwire as e2e
 import manual
 from gradwire import BIN, ENDLESS, PATIENCE, ROOT, Place, check, finish, steps_done, wait_until, write_idx
+from PIL import Image
 
 ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 LOCAL = {"coordinator-host": "127.0.0.1"}
@@ -91,6 +92,34 @@ def data():
         check(len((place.path / "out.csv").read_text().splitlines()) == 3, "out.csv does not have two predictions")
 
 
+def tables():
+    with checkout() as place:
+        write_table(place.path / "titanic.csv", "Fare,Survived", lambda i: f"{3 + i % 2 + i / 99:.2f},{i % 2}")
+        for words in manual.commands("tables"):
+            run(place, words)
+        check(place.summary("runs/titanic")["beats_baseline"], "the model has learned nothing")
+
+
+def images():
+    with checkout() as place:
+        for folder, shade, count in (("photos/cats", 20, 10), ("photos/dogs", 200, 10), ("new-photos", 205, 1)):
+            (place.path / folder).mkdir(parents=True)
+            for i in range(count):
+                Image.new("L", (8, 8), shade + i).save(place.path / folder / f"{i}.png")
+        for words in manual.commands("images"):
+            run(place, words)
+        check((place.path / "out.csv").read_text().splitlines()[1].startswith("dogs,"), "the prediction is not dogs")
+
+
+def python():
+    environment = os.environ | {"PYTHONPATH": str(ROOT / "python"), "GRADWIRE_BIN": str(BIN)}
+    with checkout() as place:
+        for page, expected in (("python", "different"), ("python-messages", "hello")):
+            (program,) = manual.blocks(page, "python")
+            output, _ = finish(place.start(sys.executable, "-B", "-c", program, env=environment))
+            check(expected in output, f"{page}.md printed {output}")
+
+
 def clusters_and_troubleshooting():
     train, join = manual.commands("clusters", changes=LOCAL)
     doctor = manual.command("troubleshooting", changes=LOCAL)
@@ -159,12 +188,18 @@ def matrix_service():
         finish(service)
 
 
-if __name__ == "__main__":
+def isolate():
+    """Starts this script again in a network namespace, unless it is there already."""
     if "GUIDES_ISOLATED" not in os.environ:
         if subprocess.run([*ISOLATED, "true"], check=False).returncode:
             print("skipped: needs network namespaces")
             sys.exit(77)
         environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
         os.execvpe(ISOLATED[0], [*ISOLATED, sys.executable, "-B", *sys.argv], environment | {"GUIDES_ISOLATED": "1"})
-    e2e.main({case.__name__: case for case in (quickstart, readme_cluster, training, data, clusters_and_troubleshooting,
+
+
+if __name__ == "__main__":
+    isolate()
+    e2e.main({case.__name__: case for case in (quickstart, readme_cluster, training, data, tables, images,
+                                               python, clusters_and_troubleshooting,
                                                dashboard_and_monitoring, inference, matmul, matrix_service)})

@@ -27,8 +27,12 @@ def opening(page):
     return "".join(re.split(r"(?m)^## ", (ROOT / f"docs/guide/{page}.md").read_text())[:2])
 
 
+def fenced(text, language):
+    return re.findall(rf"(?ms)^```{language}\n(.*?)^```", text)
+
+
 def blocks(page, language):
-    return re.findall(rf"(?ms)^```{language}\n(.*?)^```", opening(page))
+    return fenced(opening(page), language)
 
 
 def lines(page, start=""):

@@ -43,6 +43,13 @@ assert torch.equal(torch.load("model.pt")["weight"], model.weight)
 """)
         start_script(self, manual.command("elastic", "python")).result()
 
+    @forked
+    def test_data_and_checkpoints(self):
+        for guide in ("elastic-data", "elastic-checkpoints"):
+            exec(manual.PROBLEM, problem := {})
+            self.assertEqual(run_opening(guide, **problem)["run"].steps, 3)
+        self.assertTrue(torch.equal(torch.load("runs/mine/final.pt")["model"]["weight"], problem["model"].weight))
+
     def test_elastic_by_hand(self):
         Path("train.py").write_text(manual.elastic_script())
         local = local_address()

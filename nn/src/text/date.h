@@ -2,8 +2,9 @@
 #ifndef NN_DATE_H
 #define NN_DATE_H
 
-/* Reads dates and times of day in the spellings that docs/guide/data.md lists.  The day and the
- * time are those that are written, since the local time is what people's behaviour follows. */
+/* Reads dates and times of day in the spellings that docs/reference/table-formats.md lists.
+ * The day and the time are those that are written, since the local time is what people's behaviour
+ * follows. */
 
 #include "cell.h"
 
