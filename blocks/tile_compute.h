@@ -43,4 +43,7 @@ struct nn_gemm tile_gemm(const struct tile *tile, const struct block_data *data,
 bool tile_compute(struct tile_context *context, const struct tile *tile,
                   const struct block_data *data);
 
+/* The bytes that a thread needs beside the panels and C.  0: too few to plan for. */
+size_t tile_thread_len(const struct block *block);
+
 #endif

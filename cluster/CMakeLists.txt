@@ -32,6 +32,7 @@ target_link_libraries(secagg PRIVATE gradwire_options PkgConfig::SODIUM m)
 
 add_library(cluster STATIC
   proto/blocks.c
+  proto/ops/inference.c proto/ops/product.c proto/ops/search.c proto/ops/sum.c
   proto/body.c
   proto/elastic.c proto/split.c
   proto/federated.c

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/blocks.h>
 
+#include <cluster/proto/ops/op.h>
 #include <cluster/util/bytes.h>
 
-#include <math.h>
-
-enum { COST_PER_BYTE = 12, COST_PER_CALL = 10000, COST_PER_SCORE = 48 };
+enum { COST_PER_BYTE = 12, COST_PER_CALL = 10000 };
 
 static const double elements_max = 0x1p56;
 
@@ -31,16 +30,6 @@ static bool factors_ok(const struct block *block)
     return (block->m | block->n | block->k) <= INT32_MAX && (can_be_symmetric || !block->symmetric);
 }
 
-static bool search_ok(const struct block *block)
-{
-    const struct search_options *search = &block->search;
-    const bool has_rows = !block->transposed[BLOCK_A] && block->transposed[BLOCK_B];
-
-    return block->batch == 1 && has_rows && block->exact && block->k <= BLOCK_SEARCH_K_MAX &&
-           search->metric <= SEARCH_EUCLIDEAN && search->top <= INT32_MAX &&
-           !isnan(search->threshold);
-}
-
 bool block_ok(const struct block *block)
 {
     const double m = (double)block->m, n = (double)block->n, k = (double)block->k;
@@ -53,17 +42,16 @@ bool block_ok(const struct block *block)
     if (block->batch == 0 || block->m == 0 || block->n == 0 || block->k == 0 ||
         (double)block->batch * (m * k + k * n + m * n) > elements_max)
         return false;
-    switch (block->op) {
-    case BLOCK_MULTIPLY:
-        return factors_ok(block);
-    case BLOCK_COMBINE:
-        return is_plain && block->m == 1 && block->k <= BLOCK_TERMS_MAX;
-    case BLOCK_INFER:
-        return is_plain && !block->f64 && block->model_len > 0;
-    case BLOCK_SEARCH:
-        return factors_ok(block) && search_ok(block);
-    }
-    return false;
+    if ((unsigned)block->op >= BLOCK_OPS)
+        return false;
+    const struct shape_op *op = shape_op_of(block);
+    const bool has_valid_operands = op->has_factors ? factors_ok(block) : is_plain;
+    return has_valid_operands && (!op->is_valid || op->is_valid(block));
+}
+
+bool block_has_factors(const struct block *block)
+{
+    return shape_op_of(block)->has_factors;
 }
 
 enum block_type block_type_for(char kind, size_t item, bool f64)
@@ -90,16 +78,21 @@ size_t block_stored_item(const struct block *block, enum block_side side)
 
 size_t block_len(const struct block *block, enum block_side side)
 {
-    if (side >= BLOCK_C && block->op == BLOCK_SEARCH)
-        return 0;
+    const struct shape_op *op = shape_op_of(block);
+
     if (side >= BLOCK_C)
-        return block->batch * block->m * block->n * block_item(block);
-    if (side == BLOCK_A && block->op == BLOCK_COMBINE)
-        return block->k * sizeof(double);
-    if (side == BLOCK_B && block->op == BLOCK_INFER)
-        return block->model_len;
+        return op->result_len ? 0 : block->batch * block->m * block->n * block_item(block);
+    if (op->whole_len[side])
+        return op->whole_len[side](block);
     return (block->broadcast[side] ? 1 : block->batch) * (side == BLOCK_A ? block->m : block->n) *
            block->k * block_stored_item(block, side);
+}
+
+size_t block_result_len(const struct block *block, const void *start, size_t len)
+{
+    const struct shape_op *op = shape_op_of(block);
+
+    return op->result_len ? op->result_len(start, len) : block_len(block, BLOCK_C);
 }
 
 size_t block_widened_len(const struct block *block)
@@ -114,8 +107,9 @@ size_t block_widened_len(const struct block *block)
 
 double block_flops(const struct block *block)
 {
-    const double row = block->op == BLOCK_INFER ? (double)block->sample_flops
-                                                : 2 * (double)block->n * (double)block->k;
+    const struct shape_op *op = shape_op_of(block);
+    const double row =
+        op->row_flops ? op->row_flops(block) : 2 * (double)block->n * (double)block->k;
 
     return (double)block->batch * (double)block->m * row / (block->symmetric ? 2 : 1);
 }
@@ -124,10 +118,8 @@ double block_cost(const struct block *block)
 {
     const size_t bytes =
         block_len(block, BLOCK_A) + block_len(block, BLOCK_B) + block_len(block, BLOCK_C);
-
-    /* A search multiplies in f32 whatever its type, and then looks at each score. */
-    const double search_factor = 1 + COST_PER_SCORE / (2 * (double)block->k);
-    const double factor = block->op == BLOCK_SEARCH ? search_factor : block->f64 ? 2 : 1;
+    const struct shape_op *op = shape_op_of(block);
+    const double factor = op->flop_cost ? op->flop_cost(block) : block->f64 ? 2 : 1;
 
     return factor * block_flops(block) + (double)block->batch * COST_PER_CALL +
            COST_PER_BYTE * (double)bytes;

@@ -71,10 +71,7 @@ struct block {
 bool block_ok(const struct block *block);
 
 /* Whether it pairs each row of A with each column of B, so that its tiles share large panels. */
-static inline bool block_has_factors(const struct block *block)
-{
-    return block->op == BLOCK_MULTIPLY || block->op == BLOCK_SEARCH;
-}
+bool block_has_factors(const struct block *block);
 
 /* For elements of NumPy's kind 'b', 'u', 'i' or 'f' with `item` bytes.  Those that are at least as
  * wide as the arithmetic give BLOCK_WIDE, and are converted before they are sent. */
@@ -86,6 +83,9 @@ size_t block_stored_item(const struct block *block, enum block_side side);
 
 /* The stored bytes of one side.  A search's result has no fixed length, and counts as 0. */
 size_t block_len(const struct block *block, enum block_side side);
+
+/* The length of the block's result that begins with these bytes, or 0 if none does. */
+size_t block_result_len(const struct block *block, const void *start, size_t len);
 
 /* The bytes of the wide copies of its narrow operands. */
 size_t block_widened_len(const struct block *block);

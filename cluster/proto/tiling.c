@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/tiling.h>
 
+#include <cluster/proto/ops/op.h>
+
 #include <assert.h>
 #include <string.h>
 
@@ -55,7 +57,7 @@ static struct panel operand_panel(const struct block *whole, const struct block 
     const size_t batch = whole->broadcast[side] ? 1 : part->batch;
     const size_t start = whole->broadcast[side] ? 0 : matrix * all * k * item;
 
-    if (whole->op == (side == BLOCK_A ? BLOCK_COMBINE : BLOCK_INFER))
+    if (shape_op_of(whole)->whole_len[side])
         return (struct panel){0, 1, len, len};
     if (has_inner_rows(whole, side))
         return (struct panel){start + first * k * item, batch * some, k * item, k * item};
@@ -155,8 +157,8 @@ struct tile tiling_at(const struct block *whole, struct tiling tiling, uint64_t 
     part->batch = min(tiling.batch, whole->batch - matrix);
     part->m = min(tiling.m, whole->m - corner.row);
     part->n = min(tiling.n, whole->n - corner.column);
-    tile.first = whole->op == BLOCK_COMBINE ? corner.column : corner.row;
-    tile.last = tile.first + (whole->op == BLOCK_COMBINE ? part->n : part->m) - 1;
+    tile.first = shape_op_of(whole)->is_vector ? corner.column : corner.row;
+    tile.last = tile.first + (shape_op_of(whole)->is_vector ? part->n : part->m) - 1;
     tile.panels[BLOCK_A] = operand_panel(whole, part, BLOCK_A, matrix, corner.row);
     tile.panels[BLOCK_B] = operand_panel(whole, part, BLOCK_B, matrix, corner.column);
     tile.panels[BLOCK_C] = (struct panel){(result_row * whole->n + corner.column) * item,
@@ -212,6 +214,7 @@ struct tiling tiling_grid(const struct block *whole, uint64_t rows, uint64_t col
 struct tiling tiling_even(const struct block *whole, uint64_t parts)
 {
     const double worth = 1 + block_cost(whole) / TILE_COST_MIN;
+    const bool can_cut_columns = !shape_op_of(whole)->whole_len[BLOCK_B];
     uint64_t columns = 1;
 
     if ((double)parts > worth)
@@ -221,7 +224,7 @@ struct tiling tiling_even(const struct block *whole, uint64_t parts)
             .batch = ceil_div(whole->batch, parts), .m = whole->m, .n = whole->n};
     parts = ceil_div(parts, whole->batch);
     /* BLAS repacks A once per column of tiles and B once per row. */
-    for (uint64_t i = 2; i <= min(parts, whole->n) && whole->op != BLOCK_INFER; i++) {
+    for (uint64_t i = 2; i <= min(parts, whole->n) && can_cut_columns; i++) {
         if (parts % i == 0 &&
             i * whole->m + parts / i * whole->n < columns * whole->m + parts / columns * whole->n)
             columns = i;

@@ -4,25 +4,12 @@
 
 /* Choosing how to cut an operation.  Pure arithmetic. */
 
-#include <cluster/proto/tiling.h>
-
-/* The nodes that can take work.  Speeds are in block_cost per ns. */
-struct capacity {
-    uint32_t nodes;
-    double speed, slowest, fastest; /* of all together, and of one node */
-    double thread_speed;            /* of the fastest thread */
-    double link;                    /* of the coordinator, in bytes per ns */
-    double latency_ns, backlog_ns;
-    uint64_t memory; /* of the smallest node */
-};
+#include <coordinator/dispatch/ops/cutting.h>
 
 struct block_plan {
     struct tiling tiling;
     double ns; /* estimated; infinite if no tile fits the nodes */
 };
-
-/* Bytes of one slice's A and B, and of its tile's C: the least that a node must have. */
-uint64_t plan_memory(const struct block *whole, struct tiling tiling);
 
 /* The tiles of a product, search or sum.  They depend on the shape alone, so that C has the same
  * bits on any nodes.  The partial sums take at most 256 MiB. */

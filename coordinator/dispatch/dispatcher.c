@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/dispatcher.h>
 
+#include <blocks/ops/op.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/balance.h>
 #include <coordinator/dispatch/forecast.h>
+#include <coordinator/dispatch/ops/op.h>
 #include <coordinator/dispatch/peer_groups.h>
 
 #include <inttypes.h>
@@ -226,8 +228,7 @@ static bool open_tiles(struct operation *operation)
     const struct block *block = &operation->block;
     const uint64_t segments = tiling_segments(block, operation->tiling);
     const bool needs_partials = segments > 1 && !operation->partial_io.context;
-    /* Two copies of a search's tile may have had different bounds. */
-    const bool needs_hashes = block->exact && block->op != BLOCK_SEARCH;
+    const bool needs_hashes = block->exact && !dispatch_op_of(block)->is_adaptive;
 
     operation->blocks = tiling_count(block, operation->tiling);
     operation->needed = plan_memory(block, operation->tiling);
@@ -259,7 +260,8 @@ static void begin(struct dispatcher *d, struct operation *operation)
         return;
     if (operation->tiling.batch == 0)
         plan(d, operation);
-    operation->block.search.is_checked = operation->block.op == BLOCK_SEARCH && d->config.check;
+    operation->block.search.is_checked =
+        dispatch_op_of(&operation->block)->nodes_check && d->config.check;
     d->status.begun_ns = d->life.members.now;
     if (!open_tiles(operation)) {
         operation->error = operation_no_memory;
@@ -287,7 +289,7 @@ static bool assign(struct dispatcher *d, struct operation *operation)
 {
     const enum local_kind kind = operation_is_quick(operation) ? LOCAL_QUICK : LOCAL_LARGE;
     const bool is_patient =
-        operation->where == OPERATION_NODES && operation->block.op != BLOCK_INFER;
+        operation->where == OPERATION_NODES && !dispatch_op_of(&operation->block)->is_interactive;
     uint64_t idx;
 
     if (operation->state != OPERATION_RUNNING || operation->error)
@@ -354,7 +356,8 @@ static void reissue(struct dispatcher *d, struct node_queue *node)
         const uint64_t repeated = operation->tasks.repeated;
 
         tasks_requeue(&operation->tasks, node->member->id);
-        if (operation->tasks.repeated > repeated && operation->block.op == BLOCK_INFER)
+        if (operation->tasks.repeated > repeated &&
+            dispatch_op_of(&operation->block)->is_interactive)
             operation->is_local |= operation_is_quick(operation);
     }
     d->changed = true;
@@ -496,9 +499,10 @@ static void compare_copies(struct dispatcher *d, const struct member *member,
 static void store(struct dispatcher *d, const struct member *member, struct assignment *assignment)
 {
     struct operation *operation = assignment->operation;
-    const bool checks = d->config.check && operation->block.op != BLOCK_INFER;
+    const struct dispatch_op *op = dispatch_op_of(&operation->block);
+    const bool checks = d->config.check && op->can_check;
     const bool may_block = operation->io[BLOCK_C].context || operation->partial_io.context ||
-                           operation->stored || operation->block.op == BLOCK_SEARCH;
+                           operation->stored || !op->merges_by_copy;
 
     tasks_complete(&operation->tasks, assignment->idx);
     operation->remote_blocks++;
@@ -666,7 +670,7 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     d->scheduler.nodes[member->idx] = node;
     d->scheduler.end = members->end;
     peer_groups_on_change(&d->groups, &d->scheduler, node);
-    if (differs && (d->config.is_service || d->first->block.op == BLOCK_MULTIPLY)) {
+    if (differs && (d->config.is_service || dispatch_op_of(&d->first->block)->depends_on_kernel)) {
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"its BLAS kernel rounds differently; the "
                       "low-order bits of the result may differ between runs\"",
@@ -832,10 +836,10 @@ static uint32_t threads_for(const struct dispatcher *d, const struct local_task 
 {
     const struct operation *operation = task->operation;
 
-    if (operation->block.op != BLOCK_SEARCH)
+    if (!tile_op_of(&operation->block)->thread_len)
         return d->config.threads;
     const struct block tile = operation_typical_tile(operation).block;
-    return search_threads(search_thread_len(&tile) + operation->needed, d->config.threads,
+    return search_threads(tile_thread_len(&tile) + operation->needed, d->config.threads,
                           SEARCH_BUDGET);
 }
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/forecast.h>
 
+#include <coordinator/dispatch/ops/op.h>
+
 #include <math.h>
 
 /* The slack is longer where a false alarm would repeat more work. */
@@ -76,8 +78,8 @@ uint64_t forecast_deadline(const struct node_queue *node)
         const struct block *block = &assignment->tile.block;
         const double tile_ns = block_cost(block) / speed_for(&node->speed, block);
 
-        has_samples |= block->op == BLOCK_INFER;
-        has_long_tiles |= assignment->slices > 1 || block->op == BLOCK_SEARCH;
+        has_samples |= dispatch_op_of(block)->is_interactive;
+        has_long_tiles |= assignment->slices > 1 || dispatch_op_of(block)->is_adaptive;
         slice_ns = fmax(slice_ns, tile_ns / (double)assignment->slices);
     }
     const double resend_ns = link_transfer_ns(&network->link, node->supply.cache.kept_bytes);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/node_queue.h>
 
+#include <coordinator/dispatch/ops/op.h>
+
 #include <assert.h>
 #include <math.h>
 #include <stdlib.h>
@@ -46,8 +48,7 @@ static bool shrink_working_set(struct node_queue *queue, uint64_t limit)
 static uint64_t working_limit(const struct node_queue *queue, const struct block *block)
 {
     const uint64_t half = queue->working_memory / 2;
-    const uint64_t scratch =
-        block->op == BLOCK_SEARCH ? search_thread_len(block) * queue->threads : 0;
+    const uint64_t scratch = tile_thread_len(block) * queue->threads;
 
     return queue->working_memory - (scratch < half ? scratch : half);
 }
@@ -290,7 +291,7 @@ static bool can_send_slice(const struct node_queue *queue, const struct assignme
         return true;
     if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= DUE_LEN_MAX)
         return false;
-    if (assignment->tile.block.op == BLOCK_SEARCH &&
+    if (dispatch_op_of(&assignment->tile.block)->is_adaptive &&
         queue->sent_searches >= searches_max(queue, assignment))
         return false;
     return !queue->holds_results &&
@@ -315,13 +316,12 @@ static void send_slice(struct node_queue *queue, struct assignment *assignment)
     memcpy(body + block_encode(&slice.block, body), bounds, bounds_len);
     actions_copy_body(queue->members->out, member_send(queue->members, queue->member, head), body,
                       BLOCK_ENCODED_LEN + bounds_len);
-    queue->sent_searches += slice.block.op == BLOCK_SEARCH;
+    queue->sent_searches += dispatch_op_of(&slice.block)->is_adaptive;
     assignment->unsent = STAILQ_NEXT(assignment->unsent, link);
     queue->sent_slices++;
     if (++assignment->sent == assignment->slices) {
-        assignment->due_len = slice.block.op == BLOCK_SEARCH
-                                  ? assignment->operation->recent_result_len
-                                  : block_len(&slice.block, BLOCK_C);
+        assignment->due_len =
+            dispatch_op_of(&slice.block)->due_len(assignment->operation, &slice.block);
         queue->due_bytes += assignment->due_len;
         queue->supply.network->due_bytes += assignment->due_len;
     }
@@ -428,10 +428,8 @@ bool queue_on_result(struct node_queue *queue, const struct input *input, struct
         return true;
     }
     const struct block *block = &assignment->tile.block;
-    const bool is_search = block->op == BLOCK_SEARCH;
     if (assignment->received == 0)
-        assignment->result_len =
-            is_search ? matches_len(input->body, input->body_len) : block_len(block, BLOCK_C);
+        assignment->result_len = block_result_len(block, input->body, input->body_len);
     const size_t left = assignment->result_len - assignment->received;
     if (assignment->sent < assignment->slices || left == 0 ||
         input->body_len != (left < BODY_MAX ? left : BODY_MAX))
@@ -455,7 +453,7 @@ void queue_remove(struct node_queue *queue, struct assignment *assignment)
         free_slice(queue, assignment, STAILQ_FIRST(&assignment->pending));
     queue->sent_slices -= (uint32_t)(assignment->sent - assignment->done);
     if (assignment->sent == assignment->slices) {
-        queue->sent_searches -= assignment->tile.block.op == BLOCK_SEARCH;
+        queue->sent_searches -= dispatch_op_of(&assignment->tile.block)->is_adaptive;
         queue->due_bytes -= assignment->due_len;
         queue->supply.network->due_bytes -= assignment->due_len;
     }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/operation.h>
 
-#include <blocks/inference.h>
+#include <coordinator/dispatch/ops/op.h>
+#include <nn/nn.h>
 
 enum { QUICK_COST = 1 << 26 };
 
@@ -103,6 +104,5 @@ bool operation_is_quick(const struct operation *operation)
 {
     const struct block *block = &operation->block;
 
-    return (block->op == BLOCK_INFER && block->m <= INFERENCE_BATCH) ||
-           block_cost(block) < QUICK_COST;
+    return block->m <= dispatch_op_of(block)->quick_rows || block_cost(block) < QUICK_COST;
 }

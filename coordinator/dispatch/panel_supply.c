@@ -2,6 +2,7 @@
 #include <coordinator/dispatch/panel_supply.h>
 
 #include <blocks/panel_hash.h>
+#include <coordinator/dispatch/ops/op.h>
 
 #include <stdlib.h>
 
@@ -134,7 +135,7 @@ static struct cache_entry *first_copy(const struct panel_supply *supply,
                                       const struct operation *operation, enum block_side side,
                                       const struct panel *panel)
 {
-    if (operation->block.op == BLOCK_INFER || panel_len(panel) < PULLED_LEN_MIN)
+    if (dispatch_op_of(&operation->block)->is_interactive || panel_len(panel) < PULLED_LEN_MIN)
         return NULL;
     return directory_find(&supply->network->directory, operation->keys[side], panel);
 }

@@ -53,7 +53,7 @@ static const char *compute_reference(struct tile_io *io, const struct tile *tile
         if (error)
             return error;
         tile_compute(&(struct tile_context){.device = NULL}, &slice, &data);
-        if (tile->block.op != BLOCK_MULTIPLY)
+        if (!reference->a_sums)
             continue;
         for (size_t matrix = 0; matrix < tile->block.batch; matrix++) {
             const struct nn_gemm gemm = tile_gemm(&slice, &data, matrix);
@@ -110,23 +110,29 @@ static bool is_wrong_sum(const struct block *block, const struct reference *refe
     return false;
 }
 
-static const char *recompute(struct tile_io *io, const struct tile *tile, void *result, bool *wrong)
+static struct tile packed_tile(const struct tile_io *io, uint64_t idx)
+{
+    struct tile tile = operation_tile(io->operation, idx);
+
+    tile.panels[BLOCK_C] = panel_packed(&tile.panels[BLOCK_C]);
+    return tile;
+}
+
+static const char *recompute_product(struct tile_io *io, const struct tile *tile, void *result,
+                                     bool *wrong)
 {
     const struct block *block = &tile->block;
-    const bool is_product = block->op == BLOCK_MULTIPLY;
     const size_t len = block_len(block, BLOCK_C);
-    struct reference reference = {.c = calloc(1, len)};
+    const struct reference reference = {.c = calloc(1, len),
+                                        .a_sums = calloc(block->batch * block->m, sizeof(double)),
+                                        .b_maxima =
+                                            calloc(block->batch * block->n, sizeof(double))};
     const char *error = operation_no_memory;
 
-    if (is_product) {
-        reference.a_sums = calloc(block->batch * block->m, sizeof(double));
-        reference.b_maxima = calloc(block->batch * block->n, sizeof(double));
-    }
-    if (reference.c && (!is_product || (reference.a_sums && reference.b_maxima)))
+    if (reference.c && reference.a_sums && reference.b_maxima)
         error = compute_reference(io, tile, &reference);
     if (!error) {
-        *wrong = is_product ? is_wrong_product(block, &reference, result)
-                            : is_wrong_sum(block, &reference, result);
+        *wrong = is_wrong_product(block, &reference, result);
         memcpy(result, reference.c, len);
     }
     free(reference.b_maxima);
@@ -135,25 +141,34 @@ static const char *recompute(struct tile_io *io, const struct tile *tile, void *
     return error;
 }
 
-const char *check_tile(struct tile_io *io, uint64_t idx, void *result, uint64_t seed, bool *wrong)
+const char *check_product(struct tile_io *io, uint64_t idx, void *result, uint64_t seed,
+                          bool *wrong)
 {
-    struct tile tile = operation_tile(io->operation, idx);
+    const struct tile tile = packed_tile(io, idx);
     const uint64_t tile_id[] = {seed, idx};
-    const char *error = NULL;
     bool passed = false;
+    /* Each tile has its own signs, so a recurring fault cannot cancel out in all of them. */
+    const char *error =
+        freivalds_test(io, &tile, result, nn_hash64(tile_id, sizeof tile_id), &passed);
 
     *wrong = false;
-    tile.panels[BLOCK_C] = panel_packed(&tile.panels[BLOCK_C]);
-    switch (tile.block.op) {
-    case BLOCK_MULTIPLY:
-        /* Each tile has its own signs, so a recurring fault cannot cancel out in all of them. */
-        error = freivalds_test(io, &tile, result, nn_hash64(tile_id, sizeof tile_id), &passed);
-        break;
-    case BLOCK_COMBINE: /* A test would cost as much as the sum. */
-        break;
-    case BLOCK_INFER: /* Inference is not checked, and a search has search_check. */
-    case BLOCK_SEARCH:
-        return NULL;
+    return error || passed ? error : recompute_product(io, &tile, result, wrong);
+}
+
+const char *check_sum(struct tile_io *io, uint64_t idx, void *result, bool *wrong)
+{
+    const struct tile tile = packed_tile(io, idx);
+    const size_t len = block_len(&tile.block, BLOCK_C);
+    const struct reference reference = {.c = calloc(1, len)};
+
+    *wrong = false;
+    if (!reference.c)
+        return operation_no_memory;
+    const char *error = compute_reference(io, &tile, &reference);
+    if (!error) {
+        *wrong = is_wrong_sum(&tile.block, &reference, result);
+        memcpy(result, reference.c, len);
     }
-    return error || passed ? error : recompute(io, &tile, result, wrong);
+    free(reference.c);
+    return error;
 }

@@ -10,8 +10,12 @@
 
 #include <coordinator/dispatch/tile_io.h>
 
-/* Checks the packed result of a product's or a sum's tile `idx`, and corrects it in place.  Each
+/* Checks the packed result of a product's tile `idx`, and corrects it in place.  Each
  * operation needs a seed of its own.  Returns NULL, or an error message if it could not decide. */
-const char *check_tile(struct tile_io *io, uint64_t idx, void *result, uint64_t seed, bool *wrong);
+const char *check_product(struct tile_io *io, uint64_t idx, void *result, uint64_t seed,
+                          bool *wrong);
+
+/* The same for a sum.  It is always recomputed, since a test would cost as much. */
+const char *check_sum(struct tile_io *io, uint64_t idx, void *result, bool *wrong);
 
 #endif

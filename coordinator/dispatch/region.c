@@ -2,6 +2,7 @@
 #include <coordinator/dispatch/region.h>
 
 #include <coordinator/dispatch/forecast.h>
+#include <coordinator/dispatch/ops/op.h>
 
 #include <math.h>
 
@@ -41,10 +42,7 @@ static double tiles_max(const struct node_queue *node, const struct operation *o
     const struct block part = operation_typical_tile(operation).block;
     const double grid = (double)tiling_per_matrix(&operation->block, operation->tiling);
     const double capacity = (double)region_bytes_max(node);
-    /* A search keeps no results on the node, so its panels limit a square region's side. */
-    const double fitting = part.op == BLOCK_SEARCH
-                               ? pow(floor(capacity / (double)operation->needed), 2)
-                               : floor(capacity / (double)block_len(&part, BLOCK_C));
+    const double fitting = dispatch_op_of(&part)->region_tiles(operation, &part, capacity);
 
     return fmax(fmin(fmin(fitting, grid), BLOCK_DEPTH_MAX / 2.0), node->threads);
 }
@@ -66,7 +64,7 @@ bool region_is_due(const struct node_queue *node, const struct operation *operat
     }
     if (unreserved >= node->threads)
         return false;
-    if (needs_regions(node, operation) && operation->block.op != BLOCK_SEARCH)
+    if (needs_regions(node, operation) && !dispatch_op_of(&operation->block)->is_adaptive)
         return count <= tiles_max(node, operation) && queue_capacity(node, operation) > 0;
     const uint32_t rounds = is_quick ? 1 : 2;
     return count + rounds <= rounds * node->threads + SPARE_TILES &&
@@ -171,7 +169,7 @@ uint64_t region_size(const struct scheduler *scheduler, const struct node_queue 
     const double whole_share = tiles_by(&own, horizon_for(outlooks, count, tiles, alone_ns));
     /* The time of a search's tile depends on the data, and its panels are cheap in comparison.  So
      * its regions shrink toward the end, and a node gets the next only when it is nearly done. */
-    const double share = block.op == BLOCK_SEARCH ? ceil(whole_share / 2) : whole_share;
+    const double share = dispatch_op_of(&block)->is_adaptive ? ceil(whole_share / 2) : whole_share;
     const double limit = fmin(tiles_max(node, operation), (double)queue_capacity(node, operation));
     /* Regions should last equally long, or a slow node would need panels that its peers have
      * dropped. */

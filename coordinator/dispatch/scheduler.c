@@ -3,6 +3,7 @@
 
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/forecast.h>
+#include <coordinator/dispatch/ops/op.h>
 #include <coordinator/dispatch/region.h>
 
 #include <math.h>
@@ -95,7 +96,8 @@ void scheduler_plan(struct scheduler *scheduler, struct operation *operation, do
 static double finish_ns(const struct node_queue *node, const struct operation *operation,
                         const struct tile *tile)
 {
-    const bool is_only = operation->blocks == 1 && operation->block.op != BLOCK_INFER;
+    const bool is_only =
+        operation->blocks == 1 && !dispatch_op_of(&operation->block)->is_interactive;
 
     return forecast_backlog_ns(node) + forecast_block_ns(node, &tile->block) +
            (is_only ? forecast_transfer_ns(node, operation, tile) : 0);

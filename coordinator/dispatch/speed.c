@@ -2,6 +2,7 @@
 #include <coordinator/dispatch/speed.h>
 
 #include <blocks/tile_compute.h>
+#include <coordinator/dispatch/ops/op.h>
 
 #include <math.h>
 
@@ -32,7 +33,7 @@ struct speed speed_from_probe(uint64_t probe_ns)
 
 void speed_sample(struct speed *speed, const struct block *block, uint64_t taken_ns)
 {
-    if (block->op == BLOCK_INFER) {
+    if (dispatch_op_of(block)->runs_model) {
         rate_sample(&speed->inference, block_cost(block), taken_ns);
     } else if (block->m >= SAMPLE_SIZE_MIN && block->n >= SAMPLE_SIZE_MIN) {
         rate_sample(&speed->blas, block_cost(block), taken_ns);
@@ -49,5 +50,5 @@ void speed_recover(struct speed *speed)
 
 double speed_for(const struct speed *speed, const struct block *block)
 {
-    return block->op == BLOCK_INFER ? speed->inference.now : speed->blas.now;
+    return dispatch_op_of(block)->runs_model ? speed->inference.now : speed->blas.now;
 }

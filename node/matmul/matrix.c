@@ -178,14 +178,14 @@ static uint32_t busy_threads(const struct matrix *matrix)
 
 static bool fits_job(const struct matrix *matrix, const struct block *block)
 {
+    const size_t thread_len = tile_thread_len(block);
     uint32_t threads = matrix->engine.threads;
 
-    if (block->op == BLOCK_SEARCH)
-        threads =
-            search_threads(search_thread_len(block), threads, matrix->engine.working_memory / 2);
+    if (thread_len > 0)
+        threads = search_threads(thread_len, threads, matrix->engine.working_memory / 2);
     if (matrix->computing < threads)
         return true;
-    return block->op != BLOCK_INFER &&
+    return !tile_op_of(block)->answers_singly &&
            matrix->cost + block_cost(block) <= threads * thread_cost_min;
 }
 
@@ -204,7 +204,7 @@ static void choose_slices(struct matrix *matrix)
             return;
         const struct block_data data = {
             .operands = {slice->operands[BLOCK_A]->bytes, slice->operands[BLOCK_B]->bytes},
-            .c = tile->search.list ? (void *)&tile->search : tile->c};
+            .c = tile->c};
         tile->is_computing = true;
         matrix->cost += block_cost(&slice->block);
         matrix->tiles[matrix->computing] = tile;
@@ -309,10 +309,11 @@ static struct node_job_error on_computed(void *state, const struct input *input)
                       "OpenCL error %d; the CPU computes the tiles that the device cannot",
                       device_error);
     }
-    if (matrix->failed && matrix->tasks[0].block.op != BLOCK_INFER)
-        return (struct node_job_error){.text = no_memory};
-    if (matrix->failed)
-        return (struct node_job_error){.text = "cannot build the coordinator's model"};
+    if (matrix->failed) {
+        const char *failure = matrix->tiles[0]->op->failure;
+
+        return (struct node_job_error){.text = failure ? failure : no_memory};
+    }
     if (done == 0)
         on_probed(matrix, busy_ns);
     else

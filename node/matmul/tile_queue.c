@@ -47,20 +47,21 @@ static struct queued_tile *add_tile(struct tile_queue *queue, const struct input
     const struct message *head = &input->head;
     const size_t c_len = block_len(block, BLOCK_C),
                  bounds_len = input->body_len - BLOCK_ENCODED_LEN;
-    const bool is_search = block->op == BLOCK_SEARCH;
+    const struct tile_op *op = tile_op_of(block);
     struct queued_tile *tile = malloc(sizeof *tile + bounds_len),
                        *next = TAILQ_FIRST(&queue->tiles);
-    void *c = is_search ? calloc(1, sizeof(struct match_list)) : matrix_engine_alloc(c_len);
 
-    if (!tile || !c) {
+    if (!tile)
+        return NULL;
+    void *c = op->open_result ? op->open_result(tile->bounds) : matrix_engine_alloc(c_len);
+    if (!c) {
         free(tile);
-        free(c);
         return NULL;
     }
     *tile = (struct queued_tile){.serial = head->step,
                                  .slices = head->slices,
-                                 .c = is_search ? NULL : c,
-                                 .search = {.bounds = tile->bounds, .list = is_search ? c : NULL},
+                                 .op = op,
+                                 .c = c,
                                  .c_len = c_len,
                                  .operation = head->hash,
                                  .turn = turn_of(queue, head->hash)};
@@ -84,7 +85,7 @@ static bool is_expected(const struct tile_queue *queue, const struct queued_tile
     const size_t c_len = block_len(block, BLOCK_C);
 
     if (queue->slices_count == BLOCK_SLICES_MAX || head->aux >= head->slices ||
-        (head->slices > 1 && block->op != BLOCK_MULTIPLY))
+        (head->slices > 1 && !shape_op_of(block)->has_slices))
         return false;
     if (tile)
         return head->aux == tile->received && head->slices == tile->slices && c_len == tile->c_len;
@@ -166,24 +167,21 @@ void tile_queue_pop_slice(struct tile_queue *queue, struct queued_tile *tile)
 
 void *tile_queue_take_result(struct tile_queue *queue, struct queued_tile *tile, size_t *len)
 {
-    struct match_list *list = tile->search.list;
-    void *result = list ? (void *)list : tile->c;
+    *len = tile->c_len;
+    void *result = tile->op->take_result ? tile->op->take_result(tile->c, len) : tile->c;
 
-    *len = list ? matches_len(list, sizeof *list) : tile->c_len;
-    tile->c = NULL;
-    tile->search.list = NULL;
-    tile_queue_remove(queue, tile);
-    return result;
-}
-
-void tile_queue_remove(struct tile_queue *queue, struct queued_tile *tile)
-{
     while (!STAILQ_EMPTY(&tile->waiting))
         tile_queue_pop_slice(queue, tile);
     TAILQ_REMOVE(&queue->tiles, tile, link);
     queue->count--;
     queue->c_len -= tile->c_len;
-    free(tile->c);
-    free(tile->search.list);
     free(tile);
+    return result;
+}
+
+void tile_queue_remove(struct tile_queue *queue, struct queued_tile *tile)
+{
+    size_t len;
+
+    free(tile_queue_take_result(queue, tile, &len));
 }

@@ -10,7 +10,7 @@
  * rest.
  */
 
-#include <blocks/search_tile.h>
+#include <blocks/ops/op.h>
 #include <cluster/runtime/step.h>
 #include <node/matmul/panel_store.h>
 
@@ -28,10 +28,10 @@ struct queued_tile {
     uint64_t turn; /* the same for all tiles of the operation; the lowest is next */
     uint64_t slices, received, done;
     STAILQ_HEAD(, queued_slice) waiting; /* the slices from `done` to `received` - 1 */
-    uint8_t *c;                          /* owned */
+    const struct tile_op *op;
+    void *c; /* owned: the matrix, or what op->open_result returned */
     size_t c_len;
     bool is_computing, is_cancelled;
-    struct search_task search; /* instead of c, if it has a list, which it owns */
     float bounds[];
 };
 

@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: MIT */
+#include <blocks/ops/op.h>
+
+static bool infer(struct tile_context *context, const struct tile *tile,
+                  const struct block_data *data)
+{
+    const void *samples = tile_row(tile, data, BLOCK_A, 0);
+
+    return inference_run(&context->inference, &tile->block, data->operands[BLOCK_B], samples,
+                         tile_result(tile, data, 0));
+}
+
+const struct tile_op tile_op_inference = {
+    .compute = infer,
+    .failure = "cannot build the coordinator's model",
+    .answers_singly = true,
+};

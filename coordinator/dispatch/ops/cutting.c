@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/dispatch/ops/cutting.h>
+
+#include <coordinator/dispatch/ops/integers.h>
+
+enum { KEPT_USES = 64 }; /* over which the transfer of a kept operand is spread */
+
+const double tile_cost_max = 0x1p37; /* a second or two, for others' turn to come */
+const double tile_cost_min = 0x1p25;
+
+uint64_t plan_memory(const struct block *whole, struct tiling tiling)
+{
+    const struct tile tile = tiling_at(whole, tiling, 0);
+    const struct block part = tile_slice(&tile, tiling, 0).block;
+
+    return block_len(&part, BLOCK_A) + block_len(&part, BLOCK_B) + block_len(&part, BLOCK_C);
+}
+
+uint64_t cut_even_part(uint64_t all, uint64_t limit)
+{
+    const uint64_t part = ceil_div(all, ceil_div(all, max(limit, 1)));
+
+    return min(min(all, max(limit, 1)), ceil_div(part, CUT_ALIGNMENT) * CUT_ALIGNMENT);
+}
+
+struct tiling cut_as_wide(const struct block *whole, uint64_t edge, cut_fn *cut)
+{
+    struct block wide = *whole;
+
+    wide.stored[BLOCK_A] = wide.stored[BLOCK_B] = BLOCK_WIDE;
+    return cut(&wide, edge);
+}
+
+struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memory, cut_fn *cut)
+{
+    while (edge > 1 && plan_memory(whole, cut_as_wide(whole, edge, cut)) > memory / 2)
+        edge /= 2;
+    return cut_as_wide(whole, edge, cut);
+}
+
+double cut_sent_len(const struct block *whole, const bool kept[2])
+{
+    const double of_a = (double)block_len(whole, BLOCK_A) / (kept[BLOCK_A] ? KEPT_USES : 1);
+    const double of_b = (double)block_len(whole, BLOCK_B) / (kept[BLOCK_B] ? KEPT_USES : 1);
+
+    return whole->symmetric ? of_a : of_a + of_b;
+}

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_DISPATCH_OPS_CUTTING_H
+#define COORDINATOR_DISPATCH_OPS_CUTTING_H
+
+/* What the operations share for choosing their tiles.  Pure arithmetic. */
+
+#include <cluster/proto/tiling.h>
+
+/* These determine the bits of `matmul`. */
+enum {
+    CUT_EDGE = 512, /* of a slice; tiles start at twice this, where OpenBLAS is near its best */
+    CUT_ALIGNMENT = 16
+};
+
+extern const double tile_cost_min, tile_cost_max;
+
+/* The nodes that can take work.  Speeds are in block_cost per ns. */
+struct capacity {
+    uint32_t nodes;
+    double speed, slowest, fastest; /* of all together, and of one node */
+    double thread_speed;            /* of the fastest thread */
+    double link;                    /* of the coordinator, in bytes per ns */
+    double latency_ns, backlog_ns;
+    uint64_t memory; /* of the smallest node */
+};
+
+/* The tiles of a block with wide operands, from its shape alone.  They have their usual size at
+ * CUT_EDGE, and scale with `edge`. */
+typedef struct tiling cut_fn(const struct block *whole, uint64_t edge);
+
+/* Bytes of one slice's A and B, and of its tile's C: the least that a node must have. */
+uint64_t plan_memory(const struct block *whole, struct tiling tiling);
+
+/* The length of nearly equal parts that are no longer than `limit`. */
+uint64_t cut_even_part(uint64_t all, uint64_t limit);
+
+/* The stored types must not affect the tiles, and with them the bits. */
+struct tiling cut_as_wide(const struct block *whole, uint64_t edge, cut_fn *cut);
+
+/* The same, but it halves the edge until two tiles fit `memory`. */
+struct tiling cut_to_fit(const struct block *whole, uint64_t edge, uint64_t memory, cut_fn *cut);
+
+/* The bytes of the operands, with those of a kept one spread over its likely uses. */
+double cut_sent_len(const struct block *whole, const bool kept[2]);
+
+#endif

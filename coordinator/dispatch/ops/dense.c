@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/dispatch/ops/dense.h>
+
+#include <blocks/elements.h>
+#include <coordinator/dispatch/ops/integers.h>
+
+#include <math.h>
+
+double dense_returned_len(const struct block *whole, struct tiling tiling)
+{
+    const double across = (double)ceil_div(whole->n, tiling.n);
+    const double share = whole->symmetric ? (1 + 1 / across) / 2 : 1;
+
+    return share * (double)tiling_segments(whole, tiling) * (double)block_len(whole, BLOCK_C);
+}
+
+size_t dense_due_len(const struct operation *operation, const struct block *tile)
+{
+    (void)operation;
+    return block_len(tile, BLOCK_C);
+}
+
+double dense_region_tiles(const struct operation *operation, const struct block *tile, double len)
+{
+    (void)operation;
+    return floor(len / (double)block_len(tile, BLOCK_C));
+}
+
+/* The tile's panel of C addresses `c`. */
+static const char *compute_slices(struct tile_io *io, const struct tile *tile, void *c)
+{
+    for (uint64_t i = 0; i < tile_slices(tile, io->operation->tiling); i++) {
+        struct tile slice = tile_slice(tile, io->operation->tiling, i);
+        struct block_data data = {.c = c};
+        const char *error = tile_io_load(io, &slice, &data);
+
+        if (error)
+            return error;
+        if (!tile_compute(io->context, &slice, &data))
+            return operation_no_memory;
+    }
+    return NULL;
+}
+
+const char *dense_compute(struct tile_io *io, struct scratch *result, uint64_t idx)
+{
+    struct tile tile = operation_tile(io->operation, idx);
+    void *destination = tile_io_destination(io, &tile);
+    const char *error;
+
+    if (destination) {
+        error = compute_slices(io, &tile, destination);
+        if (!error && tile.block.mirrored)
+            elements_transpose(&tile.panels[BLOCK_C], destination, tile.block.f64,
+                               (uint8_t *)destination + tile.mirror.offset, tile.mirror.stride);
+        return error ? error : tile_io_report_stored(io, idx);
+    }
+    void *packed = scratch_reserve(result, panel_len(&tile.panels[BLOCK_C]));
+    if (!packed)
+        return operation_no_memory;
+    tile.panels[BLOCK_C] = panel_packed(&tile.panels[BLOCK_C]);
+    error = compute_slices(io, &tile, packed);
+    return error ? error : tile_io_store(io, idx, packed);
+}
+
+const char *dense_store(struct tile_io *io, struct local_task *task)
+{
+    return tile_io_store(io, task->idx, task->bytes);
+}

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/dispatch/ops/op.h>
+
+#include <coordinator/dispatch/local_task.h>
+#include <coordinator/dispatch/ops/integers.h>
+#include <coordinator/dispatch/search_io.h>
+
+#include <math.h>
+
+/* These do not affect a search's result, but an unfinished one resumes only with the same tiles. */
+enum {
+    SEARCH_EDGE = 4096, /* where preparing a tile's rows takes 2 % of its time */
+    SEARCH_EDGE_MIN = 256,
+    SEARCH_COLUMNS_PER_MATCH = 16, /* with fewer, most exact scores are beaten by later tiles */
+    SEARCH_PANEL_ELEMENTS = 1 << 21,
+    SEARCH_PANEL_ELEMENTS_MAX = 1 << 23,
+    SEARCH_TILES_WANTED =
+        256, /* at the full edge; each halving must be needed four times as much */
+    SEARCH_TILES_MIN = 16,
+    SEARCH_TILES_MAX = 1 << 21
+};
+
+/* All matches of a tile must fit one result, and a mirrored tile has those of its columns too. */
+static struct tiling search_tiles(const struct block *whole, uint64_t edge)
+{
+    const uint64_t matches_max = MATCHES_MAX / 2, top = max(1, whole->search.top);
+    const uint64_t columns = cut_even_part(whole->n, min(edge, matches_max));
+
+    if (!whole->symmetric) {
+        const uint64_t rows = min(edge, matches_max / min(top, columns));
+
+        return (struct tiling){.batch = 1, .m = cut_even_part(whole->m, rows), .n = columns};
+    }
+    const uint64_t fitting = max(matches_max / top, (uint64_t)sqrt((double)matches_max));
+    const uint64_t side = cut_even_part(whole->m, min(edge, fitting));
+    return (struct tiling){.batch = 1, .m = side, .n = side};
+}
+
+static uint64_t search_edge(const struct block *whole)
+{
+    const uint64_t longest = SEARCH_PANEL_ELEMENTS_MAX / whole->k;
+    const uint64_t usual = min(SEARCH_EDGE, SEARCH_PANEL_ELEMENTS / whole->k);
+    const uint64_t selective = (uint64_t)SEARCH_COLUMNS_PER_MATCH * whole->search.top;
+    uint64_t edge = min(longest, max(max(usual, selective), SEARCH_EDGE_MIN));
+    const uint64_t worth = 1 + (uint64_t)fmin(block_cost(whole) / tile_cost_min, SEARCH_TILES_MAX);
+
+    while (2 * edge <= longest && tiling_count(whole, search_tiles(whole, edge)) > SEARCH_TILES_MAX)
+        edge *= 2;
+    for (uint64_t wanted = SEARCH_TILES_WANTED; edge / 2 >= SEARCH_EDGE_MIN; wanted /= 4) {
+        const uint64_t enough = max(edge / 2 < selective ? 0 : wanted, SEARCH_TILES_MIN);
+
+        if (tiling_count(whole, search_tiles(whole, edge)) >= min(worth, enough))
+            break;
+        edge /= 2;
+    }
+    return edge;
+}
+
+static struct tiling cut_search(const struct block *whole, uint64_t edge)
+{
+    return search_tiles(whole, search_edge(whole) * edge / CUT_EDGE);
+}
+
+/* In random order, the t-th tile of a row improves about top / t of its matches. */
+static double returned_len(const struct block *whole, struct tiling tiling)
+{
+    const double across = (double)ceil_div(whole->n, tiling.n);
+
+    return (double)(whole->m * whole->search.top) * sizeof(struct match) * (1 + log(across));
+}
+
+static size_t due_len(const struct operation *operation, const struct block *tile)
+{
+    (void)tile;
+    return operation->recent_result_len;
+}
+
+/* A search keeps no results on the node, so its panels limit a square region's side. */
+static double region_tiles(const struct operation *operation, const struct block *tile, double len)
+{
+    (void)tile;
+    return pow(floor(len / (double)operation->needed), 2);
+}
+
+static const char *compute(struct tile_io *io, struct scratch *result, uint64_t idx)
+{
+    (void)result;
+    return search_io_compute(io, idx);
+}
+
+static const char *store(struct tile_io *io, struct local_task *task)
+{
+    return search_io_store(io, task->idx, (void *)task->bytes, task->seed, &task->wrong);
+}
+
+static const char *finish(struct tile_io *io)
+{
+    return io->operation->matches.finish(io->operation);
+}
+
+const struct dispatch_op dispatch_op_search = {
+    .cut = cut_search,
+    .has_limited_tiles = true,
+    .returned_len = returned_len,
+    .due_len = due_len,
+    .region_tiles = region_tiles,
+    .is_adaptive = true,
+    .can_check = true,
+    .nodes_check = true,
+    .compute = compute,
+    .store = store,
+    .finish = finish,
+};
