@@ -115,6 +115,7 @@ add_library(nn STATIC
   src/ops/finite.c
   src/model/fingerprint.c
   src/blas/gemm.c
+  src/blas/library_copy.c
   src/blas/multiply.c
   src/blas/opencl.c
   src/graph/graph.c

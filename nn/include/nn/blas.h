@@ -10,6 +10,24 @@
 extern "C" {
 #endif
 
+/* Like nn_blas_open, but it also replaces a different kernel; NULL asks for this machine's own.  No
+ * other thread may be computing.  After NN_EINVAL, the kernel is as before. */
+int nn_blas_switch(const char *kernel, struct nn_error *error);
+
+/* The names of common kernels of all processors, and then NULL. */
+const char *nn_blas_known_kernel(size_t idx);
+
+/* Roughly how many times faster this machine's own kernel is than the one in use. */
+double nn_blas_slowdown(void);
+
+/* Prepares for this many simultaneous callers, while no other thread computes.  Returns how many
+ * are safe, from 1 to `callers`.  If address space is limited, set `maps_now`: OpenBLAS otherwise
+ * maps a caller's buffer within a call, and retries for ever if that fails. */
+uint32_t nn_blas_reserve(uint32_t callers, bool maps_now);
+
+/* The address space of the buffers that were mapped in advance. */
+uint64_t nn_blas_mapped_len(void);
+
 /* c (m, n) = a (m, k) times b (k, n), row-major.  A transposed operand is stored as (k, m) or
  * (n, k).  Sizes and strides are 1 to INT_MAX. */
 struct nn_gemm {

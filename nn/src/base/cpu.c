@@ -120,34 +120,47 @@ struct requirement {
     unsigned extensions;
 };
 
+static const struct requirement table[] = {
+    {"SkylakeX", CPU_AVX512, 0},
+    {"Cooperlake", CPU_AVX512, 0},
+    {"SapphireRapids", CPU_AVX512, 0},
+    {"Haswell", CPU_AVX2, 0},
+    {"Zen", CPU_AVX2, 0},
+    {"Excavator", CPU_AVX2, CPU_FMA4},
+    {"Steamroller", CPU_OLD, CPU_FMA4 | CPU_FMA},
+    {"Piledriver", CPU_OLD, CPU_FMA4 | CPU_FMA},
+    {"Bulldozer", CPU_OLD, CPU_FMA4},
+    {"Sandybridge", CPU_OLD, CPU_AVX},
+    {"Nehalem", CPU_OLD, CPU_SSE41},
+    {"Dunnington", CPU_OLD, CPU_SSE41},
+    {"Penryn", CPU_OLD, CPU_SSE41},
+    {"Core2", CPU_OLD, CPU_SSSE3},
+    {"Atom", CPU_OLD, CPU_SSSE3},
+    {"Nano", CPU_OLD, CPU_SSSE3},
+    {"Opteron", CPU_OLD, CPU_3DNOW},
+    {"Opteron_SSE3", CPU_OLD, CPU_3DNOW},
+    {"Barcelona", CPU_OLD, 0},
+    {"Prescott", CPU_OLD, 0},
+    {"NeoverseV1", CPU_OLD, CPU_SVE},
+    {"NeoverseV2", CPU_OLD, CPU_SVE},
+    {"NeoverseN2", CPU_OLD, CPU_SVE},
+    {"ARMv8SVE", CPU_OLD, CPU_SVE},
+    {"A64FX", CPU_OLD, CPU_SVE},
+    {"NeoverseN1", CPU_OLD, 0},
+    {"ThunderX2T99", CPU_OLD, 0},
+    {"TSV110", CPU_OLD, 0},
+    {"CortexA57", CPU_OLD, 0},
+    {"CortexA53", CPU_OLD, 0},
+    {"ARMv8", CPU_OLD, 0},
+};
+
+const char *cpu_known_kernel(size_t idx)
+{
+    return idx < sizeof table / sizeof table[0] ? table[idx].kernel : NULL;
+}
+
 static struct requirement requirement_of(const char *kernel)
 {
-    static const struct requirement table[] = {
-        {"SkylakeX", CPU_AVX512, 0},
-        {"Cooperlake", CPU_AVX512, 0},
-        {"SapphireRapids", CPU_AVX512, 0},
-        {"Haswell", CPU_AVX2, 0},
-        {"Zen", CPU_AVX2, 0},
-        {"Excavator", CPU_AVX2, CPU_FMA4},
-        {"Steamroller", CPU_OLD, CPU_FMA4 | CPU_FMA},
-        {"Piledriver", CPU_OLD, CPU_FMA4 | CPU_FMA},
-        {"Bulldozer", CPU_OLD, CPU_FMA4},
-        {"Sandybridge", CPU_OLD, CPU_AVX},
-        {"Nehalem", CPU_OLD, CPU_SSE41},
-        {"Dunnington", CPU_OLD, CPU_SSE41},
-        {"Penryn", CPU_OLD, CPU_SSE41},
-        {"Core2", CPU_OLD, CPU_SSSE3},
-        {"Atom", CPU_OLD, CPU_SSSE3},
-        {"Nano", CPU_OLD, CPU_SSSE3},
-        {"Opteron", CPU_OLD, CPU_3DNOW},
-        {"Opteron_SSE3", CPU_OLD, CPU_3DNOW},
-        {"NeoverseV1", CPU_OLD, CPU_SVE},
-        {"NeoverseV2", CPU_OLD, CPU_SVE},
-        {"NeoverseN2", CPU_OLD, CPU_SVE},
-        {"ARMv8SVE", CPU_OLD, CPU_SVE},
-        {"A64FX", CPU_OLD, CPU_SVE},
-    };
-
     for (size_t i = 0; i < sizeof table / sizeof table[0]; i++) {
         if (cpu_same_kernel(kernel, table[i].kernel))
             return table[i];
@@ -158,6 +171,16 @@ static struct requirement requirement_of(const char *kernel)
 enum cpu_class cpu_kernel_class(const char *kernel)
 {
     return requirement_of(kernel).level;
+}
+
+/* Wider vectors and FMA each double it, but AVX-512 lowers the clock. */
+double cpu_kernel_speed(const char *kernel)
+{
+    const struct requirement needs = requirement_of(kernel);
+
+    if (needs.level != CPU_OLD)
+        return needs.level == CPU_AVX512 ? 7 : 4;
+    return needs.extensions & (CPU_AVX | CPU_FMA4) ? 2 : 1;
 }
 
 bool cpu_can_run(const struct cpu *cpu, const char *kernel)

@@ -7,6 +7,7 @@
  * kernels that means.
  */
 #include <stdbool.h>
+#include <stddef.h>
 
 /* Instruction sets that some kernels need in addition to their enum cpu_class. */
 enum cpu_extension {
@@ -40,6 +41,12 @@ enum cpu_class cpu_class_here(void);
 
 /* CPU_OLD for kernels it does not know. */
 enum cpu_class cpu_kernel_class(const char *kernel);
+
+/* The kernels that it knows, and then NULL. */
+const char *cpu_known_kernel(size_t idx);
+
+/* Roughly, as a multiple of the speed of 128-bit vectors on the same processor. */
+double cpu_kernel_speed(const char *kernel);
 
 /* False if the kernel is known to use instructions that the processor lacks. */
 bool cpu_can_run(const struct cpu *cpu, const char *kernel);

@@ -4,6 +4,9 @@
  * set them if we were linked with it.  So it is loaded by hand: once as it comes, to learn what it
  * would choose on its own; and if the processor offers better, unloaded, told, and loaded again.
  * The road not taken, a list of the models it knows, would be as wrong one day as its own list.
+ *
+ * OpenBLAS has a fixed table of buffers, one for each simultaneous caller, and 0.3.21 can crash
+ * when that overflows.  A machine with more cores therefore loads further copies of the library.
  */
 #define _GNU_SOURCE /* setenv, MAP_ANONYMOUS */
 
@@ -11,6 +14,7 @@
 
 #include "../base/fail.h"
 #include "../base/thread.h"
+#include "library_copy.h"
 
 #include <assert.h>
 #include <limits.h>
@@ -21,8 +25,17 @@
 
 #include <dlfcn.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
+
+enum {
+    BUFFER_LEN = 128 << 20,
+    BUFFER_ROOM = BUFFER_LEN + (16 << 20), /* other threads may allocate a little meanwhile */
+    CALLERS_MIN = 50,                      /* that any build has buffers for */
+    CALLERS_MAX = 512,
+    COPIES_MAX = 6
+};
 
 #define CORETYPE "OPENBLAS_CORETYPE"
 
@@ -47,6 +60,8 @@ typedef void dsyrk_fn(enum cblas_order, enum cblas_triangle, enum cblas_transpos
 typedef char *get_corename_fn(void);
 typedef char *get_config_fn(void);
 typedef void set_num_threads_fn(int);
+typedef void *memory_alloc_fn(int);
+typedef void memory_free_fn(void *);
 
 struct library {
     void *handle;
@@ -57,11 +72,19 @@ struct library {
     ssyrk_fn *ssyrk;
     dsyrk_fn *dsyrk;
     char kernel[KERNEL_NAME_MAX];
+    int fd;           /* of a further copy */
+    uint32_t callers; /* that it takes at one time */
+    uint32_t buffers; /* that were mapped in advance */
 };
 
-/* Set once, before other threads start. */
-static struct library blas;
+/* These change only while no other thread computes.  The first copy is the library itself. */
+static struct library copies[COPIES_MAX];
+static struct library *const blas = copies;
+static size_t copies_count;
+static char own_kernel[KERNEL_NAME_MAX]; /* empty until it has been loaded */
 static char note[NOTE_MAX];
+
+static _Atomic uint32_t callers_inside[COPIES_MAX]; /* counted only if there are several */
 
 /* A pointer to a function cannot be cast from void * in C; POSIX says that it may be copied. */
 bool gemm_resolve(void *handle, const char *name, void *function, size_t size)
@@ -74,13 +97,13 @@ bool gemm_resolve(void *handle, const char *name, void *function, size_t size)
 }
 
 /* OpenBLAS asks for memory by the 128 MiB, and again for ever when it does not get them. */
-static bool has_room(void)
+static bool has_room(size_t len)
 {
-    void *room = mmap(NULL, BLAS_ROOM, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *room = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     if (room == MAP_FAILED)
         return false;
-    munmap(room, BLAS_ROOM);
+    munmap(room, len);
     return true;
 }
 
@@ -99,6 +122,40 @@ static bool has_64_bit_sizes(void *handle)
     return strstr(config_of(handle), "USE64BITINT") != NULL;
 }
 
+/* Only a build that describes itself has a known limit. */
+static uint32_t callers_max(void *handle)
+{
+    static const char key[] = "MAX_THREADS=";
+    const char *config = config_of(handle), *threads = strstr(config, key);
+    const unsigned long buffers = threads ? 2 * strtoul(threads + strlen(key), NULL, 10) : 0;
+
+    if (config[0] == '\0' || buffers > CALLERS_MAX)
+        return CALLERS_MAX;
+    return buffers > CALLERS_MIN ? (uint32_t)buffers : CALLERS_MIN;
+}
+
+/* OpenBLAS keeps a freed buffer for its next caller.  Returns how many callers have one.  A build
+ * that hides these functions has to rely on the space that the program leaves. */
+static uint32_t map_buffers(struct library *lib, uint32_t wanted)
+{
+    void *buffers[CALLERS_MAX];
+    memory_alloc_fn *take;
+    memory_free_fn *release;
+    uint32_t count = 0;
+
+    if (!gemm_resolve(lib->handle, "blas_memory_alloc", &take, sizeof take) ||
+        !gemm_resolve(lib->handle, "blas_memory_free", &release, sizeof release))
+        return wanted;
+    while (count < wanted && (count < lib->buffers || has_room(BUFFER_ROOM)))
+        buffers[count++] = take(0);
+    for (uint32_t i = 0; i < count; i++)
+        release(buffers[i]);
+    if (count > lib->buffers)
+        lib->buffers = count;
+    return count;
+}
+
+/* If the library is in use already, this loads a further copy. */
 static int load(struct library *out, struct nn_error *error)
 {
     /* The wheel's copy, which only its programs find; then Debian's and Fedora's names for the
@@ -111,10 +168,15 @@ static int load(struct library *out, struct nn_error *error)
     get_corename_fn *get_corename;
     set_num_threads_fn *set_num_threads;
 
-    if (!has_room()) {
+    if (!has_room(BLAS_ROOM)) {
         nn_fail(error, NN_ENOMEM, NULL,
                 "OpenBLAS needs %d MiB of memory, which could not be allocated", BLAS_ROOM >> 20);
         return NN_ENOMEM;
+    }
+    if (copies_count > 0) {
+        lib.handle = library_copy_open(blas->handle, "openblas_get_corename", &lib.fd);
+        if (lib.handle == NULL)
+            return NN_EMISSING;
     }
     for (size_t i = 0; i < sizeof names / sizeof names[0] && lib.handle == NULL; i++)
         lib.handle = dlopen(names[i], RTLD_NOW | RTLD_LOCAL);
@@ -201,7 +263,9 @@ static int adopt(const struct cpu *cpu, const struct library *lib, struct nn_err
                        "kernel SkylakeX, or a different version such as 0.3.33",
                        lib->kernel);
     }
-    blas = *lib;
+    *blas = *lib;
+    copies_count = 1;
+    blas->callers = map_buffers(blas, 1);
     return 0;
 }
 
@@ -270,11 +334,11 @@ int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)
 
     if (variable != NULL)
         snprintf(user, sizeof user, "%s", variable);
-    if (blas.handle != NULL) {
-        if (kernel == NULL || cpu_same_kernel(kernel, blas.kernel))
+    if (blas->handle != NULL) {
+        if (kernel == NULL || cpu_same_kernel(kernel, blas->kernel))
             return 0;
         return nn_fail(error, NN_EINVAL, NULL,
-                       "OpenBLAS is already using kernel %s; cannot switch to %s", blas.kernel,
+                       "OpenBLAS is already using kernel %s; cannot switch to %s", blas->kernel,
                        kernel);
     }
     /* A second BLAS thread changes bits; and with this set it does not even start any. */
@@ -282,9 +346,10 @@ int gemm_open(const struct cpu *cpu, const char *kernel, struct nn_error *error)
         return nn_fail(error, NN_ENOMEM, NULL, "not enough memory to set OPENBLAS_NUM_THREADS");
     if (kernel != NULL)
         return open_named(cpu, kernel, "the run", error);
-    if (user[0] != '\0')
-        return open_named(cpu, user, CORETYPE, error);
-    return open_best(cpu, error);
+    const int err = user[0] ? open_named(cpu, user, CORETYPE, error) : open_best(cpu, error);
+    if (err == 0)
+        memcpy(own_kernel, blas->kernel, sizeof own_kernel);
+    return err;
 }
 
 int nn_blas_open(const char *kernel, struct nn_error *error)
@@ -294,18 +359,120 @@ int nn_blas_open(const char *kernel, struct nn_error *error)
     return gemm_open(&cpu, kernel, error);
 }
 
+static void unload(void)
+{
+    while (copies_count > 0) {
+        struct library *lib = &copies[--copies_count];
+
+        dlclose(lib->handle);
+        if (lib != blas)
+            close(lib->fd);
+        *lib = (struct library){.handle = NULL};
+    }
+}
+
+int nn_blas_switch(const char *kernel, struct nn_error *error)
+{
+    char before[KERNEL_NAME_MAX], note_before[NOTE_MAX];
+    struct nn_error ignored;
+
+    if (copies_count > 0 && cpu_same_kernel(kernel ? kernel : own_kernel, blas->kernel))
+        return 0;
+    memcpy(before, blas->kernel, sizeof before);
+    memcpy(note_before, note, sizeof note);
+    unload();
+    const int err = nn_blas_open(kernel, error);
+    if (err < 0 && before[0] != '\0' && nn_blas_open(before, &ignored) == 0)
+        memcpy(note, note_before, sizeof note);
+    return err;
+}
+
+const char *nn_blas_known_kernel(size_t idx)
+{
+    return cpu_known_kernel(idx);
+}
+
+double nn_blas_slowdown(void)
+{
+    const struct cpu cpu = cpu_read();
+    const char *chosen = getenv(CORETYPE);
+    const char *own = chosen && chosen[0] ? chosen : cpu_fallback_kernel(&cpu);
+
+    return cpu_kernel_speed(own) / cpu_kernel_speed(nn_blas_kernel());
+}
+
+/* An upgrade may have replaced the file with one that gives different bits. */
+static bool add_copy(void)
+{
+    struct library lib = {.handle = NULL};
+    struct nn_error error;
+
+    if (load_kernel(&lib, blas->kernel, &error) < 0)
+        return false;
+    if (strcmp(config_of(lib.handle), config_of(blas->handle)) != 0) {
+        dlclose(lib.handle);
+        close(lib.fd);
+        return false;
+    }
+    copies[copies_count++] = lib;
+    return true;
+}
+
+uint32_t nn_blas_reserve(uint32_t callers, bool maps_now)
+{
+    assert(blas->handle != NULL);
+    const uint32_t each = callers_max(blas->handle);
+    uint32_t left = callers;
+
+    for (size_t i = 0; i < COPIES_MAX && left > 0 && (i < copies_count || add_copy()); i++) {
+        const uint32_t wanted = left < each ? left : each;
+
+        copies[i].callers = maps_now ? map_buffers(&copies[i], wanted) : wanted;
+        left -= copies[i].callers;
+    }
+    return callers - left;
+}
+
+uint64_t nn_blas_mapped_len(void)
+{
+    uint64_t len = 0;
+
+    for (size_t i = 0; i < copies_count; i++)
+        len += (uint64_t)copies[i].buffers * BUFFER_LEN;
+    return len;
+}
+
 const char *nn_blas_kernel(void)
 {
-    assert(blas.handle != NULL);
+    assert(blas->handle != NULL);
 
-    return blas.kernel;
+    return blas->kernel;
 }
 
 const char *nn_blas_note(void)
 {
-    assert(blas.handle != NULL);
+    assert(blas->handle != NULL);
 
     return note;
+}
+
+/* Some copy has a free buffer, as long as the callers are no more than were reserved. */
+static const struct library *enter(void)
+{
+    assert(copies_count > 0);
+    if (copies_count == 1)
+        return blas;
+    for (size_t i = 0;; i = (i + 1) % copies_count) {
+        if (callers_inside[i]++ < copies[i].callers)
+            return &copies[i];
+        callers_inside[i]--;
+    }
+}
+
+static void leave(const struct library *lib)
+{
+    if (copies_count > 1)
+        callers_inside[lib - copies]--;
 }
 
 void gemm_call(const struct nn_gemm *gemm, float beta)
@@ -314,29 +481,31 @@ void gemm_call(const struct nn_gemm *gemm, float beta)
     const enum cblas_transpose op_b = gemm->transpose_b ? CBLAS_TRANS : CBLAS_NO_TRANS;
     const int m = (int)gemm->m, n = (int)gemm->n, k = (int)gemm->k;
     const int lda = (int)gemm->lda, ldb = (int)gemm->ldb, ldc = (int)gemm->ldc;
+    const struct library *lib = enter();
 
-    assert(blas.handle != NULL);
     assert((gemm->m | gemm->n | gemm->k | gemm->lda | gemm->ldb | gemm->ldc) <= INT_MAX);
     if (gemm->f64)
-        blas.dgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb,
+        lib->dgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb,
                    (double)beta, gemm->c, ldc);
     else
-        blas.sgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, beta,
+        lib->sgemm(CBLAS_ROW_MAJOR, op_a, op_b, m, n, k, 1, gemm->a, lda, gemm->b, ldb, beta,
                    gemm->c, ldc);
+    leave(lib);
 }
 
 void gemm_call_syrk(const struct nn_gemm *gemm, float beta)
 {
     const enum cblas_transpose op = gemm->transpose_a ? CBLAS_TRANS : CBLAS_NO_TRANS;
     const int n = (int)gemm->n, k = (int)gemm->k, lda = (int)gemm->lda, ldc = (int)gemm->ldc;
+    const struct library *lib = enter();
 
-    assert(blas.handle != NULL);
     assert(gemm->m == gemm->n);
     if (gemm->f64)
-        blas.dsyrk(CBLAS_ROW_MAJOR, CBLAS_UPPER, op, n, k, 1, gemm->a, lda, (double)beta, gemm->c,
+        lib->dsyrk(CBLAS_ROW_MAJOR, CBLAS_UPPER, op, n, k, 1, gemm->a, lda, (double)beta, gemm->c,
                    ldc);
     else
-        blas.ssyrk(CBLAS_ROW_MAJOR, CBLAS_UPPER, op, n, k, 1, gemm->a, lda, beta, gemm->c, ldc);
+        lib->ssyrk(CBLAS_ROW_MAJOR, CBLAS_UPPER, op, n, k, 1, gemm->a, lda, beta, gemm->c, ldc);
+    leave(lib);
 }
 
 void gemm_call_gemv(const struct gemv *gemv)
@@ -344,14 +513,15 @@ void gemm_call_gemv(const struct gemv *gemv)
     const enum cblas_transpose op = gemv->transposes ? CBLAS_TRANS : CBLAS_NO_TRANS;
     const int rows = (int)gemv->rows, columns = (int)gemv->columns, stride = (int)gemv->stride;
     const int x_step = (int)gemv->x_step, y_step = (int)gemv->y_step;
+    const struct library *lib = enter();
 
-    assert(blas.handle != NULL);
     if (gemv->f64)
-        blas.dgemv(CBLAS_ROW_MAJOR, op, rows, columns, 1, gemv->matrix, stride, gemv->x, x_step, 1,
+        lib->dgemv(CBLAS_ROW_MAJOR, op, rows, columns, 1, gemv->matrix, stride, gemv->x, x_step, 1,
                    gemv->y, y_step);
     else
-        blas.sgemv(CBLAS_ROW_MAJOR, op, rows, columns, 1, gemv->matrix, stride, gemv->x, x_step, 1,
+        lib->sgemv(CBLAS_ROW_MAJOR, op, rows, columns, 1, gemv->matrix, stride, gemv->x, x_step, 1,
                    gemv->y, y_step);
+    leave(lib);
 }
 
 static void multiply(const struct nn_gemm *gemm, float beta)

@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SRC_LIBRARY_COPY_H
+#define NN_SRC_LIBRARY_COPY_H
+
+/* Loads a shared library once more, with static variables of its own. */
+
+/* Copies the library that defines `symbol` for `handle`.  Returns a handle as dlopen does, and a
+ * descriptor to close after dlclose.  NULL: this system or process does not allow it. */
+void *library_copy_open(void *handle, const char *symbol, int *fd);
+
+#endif
