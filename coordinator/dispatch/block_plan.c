@@ -12,9 +12,45 @@ enum {
     TILES_MAX = 1 << 22
 };
 
-struct tiling plan_exact(const struct block *whole)
+/* This determines the bits of `matmul`.  A machine with few cores gets the same tiles, so those
+ * that take a core under a quarter of a second stay whole. */
+static const struct spread exact_spread = {.cores = 256,
+                                           .tile_flops_min = 0x1p34,
+                                           .edge_min = CUT_EDGE,
+                                           .partials_len_max = UINT64_C(2) << 30};
+
+/* A service knows its cores, but has the partial sums in memory. */
+static struct spread service_spread(uint64_t cores)
+{
+    return (struct spread){.cores = cores,
+                           .tile_flops_min = 0x1p30,
+                           .edge_min = CUT_EDGE / 2,
+                           .partials_len_max = 256 << 20};
+}
+
+/* As in cut_as_wide, the stored types must not affect the tiles. */
+static struct tiling spread(const struct block *whole, struct tiling tiling, struct spread limits)
+{
+    const struct dispatch_op *op = dispatch_op_of(whole);
+    struct block wide = *whole;
+
+    wide.stored[BLOCK_A] = wide.stored[BLOCK_B] = BLOCK_WIDE;
+    return op->spread ? op->spread(&wide, tiling, limits) : tiling;
+}
+
+struct tiling plan_released(const struct block *whole)
 {
     return cut_as_wide(whole, CUT_EDGE, dispatch_op_of(whole)->cut);
+}
+
+struct tiling plan_exact(const struct block *whole)
+{
+    return spread(whole, plan_released(whole), exact_spread);
+}
+
+struct tiling plan_streamed(const struct block *whole, uint32_t threads)
+{
+    return spread(whole, plan_released(whole), service_spread(threads));
 }
 
 struct tiling plan_local(const struct block *whole, uint32_t threads)
@@ -25,7 +61,7 @@ struct tiling plan_local(const struct block *whole, uint32_t threads)
     const bool cuts_triangle = whole->symmetric && whole->batch < parts && cost > tile_cost_min;
 
     if (dispatch_op_of(whole)->has_limited_tiles || widens_much || cuts_triangle)
-        return plan_exact(whole);
+        return plan_streamed(whole, threads);
     return tiling_even(whole, parts);
 }
 
@@ -51,9 +87,11 @@ struct block_plan plan_nodes(const struct block *whole, const bool kept[2],
                              const struct capacity *capacity)
 {
     const struct dispatch_op *op = dispatch_op_of(whole);
-    const struct tiling tiling = op->cut_for_nodes
-                                     ? op->cut_for_nodes(whole, kept, capacity)
-                                     : cut_to_fit(whole, CUT_EDGE, capacity->memory, op->cut);
+    const struct tiling fitting = op->cut_for_nodes
+                                      ? op->cut_for_nodes(whole, kept, capacity)
+                                      : cut_to_fit(whole, CUT_EDGE, capacity->memory, op->cut);
+    /* The threads of a node share a slice, so it counts as one core. */
+    const struct tiling tiling = spread(whole, fitting, service_spread(capacity->nodes));
     const bool fits =
         plan_memory(whole, tiling) <= capacity->memory && tiling_count(whole, tiling) <= TILES_MAX;
 

@@ -12,14 +12,19 @@ struct block_plan {
 };
 
 /* The tiles of a product, search or sum.  They depend on the shape alone, so that C has the same
- * bits on any nodes.  The partial sums take at most 256 MiB. */
+ * bits on any nodes.  The partial sums take at most 2 GiB. */
 struct tiling plan_exact(const struct block *whole);
 
-/* For the coordinator's threads, if all matrices are in memory and the bits may vary. */
+/* The same as releases 0.5.0 and 0.6.0 cut them, whose journals do not store their plan. */
+struct tiling plan_released(const struct block *whole);
+
+/* For the coordinator's threads, if the bits may vary.  The partial sums take at most 256 MiB.  The
+ * first reads small panels, and the second needs all matrices in memory. */
+struct tiling plan_streamed(const struct block *whole, uint32_t threads);
 struct tiling plan_local(const struct block *whole, uint32_t threads);
 
-/* The tiles of plan_exact, but smaller if a node needs that, and such that a kept operand can stay
- * where it is.  Samples are divided by the number of nodes. */
+/* The tiles of plan_streamed, but smaller if a node needs that, and such that a kept operand can
+ * stay where it is.  Samples are divided by the number of nodes. */
 struct block_plan plan_nodes(const struct block *whole, const bool kept[2],
                              const struct capacity *capacity);
 

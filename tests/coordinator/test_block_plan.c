@@ -50,6 +50,39 @@ START_TEST(plan__exact_tiles_are_golden)
 }
 END_TEST
 
+START_TEST(plan__a_long_gram_matrix_has_its_released_tiles_and_new_ones)
+{
+    const struct tiling released = {1, 1024, 1024, 512, 500224}, spread = {1, 688, 688, 512, 62976};
+    struct block block = product(4096, 1000000, 4096);
+
+    block.f64 = block.symmetric = block.transposed[BLOCK_A] = true;
+    block.stored[BLOCK_A] = block.stored[BLOCK_B] = _i ? BLOCK_I8 : BLOCK_WIDE;
+    const struct tiling found[] = {plan_released(&block), plan_exact(&block)};
+    ck_assert_mem_eq(&found[0], &released, sizeof released);
+    ck_assert_mem_eq(&found[1], &spread, sizeof spread);
+}
+END_TEST
+
+START_TEST(plan__any_shape_has_tiles_for_256_cores_or_short_ones)
+{
+    uint64_t state = random_seed();
+
+    for (int run = 0; run < 20000; run++) {
+        struct block block = {.f64 = run % 2, .batch = 1, .symmetric = run % 3 == 0};
+
+        block.transposed[BLOCK_A] = block.symmetric;
+        block.m = draw_size(&state, 18);
+        block.n = block.symmetric ? block.m : draw_size(&state, 18);
+        block.k = draw_size(&state, 28);
+        const double tiles = (double)tiling_count(&block, plan_exact(&block));
+
+        ck_assert_msg(tiles >= 256 || block_flops(&block) / tiles <= 2e10,
+                      "%.0f x %.0f x %.0f: %.0f tiles", (double)block.m, (double)block.k,
+                      (double)block.n, tiles);
+    }
+}
+END_TEST
+
 START_TEST(plan__any_shape_needs_little_memory)
 {
     uint64_t state = random_seed();
@@ -66,7 +99,10 @@ START_TEST(plan__any_shape_needs_little_memory)
         ck_assert_uint_le(plan_memory(&block, tiling), 16 << 20);
         ck_assert_uint_eq(tiling.segment % tiling.slice, 0);
         if (segments > 1)
-            ck_assert_uint_le(segments * block_len(&block, BLOCK_C), 256 << 20);
+            ck_assert_uint_le(segments * block_len(&block, BLOCK_C), UINT64_C(2) << 30);
+        const uint64_t in_memory = tiling_segments(&block, plan_streamed(&block, 256));
+        if (in_memory > 1)
+            ck_assert_uint_le(in_memory * block_len(&block, BLOCK_C), 256 << 20);
     }
 }
 END_TEST
@@ -127,6 +163,8 @@ int main(void)
     SRunner *runner = srunner_create(suite);
 
     tcase_add_test(tcase, plan__exact_tiles_are_golden);
+    tcase_add_loop_test(tcase, plan__a_long_gram_matrix_has_its_released_tiles_and_new_ones, 0, 2);
+    tcase_add_test(tcase, plan__any_shape_has_tiles_for_256_cores_or_short_ones);
     tcase_add_test(tcase, plan__any_shape_needs_little_memory);
     tcase_add_test(tcase, plan__both_operands_of_a_gram_matrix_have_the_same_panels);
     tcase_add_test(tcase, plan__a_kept_matrix_has_the_same_panels_in_both_orientations);

@@ -28,6 +28,14 @@ struct capacity {
  * CUT_EDGE, and scale with `edge`. */
 typedef struct tiling cut_fn(const struct block *whole, uint64_t edge);
 
+/* How far an operation with few and long tiles is cut further, so that many cores get work. */
+struct spread {
+    uint64_t cores;
+    double tile_flops_min; /* those of float64 count twice */
+    uint64_t edge_min;
+    uint64_t partials_len_max;
+};
+
 /* Bytes of one slice's A and B, and of its tile's C: the least that a node must have. */
 uint64_t plan_memory(const struct block *whole, struct tiling tiling);
 

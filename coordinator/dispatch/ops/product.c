@@ -6,6 +6,8 @@
 #include <coordinator/dispatch/partial_sums.h>
 #include <coordinator/dispatch/product_check.h>
 
+#include <math.h>
+
 /* These determine the bits of `matmul`. */
 enum {
     THIN_MAX = 128, /* rows or columns of C up to which a product is bound by its large operand */
@@ -38,22 +40,29 @@ static bool is_thin(const struct block *whole)
     return min(whole->m, whole->n) <= THIN_MAX;
 }
 
-static void set_segments(const struct block *whole, struct tiling *tiling, uint64_t wanted)
+static void set_segments(const struct block *whole, struct tiling *tiling, uint64_t wanted,
+                         uint64_t partials_len_max)
 {
-    const uint64_t segments = max(1, min(wanted, PARTIALS_LEN_MAX / block_len(whole, BLOCK_C)));
+    const uint64_t segments = max(1, min(wanted, partials_len_max / block_len(whole, BLOCK_C)));
 
     tiling->segment = ceil_div(ceil_div(whole->k, tiling->slice), segments) * tiling->slice;
 }
 
 /* Each segment returns a whole C, so there are only as many as the operands' size justifies. */
+static uint64_t affordable_segments(const struct block *whole)
+{
+    const uint64_t operands_len = block_len(whole, BLOCK_A) + block_len(whole, BLOCK_B);
+
+    return 1 + operands_len / OPERANDS_PER_PARTIAL / block_len(whole, BLOCK_C);
+}
+
 static void divide_inner(const struct block *whole, struct tiling *tiling)
 {
     const uint64_t tiles = tiling_count(whole, *tiling);
-    const uint64_t operands_len = block_len(whole, BLOCK_A) + block_len(whole, BLOCK_B);
-    const uint64_t affordable = 1 + operands_len / OPERANDS_PER_PARTIAL / block_len(whole, BLOCK_C);
+    const uint64_t wanted = min(affordable_segments(whole), SEGMENTED_TILES_WANTED / tiles);
 
     if (tiles < SEGMENTED_TILES_MAX)
-        set_segments(whole, tiling, min(affordable, SEGMENTED_TILES_WANTED / tiles));
+        set_segments(whole, tiling, wanted, PARTIALS_LEN_MAX);
 }
 
 /* Smaller tiles are slower, so each halving of their edges must be needed twice as much.  The tiles
@@ -115,6 +124,30 @@ static struct tiling cut_product(const struct block *whole, uint64_t edge)
     return tiling;
 }
 
+/* Segments come first, because they neither read nor send an operand more often.  They are cheap
+ * enough to aim at two tiles for each core, which evens out the end.  Smaller tiles aim at one. */
+static struct tiling spread(const struct block *whole, struct tiling tiling, struct spread limits)
+{
+    const double flops = block_flops(whole) * (whole->f64 ? 2 : 1);
+    const uint64_t wanted = (uint64_t)fmin(flops / limits.tile_flops_min, 2 * (double)limits.cores);
+    const uint64_t needed = min(wanted, limits.cores), tiles = tiling_count(whole, tiling);
+
+    if (tiles >= needed || tiling.batch > 1)
+        return tiling;
+    const uint64_t tiles_each = tiles / tiling_segments(whole, tiling);
+    const uint64_t segments = min(affordable_segments(whole), ceil_div(wanted, tiles_each));
+    if (segments > tiling_segments(whole, tiling))
+        set_segments(whole, &tiling, segments, limits.partials_len_max);
+    if (is_thin(whole))
+        return tiling;
+    for (uint64_t edge = UINT64_C(2) * CUT_EDGE;
+         edge >= limits.edge_min && tiling_count(whole, tiling) < needed; edge -= CUT_ALIGNMENT) {
+        tiling.m = min(tiling.m, cut_even_part(whole->m, edge));
+        tiling.n = min(tiling.n, cut_even_part(whole->n, edge));
+    }
+    return tiling;
+}
+
 /* A panel times a vector takes little longer than its messages, so a large matrix gets larger
  * panels.  Each doubling of their edges must leave four times as many as the one before. */
 static uint64_t kept_edge(const struct block *whole, uint64_t memory)
@@ -138,7 +171,7 @@ static struct tiling cut_for_nodes(const struct block *whole, const bool kept[2]
 
     /* With a tile for each panel, no node needs a whole row or column of panels. */
     if (stays)
-        set_segments(whole, &tiling, UINT64_MAX);
+        set_segments(whole, &tiling, UINT64_MAX, PARTIALS_LEN_MAX);
     return tiling;
 }
 
@@ -153,6 +186,7 @@ static const char *store(struct tile_io *io, struct local_task *task)
 const struct dispatch_op dispatch_op_product = {
     .cut = cut_product,
     .cut_for_nodes = cut_for_nodes,
+    .spread = spread,
     .returned_len = dense_returned_len,
     .due_len = dense_due_len,
     .region_tiles = dense_region_tiles,
