@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # The arithmetic of the dispatcher's blocks, for both programs: products, sums, searches and inference.
-add_library(blocks STATIC candidates.c elements.c exact_score.c inference.c keys.c scratch.c search_check.c search_filter.c
+add_library(blocks STATIC candidates.c elements.c exact_score.c inference.c kernel.c keys.c scratch.c search_check.c search_filter.c
   search_tile.c tile_compute.c
   ops/inference.c ops/product.c ops/search.c ops/sum.c)
 set_source_files_properties(elements.c exact_score.c search_filter.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-trapping-math")

@@ -2,7 +2,10 @@
 #include <blocks/tile_compute.h>
 
 #include <blocks/elements.h>
+#include <blocks/kernel.h>
 #include <blocks/ops/op.h>
+
+#include <string.h>
 
 const struct block tile_probe = {
     .exact = true, .batch = 1, .m = TILE_PROBE_SIZE, .n = TILE_PROBE_SIZE, .k = TILE_PROBE_SIZE};
@@ -15,16 +18,18 @@ void tile_context_close(struct tile_context *context)
     scratch_close(&context->search);
 }
 
-/* It takes milliseconds, and a process cannot change its BLAS. */
+/* It takes milliseconds, so it is kept until the kernel changes. */
 int tile_fingerprint(uint64_t *out)
 {
-    static _Atomic uint64_t known;
+    static _Atomic uint64_t known, known_kernel;
+    const uint64_t kernel = nn_hash64(nn_blas_kernel(), strlen(nn_blas_kernel()));
     uint64_t parts[2];
 
-    if (known == 0) {
+    if (known_kernel != kernel) {
         if (nn_product_fingerprint(&parts[0]) < 0 || nn_multiply_fingerprint(&parts[1]) < 0)
             return NN_ENOMEM;
         known = nn_hash64(parts, sizeof parts);
+        known_kernel = kernel;
     }
     *out = known;
     return 0;
@@ -66,10 +71,16 @@ bool tile_compute(struct tile_context *context, const struct tile *tile,
 {
     struct tile wide = *tile;
     struct block_data wide_data = *data;
+    const struct tile_op *op = tile_op_of(&tile->block);
 
     if (!tile_widen(context, &wide, &wide_data))
         return false;
-    return tile_op_of(&tile->block)->compute(context, &wide, &wide_data);
+    if (op->calls_blas)
+        kernel_enter();
+    const bool is_computed = op->compute(context, &wide, &wide_data);
+    if (op->calls_blas)
+        kernel_leave();
+    return is_computed;
 }
 
 size_t tile_thread_len(const struct block *block)

@@ -48,7 +48,7 @@ add_library(cluster STATIC
   config/config_strategy.c
   config/config_value.c
   util/cgroup.c util/cpu_wait.c
-  util/cpus.c
+  util/budget.c util/cpus.c util/machine.c
   proto/strategy.c
   proto/training.c
   runtime/host.c

@@ -6,7 +6,7 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
-#include <cluster/util/cpus.h>
+#include <cluster/util/budget.h>
 #include <cluster/util/options.h>
 #include <cluster/util/text.h>
 #include <nn/mapping.h>
@@ -25,7 +25,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX, THREADS_MAX = 256 };
+enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX };
 
 static const char help_text[] =
     "Usage: gradwire-node --join HOST:PORT [options]\n"
@@ -45,7 +45,7 @@ static const char help_text[] =
     "                     use only this share of each compute thread, 1 to 100\n"
     "  --memory MIB       memory for matrices and served models (default: half of\n"
     "                     the machine's for serve, all of it for matmul)\n"
-    "  --device DEVICE    multiply matrices on cpu (default) or opencl (CLBlast)\n"
+    "  --device DEVICE    cpu (default), or opencl to multiply on a device too\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
     "                     copy, the coordinator sends the samples\n"
     "  --offer [NAME=]PATH[,LABELS]\n"
@@ -124,7 +124,7 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"--doctor", .given = &args->doctor},
         {"--bind", .text = &args->bind},
         {"--name", .text = &args->name},
-        {"--threads", .number = &args->threads, .min = 1, .max = THREADS_MAX},
+        {"--threads", .number = &args->threads, .min = 1, .max = BUDGET_THREADS_MAX},
         {"--cpu-limit", .text = &args->cpu_limit},
         {"--memory", .text = &args->memory},
         {"--device", .text = &args->device},
@@ -321,9 +321,8 @@ static int configure(const struct node_args *args, struct node_config *node,
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
     process_choose_name(node->worker.name, args->name);
-    node->worker.threads = args->threads ? args->threads : cpus_available();
-    if (node->worker.threads > THREADS_MAX)
-        node->worker.threads = THREADS_MAX;
+    const struct machine machine = machine_here();
+    node->worker.threads = budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
     node->data_dir = args->data;
     node->worker.wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;
     if (getrandom(&node->worker.instance, sizeof node->worker.instance, 0) !=

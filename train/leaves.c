@@ -84,6 +84,23 @@ static size_t slice_samples(const struct leaves_config *config, size_t samples)
     return slice < samples ? slice : samples;
 }
 
+struct demand leaves_demand(const struct leaves_config *config, uint64_t test_samples)
+{
+    const struct nn_model *model = config->model;
+    const size_t samples = schedule_leaf_max(&config->schedule, test_samples);
+    const size_t values = samples * (nn_model_inputs(model) + nn_model_outputs(model));
+    const uint64_t arena_len =
+        nn_model_cost(model, slice_samples(config, samples), false).arena_bytes;
+    const uint32_t pieces = schedule_pieces_max(&config->schedule);
+    const size_t floats = values + fold_stack_size(pieces);
+
+    return (struct demand){.threads = config->threads,
+                           .least_len = (double)arena_len,
+                           .thread_len = (double)(arena_len + floats * sizeof(float)),
+                           .task_len = (double)nn_packed_bytes(model, config->schedule.leaf),
+                           .tasks = pieces};
+}
+
 static int open_lane(struct lane *lane, const struct leaves *leaves, size_t samples)
 {
     const struct leaves_config *config = &leaves->config;

@@ -12,6 +12,7 @@
 #include <cluster/collective/tree.h>
 #include <cluster/proto/body.h>
 #include <cluster/schedule/schedule.h>
+#include <cluster/util/budget.h>
 #include <nn/nn.h>
 
 struct leaves_config {
@@ -25,6 +26,9 @@ struct leaves_config {
     uint64_t seed;
     uint32_t threads;
 };
+
+/* The threads that are wanted, and the memory of each.  It does not need the data yet. */
+struct demand leaves_demand(const struct leaves_config *config, uint64_t test_samples);
 
 struct leaves; /* opaque */
 

@@ -13,6 +13,9 @@ struct tile_op {
                     const struct block_data *data);
     const char *failure; /* what it means if that fails; NULL: there is no memory */
 
+    bool calls_blas;
+    bool can_use_device; /* the context's, for any rows of a tile that have no gaps in C */
+
     /* A thread takes one tile at a time, however small, so that no answer waits for a later one. */
     bool answers_singly;
 

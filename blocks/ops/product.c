@@ -125,4 +125,5 @@ static bool multiply(struct tile_context *context, const struct tile *tile,
     return true;
 }
 
-const struct tile_op tile_op_product = {.compute = multiply};
+const struct tile_op tile_op_product = {
+    .compute = multiply, .calls_blas = true, .can_use_device = true};

@@ -193,7 +193,7 @@ bool block_welcome_decode(struct block_welcome *out, const uint8_t *body, size_t
     if (r.failed || r.left >= sizeof welcome.kernel)
         return false;
     memcpy(welcome.kernel, r.next, r.left);
-    if (strlen(welcome.kernel) != r.left || !body_name_ok(welcome.kernel))
+    if (strlen(welcome.kernel) != r.left || (r.left > 0 && !body_name_ok(welcome.kernel)))
         return false;
     *out = welcome;
     return true;

@@ -5,10 +5,12 @@
 
 #include <cluster/runtime/process.h>
 
+#include <cluster/util/budget.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -147,6 +149,17 @@ static void catch_lost_data(void)
     sigaction(SIGBUS, &action, NULL);
 }
 
+static void limit_heap_arenas(void)
+{
+#ifdef M_ARENA_MAX
+    const struct machine machine = machine_here();
+    const uint32_t arenas = budget_for(&machine, &(struct demand){.threads = 0}).heap_arenas;
+
+    if (arenas > 0)
+        mallopt(M_ARENA_MAX, (int)arenas);
+#endif
+}
+
 void process_init(void)
 {
     int fd;
@@ -160,6 +173,7 @@ void process_init(void)
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* under ulimit -f: write() says EFBIG, and we which file */
     catch_lost_data();
+    limit_heap_arenas();
 }
 
 void process_exit_for_changed_data(const char *path)

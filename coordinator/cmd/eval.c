@@ -226,6 +226,24 @@ static int compute_outputs(const struct setup *setup, const float *weights, uint
     return err;
 }
 
+/* 0: not even one thread fits, and `why` gives the amount. */
+static uint32_t fit_threads(const struct setup *setup, uint32_t wanted, char why[SETUP_WHY_MAX])
+{
+    const struct leaves_config config = {
+        .model = setup->model, .schedule = setup->schedule, .threads = wanted};
+    const struct machine machine = machine_here();
+    struct demand demand = leaves_demand(&config, nn_dataset_count(setup->test));
+    char text[BUDGET_TEXT_MAX];
+
+    demand.tasks = 0; /* there are no gradients */
+    const struct budget budget = budget_for(&machine, &demand);
+    if (budget.threads == 0)
+        budget_explain(&budget, why, SETUP_WHY_MAX);
+    else if (budget_explain(&budget, text, sizeof text))
+        fprintf(stderr, "warning: %s\n", text);
+    return budget.threads;
+}
+
 static int evaluate(const struct args *args, const struct setup *setup, uint32_t threads,
                     struct nn_matrix *outputs, char why[SETUP_WHY_MAX])
 {
@@ -244,7 +262,8 @@ static int evaluate(const struct args *args, const struct setup *setup, uint32_t
     }
     if (error.text[0])
         fprintf(stderr, "gradwire-coordinator: %s\n", error.text);
-    if (compute_outputs(setup, weights, threads, outputs->data, &loss) < 0)
+    threads = fit_threads(setup, threads, why);
+    if (threads == 0 || compute_outputs(setup, weights, threads, outputs->data, &loss) < 0)
         goto out;
     for (size_t i = 0; i < outputs->rows; i++)
         nn_schema_restore(setup->schema, outputs->data + i * outputs->cols, outputs->cols);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/launch/args.h>
 
-#include <cluster/util/cpus.h>
+#include <cluster/util/budget.h>
 
 uint32_t args_nodes(const struct args *args)
 {
@@ -10,15 +10,17 @@ uint32_t args_nodes(const struct args *args)
     return args->has_nodes ? args->nodes : 0;
 }
 
+struct machine args_machine(const struct args *args)
+{
+    struct machine machine = machine_here();
+
+    machine.local_nodes = args->where == WHERE_STANDALONE ? args->standalone : 0;
+    return machine;
+}
+
 uint32_t args_threads(const struct args *args)
 {
-    uint32_t nodes = args->where == WHERE_STANDALONE && args->standalone ? args->standalone : 1;
-    uint32_t threads;
+    const struct machine machine = args_machine(args);
 
-    if (args->threads)
-        return args->threads;
-    threads = cpus_available() / nodes;
-    if (threads > ARGS_THREADS_MAX)
-        return ARGS_THREADS_MAX;
-    return threads ? threads : 1;
+    return budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
 }

@@ -4,6 +4,8 @@
 
 /* The operands of gradwire-coordinator, and the options that several commands or layers share. */
 
+#include <cluster/util/machine.h>
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -48,6 +50,9 @@ struct args {
 
 /* The number of nodes by --nodes or --standalone; 0: the configuration decides. */
 uint32_t args_nodes(const struct args *args);
+
+/* This machine, with the nodes of --standalone. */
+struct machine args_machine(const struct args *args);
 
 /* For each process that computes on this machine: as the user says, or its share of the cores. */
 uint32_t args_threads(const struct args *args);

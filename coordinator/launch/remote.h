@@ -39,4 +39,7 @@ int remote_listen(struct host **out, const struct remote_config *config,
  * whole, `code` otherwise. */
 int remote_config_fini(struct remote_config *config, int code, char *why, size_t cap);
 
+/* How much of a limited address space remote_listen will take. */
+double remote_mapped_len(void);
+
 #endif

@@ -71,6 +71,8 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
         dup2(log_fd, STDIN_FILENO);
     text_format(join, sizeof join, "127.0.0.1:%u", order.port);
     text_format(name, sizeof name, "n%u", idx + 1);
+    text_format(count, sizeof count, "%u", args->standalone);
+    setenv(MACHINE_LOCAL_NODES, count, 1);
     text_format(count, sizeof count, "%u", args_threads(args));
     if (args->token_file) {
         *next++ = "--token-file";

@@ -17,20 +17,20 @@ static void flag_unprepared(struct finding *job, int err, const struct nn_error 
     finding_set(job, "%s", error->text);
     finding_flag(job, VERDICT_FAIL, "%s",
                  err == NN_ENOMEM
-                     ? "lower --threads, raise --memory for matrices, or use a larger machine"
+                     ? "raise that limit (--memory for matrices), or use a larger machine"
                      : "install the coordinator's release of Gradwire with its dependencies");
 }
 
 static void check_matrices(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
-    struct matrix_engine engine = {.threads = 0};
+    struct matrix_engine engine = {.crew = NULL};
     struct nn_error error = {.text = "not enough memory"};
     const int err =
         matrix_engine_open(&engine, in->config, in->welcome_body, in->welcome.body_len, &error);
 
     finding_set(&list[CHECK_DATA], "no files needed; the coordinator sends the operands");
     finding_set(&list[CHECK_JOB], "matrices or inference, with up to %" PRIu64 " MiB",
-                engine.memory >> 20);
+                engine.budget.matrix_len >> 20);
     if (err < 0)
         flag_unprepared(&list[CHECK_JOB], err, &error);
     else if (engine.fingerprint != in->welcome.hash)

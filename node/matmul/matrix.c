@@ -6,6 +6,7 @@
  * returns the sum.
  */
 
+#include <blocks/kernel.h>
 #include <node/matmul/matrix_engine.h>
 #include <node/matmul/panel_exchange.h>
 #include <node/matmul/tile_queue.h>
@@ -103,8 +104,17 @@ static struct body_ready start(void *state)
 {
     struct matrix *matrix = state;
     const struct nn_device *device = matrix->config->device;
+    char text[BUDGET_TEXT_MAX];
 
-    matrix->store.limit = matrix->engine.memory;
+    if (budget_explain(&matrix->engine.budget, text, sizeof text))
+        actions_event(matrix->uplink->out, EVENT_WARNING_TEXT, "%s", text);
+    if (matrix->engine.slowdown >= KERNEL_SLOWDOWN_WARNED) {
+        actions_event(matrix->uplink->out, EVENT_WARNING_TEXT,
+                      "the product's kernel %s is about %" PRIu32
+                      " times slower than this CPU's own",
+                      nn_blas_kernel(), matrix->engine.slowdown);
+    }
+    matrix->store.limit = matrix->engine.budget.matrix_len;
     actions_event(matrix->uplink->out, EVENT_JOINED, "run=%016" PRIx64 " kernel=%s device=\"%s\"",
                   matrix->uplink->run_id, nn_blas_kernel(),
                   device ? nn_device_name(device) : "cpu");
@@ -158,31 +168,23 @@ static void run_blocks(struct job *job)
     struct matrix *matrix = (struct matrix *)job;
 
     if (matrix->computing == 0)
-        matrix_engine_run(&matrix->engine, &matrix->engine.probe, 1);
+        matrix_engine_probe(&matrix->engine);
     else
         matrix->failed = !matrix_engine_run(&matrix->engine, matrix->tasks, matrix->computing);
 }
 
 static uint32_t busy_threads(const struct matrix *matrix)
 {
-    uint64_t parts = matrix->computing == 0; /* the probe */
-
-    for (uint32_t i = 0; i < matrix->computing; i++) {
-        const struct block *block = &matrix->tasks[i].block;
-
-        parts +=
-            tiling_count(block, matrix_engine_tiling(&matrix->engine, block, matrix->computing));
-    }
-    return parts < matrix->engine.threads ? (uint32_t)parts : matrix->engine.threads;
+    if (matrix->computing == 0)
+        return 1; /* the probe */
+    return matrix_engine_busy_threads(&matrix->engine, matrix->tasks, matrix->computing);
 }
 
 static bool fits_job(const struct matrix *matrix, const struct block *block)
 {
-    const size_t thread_len = tile_thread_len(block);
-    uint32_t threads = matrix->engine.threads;
+    const uint32_t threads = budget_threads_within(matrix->engine.budget.scratch_len,
+                                                   matrix->engine.threads, tile_thread_len(block));
 
-    if (thread_len > 0)
-        threads = search_threads(thread_len, threads, matrix->engine.working_memory / 2);
     if (matrix->computing < threads)
         return true;
     return !tile_op_of(block)->answers_singly &&
@@ -248,13 +250,16 @@ static void on_probed(struct matrix *matrix, uint64_t busy_ns)
     matrix->probe_ns[at] = busy_ns;
     if (matrix->probes < TILE_PROBES)
         return;
-    uplink_send(matrix->uplink,
-                (struct message){.kind = MSG_CAPACITY,
-                                 .first = matrix->config->device != NULL,
-                                 .count = matrix->engine.threads,
-                                 .aux = matrix->engine.memory,
-                                 .hash = matrix->engine.working_memory,
-                                 .busy_ns = matrix->probe_ns[(TILE_PROBES - 1) / 2]});
+    const uint64_t median_ns = matrix->probe_ns[(TILE_PROBES - 1) / 2];
+    uplink_send(
+        matrix->uplink,
+        (struct message){.kind = MSG_CAPACITY,
+                         .step = matrix->engine.slowdown,
+                         .first = matrix->config->device != NULL,
+                         .count = matrix->engine.threads,
+                         .aux = matrix->engine.budget.matrix_len,
+                         .hash = matrix->engine.budget.working_len,
+                         .busy_ns = (uint64_t)((double)median_ns / matrix->engine.device_gain)});
 }
 
 static bool send_result(struct matrix *matrix, struct queued_tile *tile, uint64_t thread_ns)
@@ -300,7 +305,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
 {
     struct matrix *matrix = state;
     const uint64_t busy_ns = input->busy_ns;
-    const int device_error = matrix->engine.contexts[0].device_error;
+    const int device_error = matrix->engine.contexts[matrix->engine.threads].device_error;
     const uint32_t done = matrix->computing, threads = busy_threads(matrix);
 
     if (device_error != 0 && !matrix->warned) {

@@ -1,17 +1,24 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/matmul/matrix_engine.h>
 
-#include <cluster/util/memory.h>
+#include <blocks/kernel.h>
+#include <blocks/ops/op.h>
 #include <cluster/util/text.h>
 
 #include <inttypes.h>
 #include <malloc.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <time.h>
 
-enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20, HEAP_BLOCK_MAX = 32 << 20, WORKING_MEMORY = 768 << 20 };
-enum { THIN_MAX = 16 };
+enum { ALIGNMENT = 64, HUGE_PAGE = 2 << 20, HEAP_BLOCK_MAX = 32 << 20 };
+enum {
+    THIN_MAX = 16,
+    STRIP_ROWS = 64,     /* of a task that the device and the CPU share */
+    PARTS_PER_THREAD = 2 /* of the tasks that the device leaves */
+};
 
 void *matrix_engine_alloc(size_t len)
 {
@@ -35,51 +42,99 @@ uint8_t *matrix_engine_alloc_panel(size_t len, void **allocation)
     return bytes ? bytes + (ALIGNMENT - (uintptr_t)bytes % ALIGNMENT) % ALIGNMENT : NULL;
 }
 
-/* A service fills its cache over time, so by default it gets only half of the machine. */
-static int set_memory(struct matrix_engine *engine, uint64_t limit, uint64_t needed,
-                      struct nn_error *error)
-{
-    engine->memory = limit > 0 ? limit : (uint64_t)memory_here() / (needed > 0 ? 1 : 2);
-    engine->working_memory =
-        limit > 0 || engine->memory < WORKING_MEMORY ? engine->memory : WORKING_MEMORY;
-    void *trial = needed <= engine->memory ? matrix_engine_alloc(needed + 1) : NULL;
+/* ---------- open and close ---------- */
 
-    if (trial) {
-        free(trial);
+static uint64_t now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
+/* A product's kernel gives identical bits; a CPU that cannot run it uses its own.  So does a node
+ * with a device, whose bits differ anyway. */
+static int choose_kernel(struct matrix_engine *engine, const char *kernel, bool has_device,
+                         struct nn_error *error)
+{
+    const int err = kernel[0] && !has_device ? nn_blas_switch(kernel, error) : NN_EINVAL;
+
+    if (err == 0)
+        engine->slowdown = (uint32_t)nn_blas_slowdown();
+    return err == NN_EINVAL ? nn_blas_switch(NULL, error) : err;
+}
+
+/* A thread's scratch memory is about as large as its panels and its tile. */
+static int set_budget(struct matrix_engine *engine, const struct node_config *config,
+                      uint64_t needed, struct nn_error *error)
+{
+    const bool is_service = needed == 0;
+    const struct demand demand = {.threads = config->worker.threads + (config->device != NULL),
+                                  .least_len = (double)needed,
+                                  .thread_len =
+                                      is_service ? BUDGET_SERVICE_THREAD_LEN : 2 * (double)needed,
+                                  .is_service = is_service,
+                                  .matrix_len = (double)config->memory};
+
+    engine->budget = kernel_budget(machine_here(), demand);
+    engine->threads = engine->budget.threads;
+    if (config->device && engine->threads > 1)
+        engine->threads--;
+    if (engine->threads > 0)
         return 0;
-    }
-    text_format(error->text, sizeof error->text,
-                "not enough memory: a tile and its two panels need %" PRIu64
-                " bytes; this node has at most %" PRIu64,
-                needed, engine->memory);
+    budget_explain(&engine->budget, error->text, sizeof error->text);
     return NN_ENOMEM;
+}
+
+static uint64_t time_probe(const struct matrix_engine *engine, struct tile_context *context)
+{
+    const struct tile tile = tiling_at(&tile_probe, tiling_even(&tile_probe, 1), 0);
+    const uint64_t started_ns = now_ns();
+
+    tile_compute(context, &tile, &engine->probe.data);
+    return now_ns() - started_ns;
+}
+
+/* The first probe compiles the device's kernels, which must happen before the node joins. */
+static void open_device(struct matrix_engine *engine, struct nn_device *device)
+{
+    struct tile_context *context = &engine->contexts[engine->threads];
+    const double costs[] = {engine->threads * block_cost(&tile_probe), block_cost(&tile_probe)};
+
+    context->device = device;
+    engine->fingerprint = ~engine->fingerprint;
+    for (int i = 0; i < 2; i++) {
+        const uint64_t taken_ns[] = {time_probe(engine, engine->contexts),
+                                     time_probe(engine, context)};
+
+        device_share_sample(&engine->shares[0], costs, taken_ns);
+    }
+    engine->shares[1] = engine->shares[0];
+    engine->device_gain = 1 / (1 - device_share_of(&engine->shares[0]));
 }
 
 int matrix_engine_open(struct matrix_engine *engine, const struct node_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error)
 {
+    const bool has_device = config->device != NULL;
     struct block_welcome welcome;
 
     if (!block_welcome_decode(&welcome, body, len)) {
         text_format(error->text, sizeof error->text, "the coordinator's WELCOME is malformed");
         return NN_EINVAL;
     }
-    /* The coordinator's kernel gives identical bits; a CPU that cannot run it uses its own. */
-    int err = nn_blas_open(welcome.kernel, error);
-    if (err == NN_EINVAL)
-        err = nn_blas_open(NULL, error);
+    int err = choose_kernel(engine, welcome.kernel, has_device, error);
     if (err == 0)
-        err = set_memory(engine, config->memory, welcome.needed, error);
+        err = set_budget(engine, config, welcome.needed, error);
     if (err < 0)
         return err;
 #ifdef M_MMAP_THRESHOLD
     mallopt(M_MMAP_THRESHOLD, HEAP_BLOCK_MAX); /* reuse blocks instead of faulting them in again */
 #endif
-    engine->threads = config->device ? 1 : config->worker.threads;
-    engine->contexts = calloc(engine->threads, sizeof *engine->contexts);
+    engine->contexts = calloc(engine->threads + 1, sizeof *engine->contexts);
     uint8_t *probe = engine->probe.data.c = calloc(2, TILE_PROBE_LEN);
     if (!engine->contexts || !probe || tile_fingerprint(&engine->fingerprint) < 0 ||
-        crew_open(&engine->crew, engine->threads, nn_thread_init) < 0) {
+        crew_open(&engine->crew, engine->threads + has_device, nn_thread_init) < 0) {
         text_format(error->text, sizeof error->text, "not enough memory for %" PRIu32 " threads",
                     engine->threads);
         return NN_ENOMEM;
@@ -87,70 +142,201 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
     engine->probe = (struct matrix_task){
         .block = tile_probe,
         .data = {.operands = {probe + TILE_PROBE_LEN, probe + TILE_PROBE_LEN}, .c = probe}};
-    if (config->device) {
-        engine->contexts[0].device = config->device;
-        engine->fingerprint = ~engine->fingerprint;
-        matrix_engine_run(engine, &engine->probe, 1); /* compiles the kernels before joining */
-    }
+    engine->device_gain = 1;
+    if (has_device)
+        open_device(engine, config->device);
     return 0;
 }
 
 void matrix_engine_close(struct matrix_engine *engine)
 {
     crew_free(engine->crew);
-    for (uint32_t i = 0; engine->contexts && i < engine->threads; i++)
+    for (uint32_t i = 0; engine->contexts && i <= engine->threads; i++)
         tile_context_close(&engine->contexts[i]);
     free(engine->contexts);
     free(engine->probe.data.c);
     memset(engine, 0, sizeof *engine);
 }
 
-struct tiling matrix_engine_tiling(const struct matrix_engine *engine, const struct block *block,
-                                   uint32_t count)
-{
-    const bool is_narrow = block->stored[block->m >= block->n ? BLOCK_A : BLOCK_B] != BLOCK_WIDE;
-    const bool is_thin = block->m <= THIN_MAX || block->n <= THIN_MAX;
+/* ---------- computing ---------- */
 
-    /* A panel that is used for only a few vectors is widened in parts that stay in the cache. */
-    if (is_narrow && is_thin && !block->exact)
-        return tiling_even(block, UINT32_MAX);
-    return tiling_even(block, block->exact || count >= engine->threads ? 1 : engine->threads);
-}
-
+/* Tasks that run together.  The device takes the first `device_tasks` whole, and the first
+ * `device_strips` of the next one. */
 struct round {
     struct matrix_engine *engine;
     const struct matrix_task *tasks;
     uint32_t count;
+    bool uses_device;
+    uint32_t device_tasks;
+    uint64_t device_strips;
+    double costs[SHARE_SIDES];
+    uint64_t started_ns;
+    _Atomic uint64_t taken_ns[SHARE_SIDES];
     _Atomic bool failed;
 };
 
+static bool is_thin(const struct block *block)
+{
+    return block->m <= THIN_MAX || block->n <= THIN_MAX;
+}
+
+/* Copying a matrix to the device takes longer than multiplying it by a few vectors. */
+static bool suits_device(const struct matrix_engine *engine, const struct matrix_task *tasks,
+                         uint32_t count)
+{
+    bool has_thick = false;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (!engine->contexts[engine->threads].device ||
+            !tile_op_of(&tasks[i].block)->can_use_device)
+            return false;
+        has_thick |= !is_thin(&tasks[i].block);
+    }
+    return has_thick;
+}
+
+/* How a block is shared between the threads, if it is one of `count` that run together. */
+static struct tiling tiling_on_cpu(const struct matrix_engine *engine, const struct block *block,
+                                   uint32_t count)
+{
+    const bool is_narrow = block->stored[block->m >= block->n ? BLOCK_A : BLOCK_B] != BLOCK_WIDE;
+
+    /* A panel that is used for only a few vectors is widened in parts that stay in the cache. */
+    if (is_narrow && is_thin(block) && !block->exact)
+        return tiling_even(block, UINT32_MAX);
+    return tiling_even(block, block->exact || count >= engine->threads ? 1 : engine->threads);
+}
+
+uint32_t matrix_engine_busy_threads(const struct matrix_engine *engine,
+                                    const struct matrix_task *tasks, uint32_t count)
+{
+    uint64_t parts = 0;
+
+    if (suits_device(engine, tasks, count))
+        return engine->threads;
+    for (uint32_t i = 0; i < count; i++)
+        parts += tiling_count(&tasks[i].block, tiling_on_cpu(engine, &tasks[i].block, count));
+    return parts < engine->threads ? (uint32_t)parts : engine->threads;
+}
+
+void matrix_engine_probe(struct matrix_engine *engine)
+{
+    time_probe(engine, engine->contexts);
+}
+
+/* Parts of this many strips.  A stack's strips are its matrices, and a triangle is one strip. */
+static struct tiling strips_of(const struct block *block, uint64_t strips)
+{
+    const bool cuts_rows = block->batch == 1 && !block->symmetric;
+
+    return (struct tiling){.batch = cuts_rows ? 1 : strips,
+                           .m = cuts_rows ? strips * STRIP_ROWS : block->m,
+                           .n = block->n};
+}
+
+static void divide_round(struct round *round, double device_share)
+{
+    double total = 0, taken = 0;
+
+    for (uint32_t i = 0; i < round->count; i++)
+        total += block_cost(&round->tasks[i].block);
+    for (; round->device_tasks < round->count; round->device_tasks++) {
+        const struct block *block = &round->tasks[round->device_tasks].block;
+        const double strips = (double)tiling_count(block, strips_of(block, 1));
+        const double strip_cost = block_cost(block) / strips;
+        const double due = fmax(0, floor((device_share * total - taken) / strip_cost + 0.5));
+
+        if (due < strips) {
+            round->device_strips = (uint64_t)due;
+            taken += due * strip_cost;
+            break;
+        }
+        taken += block_cost(block);
+    }
+    round->costs[SHARE_DEVICE] = taken;
+    round->costs[SHARE_CPU] = total - taken;
+}
+
+static void compute_part(struct round *round, uint32_t thread, const struct matrix_task *task,
+                         struct tiling tiling, uint64_t idx)
+{
+    struct tile tile = tiling_at(&task->block, tiling, idx);
+
+    tile.adds = task->adds;
+    tile.continues = task->continues;
+    if (!tile_compute(&round->engine->contexts[thread], &tile, &task->data))
+        round->failed = true;
+}
+
+static void work_on_device(struct round *round, uint32_t thread)
+{
+    const struct matrix_task *task = round->tasks;
+
+    for (; task < round->tasks + round->device_tasks; task++)
+        compute_part(round, thread, task, tiling_even(&task->block, 1), 0);
+    if (round->device_strips > 0)
+        compute_part(round, thread, task, strips_of(&task->block, round->device_strips), 0);
+}
+
+/* Beside a device, even an exact block is cut: a thread with a whole one would hold up the round.
+ */
+static struct tiling tiling_in_round(const struct round *round, uint32_t idx)
+{
+    const struct block *block = &round->tasks[idx].block;
+    const uint32_t threads = round->engine->threads, left = round->count - round->device_tasks;
+
+    if (!round->uses_device)
+        return tiling_on_cpu(round->engine, block, round->count);
+    if (idx == round->device_tasks && round->device_strips > 0)
+        return strips_of(block, 1);
+    const bool is_even = left % threads == 0 && round->device_strips == 0;
+    return tiling_even(block, is_even ? 1 : (PARTS_PER_THREAD * threads + left - 1) / left);
+}
+
+static void work_on_cpu(struct round *round, uint32_t thread)
+{
+    uint64_t turn = 0;
+
+    for (uint32_t i = round->device_tasks; i < round->count; i++) {
+        const struct tiling tiling = tiling_in_round(round, i);
+        const uint64_t parts = tiling_count(&round->tasks[i].block, tiling);
+
+        for (uint64_t part = i == round->device_tasks ? round->device_strips : 0; part < parts;
+             part++)
+            if (turn++ % round->engine->threads == thread)
+                compute_part(round, thread, &round->tasks[i], tiling, part);
+    }
+}
+
+/* The last thread of each side leaves its time. */
 static void work(void *arg, uint32_t thread)
 {
     struct round *round = arg;
-    struct matrix_engine *engine = round->engine;
-    uint64_t turn = 0;
+    const enum share_side side = thread < round->engine->threads ? SHARE_CPU : SHARE_DEVICE;
 
-    for (const struct matrix_task *task = round->tasks; task < round->tasks + round->count;
-         task++) {
-        const struct tiling tiling = matrix_engine_tiling(engine, &task->block, round->count);
-
-        for (uint64_t i = 0; i < tiling_count(&task->block, tiling); i++) {
-            struct tile tile = tiling_at(&task->block, tiling, i);
-
-            tile.adds = task->adds;
-            tile.continues = task->continues;
-            if (turn++ % engine->threads == thread &&
-                !tile_compute(&engine->contexts[thread], &tile, &task->data))
-                round->failed = true;
-        }
-    }
+    if (side == SHARE_CPU)
+        work_on_cpu(round, thread);
+    else
+        work_on_device(round, thread);
+    if (round->uses_device)
+        round->taken_ns[side] = now_ns() - round->started_ns;
 }
 
 bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *tasks,
                        uint32_t count)
 {
-    struct round round = {engine, tasks, count, false};
+    struct device_share *share = &engine->shares[tasks[0].block.f64];
+    struct round round = {.engine = engine,
+                          .tasks = tasks,
+                          .count = count,
+                          .uses_device = suits_device(engine, tasks, count),
+                          .started_ns = now_ns()};
 
+    if (round.uses_device)
+        divide_round(&round, device_share_of(share));
     crew_run(engine->crew, work, &round);
+    const uint64_t taken_ns[] = {round.taken_ns[SHARE_CPU], round.taken_ns[SHARE_DEVICE]};
+    if (round.uses_device)
+        device_share_sample(share, round.costs, taken_ns);
     return !round.failed;
 }

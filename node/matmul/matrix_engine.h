@@ -5,7 +5,9 @@
 /* The threads, memory limit and device with which a node computes blocks. */
 
 #include <blocks/tile_compute.h>
+#include <cluster/util/budget.h>
 #include <node/config.h>
+#include <node/matmul/device_share.h>
 #include <train/compute.h>
 
 struct matrix_task {
@@ -16,11 +18,14 @@ struct matrix_task {
 };
 
 struct matrix_engine {
-    uint32_t threads;
-    uint64_t memory, fingerprint;
-    uint64_t working_memory; /* the part of `memory` for everything but cached matrices */
+    struct budget budget;
+    uint32_t threads; /* that compute on the CPU */
+    uint64_t fingerprint;
+    uint32_t slowdown; /* nn_blas_slowdown of a kernel that the coordinator has chosen, or 0 */
     struct crew *crew;
-    struct tile_context *contexts; /* (threads) */
+    struct tile_context *contexts; /* (threads + 1); the last is that of the device */
+    struct device_share shares[2]; /* for float32 and float64 */
+    double device_gain;            /* the speed of the whole node over that of its CPU threads */
     struct matrix_task probe;
 };
 
@@ -35,9 +40,12 @@ void *matrix_engine_alloc(size_t len);
 /* The same for a panel, which will replace others of its length.  Free `allocation` instead. */
 uint8_t *matrix_engine_alloc_panel(size_t len, void **allocation);
 
-/* How a block is shared between the threads, if it is one of `count` that run together. */
-struct tiling matrix_engine_tiling(const struct matrix_engine *engine, const struct block *block,
-                                   uint32_t count);
+/* The number of threads to which the time of these tasks is charged. */
+uint32_t matrix_engine_busy_threads(const struct matrix_engine *engine,
+                                    const struct matrix_task *tasks, uint32_t count);
+
+/* Computes tile_probe on one thread of the CPU. */
+void matrix_engine_probe(struct matrix_engine *engine);
 
 /* false: as for tile_compute. */
 bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *tasks,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/train/engine.h>
 
-#include <cluster/util/memory.h>
+#include <cluster/util/budget.h>
 #include <cluster/util/text.h>
 #include <nn/tuning.h>
 #include <train/optimizers.h>
@@ -45,7 +45,7 @@ struct leaves_config engine_leaves_config(const struct engine *engine)
                                   .augment = welcome->augment,
                                   .optim = optimizer_of(&welcome->optim, &engine->schedule),
                                   .seed = welcome->seed,
-                                  .threads = engine->config->worker.threads};
+                                  .threads = engine->budget.threads};
 }
 
 static int open_replica(struct engine *engine, struct nn_error *error)
@@ -162,8 +162,7 @@ static int check_samples(const struct body_welcome *welcome, const struct nn_mod
 static int check(const struct engine *engine, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
-    const uint64_t floats =
-        (uint64_t)welcome->leaf * nn_model_inputs(engine->model) * engine->config->worker.threads;
+    const uint64_t floats = (uint64_t)welcome->leaf * nn_model_inputs(engine->model);
 
     if (welcome->parameters != engine->parameters)
         return invalid(
@@ -185,10 +184,9 @@ static int check(const struct engine *engine, struct nn_error *error)
         return invalid(error, "train.leaf is %u; the maximum is %d", welcome->leaf,
                        SCHEDULE_LEAF_MAX);
     if (floats > LEAVES_FLOATS_MAX) {
-        return invalid(error,
-                       "input buffers need %" PRIu64
-                       " bytes; the maximum is 1 GiB (reduce --threads or train.leaf)",
-                       floats * sizeof(float));
+        return invalid(
+            error, "input buffers need %" PRIu64 " bytes; the maximum is 1 GiB (reduce train.leaf)",
+            floats * sizeof(float));
     }
     return check_samples(welcome, engine->model, error);
 }
@@ -198,15 +196,23 @@ static uint32_t leaf_max(const struct engine *engine)
     return schedule_leaf_max(&engine->schedule, engine->welcome.test.count);
 }
 
-/* A lower bound: weights, gradient, optimizer state and each thread's activations. */
-static double bytes_of(const struct engine *engine)
+/* The lower bound counts the weights, the gradient, the optimizer's state and one leaf. */
+static struct demand demand_of(const struct engine *engine)
 {
-    const struct nn_optim optim = optimizer_of(&engine->welcome.optim, &engine->schedule);
-    const double leaf = (double)nn_model_cost(engine->model, leaf_max(engine), false).arena_bytes;
+    const struct body_welcome *welcome = &engine->welcome;
+    const struct leaves_config leaves = engine_leaves_config(engine);
+    const double vectors = 2.0 + nn_optim_vectors(&leaves.optim) + welcome->keeps_best;
+    const double leaf_len =
+        (double)nn_model_cost(engine->model, leaf_max(engine), false).arena_bytes;
+    struct demand demand = leaves_demand(&leaves, welcome->test.count);
 
-    return (2.0 + nn_optim_vectors(&optim) + engine->welcome.keeps_best) * sizeof(float) *
-               (double)engine->parameters +
-           (double)engine->welcome.tuning.constants_len + leaf * engine->config->worker.threads;
+    demand.threads = engine->config->worker.threads;
+    demand.fixed_len = vectors * sizeof(float) * (double)engine->parameters +
+                       (double)welcome->tuning.constants_len;
+    demand.least_len += demand.fixed_len;
+    /* A whole test leaf must fit the memory, although it is mapped only in slices. */
+    demand.more_memory_len = demand.fixed_len + leaf_len - demand.least_len;
+    return demand;
 }
 
 int engine_check(struct engine *engine, struct nn_error *error)
@@ -217,13 +223,18 @@ int engine_check(struct engine *engine, struct nn_error *error)
     const int err = check(engine, error);
     if (err < 0)
         return err;
-    if (bytes_of(engine) > memory_here() ||
+    const struct machine machine = machine_here();
+    const struct demand demand = demand_of(engine);
+    engine->budget = budget_for(&machine, &demand);
+    const bool is_refused = engine->budget.threads == 0;
+    if (is_refused ||
         nn_fingerprint(engine->model, welcome->seed, welcome->leaf, &engine->fingerprint) < 0) {
-        text_format(error->text, sizeof error->text,
-                    "not enough memory: %zu parameters and leaves of %u samples on %u threads need "
-                    "at least %.0f bytes",
-                    engine->parameters, leaf_max(engine), engine->config->worker.threads,
-                    bytes_of(engine));
+        text_format(
+            error->text, sizeof error->text,
+            "not enough memory: %zu parameters and leaves of %u samples need at least %.0f bytes%s",
+            engine->parameters, leaf_max(engine),
+            is_refused ? engine->budget.needed_len : demand.least_len,
+            engine->budget.limit == BUDGET_ADDRESS_SPACE ? " (see ulimit -v and -d)" : "");
         return NN_ENOMEM;
     }
     return 0;

@@ -24,6 +24,7 @@ struct engine {
     struct replica *replica;
     size_t parameters, state_floats;
     uint64_t fingerprint;
+    struct budget budget;
 
     bool has_state;
     bool diverged;   /* a step that was not finite has changed the optimizer's state */
@@ -44,7 +45,7 @@ void engine_close(struct engine *engine);
 int engine_open_model(struct engine *engine, struct nn_error *error);
 
 /* The part of preparing that needs only `welcome`, `schedule` and `model`: checks that they fit
- * each other and this machine, and sets `parameters` and `fingerprint`. */
+ * each other and this machine, and sets `parameters`, `budget` and `fingerprint`. */
 int engine_check(struct engine *engine, struct nn_error *error);
 
 struct leaves_config engine_leaves_config(const struct engine *engine);

@@ -104,7 +104,10 @@ static struct body_ready start(void *state)
     const struct body_ready ready = {.fingerprint = engine->fingerprint,
                                      .has_train = engine->supplies[BODY_TRAIN].missing == 0,
                                      .has_test = engine->supplies[BODY_TEST].missing == 0};
+    char text[BUDGET_TEXT_MAX];
 
+    if (budget_explain(&engine->budget, text, sizeof text))
+        actions_event(trainer->uplink->out, EVENT_WARNING_TEXT, "%s", text);
     actions_event(trainer->uplink->out, EVENT_JOINED,
                   "run=%016" PRIx64 " train_data=%s test_data=%s", trainer->uplink->run_id,
                   ready.has_train ? "own" : "sent", ready.has_test ? "own" : "sent");

@@ -11,6 +11,7 @@ gradwire_test(NAME test_config SOURCES test_config.c LIBS cluster LABELS cluster
 gradwire_test(NAME test_token SOURCES test_token.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_wire SOURCES test_wire.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_impair SOURCES test_impair.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_budget SOURCES test_budget.c LIBS cluster m LABELS cluster)
 gradwire_test(NAME test_cgroup SOURCES test_cgroup.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_meter SOURCES test_meter.c LIBS cluster m LABELS cluster)
 target_link_options(test_meter PRIVATE LINKER:--wrap=rdt_conn_stats)

@@ -27,7 +27,9 @@ START_TEST(product__round_trip_and_golden_bytes)
     ck_assert_uint_eq(block_welcome_encode(&welcome, bytes), 11);
     ck_assert_mem_eq(bytes, "\0\x10\0\0\0\0\0\0Zen", 11);
     ck_assert(block_welcome_decode(&welcome, bytes, 11));
-    ck_assert(!block_welcome_decode(&welcome, bytes, 8));
+    ck_assert(block_welcome_decode(&welcome, bytes, 8));
+    ck_assert_str_eq(welcome.kernel, "");
+    ck_assert(!block_welcome_decode(&welcome, bytes, 7));
     ck_assert(!block_welcome_decode(&welcome, bytes, sizeof bytes));
 }
 END_TEST

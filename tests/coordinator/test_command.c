@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/cmd/command.h>
 
-#include <cluster/util/cpus.h>
+#include <cluster/util/machine.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 
@@ -14,9 +14,9 @@ enum { WORDS_MAX = 32 };
 static uint32_t cores = 2;
 
 /* Stands in for the machine: the linker takes it first. */
-uint32_t cpus_available(void)
+struct machine machine_here(void)
 {
-    return cores;
+    return (struct machine){.cpus = cores, .memory = 1e12};
 }
 
 static int parse(struct args *args, const char *line, char why[COMMAND_WHY_MAX])

@@ -5,6 +5,7 @@
 #include <blocks/elements.h>
 #include <blocks/search_check.h>
 #include <blocks/tile_compute.h>
+#include <cluster/util/budget.h>
 
 #include <check.h>
 #include <math.h>
@@ -320,11 +321,11 @@ START_TEST(threads__only_large_tiles_are_limited_by_the_budget)
     block.f64 = false;
     block.stored[BLOCK_A] = block.stored[BLOCK_B] = BLOCK_I8;
     block.search.top = 10;
-    ck_assert_uint_eq(search_threads(search_thread_len(&block), 16, 512 << 20), 3);
-    ck_assert_uint_eq(search_threads(search_thread_len(&block), 2, 0), 1);
+    ck_assert_uint_eq(budget_threads_within(512 << 20, 16, search_thread_len(&block)), 3);
+    ck_assert_uint_eq(budget_threads_within(0, 2, search_thread_len(&block)), 1);
     block.m = block.n = 4096;
     block.k = 384;
-    ck_assert_uint_eq(search_threads(search_thread_len(&block), 64, 512 << 20), 64);
+    ck_assert_uint_le(search_thread_len(&block), 32 << 20);
 }
 END_TEST
 

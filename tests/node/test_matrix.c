@@ -328,7 +328,7 @@ START_TEST(matrix__b25_a_b_larger_than_the_machine_is_refused_with_its_size)
     open_bench(0);
     join(UINT64_C(16000000000000));
     ck_assert_int_eq(bench.exit.code, WORKER_NOT_STARTED);
-    ck_assert_ptr_nonnull(strstr(bench.exit.text, "16000000000000 bytes"));
+    ck_assert_ptr_nonnull(strstr(bench.exit.text, "15258794 MiB"));
     close_bench();
 }
 END_TEST

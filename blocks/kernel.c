@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: MIT */
+#include <blocks/kernel.h>
+
+#include <blocks/tile_compute.h>
+#include <cluster/util/text.h>
+
+#include <semaphore.h>
+
+static sem_t free_callers;
+static bool has_budget;
+
+static bool has_fingerprint(const char *name, uint64_t fingerprint, bool only_gemm)
+{
+    struct nn_error error;
+    uint64_t found;
+
+    if (nn_blas_switch(name, &error) < 0)
+        return false;
+    const int err = only_gemm ? nn_product_fingerprint(&found) : tile_fingerprint(&found);
+    return err == 0 && found == fingerprint;
+}
+
+bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm)
+{
+    char before[BODY_NAME_MAX];
+    struct nn_error error;
+
+    text_format(before, sizeof before, "%s", nn_blas_kernel());
+    if (has_fingerprint(name[0] ? name : before, fingerprint, only_gemm))
+        return true;
+    for (size_t i = 0; nn_blas_known_kernel(i); i++)
+        if (has_fingerprint(nn_blas_known_kernel(i), fingerprint, only_gemm))
+            return true;
+    nn_blas_switch(before, &error);
+    return false;
+}
+
+struct budget kernel_budget(struct machine machine, struct demand demand)
+{
+    const bool is_limited = machine.address_space > 0;
+
+    /* The budget counts all buffers, including those that an earlier job has left. */
+    if (is_limited)
+        machine.mapped_len -= (double)nn_blas_mapped_len();
+    demand.calls_blas = true;
+    const struct budget hoped = budget_for(&machine, &demand);
+    if (hoped.threads == 0)
+        return hoped;
+    machine.blas_callers = nn_blas_reserve(hoped.blas_callers, is_limited);
+    if (has_budget)
+        sem_destroy(&free_callers);
+    sem_init(&free_callers, 0, machine.blas_callers);
+    has_budget = true;
+    return machine.blas_callers < hoped.blas_callers ? budget_for(&machine, &demand) : hoped;
+}
+
+void kernel_enter(void)
+{
+    while (has_budget && sem_wait(&free_callers) < 0)
+        continue; /* a signal has interrupted it */
+}
+
+void kernel_leave(void)
+{
+    if (has_budget)
+        sem_post(&free_callers);
+}

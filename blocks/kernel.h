@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef BLOCKS_KERNEL_H
+#define BLOCKS_KERNEL_H
+
+/*
+ * The BLAS of this process: its kernel, and how many threads may be inside it.  nn_blas_open comes
+ * first.  Only the last two functions may be called while other threads compute.
+ */
+
+#include <cluster/util/budget.h>
+
+/* From this nn_blas_slowdown on, a kernel is worth a warning. */
+enum { KERNEL_SLOWDOWN_WARNED = 2 };
+
+/* Changes to a kernel with this tile_fingerprint, or nn_product_fingerprint if `only_gemm`.  It
+ * tries `name`, unless that is empty, and then all others.  false: this CPU and this OpenBLAS have
+ * none, and the kernel is as before. */
+bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm);
+
+/* Returns budget_for a job that calls the BLAS, and prepares the BLAS for that many callers.  A
+ * change of the kernel undoes the preparation. */
+struct budget kernel_budget(struct machine machine, struct demand demand);
+
+/* These enclose arithmetic that calls the BLAS.  A thread beyond the budget's callers waits. */
+void kernel_enter(void);
+void kernel_leave(void);
+
+#endif

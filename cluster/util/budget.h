@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_UTIL_BUDGET_H
+#define CLUSTER_UTIL_BUDGET_H
+
+/*
+ * Turns a machine and the demand of a job into threads and memory budgets.  Pure arithmetic.
+ *
+ * DESIGN: no result depends on the number of threads, so a job that is short of memory gets fewer
+ * of them, even if the user has named a number.  Estimates and margins decide only that.  A job is
+ * refused by a lower bound alone, so a cautious estimate never stops one that would have fitted.
+ */
+
+#include <cluster/util/machine.h>
+
+#include <stdbool.h>
+#include <stddef.h>
+
+enum {
+    BUDGET_THREADS_MAX = 256,
+    BUDGET_BLAS_BUFFER_LEN = 129 << 20,   /* OpenBLAS maps a little over 128 MiB for each caller */
+    BUDGET_SERVICE_THREAD_LEN = 16 << 20, /* a usual tile, while the shapes are unknown */
+    BUDGET_TEXT_MAX = 200
+};
+
+/* Sizes are in bytes, and any field may be 0. */
+struct demand {
+    uint32_t threads;       /* the most that are wanted; 0: the process's share of the CPUs */
+    double least_len;       /* a lower bound for the whole job on one thread */
+    double more_memory_len; /* adds to that bound without being mapped here, as local nodes do */
+    double fixed_len;       /* what it takes with any number of threads */
+    double thread_len;      /* what each thread adds */
+    double task_len;        /* what each of the first `tasks` threads adds to that */
+    uint32_t tasks;
+    double unused_len; /* address space that it will map, but hardly touch */
+    bool calls_blas;
+    bool is_service; /* its caches fill over time, and its requests overlap */
+
+    bool is_coordinator;
+    double matrix_len; /* of a node: its --memory */
+};
+
+enum budget_limit {
+    BUDGET_CPUS,
+    BUDGET_MEMORY,
+    BUDGET_ADDRESS_SPACE,
+    BUDGET_BLAS,
+    BUDGET_MEMORY_OPTION
+};
+
+struct budget {
+    uint32_t cpus;                  /* within the quota, for all processes together */
+    uint32_t wanted, threads;       /* no threads: the job is refused */
+    enum budget_limit limit;        /* why there are no more */
+    double needed_len, allowed_len; /* of that limit: for `wanted` threads, or one if refused */
+    uint32_t blas_callers;
+    uint32_t heap_arenas; /* of malloc; 0: any number */
+    uint64_t scratch_len; /* for all threads together, if their tiles need much of it */
+
+    /* A node's panels and results, and the part of them that is not for cached matrices. */
+    uint64_t matrix_len, working_len;
+
+    /* A coordinator's cache of panels, and the results that may be on their way to it. */
+    uint64_t read_cache_len, results_len;
+};
+
+struct budget budget_for(const struct machine *machine, const struct demand *demand);
+
+/* How many of `threads` may each hold `thread_len` bytes of `scratch_len`.  At least 1. */
+uint32_t budget_threads_within(uint64_t scratch_len, uint32_t threads, size_t thread_len);
+
+/* One line on why the job is refused, or has fewer threads than wanted.  false: neither is so. */
+bool budget_explain(const struct budget *budget, char *text, size_t cap);
+
+#endif

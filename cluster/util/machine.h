@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CLUSTER_UTIL_MACHINE_H
+#define CLUSTER_UTIL_MACHINE_H
+
+/* What a machine offers to one process.  It is plain data, so that a test can invent a machine. */
+
+#include <stdint.h>
+
+/* A coordinator sets this to N for the nodes of --standalone N. */
+#define MACHINE_LOCAL_NODES "GRADWIRE_LOCAL_NODES"
+
+/* Sizes are in bytes.  A limit of 0 means that there is none. */
+struct machine {
+    uint32_t cpus;         /* in the affinity mask */
+    double quota;          /* the cgroup's limit, in CPUs */
+    double memory;         /* the RAM, or the cgroup's limit if that is lower */
+    double resident_len;   /* of that, what the process already holds */
+    double address_space;  /* `ulimit -v` or `ulimit -d`, whichever leaves less */
+    double mapped_len;     /* of that, what the process has already mapped */
+    double stack_len;      /* of a new thread */
+    uint32_t blas_callers; /* the limit on threads inside the BLAS at one time */
+    uint32_t local_nodes;  /* that share the machine with their coordinator */
+};
+
+/* Describes the running process.  blas_callers is 0, because blocks/kernel.h knows the BLAS. */
+struct machine machine_here(void);
+
+#endif

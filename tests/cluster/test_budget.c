@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: MIT */
+#include "tests/cluster/random.h"
+
+#include <cluster/util/budget.h>
+
+#include <check.h>
+#include <math.h>
+#include <stdlib.h>
+
+#define MIB 0x1p20
+#define GIB 0x1p30
+
+/* A node's demand for tiles of float32, which take 8 MiB with their panels. */
+static const struct demand product = {
+    .least_len = 8 * MIB, .thread_len = 16 * MIB, .calls_blas = true};
+
+static const struct {
+    const char *name;
+    struct machine machine;
+    uint32_t threads_min, threads_max;
+    enum budget_limit limit;
+    double working_min;
+} machines[] = {
+    {"Raspberry Pi Zero 2", {.cpus = 4, .memory = 416 * MIB}, 4, 4, BUDGET_CPUS, 200 * MIB},
+    {"laptop", {.cpus = 8, .memory = 16 * GIB}, 8, 8, BUDGET_CPUS, 768 * MIB},
+    {"pod", {.cpus = 96, .quota = 2.5, .memory = 2 * GIB}, 3, 3, BUDGET_CPUS, 768 * MIB},
+    {"tiny container", {.cpus = 64, .memory = 32 * MIB}, 1, 1, BUDGET_MEMORY, 8 * MIB},
+    /* A third of the working memory must hold a float64 tile for each thread. */
+    {"192 cores", {.cpus = 192, .memory = 384 * GIB}, 192, 192, BUDGET_CPUS, 192 * 24 * MIB},
+    {"768 cores", {.cpus = 768, .memory = 1024 * GIB}, 256, 256, BUDGET_CPUS, 256 * 24 * MIB},
+    {"small BLAS",
+     {.cpus = 192, .memory = 384 * GIB, .blas_callers = 128},
+     128,
+     128,
+     BUDGET_BLAS,
+     3 * GIB},
+    {"256 cores under 1 GiB", {.cpus = 256, .memory = GIB}, 32, 51, BUDGET_MEMORY, 256 * MIB},
+    {"login node",
+     {.cpus = 64, .memory = 256 * GIB, .address_space = 4 * GIB, .stack_len = 8 * MIB},
+     20,
+     26,
+     BUDGET_ADDRESS_SPACE,
+     160 * MIB},
+    {"huge stacks",
+     {.cpus = 64, .memory = 256 * GIB, .address_space = 16 * GIB, .stack_len = GIB},
+     6,
+     14,
+     BUDGET_ADDRESS_SPACE,
+     48 * MIB},
+    {"--standalone 8",
+     {.cpus = 16, .memory = 2 * GIB, .local_nodes = 8},
+     2,
+     2,
+     BUDGET_CPUS,
+     100 * MIB},
+};
+
+START_TEST(budget__named_machines_are_used_but_not_exceeded)
+{
+    const struct budget budget = budget_for(&machines[_i].machine, &product);
+
+    ck_assert_msg(budget.threads >= machines[_i].threads_min &&
+                      budget.threads <= machines[_i].threads_max,
+                  "%s: %u threads", machines[_i].name, budget.threads);
+    ck_assert_int_eq(budget.limit, machines[_i].limit);
+    ck_assert_double_ge((double)budget.working_len, machines[_i].working_min);
+    ck_assert_double_lt((double)budget.matrix_len, machines[_i].machine.memory);
+}
+END_TEST
+
+static double draw_len(uint64_t *state, double least)
+{
+    return least * exp2((double)random_below(state, 1000) / 100);
+}
+
+START_TEST(budget__all_processes_of_any_machine_fit_it_together)
+{
+    uint64_t state = random_seed();
+
+    for (int run = 0; run < 2000; run++) {
+        struct machine machine = {.stack_len = 8 * MIB, .mapped_len = 200 * MIB};
+        struct demand demand = product;
+
+        machine.cpus = 1 + (uint32_t)random_below(&state, 512);
+        machine.local_nodes = 1 + (uint32_t)random_below(&state, 8);
+        machine.memory = draw_len(&state, 512 * MIB);
+        machine.address_space = draw_len(&state, GIB);
+        demand.threads = run % 3 ? 0 : 256;
+        demand.is_service = run % 2;
+        const struct budget node = budget_for(&machine, &demand);
+        demand.is_coordinator = true;
+        const struct budget own = budget_for(&machine, &demand);
+        const double node_len = fmax((double)node.matrix_len + node.threads * 8 * MIB,
+                                     (double)node.working_len / 2 + (double)node.scratch_len);
+        const double own_len = (double)(own.read_cache_len + own.results_len) +
+                               fmax((double)own.scratch_len, own.threads * 16 * MIB);
+
+        ck_assert_double_ge((double)node.working_len + 1, node.threads * product.least_len);
+        ck_assert_uint_ge(own.blas_callers, own.threads);
+        ck_assert_double_le(machine.local_nodes * node_len + own_len, machine.memory);
+        ck_assert_double_le(200 * MIB + node_len + node.blas_callers * 136 * MIB,
+                            machine.address_space);
+        ck_assert_double_le(200 * MIB + own_len + own.blas_callers * 136 * MIB,
+                            machine.address_space);
+    }
+}
+END_TEST
+
+START_TEST(budget__the_amount_in_a_message_is_enough)
+{
+    struct machine machine = {.cpus = 2, .memory = 64 * GIB};
+    double *limit = _i ? &machine.address_space : &machine.memory;
+    struct demand demand = product;
+
+    demand.threads = 100;
+    *limit = 6 * MIB;
+    for (uint32_t threads = 0; threads <= 1; threads++) {
+        const struct budget budget = budget_for(&machine, &demand);
+
+        ck_assert_uint_eq(budget.threads, threads);
+        *limit = budget.needed_len;
+    }
+    ck_assert_uint_eq(budget_for(&machine, &demand).threads, 100);
+}
+END_TEST
+
+START_TEST(budget__the_memory_option_is_kept_or_named_in_the_refusal)
+{
+    const struct machine machine = {.cpus = 64, .memory = 64 * GIB};
+    struct demand demand = product;
+    char text[BUDGET_TEXT_MAX];
+
+    demand.matrix_len = 100 * MIB;
+    struct budget budget = budget_for(&machine, &demand);
+    ck_assert(!budget_explain(&budget, text, sizeof text));
+    ck_assert_uint_eq(budget.working_len, 100 << 20);
+    ck_assert_uint_eq(budget_threads_within(budget.scratch_len, 64, 30 << 20), 64);
+    demand.matrix_len = 7 * MIB;
+    budget = budget_for(&machine, &demand);
+    ck_assert(budget_explain(&budget, text, sizeof text));
+    ck_assert_str_eq(text,
+                     "not enough memory: the job needs at least 8 MiB, and --memory allows 7 MiB");
+}
+END_TEST
+
+START_TEST(budget__a_model_that_nearly_fills_the_machine_keeps_its_threads)
+{
+    const struct machine machine = {.cpus = 32, .memory = 16 * GIB};
+    struct demand training = {
+        .fixed_len = 14 * GIB, .thread_len = 10 * MIB, .task_len = 300 * MIB, .tasks = 4};
+
+    ck_assert_uint_eq(budget_for(&machine, &training).threads, 32);
+    training.tasks = 32;
+    ck_assert_uint_eq(budget_for(&machine, &training).threads, 5);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("budget");
+    TCase *tcase = tcase_create("budget");
+    SRunner *runner = srunner_create(suite);
+
+    tcase_add_loop_test(tcase, budget__named_machines_are_used_but_not_exceeded, 0,
+                        sizeof machines / sizeof *machines);
+    tcase_add_test(tcase, budget__all_processes_of_any_machine_fit_it_together);
+    tcase_add_loop_test(tcase, budget__the_amount_in_a_message_is_enough, 0, 2);
+    tcase_add_test(tcase, budget__the_memory_option_is_kept_or_named_in_the_refusal);
+    tcase_add_test(tcase, budget__a_model_that_nearly_fills_the_machine_keeps_its_threads);
+    tcase_set_timeout(tcase, 60);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
