@@ -47,9 +47,27 @@ START_TEST(cc_links__bunches_do_not_idle_the_link)
         {"rate=20mbit,delay=1ms,queue=1m", "delay=1ms,bunch=100ms", 0.85, 200, 1.1},
         {"rate=20mbit,delay=1ms,queue=1m,bunch=0:100ms", "delay=1ms", 0.85, 150, 1.1},
         {"rate=10mbit,delay=20ms,queue=1m,loss=1%", "delay=20ms,bunch=0:250ms", 0.8, 750, 1.1},
+        {"rate=20mbit,delay=1ms,queue=1m,loss=3%", "delay=1ms,bunch=0:100ms", 0.8, 150, 1.15},
     };
 
     check_cases(cases, COUNT(cases), 20, 2);
+}
+END_TEST
+
+START_TEST(cc_links__bunches_on_a_long_path_leave_no_standing_queue)
+{
+    for (unsigned i = 0; i < 3; i++) {
+        const struct transfer_config config = {.forward = "rate=20mbit,delay=20ms,queue=1m",
+                                               .back = "delay=20ms,bunch=0:100ms",
+                                               .message_len = 16384,
+                                               .warm_up_s = 10,
+                                               .seconds = 20,
+                                               .seed = suite_seed(i)};
+        const struct transfer_result r = transfer_run(&config);
+
+        ck_assert_double_ge(r.goodput_mbit, 17.5);
+        ck_assert_uint_le(r.queue_delay_p95_ns, SIM_MS(35));
+    }
 }
 END_TEST
 
@@ -254,9 +272,9 @@ START_TEST(cc_links__flows_share_an_uneven_link)
     enum { SEEDS = 6 };
     const char *const bunched = "delay=5ms,bunch=0:100ms";
     const struct sharing_case cases[] = {
-        {"rate=20mbit,delay=5ms,queue=100k", bunched, RDT_CC_CUBIC, 0.9},
+        {"rate=20mbit,delay=5ms,queue=100k", bunched, RDT_CC_CUBIC, 0.97},
         {"rate=20mbit,delay=5ms,queue=500k", bunched, RDT_CC_CUBIC, 0.83},
-        {"rate=20mbit,delay=5ms,queue=500k", bunched, RDT_CC_AUTO, 0.93},
+        {"rate=20mbit,delay=5ms,queue=500k", bunched, RDT_CC_AUTO, 0.98},
         {"lte", "delay=20ms", RDT_CC_AUTO, 0.94},
     };
 
@@ -331,6 +349,7 @@ int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         cc_links__bunches_do_not_idle_the_link,
+        cc_links__bunches_on_a_long_path_leave_no_standing_queue,
         cc_links__a_varying_link_is_used_without_filling_its_queue,
         cc_links__a_steady_link_keeps_no_queue,
         cc_links__the_rate_is_back_at_once_after_a_pause,

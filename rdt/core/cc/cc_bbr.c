@@ -409,8 +409,7 @@ static void end_round(struct cc *cc, const struct cc_ack *ack)
     if (kept < CC_ONE) {
         reduce(cc, ack, kept, cc->model.last.tally.lost_bytes);
         if (b->up_ns > 0) /* a start-up overflows the queue even when it is alone */
-            cc_uneven_on_congestion(&b->uneven, &cc->model.last.tally, is_clean(b),
-                                    cc->datagram_bytes);
+            cc_uneven_on_congestion(&b->uneven, &cc->model.last.tally, &b->noise);
     } else if (b->marked_bytes > 0) {
         yield_to_marks(cc, ack);
     } else {

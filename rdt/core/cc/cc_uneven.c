@@ -16,6 +16,7 @@ enum {
     TWO_WAY_RATIO = 8,     /* a peer that sends less by this factor sends no bulk data */
     MEAN_NS = 200 * MS,    /* the mean rate's memory, or two round trips */
     PEAK_GAIN = 1500,      /* in thousandths of the mean; a higher peak rate is out of date */
+    CREDIBLE_GAIN = 2000,  /* the same with large bunches, which make the mean vary more */
     QUEUE_NS = 30 * MS,    /* in the target, but within these thousandths of the minimum RTT: */
     QUEUE_RTT_LEAST = 750,
     QUEUE_RTT_MOST = 2000,
@@ -24,11 +25,12 @@ enum {
     HEADROOM_NS = 15 * MS,       /* and what it carries in this time */
     CORRECTION_NS = 50 * MS,     /* to reach the target, or one round trip */
     SLOWEST_GAIN = 100,          /* in thousandths of the mean rate */
-    BUNCH_GAIN = 1500,           /* a bunch is at most one window, so this lets the window grow */
+    BUNCH_GAIN = 1250,           /* a bunch is at most one window, so this lets the window grow */
     BUNCHES_MAX_NS = 300 * MS,   /* at the mean rate; this much is queued if the link stops */
     BUNCH_MEMORY_NS = 1000 * MS,
     OVERFLOW_SHARE = 30,    /* an overflow loses so many thousandths of a round, */
     OVERFLOW_DATAGRAMS = 2, /* and more datagrams than these */
+    LOSSY_PPM = 5000,       /* with more random loss, a round can look congested by chance */
 };
 
 static const uint64_t memory_ns = 4000000000;      /* of jumps */
@@ -105,12 +107,14 @@ void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struc
     u->sent_ns = cc_most(u->sent_ns, ack->sample->newest_sent_ns);
 }
 
-void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round, bool is_clean,
-                             uint64_t datagram_bytes)
+void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round,
+                             const struct cc_noise *noise)
 {
     const bool is_suspended = u->acked_ns < u->suspended_until_ns;
-    const bool is_overflow = is_clean && cc_tally_share(round) >= OVERFLOW_SHARE &&
-                             round->lost_bytes > OVERFLOW_DATAGRAMS * datagram_bytes;
+    const bool has_little_noise = cc_noise_is_known(noise) && noise->ppm < LOSSY_PPM;
+    const bool is_overflow =
+        has_little_noise && cc_tally_share(round) >= OVERFLOW_SHARE &&
+        round->lost_bytes > OVERFLOW_DATAGRAMS * (uint64_t)noise->datagram_bytes;
 
     if (is_overflow || is_suspended)
         u->suspended_until_ns = u->acked_ns + suspension_ns;
@@ -128,15 +132,24 @@ static uint64_t peak_rate(const struct cc_model *m, uint64_t mean)
     return cc_least(cc_model_rate(m), cc_scaled(mean, PEAK_GAIN));
 }
 
+static uint64_t headroom_bytes(uint64_t mean)
+{
+    return cc_least(HEADROOM_LEAST_BYTES + rate_bytes_in(mean, HEADROOM_NS), HEADROOM_BYTES);
+}
+
 static uint64_t target_bytes(const struct cc_model *m, uint64_t mean)
 {
     const uint64_t least_ns = cc_scaled(m->min_rtt_ns, QUEUE_RTT_LEAST);
     const uint64_t most_ns = cc_scaled(m->min_rtt_ns, QUEUE_RTT_MOST);
     const uint64_t queue_ns = cc_most(least_ns, cc_least(QUEUE_NS, most_ns));
     const uint64_t bdp = rate_bytes_in(peak_rate(m, mean), m->min_rtt_ns);
-    const uint64_t headroom = HEADROOM_LEAST_BYTES + rate_bytes_in(mean, HEADROOM_NS);
 
-    return bdp + rate_bytes_in(mean, queue_ns) + cc_least(headroom, HEADROOM_BYTES);
+    return bdp + rate_bytes_in(mean, queue_ns) + headroom_bytes(mean);
+}
+
+static bool has_large_bunches(const struct cc_uneven *u, const struct cc_model *m)
+{
+    return u->bunch_bytes > rate_bytes_in(cc_model_rate(m), CC_LUMP_MAX_NS) + THINNED_BYTES;
 }
 
 uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
@@ -149,6 +162,8 @@ uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
     const uint64_t slower = rate_per_second(excess(in_flight_bytes, target), within_ns);
     const uint64_t slowest = cc_most(cc_scaled(mean, SLOWEST_GAIN), 1);
 
+    if (has_large_bunches(u, m) && cc_model_rate(m) <= cc_scaled(mean, CREDIBLE_GAIN))
+        return cc_model_rate(m);
     if (in_flight_bytes < target)
         return cc_most(mean + faster, peak_rate(m, mean));
     return cc_most(excess(mean, slower), slowest);
@@ -159,8 +174,17 @@ uint64_t cc_uneven_window(const struct cc_uneven *u, const struct cc_model *m, u
     if (!u->is_active)
         return bytes;
     const uint64_t mean = mean_rate(u, m);
-    const uint64_t bunches =
-        cc_least(cc_scaled(u->bunch_bytes, BUNCH_GAIN), rate_bytes_in(mean, BUNCHES_MAX_NS));
+    const uint64_t target = target_bytes(m, mean);
+    const uint64_t most = target + rate_bytes_in(mean, BUNCHES_MAX_NS);
+    uint64_t wanted = cc_scaled(u->bunch_bytes, BUNCH_GAIN);
 
-    return cc_most(bytes, target_bytes(m, mean) + bunches);
+    if (!has_large_bunches(u, m)) {
+        wanted += target;
+    } else {
+        /* BBR's own window bridges most bunches of up to two BDPs, and more would only queue. */
+        const uint64_t bdp = cc_model_bdp(m);
+
+        wanted += headroom_bytes(mean) + cc_least(bdp, excess(u->bunch_bytes, 2 * bdp));
+    }
+    return cc_most(bytes, cc_least(wanted, most));
 }

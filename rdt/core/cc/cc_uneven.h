@@ -13,9 +13,12 @@
  *   - The pacing rate bounds the queue.  It is the mean delivery rate, corrected so that the bytes
  *     in flight just after an ACK approach a *target*: the BDP and a short queue.  That queue lets
  *     the link use a sudden rise in capacity, which the mean rate then follows.
- *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.5 times
+ *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.25 times
  *     the largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A
  *     link that merely stops and resumes makes no bunch, so little is added to its queue.
+ *
+ * Large bunches leave too long between corrections, so each would overshoot and add to the queue.
+ * There BBR keeps its own pacing rate, and also its own window unless a bunch fills most of that.
  *
  * A path counts as uneven while its round trip repeatedly jumps by more than BBR's own window
  * absorbs.  Steady paths, which need no queue at all, are left alone.
@@ -25,6 +28,7 @@
  */
 
 #include "cc_model.h"
+#include "cc_noise.h"
 
 /* All zero at first. */
 struct cc_uneven {
@@ -46,9 +50,9 @@ struct cc_uneven {
 void cc_uneven_on_ack(struct cc_uneven *u, const struct cc_model *m, const struct cc_ack *ack,
                       bool is_draining);
 
-/* The round that the latest ACK ended was congested.  is_clean: the path has no random loss. */
-void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round, bool is_clean,
-                             uint64_t datagram_bytes);
+/* The round that the latest ACK ended was congested. */
+void cc_uneven_on_congestion(struct cc_uneven *u, const struct cc_tally *round,
+                             const struct cc_noise *noise);
 
 /* Replaces the model's rate for pacing while is_active.  In bytes per second. */
 uint64_t cc_uneven_rate(const struct cc_uneven *u, const struct cc_model *m,
