@@ -75,6 +75,6 @@ target_link_libraries(sim_rates PRIVATE gradwire_objects coordinator_core gradwi
 set_target_properties(sim_rates PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 gradwire_script_test(NAME sim_rates COMMAND sim_rates 0 5 LABELS sim quick TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_costs_in_rounds COMMAND sim_elastic 87 1 costs LABELS sim TIMEOUT 300)
-gradwire_script_test(NAME sim_elastic_slow_newcomer COMMAND sim_elastic 84 1 LABELS sim TIMEOUT 300)
+gradwire_script_test(NAME sim_elastic_slow_newcomer COMMAND sim_elastic 504 1 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_elastic_awaited_main COMMAND sim_elastic 441 1 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_rates_uneven_waits COMMAND sim_rates 17 1 LABELS sim TIMEOUT 300)

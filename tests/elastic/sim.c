@@ -378,6 +378,8 @@ static void set_scenario(void)
     plan->passes[0].steps = 0;
     setup.has_unequal_hardware = false;
     world.nodes = 2;
+    if (world.use_all) /* every step then waits for the slow link */
+        world.limit_ns *= 2;
     for (uint32_t i = 0; i < HUB; i++) {
         struct machine *machine = &world.machines[i];
 

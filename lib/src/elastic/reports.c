@@ -240,7 +240,8 @@ void reports_advance(struct participant *p)
     const uint64_t lag = p->log.end.position - reports_unapplied(p);
     const bool is_following =
         p->follower.number > 0 && !p->snapshot && !elastic_view_is_standby(&p->view);
-    const bool has_proved = !p->caller.must_rehearse && !p->must_probe;
+    const bool has_proved =
+        !p->caller.must_rehearse && !p->must_probe && !follower_awaits_rate(&p->follower);
     struct elastic_report now = {.history = p->log.end,
                                  .run = p->run,
                                  .installed = p->view_number,

@@ -238,7 +238,10 @@ static void advance_rating(struct outgoing *out, struct peering *peering)
         out->delivered.taken_ns > 0) {
         send_rate(out, peering, (uint64_t)deliveries_burst_bytes_per_s(out->delivered, rtt_ns));
         out->rated_len = out->rating_len;
+    } else if (!out->has_sent_rate) {
+        send_rate(out, peering, 0);
     }
+    out->has_sent_rate = true;
     out->rating_len = 0;
 }
 
@@ -396,6 +399,7 @@ bool follower_on_piece(struct follower *follower, const struct update_log *log,
     if (!*at || (*at)->block->len != piece.len || r->left > (*at)->missing_len)
         return false;
     follower->want_ns = UINT64_MAX;
+    follower->expects_rate |= piece.len > PIECE_LEN_MAX;
     (*at)->missing_len -= r->left;
     (*at)->backlog = piece.backlog;
     return block_write((*at)->block, piece.offset, r->next, r->left);
@@ -408,8 +412,15 @@ bool follower_on_rate(struct follower *follower, struct wire_cursor *r)
     wire_u64(r, &bytes_per_s);
     if (!read_done(r))
         return false;
-    follower->rate_bps = bytes_per_s;
+    if (bytes_per_s > 0)
+        follower->rate_bps = bytes_per_s;
+    follower->has_received_rate = true;
     return true;
+}
+
+bool follower_awaits_rate(const struct follower *follower)
+{
+    return follower->expects_rate && !follower->has_received_rate;
 }
 
 struct block *follower_next(struct follower *follower, bool *is_snapshot)

@@ -43,9 +43,10 @@ struct donor {
         uint64_t number;      /* of that block */
         size_t sent_len;
         bool is_snapshot;
-        bool is_held;                /* donor_prepare has begun it, and no request has come */
-        uint64_t snapshot_len;       /* of the latest; 0: none has been sent */
-        uint32_t overtaken;          /* times since the follower last had everything */
+        bool is_held;          /* donor_prepare has begun it, and no request has come */
+        uint64_t snapshot_len; /* of the latest; 0: none has been sent */
+        uint32_t overtaken;    /* times since the follower last had everything */
+        bool has_sent_rate;
         size_t rated_len;            /* of the longest block whose rate has been reported */
         size_t rating_len;           /* of the block whose rate is being read; 0: none */
         struct deliveries delivered; /* since that block began */
@@ -85,6 +86,8 @@ struct follower {
     uint64_t number;   /* of the next block */
     uint64_t backlog;  /* entries that the donor had after the last block */
     uint64_t rate_bps; /* as the donor has reported it, or 0 */
+    bool expects_rate; /* a block has had several pieces, which the donor times */
+    bool has_received_rate;
     struct incoming *incoming;
 };
 
@@ -100,6 +103,10 @@ bool follower_on_piece(struct follower *follower, const struct update_log *log,
 
 /* The rate follows its block, so the transfer may have ended.  false: the message is malformed. */
 bool follower_on_rate(struct follower *follower, struct wire_cursor *r);
+
+/* On a slow downlink, the donor's rate arrives long after the snapshot, behind later entries.
+ * Until then, the follower knows neither its link nor its backlog. */
+bool follower_awaits_rate(const struct follower *follower);
 
 /* The next block, with its reference, or NULL if that is not complete. */
 struct block *follower_next(struct follower *follower, bool *is_snapshot);
