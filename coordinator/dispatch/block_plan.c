@@ -13,11 +13,15 @@ enum {
 };
 
 /* This determines the bits of `matmul`.  A machine with few cores gets the same tiles, so those
- * that take a core under a quarter of a second stay whole. */
-static const struct spread exact_spread = {.cores = 256,
-                                           .tile_flops_min = 0x1p34,
-                                           .edge_min = CUT_EDGE,
-                                           .partials_len_max = UINT64_C(2) << 30};
+ * that take a core under a quarter of a second stay whole.  With shorter edges, it would lose over
+ * a tenth of its speed to reading and packing. */
+static struct spread exact_spread(const struct block *whole)
+{
+    return (struct spread){.cores = 256,
+                           .tile_flops_min = 0x1p34,
+                           .edge_min = 768,
+                           .partials_len_max = (uint64_t)block_item(whole) << 29};
+}
 
 /* A service knows its cores, but has the partial sums in memory. */
 static struct spread service_spread(uint64_t cores)
@@ -45,7 +49,7 @@ struct tiling plan_released(const struct block *whole)
 
 struct tiling plan_exact(const struct block *whole)
 {
-    return spread(whole, plan_released(whole), exact_spread);
+    return spread(whole, plan_released(whole), exact_spread(whole));
 }
 
 struct tiling plan_streamed(const struct block *whole, uint32_t threads)

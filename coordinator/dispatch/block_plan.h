@@ -12,7 +12,7 @@ struct block_plan {
 };
 
 /* The tiles of a product, search or sum.  They depend on the shape alone, so that C has the same
- * bits on any nodes.  The partial sums take at most 2 GiB. */
+ * bits on any nodes.  The partial sums have at most 2^29 elements. */
 struct tiling plan_exact(const struct block *whole);
 
 /* The same as releases 0.5.0 and 0.6.0 cut them, whose journals do not store their plan. */

@@ -52,7 +52,8 @@ END_TEST
 
 START_TEST(plan__a_long_gram_matrix_has_its_released_tiles_and_new_ones)
 {
-    const struct tiling released = {1, 1024, 1024, 512, 500224}, spread = {1, 688, 688, 512, 62976};
+    const struct tiling released = {1, 1024, 1024, 512, 500224},
+                        spread = {1, 1024, 1024, 512, 31744};
     struct block block = product(4096, 1000000, 4096);
 
     block.f64 = block.symmetric = block.transposed[BLOCK_A] = true;
@@ -76,7 +77,7 @@ START_TEST(plan__any_shape_has_tiles_for_256_cores_or_short_ones)
         block.k = draw_size(&state, 28);
         const double tiles = (double)tiling_count(&block, plan_exact(&block));
 
-        ck_assert_msg(tiles >= 256 || block_flops(&block) / tiles <= 2e10,
+        ck_assert_msg(tiles >= 256 || block_flops(&block) / tiles <= 1e11,
                       "%.0f x %.0f x %.0f: %.0f tiles", (double)block.m, (double)block.k,
                       (double)block.n, tiles);
     }
@@ -99,7 +100,7 @@ START_TEST(plan__any_shape_needs_little_memory)
         ck_assert_uint_le(plan_memory(&block, tiling), 16 << 20);
         ck_assert_uint_eq(tiling.segment % tiling.slice, 0);
         if (segments > 1)
-            ck_assert_uint_le(segments * block_len(&block, BLOCK_C), UINT64_C(2) << 30);
+            ck_assert_uint_le(segments * block_len(&block, BLOCK_C), block_item(&block) << 29);
         const uint64_t in_memory = tiling_segments(&block, plan_streamed(&block, 256));
         if (in_memory > 1)
             ck_assert_uint_le(in_memory * block_len(&block, BLOCK_C), 256 << 20);

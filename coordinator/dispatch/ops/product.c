@@ -124,6 +124,13 @@ static struct tiling cut_product(const struct block *whole, uint64_t edge)
     return tiling;
 }
 
+static uint64_t shorter_part(uint64_t all, uint64_t part, uint64_t longest, uint64_t shortest)
+{
+    const uint64_t even = cut_even_part(all, longest);
+
+    return even < shortest ? part : min(part, even);
+}
+
 /* Segments come first, because they neither read nor send an operand more often.  They are cheap
  * enough to aim at two tiles for each core, which evens out the end.  Smaller tiles aim at one. */
 static struct tiling spread(const struct block *whole, struct tiling tiling, struct spread limits)
@@ -142,8 +149,8 @@ static struct tiling spread(const struct block *whole, struct tiling tiling, str
         return tiling;
     for (uint64_t edge = UINT64_C(2) * CUT_EDGE;
          edge >= limits.edge_min && tiling_count(whole, tiling) < needed; edge -= CUT_ALIGNMENT) {
-        tiling.m = min(tiling.m, cut_even_part(whole->m, edge));
-        tiling.n = min(tiling.n, cut_even_part(whole->n, edge));
+        tiling.m = shorter_part(whole->m, tiling.m, edge, limits.edge_min);
+        tiling.n = shorter_part(whole->n, tiling.n, edge, limits.edge_min);
     }
     return tiling;
 }
