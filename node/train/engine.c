@@ -207,12 +207,32 @@ static struct demand demand_of(const struct engine *engine)
     struct demand demand = leaves_demand(&leaves, welcome->test.count);
 
     demand.threads = engine->config->worker.threads;
-    demand.fixed_len = vectors * sizeof(float) * (double)engine->parameters +
-                       (double)welcome->tuning.constants_len;
+    demand.fixed_len = vectors * sizeof(float) * (double)engine->parameters;
+    if (!engine->config->loan.model)
+        demand.fixed_len += (double)welcome->tuning.constants_len;
     demand.least_len += demand.fixed_len;
     /* A whole test leaf must fit the memory, although it is mapped only in slices. */
     demand.more_memory_len = demand.fixed_len + leaf_len - demand.least_len;
     return demand;
+}
+
+static int no_memory(const struct engine *engine, double needed_len, struct nn_error *error)
+{
+    text_format(
+        error->text, sizeof error->text,
+        "not enough memory: %zu parameters and leaves of %u samples need at least %.0f bytes%s",
+        engine->parameters, leaf_max(engine), needed_len,
+        engine->budget.limit == BUDGET_ADDRESS_SPACE ? " (see ulimit -v and -d)" : "");
+    return NN_ENOMEM;
+}
+
+static int set_budget(struct engine *engine, struct nn_error *error)
+{
+    const struct machine machine = machine_here();
+    const struct demand demand = demand_of(engine);
+
+    engine->budget = budget_for(&machine, &demand);
+    return engine->budget.threads > 0 ? 0 : no_memory(engine, engine->budget.needed_len, error);
 }
 
 int engine_check(struct engine *engine, struct nn_error *error)
@@ -220,23 +240,13 @@ int engine_check(struct engine *engine, struct nn_error *error)
     const struct body_welcome *welcome = &engine->welcome;
 
     engine->parameters = nn_model_parameters(engine->model);
-    const int err = check(engine, error);
+    int err = check(engine, error);
+    if (err == 0)
+        err = set_budget(engine, error);
     if (err < 0)
         return err;
-    const struct machine machine = machine_here();
-    const struct demand demand = demand_of(engine);
-    engine->budget = budget_for(&machine, &demand);
-    const bool is_refused = engine->budget.threads == 0;
-    if (is_refused ||
-        nn_fingerprint(engine->model, welcome->seed, welcome->leaf, &engine->fingerprint) < 0) {
-        text_format(
-            error->text, sizeof error->text,
-            "not enough memory: %zu parameters and leaves of %u samples need at least %.0f bytes%s",
-            engine->parameters, leaf_max(engine),
-            is_refused ? engine->budget.needed_len : demand.least_len,
-            engine->budget.limit == BUDGET_ADDRESS_SPACE ? " (see ulimit -v and -d)" : "");
-        return NN_ENOMEM;
-    }
+    if (nn_fingerprint(engine->model, welcome->seed, welcome->leaf, &engine->fingerprint) < 0)
+        return no_memory(engine, demand_of(engine).least_len, error);
     return 0;
 }
 
@@ -275,7 +285,6 @@ static int load(struct engine *engine, struct nn_error *error)
 static int build(struct engine *engine, const uint8_t *body, size_t len, struct nn_error *error)
 {
     const struct body_welcome *welcome = &engine->welcome;
-    int err = 0;
 
     engine_close(engine);
     if (!body_welcome_decode(&engine->welcome, body, len))
@@ -291,8 +300,7 @@ static int build(struct engine *engine, const uint8_t *body, size_t len, struct 
     engine->train = engine->config->loan.train;
     engine->test = engine->config->loan.test;
     engine->parameters = welcome->parameters;
-    if (!engine->model)
-        err = load(engine, error);
+    const int err = engine->model ? set_budget(engine, error) : load(engine, error);
     return err < 0 ? err : open_replica(engine, error);
 }
 
