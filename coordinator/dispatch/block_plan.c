@@ -19,7 +19,7 @@ static struct spread exact_spread(const struct block *whole)
 {
     return (struct spread){.cores = 256,
                            .tile_flops_min = 0x1p34,
-                           .edge_min = 768,
+                           .edge_min = 720,
                            .partials_len_max = (uint64_t)block_item(whole) << 29};
 }
 
