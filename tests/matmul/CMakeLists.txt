@@ -19,3 +19,13 @@ gradwire_script_test(NAME sim_matmul COMMAND sim_matmul 1 50 LABELS sim quick TI
 gradwire_script_test(NAME sim_matmul_seeds COMMAND sim_matmul 51 1000 LABELS sim long TIMEOUT 600)
 gradwire_script_test(NAME sim_matmul_varying_links COMMAND sim_matmul 2000000000 20 LABELS sim TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_broken_chain COMMAND sim_matmul 642965063 1 LABELS sim TIMEOUT 300)
+
+# The same scenarios with modelled nodes and links, for up to 1,024 nodes.
+add_library(matmul_model OBJECT model/fabric.c model/heap.c model/model.c model/model_node.c require.c scenario.c)
+target_compile_definitions(matmul_model PUBLIC _GNU_SOURCE)
+target_link_libraries(matmul_model PUBLIC coordinator_core m PRIVATE gradwire_options)
+target_link_options(matmul_model INTERFACE
+  LINKER:--wrap=rdt_endpoint_stats,--wrap=rdt_conn_stats,--wrap=rdt_silence_ns,--wrap=rdt_unreached_peers)
+add_executable(sim_matmul_model model/main.c)
+target_link_libraries(sim_matmul_model PRIVATE matmul_model gradwire_options)
+set_target_properties(sim_matmul_model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)

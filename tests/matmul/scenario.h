@@ -7,7 +7,7 @@
 #include <coordinator/dispatch/operation.h>
 #include <rdt/link.h>
 
-enum { SCENARIO_NODES_MAX = 72, SCENARIO_REQUESTS_MAX = 8, SCENARIO_FAULTS_MAX = 8 };
+enum { SCENARIO_NODES_MAX = 1024, SCENARIO_REQUESTS_MAX = 8, SCENARIO_FAULTS_MAX = 8 };
 
 static const uint64_t second = 1000000000, millisecond = 1000000, megabit = 1000000;
 

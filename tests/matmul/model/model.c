@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: MIT */
+#include "model.h"
+
+#include "model_node.h"
+#include "tests/matmul/require.h"
+
+#include <coordinator/dispatch/block_plan.h>
+#include <coordinator/dispatch/dispatcher.h>
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { NODE_GFLOPS = 100, HUB_THREADS = 4, TASK_NS = 50000, SLOW_DOWN = 10, STALL_S = 600 };
+
+static const double read_byte_ns = 0.5;
+
+static struct {
+    const struct scenario *scenario;
+    const struct model_costs *costs;
+    struct model_outcome outcome;
+    struct fabric fabric;
+    struct model_node nodes[SCENARIO_NODES_MAX];
+    struct dispatcher *dispatcher;
+    struct operation operation;
+    struct local_context context;
+    struct actions actions;
+    struct heap inputs; /* that wait for the event loop */
+    uint64_t free_ns;   /* when that has done its latest step */
+    uint64_t stored_ns; /* of the latest tile */
+    float *seen;        /* by row of tiles: the columns whose matches are merged */
+    bool has_struck, is_finished;
+} model;
+
+/* ---------- the transport's statistics, in place of librdt's ---------- */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+__typeof__(rdt_endpoint_stats) __wrap_rdt_endpoint_stats;
+__typeof__(rdt_conn_stats) __wrap_rdt_conn_stats;
+__typeof__(rdt_silence_ns) __wrap_rdt_silence_ns;
+__typeof__(rdt_unreached_peers) __wrap_rdt_unreached_peers;
+
+void __wrap_rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)
+{
+    (void)ep;
+    out->payload_delivered = model.fabric.hub[AT_NODE].bytes;
+    out->delivery_ns = model.fabric.hub[AT_NODE].busy_ns;
+}
+
+int __wrap_rdt_conn_stats(const struct rdt_endpoint *ep, struct rdt_conn conn,
+                          struct rdt_stats *out)
+{
+    (void)ep;
+    (void)conn;
+    out->rtt_smoothed_ns = 4 * model.fabric.link.delay_ns;
+    return 0;
+}
+
+uint64_t __wrap_rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns)
+{
+    (void)ep;
+    (void)conn;
+    (void)now_ns;
+    return 0;
+}
+
+size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr *out, size_t cap)
+{
+    (void)ep;
+    (void)out;
+    (void)cap;
+    return 0;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* ---------- the coordinator's files and threads ---------- */
+
+static const char *read_zeros(void *context, const struct panel *panel, void *out)
+{
+    (void)context;
+    memset(out, 0, panel_len(panel));
+    return NULL;
+}
+
+static void read_bounds(void *context, uint64_t first, size_t count, float *out)
+{
+    const float seen = model.seen[first / model.operation.tiling.m];
+
+    (void)context;
+    for (size_t i = 0; i < count; i++)
+        out[i] = seen;
+}
+
+static double store_ns(const struct local_task *task)
+{
+    const struct block block = operation_tile(task->operation, task->idx).block;
+    const double rows = (double)matches_rows(&block);
+    const double matches = block.search.top > 0 ? (double)task->len / sizeof(struct match) : 0;
+    const double matched_rows = -rows * expm1(-matches / rows);
+
+    return (double)task->len * model.costs->stored_byte_ns +
+           matched_rows * model.costs->stored_row_ns;
+}
+
+static void start_task(struct local_task *task)
+{
+    const double read_ns = (double)panel_len(&task->panel) * read_byte_ns;
+
+    task->busy_ns = TASK_NS + (uint64_t)(task->kind == LOCAL_STORE ? store_ns(task) : read_ns);
+    fabric_schedule(&model.fabric, &(struct happening){.kind = AT_TASK_END, .user = task},
+                    model.fabric.now + task->busy_ns);
+}
+
+static void end_task(struct local_task *task)
+{
+    const struct tile tile = operation_tile(task->operation, task->idx);
+    const uint64_t edge = task->operation->tiling.m;
+
+    if (task->kind == LOCAL_READ)
+        local_task_run(task, &model.context);
+    if (task->kind == LOCAL_STORE) {
+        model.stored_ns = model.fabric.now;
+        model.outcome.stores_s += (double)task->busy_ns / 1e9;
+        model.seen[tile.first / edge] += (float)tile.block.n;
+        if (tile.block.mirrored)
+            model.seen[tile.first_column / edge] += (float)tile.block.m;
+    }
+    dispatcher_task_done(model.dispatcher, task);
+}
+
+/* ---------- the coordinator's event loop ---------- */
+
+static void spend(double ns)
+{
+    model.free_ns = MAX(model.free_ns, model.fabric.now) + (uint64_t)ns;
+    model.outcome.loop_s += ns / 1e9;
+}
+
+static void spend_on_message(size_t len)
+{
+    model.outcome.messages++;
+    spend(model.costs->message_ns + (double)len * model.costs->byte_ns);
+}
+
+static void perform(const struct action *action)
+{
+    require(action->kind != ACT_ABORT, "node %" PRIu32 " is dropped", action->conn.slot);
+    if (action->kind != ACT_SEND)
+        return;
+    struct happening message = {.kind = AT_NODE,
+                                .node = action->conn.slot,
+                                .head = action->head,
+                                .len = action->body_len,
+                                .user = action->user};
+
+    if (message.len > 0)
+        memcpy(message.body, action->body, MIN(message.len, sizeof message.body));
+    if (message.head.kind == MSG_BLOCK && message.len > 100)
+        memcpy(message.body + BLOCK_ENCODED_LEN + 4, (const char *)action->body + message.len - 4,
+               4); // OLD
+    free(action->owned);
+    spend_on_message(message.len);
+    fabric_send(&model.fabric, &message);
+}
+
+static uint64_t real_ns(void)
+{
+    return model.costs->now_ns ? model.costs->now_ns() : 0;
+}
+
+static void step(struct input input)
+{
+    const uint64_t started_ns = real_ns();
+
+    input.ep = (const struct rdt_endpoint *)(const void *)&model; /* only the wrappers get it */
+    model.actions.count = 0;
+    lifecycle_step(dispatcher_lifecycle(model.dispatcher), &input, model.fabric.now,
+                   &model.actions);
+    for (struct local_task *task; (task = dispatcher_next_task(model.dispatcher));)
+        start_task(task);
+    const double taken_ns = (double)(real_ns() - started_ns);
+    model.outcome.steps_s += taken_ns / 1e9;
+    spend(1 + taken_ns);
+    for (size_t i = 0; i < model.actions.count; i++)
+        perform(&model.actions.items[i]);
+    model.is_finished = dispatcher_next_finished(model.dispatcher) != NULL;
+}
+
+static void take_input(struct happening *happening)
+{
+    static uint8_t body[BODY_MAX];
+
+    memcpy(body, happening->body, sizeof happening->body);
+    if (happening->kind == AT_HUB)
+        spend_on_message(happening->len);
+    step((struct input){.kind = happening->kind == AT_HUB ? IN_MESSAGE : IN_RELEASED,
+                        .conn = {.slot = happening->node, .generation = 1},
+                        .head = happening->head,
+                        .body = body,
+                        .body_len = happening->len,
+                        .user = happening->user});
+    free(happening);
+}
+
+/* ---------- a run ---------- */
+
+static void deliver(struct happening *happening)
+{
+    struct members *members = &dispatcher_lifecycle(model.dispatcher)->members;
+
+    if (happening->kind == AT_HUB || happening->kind == AT_RELEASED) {
+        heap_push(&model.inputs, model.fabric.now, happening);
+        return;
+    }
+    if (happening->kind == AT_TASK_END)
+        end_task(happening->user);
+    else
+        model_node_on_happening(&model.nodes[happening->node], happening);
+    if (happening->kind == AT_NODE && happening->head.kind == MSG_PULL)
+        model_node_on_request(&model.nodes[members_entry(members, happening->head.count)->idx],
+                              happening);
+    if (happening->kind == AT_NODE && happening->user) {
+        happening->kind = AT_RELEASED;
+        fabric_schedule(&model.fabric, happening,
+                        model.fabric.now + 2 * model.fabric.link.delay_ns);
+    }
+    free(happening);
+}
+
+static void apply_fault(void)
+{
+    const struct fault_plan *fault = &model.scenario->faults[0];
+
+    if (model.scenario->faults_count == 0 || model.has_struck || model.operation.blocks == 0 ||
+        (double)model.operation.done < fault->progress * (double)model.operation.blocks)
+        return;
+    assert(fault->kind == MISHAP_SLOW_DOWN);
+    model.has_struck = true;
+    for (uint32_t i = 0; i <= fault->victim; i++)
+        model.nodes[i].plan.cost_ns *= SLOW_DOWN;
+}
+
+static void print_progress(void)
+{
+    const struct operation *operation = &model.operation;
+    uint32_t computing = 0;
+
+    for (uint32_t i = 0; i < model.scenario->nodes_count; i++)
+        computing += model.nodes[i].is_computing;
+    fprintf(stderr,
+            "%5.0f s: computing=%" PRIu32 " done=%" PRIu64 " repeated=%" PRIu64
+            " panels_mb=%.0f sent_mb=%.0f received_mb=%.0f\n",
+            (double)model.fabric.now / 1e9, computing, operation->done, operation->tasks.repeated,
+            (double)operation->bytes_sent / 1e6, (double)model.fabric.hub[AT_NODE].bytes / 1e6,
+            (double)model.fabric.hub[AT_HUB].bytes / 1e6);
+}
+
+static void run_until_finished(void)
+{
+    uint64_t print_ns = getenv("SIM_VERBOSE") ? model.fabric.now : UINT64_MAX;
+
+    while (!model.is_finished) {
+        const uint64_t due_ns = model.inputs.count > 0 ? 0 : dispatcher_deadline(model.dispatcher);
+        struct happening *happening = fabric_next(&model.fabric, MAX(due_ns, model.free_ns));
+
+        if (happening)
+            deliver(happening);
+        else if (model.inputs.count > 0)
+            take_input(heap_pop(&model.inputs));
+        else
+            step((struct input){.kind = IN_TIME});
+        apply_fault();
+        for (; print_ns <= model.fabric.now; print_ns += second)
+            print_progress();
+        require(model.fabric.now < model.stored_ns + STALL_S * second, "the run has stalled");
+    }
+    require(!model.operation.error, "the operation has failed: %s", model.operation.error);
+}
+
+static void start_hub(void)
+{
+    const struct request_plan *plan = &model.scenario->requests[0];
+    const struct matrix_io file = {.read = read_zeros, .context = &model};
+    const struct dispatcher_config config = {
+        .lifecycle = {.members = {.run_id = 1, .stuck_ns = 60 * second},
+                      .nodes = model.scenario->nodes_count,
+                      .wait_ns = model.scenario->wait_ns},
+        .threads = model.scenario->threads,
+        .cpus = model.scenario->threads};
+
+    model.operation = (struct operation){.block = plan->block,
+                                         .io = {file, file, file},
+                                         .partial_io = file,
+                                         .matches.bounds = read_bounds,
+                                         .where = OPERATION_NODES,
+                                         .tiling = plan->tiling,
+                                         .keys = {1, plan->block.symmetric ? 1 : 2}};
+    model.seen = require_memory(howmany(plan->block.m, plan->tiling.m) * sizeof *model.seen);
+    require(dispatcher_open(&model.dispatcher, &config) == 0, "cannot open the dispatcher");
+    dispatcher_submit(model.dispatcher, &model.operation);
+}
+
+static void start_node(uint32_t idx)
+{
+    model.nodes[idx] = (struct model_node){.fabric = &model.fabric,
+                                           .idx = idx,
+                                           .plan = model.scenario->nodes[idx],
+                                           .jitter = model.scenario->jitter,
+                                           .random = model.scenario->seed << 32 | idx};
+    step((struct input){.kind = IN_CONNECTED,
+                        .conn = {.slot = idx, .generation = 1},
+                        .peer = rdt_addr_v4(10, 0, (uint8_t)(idx >> 8), (uint8_t)idx, 9000),
+                        .incoming = true});
+    model_node_open(&model.nodes[idx]);
+}
+
+static void sum_up(void)
+{
+    const struct dispatcher_status status = dispatcher_status(model.dispatcher);
+    const struct operation *operation = &model.operation;
+    const struct node_plan *node = &model.scenario->nodes[0];
+    struct model_outcome *outcome = &model.outcome;
+    const double cost_s = node->cost_ns * (1 + model.scenario->jitter / 2) / node->threads / 1e9;
+
+    for (uint64_t idx = 0; idx < operation->blocks; idx++) {
+        const struct tile tile = operation_tile(operation, idx);
+        const struct block slice = tile_slice(&tile, operation->tiling, 0).block;
+
+        outcome->alone_s +=
+            block_cost(&slice) * (double)tile_slices(&tile, operation->tiling) * cost_s;
+    }
+    outcome->seconds = (double)(status.end_ns - status.begun_ns) / 1e9;
+    outcome->tiles = operation->blocks;
+    outcome->repeated = operation->repeated;
+    outcome->sent_bytes = model.fabric.hub[AT_NODE].bytes;
+    outcome->received_bytes = model.fabric.hub[AT_HUB].bytes;
+    outcome->panel_bytes = operation->bytes_sent;
+    outcome->result_bytes = operation->usage.result_bytes;
+    outcome->peer_bytes = operation->usage.peer_bytes;
+}
+
+struct scenario model_scenario(uint32_t nodes, uint32_t threads, struct block block)
+{
+    const struct tiling tiling = plan_exact(&block);
+    const struct tile tile =
+        operation_typical_tile(&(struct operation){.block = block, .tiling = tiling});
+    const struct block slice = tile_slice(&tile, tiling, 0).block;
+    struct scenario scenario = scenario_plain(nodes, block, tiling);
+
+    scenario.threads = HUB_THREADS;
+    scenario.jitter = 0.1;
+    const double slice_ns = block_flops(&slice) * threads / NODE_GFLOPS / (1 + scenario.jitter / 2);
+    for (uint32_t i = 0; i < nodes; i++)
+        scenario.nodes[i] =
+            (struct node_plan){.threads = threads, .cost_ns = slice_ns / block_cost(&slice)};
+    return scenario;
+}
+
+struct model_outcome model_run(const struct scenario *scenario, const struct model_costs *costs)
+{
+    require_set_seed(scenario->seed);
+    memset(&model, 0, sizeof model);
+    model.scenario = scenario;
+    model.costs = costs;
+    model.fabric.link = scenario->link;
+    model.fabric.now = second;
+    start_hub();
+    for (uint32_t i = 0; i < scenario->nodes_count; i++)
+        start_node(i);
+    run_until_finished();
+    sum_up();
+
+    for (uint32_t i = 0; i < scenario->nodes_count; i++)
+        model_node_close(&model.nodes[i]);
+    while (model.inputs.count > 0)
+        free(heap_pop(&model.inputs));
+    heap_close(&model.inputs);
+    fabric_close(&model.fabric);
+    actions_close(&model.actions);
+    dispatcher_free(model.dispatcher);
+    local_context_close(&model.context);
+    free(model.seen);
+    return model.outcome;
+}

@@ -1,0 +1,343 @@
+/* SPDX-License-Identifier: MIT */
+#include "model_node.h"
+
+#include "tests/cluster/random.h"
+#include "tests/matmul/require.h"
+
+#include <blocks/panel_hash.h>
+#include <blocks/tile_compute.h>
+#include <cluster/proto/panels.h>
+#include <cluster/util/text.h>
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { DEFAULT_MEMORY = 768 << 20, JITTER_STEPS = 1000 };
+
+struct model_panel {
+    uint64_t serial;
+    uint32_t source_id; /* of the node that it is pulled from; 0: the coordinator sends it */
+    bool is_complete;
+};
+
+struct model_pull {
+    TAILQ_ENTRY(model_pull) link;
+    struct happening pull;
+    uint64_t asked_ns;
+};
+
+struct model_tile {
+    TAILQ_ENTRY(model_tile) link;
+    uint64_t serial, slices, received, done;
+    struct block block; /* of its first slice */
+    uint64_t matches;
+    bool is_computing, is_cancelled;
+};
+
+/* `start` is the part of the body that is not zeros. */
+static void answer(const struct model_node *node, struct message head, const void *start,
+                   size_t start_len, size_t len)
+{
+    struct happening message = {.kind = AT_HUB, .node = node->idx, .head = head, .len = len};
+
+    message.head.run_id = node->run_id;
+    assert(start_len <= sizeof message.body);
+    if (start_len > 0)
+        memcpy(message.body, start, start_len);
+    fabric_send(node->fabric, &message);
+}
+
+static void report(const struct model_node *node, struct message head)
+{
+    answer(node, head, NULL, 0, 0);
+}
+
+void model_node_open(struct model_node *node)
+{
+    struct body_join join = {.instance = node->idx + 1, .threads = node->plan.threads};
+    uint8_t body[BODY_MAX];
+
+    TAILQ_INIT(&node->tiles);
+    TAILQ_INIT(&node->pulls);
+    text_format(join.name, sizeof join.name, "n%" PRIu32, node->idx);
+    const size_t len = body_join_encode(&join, body);
+    answer(node, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body, len, len);
+}
+
+void model_node_close(struct model_node *node)
+{
+    for (struct model_tile *tile = TAILQ_FIRST(&node->tiles), *next; tile; tile = next) {
+        next = TAILQ_NEXT(tile, link);
+        free(tile);
+    }
+    for (struct model_pull *pull = TAILQ_FIRST(&node->pulls), *next; pull; pull = next) {
+        next = TAILQ_NEXT(pull, link);
+        free(pull);
+    }
+    free(node->slots);
+}
+
+static void on_welcome(struct model_node *node, const struct message *head)
+{
+    const uint64_t memory = node->plan.memory > 0 ? node->plan.memory : DEFAULT_MEMORY;
+    const double probe_ns = block_cost(&tile_probe) * node->plan.cost_ns;
+    uint8_t body[BODY_MAX];
+    const size_t len = body_ready_encode(&(struct body_ready){.fingerprint = head->hash}, body);
+
+    node->run_id = head->run_id;
+    answer(node, (struct message){.kind = MSG_ADDRESSES}, NULL, 0, 1); /* an empty list */
+    answer(node, (struct message){.kind = MSG_READY}, body, len, len);
+    report(node, (struct message){.kind = MSG_CAPACITY,
+                                  .count = node->plan.threads,
+                                  .aux = memory,
+                                  .hash = memory,
+                                  .busy_ns = (uint64_t)probe_ns});
+}
+
+/* ---------- panels ---------- */
+
+static struct model_panel *slot_at(struct model_node *node, uint64_t slot)
+{
+    if (slot < node->slots_count)
+        return &node->slots[slot];
+    const uint32_t count = 2 * (uint32_t)slot + 1;
+    struct model_panel *slots = require_memory(count * sizeof *slots);
+
+    for (uint32_t i = 0; i < node->slots_count; i++)
+        slots[i] = node->slots[i];
+    free(node->slots);
+    node->slots = slots;
+    node->slots_count = count;
+    return &slots[slot];
+}
+
+static void serve_pulls(struct model_node *node)
+{
+    for (struct model_pull *one = TAILQ_FIRST(&node->pulls), *next; one; one = next) {
+        const struct model_panel *panel = slot_at(node, one->pull.head.aux);
+
+        next = TAILQ_NEXT(one, link);
+        if (panel->serial != one->pull.head.hash || !panel->is_complete)
+            continue;
+        fabric_pull(node->fabric, &one->pull, node->idx, one->asked_ns);
+        TAILQ_REMOVE(&node->pulls, one, link);
+        free(one);
+    }
+}
+
+void model_node_on_request(struct model_node *source, const struct happening *pull)
+{
+    struct model_pull *waiting = require_memory(sizeof *waiting);
+
+    waiting->pull = *pull;
+    waiting->pull.kind = AT_PULLED;
+    waiting->asked_ns = source->fabric->now;
+    TAILQ_INSERT_TAIL(&source->pulls, waiting, link);
+    serve_pulls(source);
+}
+
+static uint64_t hash_of_zeros(size_t len)
+{
+    static const uint8_t zeros[PANEL_PART_LEN];
+    static struct {
+        size_t len;
+        uint64_t hash;
+    } known[61];
+    const size_t idx = len % (sizeof known / sizeof *known);
+
+    if (known[idx].len == len)
+        return known[idx].hash;
+    known[idx].len = len;
+    known[idx].hash = 0;
+    for (size_t offset = 0; offset < len; offset += PANEL_PART_LEN)
+        known[idx].hash += panel_hash_part(offset, zeros, panel_part_len(len, offset));
+    return known[idx].hash;
+}
+
+static void on_pulled(struct model_node *node, const struct message *pull)
+{
+    struct model_panel *panel = slot_at(node, pull->first);
+
+    if (panel->serial != pull->step || panel->source_id != pull->count)
+        return;
+    panel->is_complete = true;
+    report(node, (struct message){.kind = MSG_PULLED,
+                                  .first = pull->first,
+                                  .step = pull->step,
+                                  .count = pull->count,
+                                  .hash = hash_of_zeros(pull->total_len)});
+    serve_pulls(node);
+}
+
+static void on_operand(struct model_node *node, const struct message *head, size_t len)
+{
+    const bool is_complete = len > 0 && head->aux + len == head->total_len;
+
+    *slot_at(node, head->first) = (struct model_panel){head->step, 0, is_complete};
+    if (is_complete)
+        serve_pulls(node);
+}
+
+/* ---------- tiles ---------- */
+
+/* The mean number of a row's matches.  In the order of their scores, each column is a new one with
+ * the same chance, so the count of new ones before the K-th old one is negative binomial. */
+static double matches_per_row(uint32_t top, uint64_t columns, float seen)
+{
+    const double most = fmin(top, (double)columns);
+    const double new_share = (double)columns / ((double)columns + (double)seen);
+
+    if (seen < (float)top)
+        return most;
+    double log_chance = top * log1p(-new_share), missing = 0;
+    for (uint32_t count = 0; count < most; count++) {
+        missing += (most - count) * exp(log_chance);
+        log_chance += log(new_share * (top + count) / (count + 1));
+    }
+    return fmax(0, most - missing);
+}
+
+static uint64_t count_matches(const struct block *block, const float seen[2])
+{
+    const uint32_t top = block->search.top;
+    const double of_a = (double)block->m * matches_per_row(top, block->n, seen[BLOCK_A]);
+    const double of_b = (double)block->n * matches_per_row(top, block->m, seen[BLOCK_B]);
+
+    return (uint64_t)round(block->mirrored ? of_a + of_b : of_a);
+}
+
+/* The first tile whose serial number is at least this one, or NULL. */
+static struct model_tile *tile_from(const struct model_node *node, uint64_t serial)
+{
+    struct model_tile *tile = TAILQ_FIRST(&node->tiles);
+
+    while (tile && tile->serial < serial)
+        tile = TAILQ_NEXT(tile, link);
+    return tile;
+}
+
+static void on_block(struct model_node *node, const struct happening *message)
+{
+    const struct message *head = &message->head;
+    struct model_tile *next = tile_from(node, head->step);
+    float seen[2];
+
+    require(slot_at(node, head->first)->is_complete && slot_at(node, head->count)->is_complete,
+            "a slice has come before its panels");
+    if (next && next->serial == head->step) {
+        next->received++;
+        return;
+    }
+    struct model_tile *tile = require_memory(sizeof *tile);
+    *tile = (struct model_tile){.serial = head->step, .slices = head->slices, .received = 1};
+    require(block_decode(&tile->block, message->body, BLOCK_ENCODED_LEN), "a BLOCK is malformed");
+    memcpy(seen, message->body + BLOCK_ENCODED_LEN, sizeof seen);
+    tile->matches = count_matches(&tile->block, seen);
+    if (next)
+        TAILQ_INSERT_BEFORE(next, tile, link);
+    else
+        TAILQ_INSERT_TAIL(&node->tiles, tile, link);
+}
+
+static void end_tile(struct model_node *node, struct model_tile *tile, uint64_t thread_ns)
+{
+    const struct match_list list = {.count = tile->matches};
+    const size_t len = tile->block.op == BLOCK_SEARCH ? matches_len(&list, sizeof list)
+                                                      : block_len(&tile->block, BLOCK_C);
+    struct message head = {.kind = MSG_RESULT, .step = tile->serial, .busy_ns = thread_ns};
+
+    if (tile->is_cancelled)
+        report(node, head);
+    for (; !tile->is_cancelled && head.aux < len; head.aux += BODY_MAX)
+        answer(node, head, &list, sizeof list, MIN(len - head.aux, BODY_MAX));
+    TAILQ_REMOVE(&node->tiles, tile, link);
+    free(tile);
+}
+
+static void on_cancel(struct model_node *node, uint64_t serial)
+{
+    struct model_tile *tile = tile_from(node, serial);
+
+    if (!tile || tile->serial != serial)
+        return;
+    tile->is_cancelled = true;
+    if (!tile->is_computing)
+        end_tile(node, tile, 0);
+}
+
+/* As on a real node, a job has one slice for each thread, and ends with the longest of them. */
+static void start_job(struct model_node *node)
+{
+    struct model_tile *tile;
+    uint32_t threads = 0;
+    double cost = 0;
+
+    TAILQ_FOREACH (tile, &node->tiles, link) {
+        if (tile->done == tile->received)
+            continue;
+        node->is_computing = tile->is_computing = true;
+        cost = fmax(cost, block_cost(&tile->block));
+        if (++threads == node->plan.threads)
+            break;
+    }
+    if (threads == 0)
+        return;
+    const double draw = (double)random_below(&node->random, JITTER_STEPS) / JITTER_STEPS;
+    const uint64_t busy_ns = (uint64_t)(cost * node->plan.cost_ns * (1 + node->jitter * draw));
+    const struct happening end = {.kind = AT_COMPUTED, .node = node->idx, .head.busy_ns = busy_ns};
+    fabric_schedule(node->fabric, &end, node->fabric->now + busy_ns);
+}
+
+static void on_computed(struct model_node *node, uint64_t busy_ns)
+{
+    node->is_computing = false;
+    for (struct model_tile *tile = TAILQ_FIRST(&node->tiles), *next; tile; tile = next) {
+        next = TAILQ_NEXT(tile, link);
+        if (!tile->is_computing)
+            continue;
+        tile->is_computing = false;
+        if (++tile->done == tile->slices || tile->is_cancelled)
+            end_tile(node, tile, busy_ns);
+        else
+            report(node, (struct message){.kind = MSG_PROGRESS,
+                                          .step = tile->serial,
+                                          .aux = tile->done,
+                                          .busy_ns = busy_ns});
+    }
+}
+
+static void on_message(struct model_node *node, const struct happening *message)
+{
+    const struct message *head = &message->head;
+
+    if (head->kind == MSG_WELCOME)
+        on_welcome(node, head);
+    else if (head->kind == MSG_PEERS)
+        report(node, (struct message){
+                         .kind = MSG_LINKS, .step = head->step, .aux = UINT64_MAX, .first = 1});
+    else if (head->kind == MSG_OPERAND)
+        on_operand(node, head, message->len);
+    else if (head->kind == MSG_PULL)
+        *slot_at(node, head->first) = (struct model_panel){head->step, head->count, false};
+    else if (head->kind == MSG_BLOCK)
+        on_block(node, message);
+    else if (head->kind == MSG_CANCEL)
+        on_cancel(node, head->step);
+    else
+        require(false, "the model of a node does not know %s", message_name(head->kind));
+}
+
+void model_node_on_happening(struct model_node *node, const struct happening *happening)
+{
+    if (happening->kind == AT_PULLED)
+        on_pulled(node, &happening->head);
+    else if (happening->kind == AT_COMPUTED)
+        on_computed(node, happening->head.busy_ns);
+    else
+        on_message(node, happening);
+    if (!node->is_computing)
+        start_job(node);
+}

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef TESTS_MATMUL_MODEL_MODEL_NODE_H
+#define TESTS_MATMUL_MODEL_MODEL_NODE_H
+
+/*
+ * A node that answers the coordinator's messages with the right timing and lengths, but holds no
+ * panels and computes nothing.  All operands are zeros.
+ *
+ * A search's rows are taken to be in random order.  The number of matches that beat a bound then
+ * depends only on how many columns that bound has seen, so that count travels as the bound.
+ */
+
+#include "fabric.h"
+
+#include <sys/queue.h>
+
+/* The caller fills in the first group, and zeroes the rest. */
+struct model_node {
+    struct fabric *fabric;
+    uint32_t idx;
+    struct node_plan plan; /* its cost_ns may change during the run */
+    double jitter;
+    uint64_t random;
+
+    uint64_t run_id;
+    struct model_panel *slots;
+    uint32_t slots_count;
+    TAILQ_HEAD(, model_tile) tiles; /* oldest first */
+    TAILQ_HEAD(, model_pull) pulls; /* of other nodes, for panels that are not complete here */
+    bool is_computing;
+};
+
+/* Sends JOIN. */
+void model_node_open(struct model_node *node);
+void model_node_close(struct model_node *node);
+
+/* Takes AT_NODE, AT_PULLED or AT_COMPUTED. */
+void model_node_on_happening(struct model_node *node, const struct happening *happening);
+
+/* Takes the PULL that a different node has received. */
+void model_node_on_request(struct model_node *source, const struct happening *pull);
+
+#endif
