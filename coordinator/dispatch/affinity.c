@@ -74,10 +74,14 @@ void affinity_open(const struct scheduler *scheduler, struct operation *operatio
         affinity->first[member->idx] = idx;
     }
     operation->affinity = affinity;
+    for (uint32_t i = 0; i < scheduler->end; i++)
+        affinity_assign(scheduler->nodes[i], operation);
 }
 
-static void assign_list(struct node_queue *node, struct operation *operation)
+void affinity_assign(struct node_queue *node, struct operation *operation)
 {
+    if (!operation->affinity || !queue_can_work_on(node, operation))
+        return;
     uint64_t *first = &operation->affinity->first[node->member->idx];
 
     while (*first < operation->blocks && node->count < node->threads * TILES_PER_THREAD &&
@@ -93,13 +97,6 @@ static void assign_list(struct node_queue *node, struct operation *operation)
     }
 }
 
-void affinity_assign(const struct scheduler *scheduler, struct operation *operation)
-{
-    for (uint32_t i = 0; operation->affinity && i < scheduler->end; i++)
-        if (queue_can_work_on(scheduler->nodes[i], operation))
-            assign_list(scheduler->nodes[i], operation);
-}
-
 bool affinity_is_full(const struct node_queue *node, const struct operation *operation,
                       const struct tile *tile)
 {
@@ -108,8 +105,6 @@ bool affinity_is_full(const struct node_queue *node, const struct operation *ope
 
     if (!operation->affinity || !operation->kept[side])
         return false;
-    const struct tile slice = tile_slice(tile, operation->tiling, 0);
     const uint64_t needed = block_len(&tile->block, side) + operation->needed;
-    return cache->kept_bytes + needed > node->memory &&
-           !cache_find(cache, operation->keys[side], &slice.panels[side]);
+    return cache->kept_bytes + needed > node->memory;
 }

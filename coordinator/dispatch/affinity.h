@@ -11,8 +11,8 @@
  */
 void affinity_open(const struct scheduler *scheduler, struct operation *operation);
 
-/* Assigns those tiles, as far as their nodes have capacity. */
-void affinity_assign(const struct scheduler *scheduler, struct operation *operation);
+/* Assigns those of one node, as far as it has capacity.  Accepts NULL for the node. */
+void affinity_assign(struct node_queue *node, struct operation *operation);
 
 /* Whether the tile's part of a kept operand would displace other kept panels on this node. */
 bool affinity_is_full(const struct node_queue *node, const struct operation *operation,

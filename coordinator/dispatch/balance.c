@@ -7,8 +7,9 @@
 
 enum {
     GAIN_MIN_NS = 250000000,
-    MOVES_MAX = 2,    /* of one tile, so that wrong estimates cannot keep it from finishing */
-    BACKLOG_TILES = 2 /* of a node that takes one; until then, estimates can still improve */
+    SURVEYS_PER_ROUND = 16, /* in which each node takes a tile */
+    MOVES_MAX = 2,          /* of one tile, so that wrong estimates cannot keep it from finishing */
+    BACKLOG_TILES = 2       /* of a node that takes one; until then, estimates can still improve */
 };
 
 static const double gain_min = 1.25; /* and twice that for a second move */
@@ -107,39 +108,56 @@ static void move(struct node_queue *from, struct node_queue *to,
         queue_cancel(from, operation, moved->idx);
 }
 
-bool balance_move_tile(const struct scheduler *scheduler, struct operation *operation)
+/* 0: too little is known of the node. */
+static double known_time_left_ns(const struct node_queue *node, const struct operation *operation)
 {
-    struct node_queue *slowest = NULL, *helper = NULL;
-    double slowest_ns = GAIN_MIN_NS, helper_ns = (double)INFINITY;
-    uint64_t idx;
+    return node && node->throughput.ns >= GAIN_MIN_NS ? time_left_ns(node, operation) : 0;
+}
 
-    if (operation->state != OPERATION_RUNNING || operation->error || operation->is_local ||
-        tasks_peek(&operation->tasks, &idx))
-        return false;
-    for (uint32_t i = 0; i < scheduler->end; i++) {
-        struct node_queue *node = scheduler->nodes[i];
-        const bool is_known = node && node->throughput.ns >= GAIN_MIN_NS;
+static uint32_t index_of_greatest(const double *values, uint32_t count)
+{
+    uint32_t best = 0;
 
-        if (is_known && movable_tile(node, operation) &&
-            time_left_ns(node, operation) > slowest_ns) {
-            slowest = node;
-            slowest_ns = time_left_ns(node, operation);
+    for (uint32_t i = 1; i < count; i++)
+        best = values[i] > values[best] ? i : best;
+    return best;
+}
+
+/* A move changes two nodes.  The estimates of the others serve for several moves, although they
+ * were made for a different tile. */
+void balance_move_tiles(const struct scheduler *scheduler, struct operation *operation)
+{
+    struct node_queue *const *nodes = scheduler->nodes;
+    const uint32_t end = scheduler->end, moves_per_survey = 1 + end / SURVEYS_PER_ROUND;
+    double left_ns[MEMBERS_MAX], takeover_rates[MEMBERS_MAX];
+
+    if (operation->state != OPERATION_RUNNING || operation->is_local || end == 0 ||
+        operation->tasks.taken < operation->blocks)
+        return;
+    for (uint32_t i = 0; i < end; i++)
+        left_ns[i] = known_time_left_ns(nodes[i], operation);
+    for (uint32_t moves = 0; !operation->error;) {
+        const uint32_t slowest = index_of_greatest(left_ns, end);
+
+        if (left_ns[slowest] <= GAIN_MIN_NS)
+            return;
+        const struct assignment *assignment = movable_tile(nodes[slowest], operation);
+        if (!assignment) {
+            left_ns[slowest] = 0;
+            continue;
         }
+        for (uint32_t i = 0; moves % moves_per_survey == 0 && i < end; i++)
+            takeover_rates[i] = 1 / takeover_ns(nodes[i], assignment);
+        takeover_rates[slowest] = 0;
+        const uint32_t helper = index_of_greatest(takeover_rates, end);
+        const double helper_ns = takeover_ns(nodes[helper], assignment);
+        if (helper == slowest ||
+            left_ns[slowest] < gain_min * (1 + assignment->moves) * helper_ns + GAIN_MIN_NS)
+            return;
+        move(nodes[slowest], nodes[helper], assignment);
+        moves++;
+        takeover_rates[helper] = 0;
+        left_ns[slowest] = known_time_left_ns(nodes[slowest], operation);
+        left_ns[helper] = known_time_left_ns(nodes[helper], operation);
     }
-    if (!slowest)
-        return false;
-    const struct assignment *assignment = movable_tile(slowest, operation);
-    for (uint32_t i = 0; i < scheduler->end; i++) {
-        struct node_queue *node = scheduler->nodes[i];
-        const double ns = node == slowest ? (double)INFINITY : takeover_ns(node, assignment);
-
-        if (ns < helper_ns) {
-            helper = node;
-            helper_ns = ns;
-        }
-    }
-    if (!helper || slowest_ns < gain_min * (1 + assignment->moves) * helper_ns + GAIN_MIN_NS)
-        return false;
-    move(slowest, helper, assignment);
-    return true;
 }

@@ -10,7 +10,7 @@
 /* Adds the time since the last call to the throughput of the nodes that have tiles. */
 void balance_on_time(const struct scheduler *scheduler, uint64_t elapsed_ns);
 
-/* Moves one tile.  false: no move would pay. */
-bool balance_move_tile(const struct scheduler *scheduler, struct operation *operation);
+/* Moves tiles for as long as that pays. */
+void balance_move_tiles(const struct scheduler *scheduler, struct operation *operation);
 
 #endif

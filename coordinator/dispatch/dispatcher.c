@@ -39,6 +39,7 @@ struct dispatcher {
     uint32_t local_tiles[LOCAL_LARGE + 1]; /* waiting or running */
     uint64_t unstored_bytes, ticked_ns;
     bool changed;                    /* there may be work to hand out */
+    bool has_held_results;           /* some nodes may be waiting for unstored_bytes to fall */
     bool mixed;                      /* some node rounds differently */
     uint64_t late_ns;                /* no node is late before this */
     uint64_t wrong[COORD_NODES_MAX]; /* instances that failed the check */
@@ -103,11 +104,23 @@ static void count_done(struct dispatcher *d, struct operation *operation)
     d->life.step++;
 }
 
-static void cancel_on_nodes(struct dispatcher *d, const struct operation *operation, uint64_t idx)
+static void cancel_on_nodes(struct dispatcher *d, const struct operation *operation)
 {
     for (uint32_t i = 0; i < d->scheduler.end; i++)
         if (d->scheduler.nodes[i])
-            queue_cancel(d->scheduler.nodes[i], operation, idx);
+            queue_cancel(d->scheduler.nodes[i], operation, QUEUE_ALL_TILES);
+}
+
+static void cancel_copies(const struct operation *operation, uint64_t idx, bool spares_ending)
+{
+    for (const struct assignment *copy = LIST_FIRST(&operation->copies[idx]); copy;) {
+        if (spares_ending && assignment_is_ending(copy)) {
+            copy = LIST_NEXT(copy, copy);
+            continue;
+        }
+        queue_cancel(copy->queue, operation, idx); /* that node may have several */
+        copy = LIST_FIRST(&operation->copies[idx]);
+    }
 }
 
 static void start_running(struct dispatcher *d, struct operation *operation)
@@ -241,7 +254,8 @@ static bool open_tiles(struct operation *operation)
         operation->hashes = calloc(operation->blocks, sizeof *operation->hashes);
     if (block->search.is_checked)
         operation->origins = calloc(operation->blocks, sizeof *operation->origins);
-    if ((block->search.is_checked && !operation->origins) ||
+    operation->copies = calloc(operation->blocks, sizeof *operation->copies);
+    if (!operation->copies || (block->search.is_checked && !operation->origins) ||
         (needs_partials && !operation->partials) || (needs_hashes && !operation->hashes) ||
         !tasks_open(&operation->tasks, operation->blocks))
         return false;
@@ -306,8 +320,7 @@ static bool assign(struct dispatcher *d, struct operation *operation)
         return false;
     d->local_tiles[kind]++;
     /* The thread writes to C as it goes, so a late node's result must not. */
-    if (operation->tasks.repeated > 0)
-        cancel_on_nodes(d, operation, idx);
+    cancel_copies(operation, idx, false);
     return true;
 }
 
@@ -319,6 +332,8 @@ static void hand_back(struct dispatcher *d, struct operation *operation)
     free(operation->hashes);
     free(operation->origins);
     free(operation->affinity);
+    free(operation->ranking);
+    free(operation->copies);
     operation->next = d->finished;
     d->finished = operation;
 }
@@ -339,7 +354,7 @@ static bool wind_up(struct dispatcher *d, struct operation *operation)
 
     if (!operation->error && !has_all_tiles)
         return false;
-    cancel_on_nodes(d, operation, QUEUE_ALL_TILES);
+    cancel_on_nodes(d, operation);
     if (!operation->error && operation->state == OPERATION_RUNNING &&
         (tiling_segments(&operation->block, operation->tiling) > 1 || operation->matches.finish)) {
         operation->state = OPERATION_FINISHING;
@@ -352,6 +367,7 @@ static bool wind_up(struct dispatcher *d, struct operation *operation)
 static void reissue(struct dispatcher *d, struct node_queue *node)
 {
     node->supply.is_late = true;
+    panel_supply_wake(&node->supply);
     for (struct operation *operation = d->first; operation; operation = operation->next) {
         const uint64_t repeated = operation->tasks.repeated;
 
@@ -369,6 +385,7 @@ static void reinstate(struct dispatcher *d, struct node_queue *node)
     const struct assignment *assignment;
 
     node->supply.is_late = false;
+    panel_supply_wake(&node->supply);
     node->false_alarms += node->false_alarms < FALSE_ALARMS_MAX;
     TAILQ_FOREACH (assignment, &node->assignments, link) {
         struct operation *operation = assignment->operation;
@@ -381,39 +398,63 @@ static void reinstate(struct dispatcher *d, struct node_queue *node)
     d->changed = true;
 }
 
-static void watch_nodes(struct dispatcher *d)
+static void wake_nodes(struct dispatcher *d)
 {
-    d->late_ns = UINT64_MAX;
-    for (uint32_t i = 0; i < d->scheduler.end; i++) {
-        struct node_queue *node = d->scheduler.nodes[i];
-        const uint64_t deadline = node ? forecast_deadline(node) : UINT64_MAX;
+    d->late_ns = UINT64_MAX; /* each of them lowers it again */
+    for (uint32_t i = 0; i < d->scheduler.end; i++)
+        if (d->scheduler.nodes[i])
+            panel_supply_wake(&d->scheduler.nodes[i]->supply);
+}
 
-        if (node && node->supply.is_late && node->count + node->supply.in_flight == 0)
-            reinstate(d, node);
-        else if (node && deadline <= d->life.members.now)
-            reissue(d, node);
-        else if (deadline < d->late_ns)
-            d->late_ns = deadline;
+static void watch_node(struct dispatcher *d, struct node_queue *node)
+{
+    const uint64_t deadline = forecast_deadline(node);
+
+    if (node->supply.is_late && node->count + node->supply.in_flight == 0)
+        reinstate(d, node);
+    else if (deadline <= d->life.members.now)
+        reissue(d, node);
+    else if (deadline < d->late_ns)
+        d->late_ns = deadline;
+}
+
+static void rank_node(struct dispatcher *d, uint32_t idx)
+{
+    for (struct operation *operation = d->first; operation; operation = operation->next)
+        scheduler_on_change(&d->scheduler, operation, idx);
+}
+
+/* Only the nodes that have changed are visited, so a step costs the same in any cluster. */
+static void advance_nodes(struct dispatcher *d)
+{
+    if (d->has_held_results && d->unstored_bytes <= UNSTORED_LEN_MAX / 2) {
+        d->has_held_results = false;
+        wake_nodes(d);
+    }
+    for (const struct panel_supply *woken;
+         (woken = panel_network_next_woken(&d->scheduler.network));) {
+        struct node_queue *node = d->scheduler.nodes[woken->member->idx];
+
+        node->holds_results = d->unstored_bytes > UNSTORED_LEN_MAX;
+        d->has_held_results |= node->holds_results;
+        queue_advance(node);
+        watch_node(d, node);
+        rank_node(d, node->member->idx);
     }
 }
 
-static void advance_nodes(struct dispatcher *d)
+static bool has_news(const struct dispatcher *d)
 {
-    for (uint32_t i = 0; i < d->scheduler.end; i++) {
-        struct node_queue *node = d->scheduler.nodes[i];
-
-        if (!node)
-            continue;
-        node->holds_results = d->unstored_bytes > UNSTORED_LEN_MAX;
-        d->changed |= queue_advance(node);
-    }
+    return d->changed || !TAILQ_EMPTY(&d->scheduler.network.woken);
 }
 
 static void on_advance(void *job)
 {
     struct dispatcher *d = job;
 
-    if (!d->changed && d->life.members.now < d->late_ns)
+    if (d->life.members.now >= d->late_ns)
+        wake_nodes(d);
+    if (!has_news(d))
         return;
     d->changed = false;
     peer_groups_announce(&d->groups, &d->scheduler);
@@ -427,6 +468,7 @@ static void on_advance(void *job)
             operation->error = "the request was cancelled";
         else if (operation->state == OPERATION_NEW)
             begin(d, operation);
+        advance_nodes(d);
         if (assign(d, operation))
             append(d, take_out(d, at));
         else if (wind_up(d, operation))
@@ -434,8 +476,9 @@ static void on_advance(void *job)
         else
             at = &operation->next;
     }
+    /* What the last operation has freed may let an earlier one proceed. */
+    d->changed |= d->first && has_news(d);
     advance_nodes(d);
-    watch_nodes(d);
 }
 
 static void tick_node(struct dispatcher *d, struct node_queue *node)
@@ -463,8 +506,8 @@ static void on_tick(void *job)
         balance_on_time(&d->scheduler, d->life.members.now - d->ticked_ns);
     d->ticked_ns = d->life.members.now;
     for (struct operation *operation = d->first; operation; operation = operation->next)
-        while (balance_move_tile(&d->scheduler, operation))
-            continue;
+        balance_move_tiles(&d->scheduler, operation);
+    wake_nodes(d);
     speed_recover(&d->scheduler.local);
     rate_recover(&d->scheduler.network.link.rate);
     d->changed = true;
@@ -524,20 +567,6 @@ static void store(struct dispatcher *d, const struct member *member, struct assi
     memcpy(task->name, member->name, sizeof task->name);
 }
 
-/* A copy in its last slice costs little more, and is left to be compared. */
-static void cancel_copies(struct dispatcher *d, const struct operation *operation, uint64_t idx)
-{
-    for (uint32_t i = 0; i < d->scheduler.end; i++) {
-        struct node_queue *node = d->scheduler.nodes[i];
-        const struct assignment *copy = node ? TAILQ_FIRST(&node->assignments) : NULL;
-
-        while (copy && (copy->operation != operation || copy->idx != idx))
-            copy = TAILQ_NEXT(copy, link);
-        if (copy && !assignment_is_ending(copy))
-            queue_cancel(node, operation, idx);
-    }
-}
-
 static bool on_result(struct dispatcher *d, struct node_queue *node, const struct input *input)
 {
     struct assignment *ended = NULL;
@@ -556,8 +585,9 @@ static bool on_result(struct dispatcher *d, struct node_queue *node, const struc
             store(d, node->member, ended);
     }
     queue_remove(node, ended);
-    if (operation && operation->tasks.repeated > 0)
-        cancel_copies(d, operation, idx);
+    /* A copy in its last slice costs little more, and is left to be compared. */
+    if (operation)
+        cancel_copies(operation, idx, true);
     d->changed = true;
     return true;
 }
@@ -566,19 +596,7 @@ static bool on_progress(struct dispatcher *d, struct node_queue *node, const str
 {
     if (node->supply.is_late)
         reinstate(d, node);
-    if (!queue_on_progress(node, head))
-        return false;
-    d->changed |= queue_advance(node);
-    return true;
-}
-
-static void on_pulled(struct dispatcher *d, struct node_queue *node, const struct message *head)
-{
-    const struct member *source = panel_supply_on_pulled(&node->supply, head);
-
-    d->changed |= queue_advance(node);
-    if (source)
-        d->changed |= queue_advance(d->scheduler.nodes[source->idx]);
+    return queue_on_progress(node, head);
 }
 
 /* ---------- members ---------- */
@@ -621,12 +639,13 @@ static void on_message(void *job, struct member *member, const struct input *inp
     else if (head->kind == MSG_CAPACITY)
         is_valid = on_capacity(d, node, head);
     else if (head->kind == MSG_PULLED)
-        on_pulled(d, node, head);
+        panel_supply_on_pulled(&node->supply, head);
     else if (head->kind == MSG_LINKS)
         peer_groups_on_links(node, head);
     if (!is_valid)
         member_drop(&d->life.members, member, MEMBER_PROTOCOL);
-    d->changed |= head->kind == MSG_CAPACITY || head->kind == MSG_LINKS;
+    if (head->kind != MSG_RESULT)
+        panel_supply_wake(&node->supply);
 }
 
 /* A node that was late only with acknowledging panels is not late any more. */
@@ -638,7 +657,6 @@ static void on_released(void *job, struct member *member)
     if (node->supply.is_late && node->sent_slices == 0 && node->count > 0 && !member->absent)
         reinstate(d, node);
     queue_on_released(node);
-    d->changed |= queue_advance(node);
 }
 
 static void on_welcome(void *job, struct member *member, struct action *welcome)
@@ -723,6 +741,7 @@ static void on_member_down(void *job, struct member *member, enum member_end end
     peer_groups_on_change(&d->groups, &d->scheduler, node);
     d->scheduler.nodes[member->idx] = NULL;
     queue_free(node);
+    rank_node(d, member->idx);
 }
 
 static void on_start(void *job)
@@ -775,6 +794,7 @@ int dispatcher_open(struct dispatcher **out, const struct dispatcher_config *con
         return NN_ENOMEM;
     d->config = *config;
     d->end = &d->first;
+    TAILQ_INIT(&d->scheduler.network.woken);
     d->scheduler.network.members = &d->life.members;
     d->scheduler.network.reads = &d->waiting[LOCAL_READ];
     d->scheduler.network.link.rate = (struct rate){loopback_rate, loopback_rate};
@@ -813,7 +833,7 @@ struct lifecycle *dispatcher_lifecycle(struct dispatcher *d)
 
 uint64_t dispatcher_deadline(const struct dispatcher *d)
 {
-    const uint64_t tick_ns = lifecycle_deadline(&d->life), own_ns = d->changed ? 0 : d->late_ns;
+    const uint64_t tick_ns = lifecycle_deadline(&d->life), own_ns = has_news(d) ? 0 : d->late_ns;
 
     return d->life.phase == LIFECYCLE_RUN && own_ns < tick_ns ? own_ns : tick_ns;
 }
@@ -891,9 +911,11 @@ struct dispatcher_status dispatcher_status(const struct dispatcher *d)
 
 double dispatcher_progress(const struct dispatcher *d, const struct operation *operation)
 {
+    const bool has_slices =
+        operation->tiling.slice > 0 && operation->tiling.slice < operation->block.k;
     double tiles = (double)operation->done;
 
-    for (uint32_t i = 0; i < d->scheduler.end; i++) {
+    for (uint32_t i = 0; has_slices && i < d->scheduler.end; i++) {
         const struct node_queue *node = d->scheduler.nodes[i];
         const struct assignment *one = node ? TAILQ_FIRST(&node->assignments) : NULL;
 

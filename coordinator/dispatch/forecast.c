@@ -23,31 +23,24 @@ double forecast_block_ns(const struct node_queue *node, const struct block *bloc
     return block_cost(block) / speed_for(&node->speed, block) / threads;
 }
 
-static double cost_left(const struct assignment *assignment)
-{
-    const double share = 1 - (double)assignment->done / (double)assignment->slices;
-
-    return assignment->operation ? share * block_cost(&assignment->tile.block) : 0;
-}
-
 double forecast_backlog_ns(const struct node_queue *node)
 {
-    const struct assignment *assignment;
+    const struct tile_load *load;
     double ns = 0;
 
-    TAILQ_FOREACH (assignment, &node->assignments, link) {
-        ns += cost_left(assignment) / speed_for(&node->speed, &assignment->tile.block);
+    LIST_FOREACH (load, &node->loads, link) {
+        ns += (double)load->cost_left / speed_for(&node->speed, &load->block);
     }
     return ns / node->threads;
 }
 
 double forecast_backlog_cost(const struct node_queue *node)
 {
-    const struct assignment *assignment;
+    const struct tile_load *load;
     double cost = 0;
 
-    TAILQ_FOREACH (assignment, &node->assignments, link) {
-        cost += cost_left(assignment);
+    LIST_FOREACH (load, &node->loads, link) {
+        cost += (double)load->cost_left;
     }
     return cost;
 }
@@ -68,19 +61,18 @@ double forecast_transfer_ns(const struct node_queue *node, const struct operatio
 uint64_t forecast_deadline(const struct node_queue *node)
 {
     const struct panel_network *network = node->supply.network;
-    const struct assignment *assignment;
+    const struct tile_load *load;
     bool has_samples = false, has_long_tiles = false;
     double slice_ns = 0;
 
     if (node->count == 0 || node->sent_slices + node->supply.in_flight == 0 || node->supply.is_late)
         return UINT64_MAX;
-    TAILQ_FOREACH (assignment, &node->assignments, link) {
-        const struct block *block = &assignment->tile.block;
-        const double tile_ns = block_cost(block) / speed_for(&node->speed, block);
+    LIST_FOREACH (load, &node->loads, link) {
+        const struct block *block = &load->block;
 
         has_samples |= dispatch_op_of(block)->is_interactive;
-        has_long_tiles |= assignment->slices > 1 || dispatch_op_of(block)->is_adaptive;
-        slice_ns = fmax(slice_ns, tile_ns / (double)assignment->slices);
+        has_long_tiles |= load->slices > 1 || dispatch_op_of(block)->is_adaptive;
+        slice_ns = fmax(slice_ns, (double)load->slice_cost / speed_for(&node->speed, block));
     }
     const double resend_ns = link_transfer_ns(&network->link, node->supply.cache.kept_bytes);
     const uint64_t matrix_slack_ns =

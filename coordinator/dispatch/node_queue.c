@@ -88,10 +88,10 @@ bool assignment_is_ending(const struct assignment *assignment)
     return assignment->sent == assignment->slices && assignment->done + 1 == assignment->slices;
 }
 
-bool assignment_is_like(const struct assignment *assignment, double operation_cost)
+bool tile_load_is_like(const struct tile_load *load, double operation_cost)
 {
-    return assignment->operation_cost < LIKE_FACTOR * operation_cost &&
-           operation_cost < LIKE_FACTOR * assignment->operation_cost;
+    return load->operation_cost < LIKE_FACTOR * operation_cost &&
+           operation_cost < LIKE_FACTOR * load->operation_cost;
 }
 
 struct node_queue *queue_open(struct panel_network *network, struct member *member)
@@ -130,26 +130,17 @@ bool queue_can_work_on(const struct node_queue *queue, const struct operation *o
     return queue_is_present(queue) && !queue->supply.is_late && queue->memory >= operation->needed;
 }
 
-static uint64_t slice_panels_len(const struct tile *tile, struct tiling tiling)
-{
-    const struct tile slice = tile_slice(tile, tiling, 0);
-
-    return panel_len(&slice.panels[BLOCK_A]) + panel_len(&slice.panels[BLOCK_B]);
-}
-
 /* The results must leave space for the panels of any one slice, or no tile could ever finish. */
 uint64_t queue_capacity(const struct node_queue *queue, const struct operation *operation)
 {
     const struct tile tile = operation_tile(operation, 0);
     const uint64_t depth_left = BLOCK_DEPTH_MAX - queue->count;
-    uint64_t panels_len = slice_panels_len(&tile, operation->tiling);
-    const struct assignment *other;
+    uint64_t panels_len = tile_slice_panels_len(&tile, operation->tiling);
+    const struct tile_load *load;
 
-    TAILQ_FOREACH (other, &queue->assignments, link) {
-        const uint64_t len =
-            other->operation == operation ? 0 : slice_panels_len(&other->tile, other->tiling);
-
-        panels_len = len > panels_len ? len : panels_len;
+    LIST_FOREACH (load, &queue->loads, link) {
+        if (load->slice_panels_len > panels_len)
+            panels_len = load->slice_panels_len;
     }
     const uint64_t tile_len = block_len(&tile.block, BLOCK_C),
                    taken = queue->result_bytes + panels_len;
@@ -166,24 +157,30 @@ uint64_t queue_capacity(const struct node_queue *queue, const struct operation *
 
 struct assignment *queue_assign(struct node_queue *queue, struct operation *operation, uint64_t idx)
 {
+    const struct tile tile = operation_tile(operation, idx);
     struct assignment *assignment = malloc(sizeof *assignment);
+    struct tile_load *load = assignment ? tile_load_add(&queue->loads, operation, &tile) : NULL;
 
     assert(queue->count < BLOCK_DEPTH_MAX);
-    if (!assignment) {
+    if (!load) {
+        free(assignment);
         operation->error = operation_no_memory;
         return NULL;
     }
-    *assignment = (struct assignment){.operation = operation,
+    *assignment = (struct assignment){.queue = queue,
+                                      .load = load,
+                                      .operation = operation,
                                       .idx = idx,
                                       .serial = queue->serial++,
                                       .region = queue->regions,
-                                      .tile = operation_tile(operation, idx),
+                                      .tile = tile,
                                       .tiling = operation->tiling,
-                                      .operation_cost = block_cost(&operation->block),
-                                      .is_quick = operation_is_quick(operation)};
+                                      .slice_cost = tile_slice_cost(&tile, operation->tiling)};
     assignment->slices = tile_slices(&assignment->tile, assignment->tiling);
     STAILQ_INIT(&assignment->pending);
     TAILQ_INSERT_TAIL(&queue->assignments, assignment, link);
+    LIST_INSERT_HEAD(&operation->copies[idx], assignment, copy);
+    panel_supply_wake(&queue->supply);
     queue->result_bytes += block_len(&assignment->tile.block, BLOCK_C);
     tasks_hold(&operation->tasks, queue->member->id, idx);
     if (queue->count++ > 0)
@@ -210,7 +207,9 @@ static struct assignment *next_to_reserve(const struct node_queue *queue)
     TAILQ_FOREACH (one, &queue->assignments, link) {
         if (!is_running(one) || one->reserved == one->slices)
             continue;
-        if (!best || (prefers_small && LIKE_FACTOR * one->operation_cost <= best->operation_cost) ||
+        if (!best ||
+            (prefers_small &&
+             LIKE_FACTOR * one->load->operation_cost <= best->load->operation_cost) ||
             (one->region == best->region && one->reserved < best->reserved))
             best = one;
     }
@@ -266,7 +265,7 @@ static bool reserve_slice(struct node_queue *queue, struct assignment *assignmen
     STAILQ_INSERT_TAIL(&assignment->pending, reserved, link);
     if (!assignment->unsent)
         assignment->unsent = reserved;
-    assignment->reserved++;
+    assignment->load->unreserved -= ++assignment->reserved == assignment->slices;
     queue->pending_slices++;
     queue->reservations++;
     return true;
@@ -287,7 +286,7 @@ static bool can_send_slice(const struct node_queue *queue, const struct assignme
     if (!slice || !is_running(assignment) || slice->operands[BLOCK_A]->transfer ||
         slice->operands[BLOCK_B]->transfer)
         return false;
-    if (assignment->sent + 1 < assignment->slices || assignment->is_quick)
+    if (assignment->sent + 1 < assignment->slices || assignment->load->is_quick)
         return true;
     if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= DUE_LEN_MAX)
         return false;
@@ -306,7 +305,8 @@ static void send_slice(struct node_queue *queue, struct assignment *assignment)
                                  .first = assignment->unsent->operands[BLOCK_A]->place.slot,
                                  .count = assignment->unsent->operands[BLOCK_B]->place.slot,
                                  .aux = assignment->sent,
-                                 .hash = assignment->is_quick ? 0 : assignment->operation->serial,
+                                 .hash =
+                                     assignment->load->is_quick ? 0 : assignment->operation->serial,
                                  .slices = assignment->slices};
     const size_t bounds_len = matches_bounds_count(&slice.block) * sizeof(float);
     uint8_t body[BODY_MAX];
@@ -344,27 +344,25 @@ static void note_progress(struct node_queue *queue)
 }
 
 /* Blocks go before further panels, so that the node does not wait for bytes that it needs later. */
-bool queue_advance(struct node_queue *queue)
+void queue_advance(struct node_queue *queue)
 {
-    bool has_reserved_tile = false;
-
     if (queue->count == 0 || !queue_is_present(queue))
-        return false;
+        return;
     if (queue->sent_slices + queue->supply.in_flight == 0)
         note_progress(queue); /* it has owed nothing until now */
     do {
         for (struct assignment *next;
              (next = next_to_reserve(queue)) && reserve_slice(queue, next);)
-            has_reserved_tile |= next->reserved == next->slices;
+            continue;
         send_slices(queue);
     } while (panel_supply_send(&queue->supply));
-    return has_reserved_tile;
 }
 
 void queue_on_released(struct node_queue *queue)
 {
     note_progress(queue);
     panel_supply_on_released(&queue->supply);
+    panel_supply_wake(&queue->supply);
 }
 
 /* ---------- answers ---------- */
@@ -389,8 +387,11 @@ static void finish_slice(struct node_queue *queue, struct assignment *assignment
     queue->throughput.finished_ns = queue->progress_ns = queue->members->now;
     speed_sample(&queue->speed, &slice.block, thread_ns);
     member_delivered(queue->members, queue->member, PATIENCE_WORK, 1);
-    if (assignment->operation)
-        assignment->operation->usage.node_ns += thread_ns / queue->threads;
+    panel_supply_wake(&queue->supply);
+    if (!assignment->operation)
+        return;
+    assignment->load->cost_left -= assignment->slice_cost;
+    assignment->operation->usage.node_ns += thread_ns / queue->threads;
 }
 
 bool queue_on_progress(struct node_queue *queue, const struct message *head)
@@ -445,10 +446,25 @@ bool queue_on_result(struct node_queue *queue, const struct input *input, struct
     return true;
 }
 
+static void leave_operation(struct assignment *assignment)
+{
+    struct tile_load *load = assignment->load;
+
+    load->running--;
+    load->unreserved -= assignment->reserved < assignment->slices;
+    load->cost_left -= (assignment->slices - assignment->done) * assignment->slice_cost;
+    LIST_REMOVE(assignment, copy);
+    assignment->operation = NULL;
+}
+
 void queue_remove(struct node_queue *queue, struct assignment *assignment)
 {
     const size_t len = block_len(&assignment->tile.block, BLOCK_C);
 
+    if (assignment->operation)
+        leave_operation(assignment);
+    tile_load_remove(assignment->load);
+    panel_supply_wake(&queue->supply);
     while (!STAILQ_EMPTY(&assignment->pending))
         free_slice(queue, assignment, STAILQ_FIRST(&assignment->pending));
     queue->sent_slices -= (uint32_t)(assignment->sent - assignment->done);
@@ -473,6 +489,8 @@ static void cancel(struct node_queue *queue, struct assignment *assignment)
         queue_remove(queue, assignment);
         return;
     }
+    leave_operation(assignment);
+    panel_supply_wake(&queue->supply);
     while (assignment->unsent) {
         struct reserved_slice *slice = assignment->unsent;
 
@@ -480,7 +498,6 @@ static void cancel(struct node_queue *queue, struct assignment *assignment)
         free_slice(queue, assignment, slice);
         assignment->reserved--;
     }
-    assignment->operation = NULL;
     member_send(queue->members, queue->member,
                 (struct message){.kind = MSG_CANCEL, .step = assignment->serial});
 }

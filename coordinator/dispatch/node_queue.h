@@ -16,6 +16,7 @@
  */
 
 #include <coordinator/dispatch/panel_supply.h>
+#include <coordinator/dispatch/tile_load.h>
 
 struct reserved_slice {
     STAILQ_ENTRY(reserved_slice) link;
@@ -24,13 +25,15 @@ struct reserved_slice {
 
 struct assignment {
     TAILQ_ENTRY(assignment) link;
+    LIST_ENTRY(assignment) copy; /* in the operation's `copies` */
+    struct node_queue *queue;
+    struct tile_load *load;
     struct operation *operation; /* NULL: it is cancelled, but the node has not answered */
     uint64_t idx;                /* of the tile */
     uint64_t serial, region;
     struct tile tile;
     struct tiling tiling;
-    double operation_cost;
-    bool is_quick;
+    uint64_t slice_cost;
     uint32_t moves; /* from one node to another, before this one */
 
     uint64_t slices, reserved, sent, done;
@@ -62,6 +65,7 @@ struct node_queue {
 
     TAILQ_HEAD(assignment_list, assignment) assignments; /* oldest first */
     uint32_t count;
+    struct tile_loads loads;
     uint64_t serial, regions, reservations, finished;
     uint32_t pending_slices; /* reserved, and not done */
     uint32_t sent_slices;    /* sent, and not done */
@@ -80,7 +84,7 @@ bool assignment_is_ending(const struct assignment *assignment);
 
 /* Whether its operation is within a small factor of this block_cost.  Such operations share a node
  * by regions.  Very different ones share it by slices, and the smaller one's panels go first. */
-bool assignment_is_like(const struct assignment *assignment, double operation_cost);
+bool tile_load_is_like(const struct tile_load *load, double operation_cost);
 
 /* NULL: there is no memory. */
 struct node_queue *queue_open(struct panel_network *network, struct member *member);
@@ -102,8 +106,8 @@ uint64_t queue_capacity(const struct node_queue *queue, const struct operation *
 struct assignment *queue_assign(struct node_queue *queue, struct operation *operation,
                                 uint64_t idx);
 
-/* Reserves and sends what it can.  true: a tile has become fully reserved, so more may be due. */
-bool queue_advance(struct node_queue *queue);
+/* Reserves and sends what it can. */
+void queue_advance(struct node_queue *queue);
 
 void queue_on_released(struct node_queue *queue);
 

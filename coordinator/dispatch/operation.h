@@ -8,6 +8,8 @@
 #include <cluster/proto/tiling.h>
 #include <coordinator/job/tasks.h>
 
+#include <sys/queue.h>
+
 struct operation;
 
 enum operation_where { OPERATION_AUTO, OPERATION_LOCAL, OPERATION_NODES };
@@ -58,6 +60,15 @@ struct tile_origin {
     bool was_reported; /* to `stored` */
 };
 
+/* What the size of a region depends on, from a visit to all nodes. */
+struct region_survey {
+    uint32_t uses_left;
+    uint64_t taken_ns;
+    double typical_speed;
+    double horizon_ns; /* until the nodes can have finished all tiles */
+    double longest_region_ns;
+};
+
 /* The submitter zeroes it and fills in the first group.  It and its memory are borrowed until it
  * has finished. */
 struct operation {
@@ -102,6 +113,9 @@ struct operation {
     uint64_t *hashes; /* (blocks), if exact: of each result that a node has returned, or 0 */
     struct tile_origin *origins; /* (blocks), in a checked search */
     struct affinity *affinity;   /* NULL: its tiles may run anywhere */
+    struct ranking *ranking;     /* NULL: no tile is waiting for a node */
+    struct region_survey survey;
+    LIST_HEAD(tile_copies, assignment) * copies; /* (blocks): on nodes, and not cancelled */
     uint32_t local_tasks;
 };
 

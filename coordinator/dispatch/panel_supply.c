@@ -33,8 +33,28 @@ static struct action *send_for(const struct cache_entry *entry, struct message h
     return member_send(supply->network->members, supply->member, head);
 }
 
+void panel_supply_wake(struct panel_supply *supply)
+{
+    if (!supply->is_woken)
+        TAILQ_INSERT_TAIL(&supply->network->woken, supply, woken);
+    supply->is_woken = true;
+}
+
+struct panel_supply *panel_network_next_woken(struct panel_network *network)
+{
+    struct panel_supply *supply = TAILQ_FIRST(&network->woken);
+
+    if (supply) {
+        TAILQ_REMOVE(&network->woken, supply, woken);
+        supply->is_woken = false;
+    }
+    return supply;
+}
+
 static void leave_source(struct panel_transfer *transfer)
 {
+    panel_supply_wake(panel_supply_of(transfer->source));
+    panel_supply_wake(panel_supply_of(transfer->entry));
     transfer->source->readers--;
     cache_release(transfer->source);
     transfer->source = NULL;
@@ -90,6 +110,8 @@ void panel_supply_close(struct panel_supply *supply)
             disconnect(supply, supply->cache.slots[slot]);
     cache_close(&supply->cache);
     panel_supply_set_absent(supply, true);
+    if (supply->is_woken)
+        TAILQ_REMOVE(&supply->network->woken, supply, woken);
 }
 
 void panel_supply_set_absent(struct panel_supply *supply, bool is_absent)
@@ -361,6 +383,7 @@ void panel_supply_on_read(struct panel_supply *supply, struct local_task *task)
     if (!transfer)
         return;
     transfer->is_reading = false;
+    panel_supply_wake(supply);
     if (task->error)
         return;
     transfer->bytes = task->bytes;

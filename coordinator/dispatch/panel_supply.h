@@ -23,9 +23,10 @@ struct panel_network {
     struct members *members;
     struct link_meter link;
     struct panel_directory directory;
-    struct local_queue *reads; /* takes LOCAL_READ tasks */
-    uint64_t due_bytes;        /* of the tiles whose last slice is sent */
-    uint32_t receivers;        /* nodes with parts in flight from the coordinator */
+    struct local_queue *reads;        /* takes LOCAL_READ tasks */
+    uint64_t due_bytes;               /* of the tiles whose last slice is sent */
+    TAILQ_HEAD(, panel_supply) woken; /* the nodes that the next step must advance */
+    uint32_t receivers;               /* nodes with parts in flight from the coordinator */
 };
 
 /* A panel on its way to the node. */
@@ -60,6 +61,8 @@ struct panel_supply {
     uint64_t delivered_ns; /* when one of them last arrived */
     bool is_late;          /* its tiles were offered to others, and nothing is pulled from it */
     bool is_absent;
+    bool is_woken;
+    TAILQ_ENTRY(panel_supply) woken;
 };
 
 /* On zeroed memory. */
@@ -71,6 +74,10 @@ void panel_supply_close(struct panel_supply *supply);
 
 /* The parts in flight to an absent node do not count as load on the coordinator's link. */
 void panel_supply_set_absent(struct panel_supply *supply, bool is_absent);
+
+/* A step advances only the nodes that were woken, so whatever changes a node must wake it. */
+void panel_supply_wake(struct panel_supply *supply);
+struct panel_supply *panel_network_next_woken(struct panel_network *network); /* NULL: none */
 
 struct panel_supply *panel_supply_of(const struct cache_entry *entry);
 

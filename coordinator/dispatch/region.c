@@ -11,7 +11,9 @@ enum {
     MEMORY_PARTS = 3, /* a region that is ending, the next one, and their panels */
     PARTS_MAX = 8,
     PART_TILES_MIN = 4,
-    BISECTIONS = 48
+    BISECTIONS = 48,
+    SURVEYS_PER_ROUND = 16, /* in which each node takes a region */
+    SURVEY_AGE_MAX_NS = 500000000
 };
 
 /* Speeds that differ by less than this count as equal, which keeps the regions rectangular. */
@@ -51,16 +53,14 @@ bool region_is_due(const struct node_queue *node, const struct operation *operat
 {
     const bool is_quick = operation_is_quick(operation);
     const double cost = block_cost(&operation->block);
-    const struct assignment *assignment;
+    const struct tile_load *load;
     uint32_t count = 0, unreserved = 0;
 
-    TAILQ_FOREACH (assignment, &node->assignments, link) {
-        const bool is_like = is_quick ? assignment->is_quick : assignment_is_like(assignment, cost);
-
-        if (!assignment->operation || !is_like)
-            continue;
-        count++;
-        unreserved += assignment->reserved < assignment->slices;
+    LIST_FOREACH (load, &node->loads, link) {
+        if (is_quick ? load->is_quick : tile_load_is_like(load, cost)) {
+            count += load->running;
+            unreserved += load->unreserved;
+        }
     }
     if (unreserved >= node->threads)
         return false;
@@ -113,18 +113,6 @@ static double typical_speed_of(const struct scheduler *scheduler, const struct o
     return exp(sum / count);
 }
 
-/* It stops counting at more than the nodes could take. */
-static double free_tiles(const struct scheduler *scheduler, const struct operation *operation)
-{
-    const double enough = (double)scheduler->end * BLOCK_DEPTH_MAX;
-    double count = 0;
-
-    for (uint64_t idx = operation->tasks.first_free; idx < operation->blocks && count < enough;
-         idx++)
-        count += tasks_is_free(&operation->tasks, idx);
-    return count;
-}
-
 /* The earliest time by which the nodes can finish this many tiles. */
 static double horizon_for(const struct outlook *outlooks, uint32_t count, double tiles,
                           double latest_ns)
@@ -142,14 +130,14 @@ static double horizon_for(const struct outlook *outlooks, uint32_t count, double
     return late_ns;
 }
 
-uint64_t region_size(const struct scheduler *scheduler, const struct node_queue *node,
-                     const struct operation *operation)
+/* A region within its node's share does not move the horizon, so one survey serves many. */
+static struct region_survey survey_nodes(const struct scheduler *scheduler,
+                                         const struct node_queue *node,
+                                         const struct operation *operation)
 {
-    if (!needs_regions(node, operation))
-        return 1;
     const struct block block = operation_typical_tile(operation).block;
-    const double typical_speed = typical_speed_of(scheduler, operation),
-                 tiles = free_tiles(scheduler, operation);
+    const double typical_speed = typical_speed_of(scheduler, operation);
+    const double tiles = (double)(operation->blocks - operation->tasks.taken);
     const struct outlook own = outlook_of(node, &block, typical_speed);
     struct outlook outlooks[MEMBERS_MAX];
     double longest_region_ns = 0, fastest_ns = (double)INFINITY;
@@ -166,14 +154,33 @@ uint64_t region_size(const struct scheduler *scheduler, const struct node_queue 
         }
     }
     const double alone_ns = own.start_ns + own.first_ns + (tiles + 1) * own.each_ns;
-    const double whole_share = tiles_by(&own, horizon_for(outlooks, count, tiles, alone_ns));
+    return (struct region_survey){.uses_left = 1 + count / SURVEYS_PER_ROUND,
+                                  .taken_ns = node->members->now,
+                                  .typical_speed = typical_speed,
+                                  .horizon_ns = horizon_for(outlooks, count, tiles, alone_ns),
+                                  .longest_region_ns = longest_region_ns};
+}
+
+uint64_t region_size(const struct scheduler *scheduler, const struct node_queue *node,
+                     struct operation *operation)
+{
+    struct region_survey *survey = &operation->survey;
+
+    if (!needs_regions(node, operation))
+        return 1;
+    if (survey->uses_left == 0 || node->members->now > survey->taken_ns + SURVEY_AGE_MAX_NS)
+        *survey = survey_nodes(scheduler, node, operation);
+    survey->uses_left--;
+    const struct block block = operation_typical_tile(operation).block;
+    const struct outlook own = outlook_of(node, &block, survey->typical_speed);
+    const double whole_share = tiles_by(&own, survey->horizon_ns);
     /* The time of a search's tile depends on the data, and its panels are cheap in comparison.  So
      * its regions shrink toward the end, and a node gets the next only when it is nearly done. */
     const double share = dispatch_op_of(&block)->is_adaptive ? ceil(whole_share / 2) : whole_share;
     const double limit = fmin(tiles_max(node, operation), (double)queue_capacity(node, operation));
     /* Regions should last equally long, or a slow node would need panels that its peers have
      * dropped. */
-    const double in_step = fmax(round(longest_region_ns / own.each_ns), node->threads);
+    const double in_step = fmax(round(survey->longest_region_ns / own.each_ns), node->threads);
     return (uint64_t)fmin(fmin(share, limit), share > limit ? in_step : share);
 }
 

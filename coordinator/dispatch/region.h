@@ -19,7 +19,7 @@ bool region_is_due(const struct node_queue *node, const struct operation *operat
 
 /* For such a node.  0: the others will finish the free tiles sooner. */
 uint64_t region_size(const struct scheduler *scheduler, const struct node_queue *node,
-                     const struct operation *operation);
+                     struct operation *operation);
 
 /* How many tiles of a region advance together.  If the node can hold all the region's panels,
  * smaller parts cost no more bytes, and their results are stored sooner. */

@@ -4,9 +4,11 @@
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
+#include <coordinator/dispatch/ranking.h>
 #include <coordinator/dispatch/region.h>
 
 #include <math.h>
+#include <stdlib.h>
 
 enum {
     OVERHEAD_NS = 200000,  /* of a remote block, beyond the round trip */
@@ -103,17 +105,49 @@ static double finish_ns(const struct node_queue *node, const struct operation *o
            (is_only ? forecast_transfer_ns(node, operation, tile) : 0);
 }
 
-/* Whether some node could keep the tile's part of a cached matrix beside what it has. */
-static bool has_cache_space(const struct scheduler *scheduler, const struct operation *operation,
-                            const struct tile *tile)
+static struct standing standing_of(const struct node_queue *node, const struct operation *operation)
 {
-    for (uint32_t i = 0; i < scheduler->end; i++) {
-        const struct node_queue *node = scheduler->nodes[i];
+    if (!queue_is_present(node) || node->memory < operation->needed)
+        return (struct standing){.fitness = FITNESS_NONE};
+    if (node->supply.is_late)
+        return (struct standing){.fitness = FITNESS_LATE};
+    const struct tile tile = operation_typical_tile(operation);
+    const double ns = finish_ns(node, operation, &tile);
 
-        if (queue_can_work_on(node, operation) && !affinity_is_full(node, operation, tile))
-            return true;
+    return (struct standing){.fitness = affinity_is_full(node, operation, &tile) ? FITNESS_FULL
+                                                                                 : FITNESS_ABLE,
+                             .best_ns = region_is_due(node, operation) ? ns : (double)INFINITY,
+                             .earliest_ns = ns,
+                             .speed = speed_for(&node->speed, &tile.block) * node->threads};
+}
+
+/* false: there is no memory, and the operation has failed. */
+static bool open_ranking(const struct scheduler *scheduler, struct operation *operation)
+{
+    operation->ranking = ranking_open(scheduler->end);
+    operation->survey.uses_left = 0;
+    if (!operation->ranking) {
+        operation->error = operation_no_memory;
+        return false;
     }
-    return false;
+    for (uint32_t i = 0; i < scheduler->end; i++)
+        ranking_set(operation->ranking, i, standing_of(scheduler->nodes[i], operation));
+    return true;
+}
+
+void scheduler_on_change(const struct scheduler *scheduler, struct operation *operation,
+                         uint32_t idx)
+{
+    if (operation->state == OPERATION_RUNNING && !operation->error && !operation->is_local)
+        affinity_assign(scheduler->nodes[idx], operation);
+    if (!operation->ranking)
+        return;
+    if (idx < operation->ranking->leaves && operation->tasks.taken < operation->blocks) {
+        ranking_set(operation->ranking, idx, standing_of(scheduler->nodes[idx], operation));
+        return;
+    }
+    free(operation->ranking);
+    operation->ranking = NULL;
 }
 
 static void assign_region(struct node_queue *node, struct operation *operation, uint64_t count)
@@ -133,39 +167,28 @@ static void assign_region(struct node_queue *node, struct operation *operation, 
 
 enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct operation *operation)
 {
-    double best_ns = (double)INFINITY, earliest_ns = (double)INFINITY, speed = 0;
-    struct node_queue *best = NULL;
-    uint64_t best_count = 0, late = 0, idx;
-
-    affinity_assign(scheduler, operation);
-    if (!tasks_peek(&operation->tasks, &idx))
+    if (operation->tasks.taken == operation->blocks ||
+        (!operation->ranking && !open_ranking(scheduler, operation)))
         return SCHEDULER_WAIT;
-    const struct tile tile = operation_tile(operation, idx);
-    const bool skips_full = has_cache_space(scheduler, operation, &tile);
-    for (uint32_t i = 0; i < scheduler->end; i++) {
-        struct node_queue *node = scheduler->nodes[i];
+    for (;;) {
+        const struct standing all = ranking_total(operation->ranking);
 
-        late += queue_is_present(node) && node->supply.is_late && node->memory >= operation->needed;
-        if (!queue_can_work_on(node, operation) ||
-            (skips_full && affinity_is_full(node, operation, &tile)))
-            continue;
-        const double ns = finish_ns(node, operation, &tile);
-        earliest_ns = fmin(earliest_ns, ns);
-        speed += speed_for(&node->speed, &tile.block) * node->threads;
-        if (ns >= best_ns || !region_is_due(node, operation))
-            continue;
-        const uint64_t count = region_size(scheduler, node, operation);
-        if (count > 0 || node->count == 0) {
-            best = node;
-            best_ns = ns;
-            best_count = count > 0 ? count : 1;
+        if (all.fitness <= FITNESS_LATE)
+            return all.fitness == FITNESS_LATE ? SCHEDULER_ALL_LATE : SCHEDULER_NO_NODE;
+        if (isinf(all.best_ns) || all.best_ns > fmax(tolerance * all.earliest_ns,
+                                                     operation_cost_left(operation) / all.speed))
+            return SCHEDULER_WAIT;
+        /* The membership may have dropped the node since it was ranked. */
+        struct node_queue *node = scheduler->nodes[all.best];
+        struct standing own = standing_of(node, operation);
+        const bool is_due = own.fitness == all.fitness && !isinf(own.best_ns);
+        const uint64_t count = is_due ? region_size(scheduler, node, operation) : 0;
+
+        if (is_due && (count > 0 || node->count == 0)) {
+            assign_region(node, operation, count > 0 ? count : 1);
+            return SCHEDULER_ASSIGNED;
         }
+        own.best_ns = (double)INFINITY; /* until its next change, or the next tick */
+        ranking_set(operation->ranking, all.best, own);
     }
-    if (speed <= 0)
-        return late > 0 ? SCHEDULER_ALL_LATE : SCHEDULER_NO_NODE;
-    if (!best || best_ns > fmax(tolerance * earliest_ns, operation_cost_left(operation) / speed))
-        return SCHEDULER_WAIT;
-    assign_region(best, operation, best_count);
-    queue_advance(best);
-    return SCHEDULER_ASSIGNED;
 }

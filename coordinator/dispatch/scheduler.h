@@ -27,6 +27,10 @@ enum scheduler_result {
     SCHEDULER_NO_NODE
 };
 
+/* Must follow every change of the node at this index, also its end. */
+void scheduler_on_change(const struct scheduler *scheduler, struct operation *operation,
+                         uint32_t idx);
+
 /* Gives one region to a node. */
 enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct operation *operation);
 

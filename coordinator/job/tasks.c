@@ -43,11 +43,15 @@ bool tasks_is_free(const struct tasks *tasks, uint64_t idx)
 
 void tasks_hold(struct tasks *tasks, uint32_t holder, uint64_t idx)
 {
+    tasks->taken += tasks_is_free(tasks, idx);
+    if (idx >= tasks->held_end)
+        tasks->held_end = idx + 1;
     tasks->all[idx].holders[0] = holder;
 }
 
 void tasks_complete(struct tasks *tasks, uint64_t idx)
 {
+    tasks->taken += tasks_is_free(tasks, idx);
     tasks->all[idx].done = true;
     tasks->done++;
     while (tasks->first_open < tasks->count && tasks->all[tasks->first_open].done)
@@ -58,6 +62,7 @@ void tasks_reopen(struct tasks *tasks, uint64_t idx)
 {
     tasks->all[idx] = (struct task){.done = false};
     tasks->done--;
+    tasks->taken--;
     tasks->repeated++;
     if (idx < tasks->first_open)
         tasks->first_open = idx;
@@ -81,19 +86,22 @@ bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx)
 }
 
 /* Keeps a remaining holder in the first place. */
-static bool release(struct task *task, uint32_t holder)
+static bool release(struct tasks *tasks, uint64_t idx, uint32_t holder)
 {
+    struct task *task = &tasks->all[idx];
+
     if (task->holders[0] == holder)
         task->holders[0] = task->holders[1];
     else if (task->holders[1] != holder)
         return false;
     task->holders[1] = 0;
+    tasks->taken -= tasks_is_free(tasks, idx);
     return true;
 }
 
 enum task_result tasks_finish(struct tasks *tasks, uint32_t holder, uint64_t idx)
 {
-    if (idx >= tasks->count || !release(&tasks->all[idx], holder))
+    if (idx >= tasks->count || !release(tasks, idx, holder))
         return TASK_NOT_HELD;
     if (tasks->all[idx].done)
         return TASK_DUPLICATE;
@@ -103,10 +111,7 @@ enum task_result tasks_finish(struct tasks *tasks, uint32_t holder, uint64_t idx
 
 void tasks_requeue(struct tasks *tasks, uint32_t holder)
 {
-    for (uint64_t i = tasks->first_open; i < tasks->count; i++) {
-        struct task *task = &tasks->all[i];
-
-        tasks->repeated += release(task, holder) && !task->done && task->holders[0] == 0;
-    }
+    for (uint64_t i = tasks->first_open; i < tasks->held_end; i++)
+        tasks->repeated += release(tasks, i, holder) && tasks_is_free(tasks, i);
     tasks->first_free = tasks->first_open;
 }

@@ -19,8 +19,10 @@ struct tasks {
         uint32_t holders[TASK_COPIES]; /* ids of members; 0: none */
     } * all;
     uint64_t count, done;
+    uint64_t taken;      /* done or held */
     uint64_t first_open; /* all before it are done */
     uint64_t first_free; /* all before it are done or held */
+    uint64_t held_end;   /* none from here on has ever been held */
     uint64_t repeated;   /* tasks requeued or copied */
 };
 
