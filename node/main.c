@@ -25,7 +25,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX };
+enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX, CONNECTIONS_MIN = 16 };
 
 static const char help_text[] =
     "Usage: gradwire-node --join HOST:PORT [options]\n"
@@ -289,11 +289,24 @@ static int configure_join(const struct node_args *args, struct worker_config *wo
     return 0;
 }
 
+/* Under `ulimit -v`, half must remain for the job.  A peer without a connection counts as
+ * unreachable. */
+static uint32_t connections_max(const struct machine *machine)
+{
+    uint32_t count = PEERING_CONNECTIONS_MAX;
+
+    while (count / 2 >= CONNECTIONS_MIN &&
+           (double)host_limited_len(count) > machine->address_space / 2)
+        count /= 2;
+    return count;
+}
+
 /* From the arguments to what worker and host want.  0 or an exit code. */
 static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
 {
     char reason[IMPAIR_WHY_MAX];
+    const struct machine machine = machine_here();
     const char *impair = args->impair ? args->impair : args->impair_peers;
     const struct option cpu_limit = {"--cpu-limit", .number = &host->cpu_percent, .min = 1,
                                      .max = 100};
@@ -301,7 +314,7 @@ static int configure(const struct node_args *args, struct node_config *node,
 
     if (options_number(&cpu_limit, args->cpu_limit, why) < 0)
         return EXIT_BAD_USAGE;
-    host->connections_max = PEERING_CONNECTIONS_MAX;
+    host->connections_max = connections_max(&machine);
     host->impair = impair;
     host->impair_except = args->impair_peers ? node->worker.peers : NULL;
     if (impair && !impair_check(impair, reason)) {
@@ -321,7 +334,6 @@ static int configure(const struct node_args *args, struct node_config *node,
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
     process_choose_name(node->worker.name, args->name);
-    const struct machine machine = machine_here();
     node->worker.threads = budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
     node->data_dir = args->data;
     node->worker.wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;

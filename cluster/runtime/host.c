@@ -267,6 +267,27 @@ static void unmap_endpoint(void *context, void *memory)
     munmap(memory, host->ep_len);
 }
 
+static void *record_len(void *context, size_t len)
+{
+    *(size_t *)context = len;
+    return NULL;
+}
+
+/* An endpoint is one allocation, so an allocator that fails learns its size. */
+size_t host_limited_len(uint32_t connections_max)
+{
+    struct rdt_config config = host_transport_config(connections_max);
+    struct rlimit space = {.rlim_cur = RLIM_INFINITY};
+    struct rdt_endpoint *ep;
+    size_t len = 0;
+
+    getrlimit(RLIMIT_AS, &space);
+    config.allocator = (struct rdt_allocator){record_len, unmap_endpoint, &len};
+    if (space.rlim_cur == RLIM_INFINITY || rdt_uring_entropy(config.entropy) < 0)
+        return 0;
+    return rdt_open(&ep, &config) == RDT_ENOMEM ? len : 0;
+}
+
 static int open_endpoint(struct host *host)
 {
     struct rdt_config config = host_transport_config(host->config.connections_max);
@@ -344,7 +365,11 @@ int host_open(struct host **out, const struct host_config *config, const struct 
     if (err) {
         int saved = errno;
 
-        if (config->why && host->uring) /* else the driver has said it */
+        if (config->why && err == RDT_ENOMEM && !host->ep && host->ep_len > 0)
+            snprintf(config->why, config->why_cap,
+                     "out of memory: the transport needs %zu MiB of address space (see ulimit -v)",
+                     (host->ep_len >> 20) + 1);
+        else if (config->why && host->uring) /* else the driver has said it */
             snprintf(config->why, config->why_cap, "%s",
                      err == RDT_ESYS ? strerror(saved) : rdt_strerror(err));
         host_free(host);

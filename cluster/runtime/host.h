@@ -65,6 +65,9 @@ struct host; /* opaque */
 /* The transport's limits for a process with this many connections; 0: rdt's default. */
 struct rdt_config host_transport_config(uint32_t connections_max);
 
+/* How much of `ulimit -v` the transport takes with that many; 0 if there is no such limit. */
+size_t host_limited_len(uint32_t connections_max);
+
 enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256, HOST_TURN_NS = 250000000 /* of on_turn */ };
 
 /* Opens ring, socket, endpoint and compute thread.  Negative rdt_err, errno for RDT_ESYS. on_event,

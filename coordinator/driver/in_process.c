@@ -83,10 +83,11 @@ static void perform(struct loop *loop, struct side *side, const struct action *a
         *actions_add(&side->jobs, action->kind) = *action;
         break;
     case ACT_EVENT:
-        if (is_node)
+        if (is_node && action->event.kind != EVENT_WARNING_TEXT)
             memcpy(loop->text, action->event.text, EVENT_TEXT_MAX);
         else
-            side->client.on_event(side->client.state, &action->event, now_ns());
+            loop->coordinator.client.on_event(loop->coordinator.client.state, &action->event,
+                                              now_ns());
         break;
     case ACT_RECORD:
         side->client.on_record(side->client.state, action->record, now_ns());

@@ -15,7 +15,7 @@
 
 static const char default_listen[] = "[::]:7171";
 
-enum { CONNECTIONS_MIN = 80, CONNECTION_LEN = 2500000, ADDRESS_SPACE_EACH = 16 << 20 };
+enum { CONNECTIONS_MIN = 80, ADDRESS_SPACE_EACH = 16 << 20 };
 
 static int read_token(struct remote_config *config, const struct args *args, char *why, size_t cap)
 {
@@ -114,13 +114,9 @@ static uint32_t connections_max(void)
     return count < MEMBERS_MAX ? (uint32_t)count : MEMBERS_MAX;
 }
 
-/* `ulimit -d` does not count the endpoint: see map_endpoint in host.c. */
 double remote_mapped_len(void)
 {
-    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
-
-    getrlimit(RLIMIT_AS, &limit);
-    return limit.rlim_cur == RLIM_INFINITY ? 0 : (double)connections_max() * CONNECTION_LEN;
+    return (double)host_limited_len(connections_max());
 }
 
 static void derive_reset_key(const struct remote_config *config, uint8_t out[RDT_KEY_BYTES])

@@ -124,6 +124,9 @@ static struct body_ready start(void *state)
     }
     for (size_t i = 0; i < learner->notes.count; i++)
         actions_event(site->uplink->out, EVENT_NOTE, "%s", learner->notes.lines[i].text);
+    char text[BUDGET_TEXT_MAX];
+    if (budget_explain(&learner->engine.budget, text, sizeof text))
+        actions_event(site->uplink->out, EVENT_WARNING_TEXT, "%s", text);
     if (!learner->engine.test && (learner->test.samples || learner->train.held_out))
         actions_event(site->uplink->out, EVENT_WARNING_TEXT,
                       "not evaluating on fewer than %d test samples", FEDERATED_SAMPLES_MIN);
