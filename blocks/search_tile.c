@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FIRST_CAPACITY = 256, ORDINARY_THREAD_LEN = 32 << 20 };
+enum { FIRST_CAPACITY = 256 };
 
 struct search {
     const struct block *block;
@@ -52,13 +52,6 @@ static size_t scratch_len(const struct block *block)
 size_t search_thread_len(const struct block *block)
 {
     return scratch_len(block) + block_widened_len(block) + matches_top_len(block);
-}
-
-uint32_t search_threads(size_t thread_len, uint32_t threads, uint64_t budget)
-{
-    const double allowed = fmax((double)budget, (double)threads * ORDINARY_THREAD_LEN);
-
-    return (uint32_t)fmax(1, fmin(threads, allowed / (double)thread_len));
 }
 
 /* ---------- the result; here and below, false ends the search ---------- */

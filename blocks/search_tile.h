@@ -24,10 +24,6 @@ struct search_task {
 /* The memory that a thread needs for the tile: scratch, widened operands and matches. */
 size_t search_thread_len(const struct block *block);
 
-/* How many of `threads` may each hold `thread_len` bytes.  Ordinary tiles are never limited, but
- * those of long rows or a large `top` share the budget. */
-uint32_t search_threads(size_t thread_len, uint32_t threads, uint64_t budget);
-
 /* `operands` are A and B in the type of the arithmetic, without gaps.  The thread must keep
  * denormals, which tile_compute sees to.  false: there is no memory. */
 bool search_tile(struct scratch *scratch, const struct block *block, const void *const operands[2],

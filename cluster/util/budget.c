@@ -12,6 +12,7 @@ enum {
     HELPER_THREADS = 6,         /* for the network, the journal, hashing and HTTP */
     ARENA_LEN = 64 * MIB,       /* of address space, which glibc would take for every thread */
     SPARE_CALLERS = 16,         /* so that short requests and checks do not wait for long ones */
+    THREADS_PER_SPARE_TILE = 8, /* files take about an eighth of a tile's time */
     SERVICE_SCRATCH_USERS = 3,  /* short requests, long ones and checks each have threads */
 
     SCRATCH_LEN_PER_THREAD = 32 * MIB, /* enough for a search with a small K */
@@ -169,6 +170,9 @@ static void divide_for_coordinator(struct budget *budget, const struct demand *d
     budget->results_len = (uint64_t)fmin(RESULTS_LEN, heap_len * results_share);
     const double left = heap_len - (double)(budget->read_cache_len + budget->results_len);
     budget->scratch_len = (uint64_t)(demand->is_service ? left / SERVICE_SCRATCH_USERS : left);
+    const double overlapping = threads + ceil(threads / THREADS_PER_SPARE_TILE);
+    const double fitting = demand->task_len > 0 ? left / demand->task_len : 0;
+    budget->tiles = (uint32_t)fmax(threads, fmin(overlapping, fitting));
 }
 
 /* Half of a thread's memory is its panels and its tile, and half is private.  The coordinator

@@ -59,6 +59,10 @@ struct budget {
     /* A node's panels and results, and the part of them that is not for cached matrices. */
     uint64_t matrix_len, working_len;
 
+    /* The tiles that a coordinator has memory to work on.  Those beyond its threads read and write
+     * while the others are in the BLAS. */
+    uint32_t tiles;
+
     /* A coordinator's cache of panels, and the results that may be on their way to it. */
     uint64_t read_cache_len, results_len;
 };

@@ -10,6 +10,7 @@
 #include <coordinator/inference/tensors.h>
 #include <coordinator/listen/unix_listener.h>
 #include <coordinator/serve/dashboard/dashboard.h>
+#include <coordinator/serve/dispatch_budget.h>
 #include <coordinator/serve/matrix_client.h>
 
 enum { DEFAULT_QUEUE = 128, QUEUE_MAX = 256 };
@@ -122,27 +123,31 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
 {
     struct server server = {.socket = given.socket || given.models_count > 0 ? given.socket
                                                                              : default_socket};
-    struct dispatch_loop_config config = {
-        .args = args,
-        .nodes = nodes,
-        .progress = &server.progress,
-        .threads = args_threads(&(struct args){.threads = args->threads}), /* not a node's share */
-        .is_service = true,
-        .context = &server,
-        .on_turn = on_turn};
+    struct dispatch_loop_config config = {.args = args,
+                                          .nodes = nodes,
+                                          .progress = &server.progress,
+                                          .is_service = true,
+                                          .context = &server,
+                                          .on_turn = on_turn};
     struct nn_error error;
 
     if (nn_blas_open(NULL, &error) < 0) {
         text_format(why, SETUP_WHY_MAX, "%s", error.text);
         return EXIT_NOT_STARTED;
     }
+    config.budget = dispatch_budget_for_service(args);
+    if (config.budget.threads == 0) {
+        budget_explain(&config.budget, why, SETUP_WHY_MAX);
+        return EXIT_NOT_STARTED;
+    }
     progress_init(&server.progress, args->json, 0, 0);
-    int code = monitor_open_service(&server.monitor, args->out, config.threads, why, SETUP_WHY_MAX);
+    int code =
+        monitor_open_service(&server.monitor, args->out, config.budget.threads, why, SETUP_WHY_MAX);
     config.monitor = server.monitor;
     if (code == 0)
         code = dispatch_loop_open(&server.loop, &config, why, SETUP_WHY_MAX);
     if (code == 0)
-        code = open_interfaces(&server, args, config.threads, why);
+        code = open_interfaces(&server, args, config.budget.threads, why);
     if (code == 0)
         code = dispatch_loop_listen(server.loop, why, SETUP_WHY_MAX);
     if (code == 0) {

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/dispatcher.h>
 
+#include <blocks/kernel.h>
 #include <blocks/ops/op.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/balance.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
+#include <coordinator/dispatch/partial_sums.h>
 #include <coordinator/dispatch/peer_groups.h>
 
 #include <inttypes.h>
@@ -19,7 +21,6 @@ enum {
     FALSE_ALARMS_MAX = 7,
     UNSTORED_LEN_MAX = 64 << 20,    /* of results that wait for the disk or the check */
     THRESHOLD_RESULT_LEN = 4 << 20, /* assumed until some have arrived */
-    SEARCH_BUDGET = 512 << 20,      /* for the threads that compute a search, or check it */
     THREADS_MAX = 4096
 };
 
@@ -38,8 +39,9 @@ struct dispatcher {
     uint32_t running[LOCAL_KINDS];
     uint32_t local_tiles[LOCAL_LARGE + 1]; /* waiting or running */
     uint64_t unstored_bytes, ticked_ns;
-    bool changed;                    /* there may be work to hand out */
-    bool has_held_results;           /* some nodes may be waiting for unstored_bytes to fall */
+    bool changed;          /* there may be work to hand out */
+    bool has_held_results; /* some nodes may be waiting for unstored_bytes to fall */
+    bool has_warned_of_kernel;
     bool mixed;                      /* some node rounds differently */
     uint64_t late_ns;                /* no node is late before this */
     uint64_t wrong[COORD_NODES_MAX]; /* instances that failed the check */
@@ -358,7 +360,8 @@ static bool wind_up(struct dispatcher *d, struct operation *operation)
     if (!operation->error && operation->state == OPERATION_RUNNING &&
         (tiling_segments(&operation->block, operation->tiling) > 1 || operation->matches.finish)) {
         operation->state = OPERATION_FINISHING;
-        add_task(d, operation, LOCAL_FINISH, 0);
+        for (uint64_t part = 0; part < partial_sums_parts(operation); part++)
+            add_task(d, operation, LOCAL_FINISH, part);
     }
     return operation->local_tasks == 0;
 }
@@ -601,6 +604,18 @@ static bool on_progress(struct dispatcher *d, struct node_queue *node, const str
 
 /* ---------- members ---------- */
 
+/* One warning stands for all nodes.  Each of them logs its own. */
+static void warn_of_kernel(struct dispatcher *d, const struct member *member, uint64_t slowdown)
+{
+    if (slowdown < KERNEL_SLOWDOWN_WARNED || d->has_warned_of_kernel)
+        return;
+    d->has_warned_of_kernel = true;
+    actions_event(d->life.members.out, EVENT_WARNING,
+                  "node=%s reason=\"for equal bits it uses the product's kernel %s, about %" PRIu64
+                  " times slower than its own; start products on a machine with a newer CPU\"",
+                  member->name, d->config.welcome.kernel, slowdown);
+}
+
 static bool on_capacity(struct dispatcher *d, struct node_queue *node, const struct message *head)
 {
     const struct rdt_addr loopback = rdt_addr_v4(127, 0, 0, 1, node->member->peer.port);
@@ -609,6 +624,7 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
     if (node->threads > 0 || head->count == 0 || head->count > THREADS_MAX ||
         head->aux < d->config.welcome.needed)
         return false;
+    warn_of_kernel(d, node->member, head->step);
     node->threads = head->count;
     node->memory = head->aux;
     node->working_memory = head->hash > 0 && head->hash < head->aux ? head->hash : head->aux;
@@ -856,11 +872,11 @@ static uint32_t threads_for(const struct dispatcher *d, const struct local_task 
 {
     const struct operation *operation = task->operation;
 
-    if (!tile_op_of(&operation->block)->thread_len)
+    if (!tile_op_of(&operation->block)->thread_len || d->config.scratch_len == 0)
         return d->config.threads;
     const struct block tile = operation_typical_tile(operation).block;
-    return search_threads(tile_thread_len(&tile) + operation->needed, d->config.threads,
-                          SEARCH_BUDGET);
+    return budget_threads_within(d->config.scratch_len, d->config.threads,
+                                 tile_thread_len(&tile) + operation->needed);
 }
 
 struct local_task *dispatcher_next_task(struct dispatcher *d)

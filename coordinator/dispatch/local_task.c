@@ -43,7 +43,7 @@ void local_task_run(struct local_task *task, struct local_context *context)
         task->error = op->store(&io, task);
         break;
     case LOCAL_FINISH:
-        task->error = op->finish(&io);
+        task->error = op->finish(&io, task->idx);
         break;
     case LOCAL_KINDS:
         abort();

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 enum { BUFFERED_ELEMENTS = 1 << 19 }; /* of all segments together */
+enum { PART_ELEMENTS = 1 << 23 };     /* likewise */
 
 /* Memory for the same panel of every segment. */
 struct buffers {
@@ -18,6 +19,19 @@ struct buffers {
 static size_t min(size_t a, size_t b)
 {
     return a < b ? a : b;
+}
+
+uint64_t partial_sums_parts(const struct operation *operation)
+{
+    const struct block *block = &operation->block;
+    const size_t segments = tiling_segments(block, operation->tiling);
+    const size_t rows = block->batch * block->m;
+
+    if (segments == 1)
+        return 1;
+    /* A task's index must also be that of a tile. */
+    const size_t parts_max = min(rows, tiling_count(block, operation->tiling));
+    return min(1 + segments * rows * block->n / PART_ELEMENTS, parts_max);
 }
 
 static const char *add_panel(struct tile_io *io, const struct buffers *buffers,
@@ -48,18 +62,20 @@ static const char *add_panel(struct tile_io *io, const struct buffers *buffers,
 }
 
 /* A panel is as many whole rows of C as fit the buffers, or else a part of one row. */
-static const char *add_panels(struct tile_io *io, const struct buffers *buffers)
+static const char *add_panels(struct tile_io *io, const struct buffers *buffers, uint64_t part)
 {
     const struct block *block = &io->operation->block;
     const size_t rows = block->batch * block->m, stride = block->n * block_item(block);
+    const size_t parts = partial_sums_parts(io->operation);
+    const size_t first = rows * part / parts, end = rows * (part + 1) / parts;
     const size_t row_len_max = min(stride, buffers->panel_len_max);
     const size_t rows_max = buffers->panel_len_max / row_len_max;
     const char *error = NULL;
 
-    for (size_t row = 0; row < rows && !error; row += rows_max) {
+    for (size_t row = first; row < end && !error; row += rows_max) {
         for (size_t at = 0; at < stride && !error; at += row_len_max) {
             const struct panel panel = {.offset = row * stride + at,
-                                        .rows = min(rows_max, rows - row),
+                                        .rows = min(rows_max, end - row),
                                         .row_len = min(row_len_max, stride - at),
                                         .stride = stride};
 
@@ -69,7 +85,7 @@ static const char *add_panels(struct tile_io *io, const struct buffers *buffers)
     return error;
 }
 
-const char *partial_sums_add(struct tile_io *io)
+const char *partial_sums_add(struct tile_io *io, uint64_t part)
 {
     const struct block *block = &io->operation->block;
     const size_t segments = tiling_segments(block, io->operation->tiling);
@@ -81,7 +97,7 @@ const char *partial_sums_add(struct tile_io *io)
                                     .terms = malloc(segments * sizeof(void *)),
                                     .weights = malloc(segments * sizeof(double))};
     const bool has_memory = buffers.panels && buffers.terms && buffers.weights;
-    const char *error = has_memory ? add_panels(io, &buffers) : operation_no_memory;
+    const char *error = has_memory ? add_panels(io, &buffers, part) : operation_no_memory;
 
     free(buffers.weights);
     free(buffers.terms);

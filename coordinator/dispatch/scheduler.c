@@ -79,8 +79,8 @@ void scheduler_plan(struct scheduler *scheduler, struct operation *operation, do
     struct capacity capacity = capacity_for(scheduler, operation, waiting);
 
     operation->is_local = true;
-    operation->tiling =
-        is_in_memory(operation) ? plan_local(block, scheduler->threads) : plan_exact(block);
+    operation->tiling = is_in_memory(operation) ? plan_local(block, scheduler->threads)
+                                                : plan_streamed(block, scheduler->threads);
     if (operation->where == OPERATION_LOCAL || capacity.nodes == 0)
         return;
     capacity.backlog_ns = fmax(capacity.backlog_ns, remote / capacity.speed);

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/matmul.h>
 
+#include <blocks/kernel.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
+#include <coordinator/dispatch/ops/op.h>
 #include <coordinator/matmul/output_file.h>
+#include <coordinator/serve/dispatch_budget.h>
 #include <coordinator/serve/dispatch_loop.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/store/room.h>
@@ -111,6 +114,28 @@ static void warn_of_default_metric(struct matmul *matmul)
     progress_say(&matmul->progress, text);
 }
 
+static bool set_budget(struct matmul *matmul, const struct args *args, const struct block *block,
+                       struct tiling tiling)
+{
+    char text[BUDGET_TEXT_MAX];
+
+    matmul->budget = dispatch_budget_for_job(args, block, tiling);
+    if (matmul->budget.threads > 0)
+        return true;
+    budget_explain(&matmul->budget, text, sizeof text);
+    return failure_set(&matmul->failure, EXIT_NOT_STARTED, "%s", text);
+}
+
+/* This refuses before the inputs are read.  More threads get what the stored work leaves. */
+static bool fits_one_thread(struct matmul *matmul)
+{
+    const struct block *block = &matmul->operands.block;
+    struct args args = *matmul->args;
+
+    args.threads = 1;
+    return set_budget(matmul, &args, block, plan_exact(block));
+}
+
 bool matmul_open(struct matmul *matmul, const struct matmul_options *given)
 {
     const struct args *args = matmul->args;
@@ -130,8 +155,9 @@ bool matmul_open(struct matmul *matmul, const struct matmul_options *given)
         warn_of_default_metric(matmul);
     if (matmul->request.dtype == DTYPE_DEFAULT)
         warn_of_precision(matmul);
-    return nn_blas_open(NULL, &error) >= 0 ||
-           failure_set(&matmul->failure, EXIT_NOT_STARTED, "%s", error.text);
+    if (nn_blas_open(NULL, &error) < 0)
+        return failure_set(&matmul->failure, EXIT_NOT_STARTED, "%s", error.text);
+    return fits_one_thread(matmul);
 }
 
 static bool open_directory(struct matmul *matmul)
@@ -163,7 +189,7 @@ static bool open_monitor(struct matmul *matmul)
     char why[ACTION_TEXT_MAX], text[MATMUL_WHY_MAX];
 
     matmul->monitor =
-        monitor_open_product(matmul->dir.path, args->out, in_process ? args_threads(args) : 0);
+        monitor_open_product(matmul->dir.path, args->out, in_process ? matmul->budget.threads : 0);
     if (!matmul->monitor)
         return failure_set(&matmul->failure, EXIT_NOT_STARTED, "%.400s: cannot open: %s",
                            matmul->dir.path, strerror(errno));
@@ -193,6 +219,20 @@ static void warn_of_suffix(struct matmul *matmul)
     progress_say(&matmul->progress, text);
 }
 
+static void report_kernel(struct matmul *matmul)
+{
+    char text[MATMUL_WHY_MAX];
+
+    progress_say(&matmul->progress, nn_blas_note());
+    if (matmul->product.resumed == 0 || nn_blas_slowdown() < KERNEL_SLOWDOWN_WARNED)
+        return;
+    text_format(text, sizeof text,
+                "warning: the product began with kernel %s, which is about %.0f times slower than "
+                "this CPU's own; to start again with that, delete %.300s",
+                nn_blas_kernel(), nn_blas_slowdown(), matmul->dir.path);
+    progress_say(&matmul->progress, text);
+}
+
 bool matmul_prepare(struct matmul *matmul)
 {
     struct stored_product *product = &matmul->product;
@@ -205,9 +245,12 @@ bool matmul_prepare(struct matmul *matmul)
     product->progress = &matmul->progress;
     if (!open_directory(matmul) || !stored_product_open(product))
         return false;
+    if (!set_budget(matmul, matmul->args, &product->operation.block, product->operation.tiling))
+        return false;
     warn_of_suffix(matmul);
-    progress_say(&matmul->progress, nn_blas_note());
+    report_kernel(matmul);
     tracker_init(&matmul->tracker, &product->operation, product->resumed, matmul->args);
+    matmul->tracker.load.threads = matmul->budget.tiles;
     return open_monitor(matmul);
 }
 
@@ -228,7 +271,8 @@ bool matmul_run(struct matmul *matmul, struct standalone *nodes)
         .nodes = nodes,
         .progress = &matmul->progress,
         .monitor = matmul->monitor,
-        .threads = args_threads(matmul->args),
+        .budget = matmul->budget,
+        .shares_kernel = dispatch_op_of(&operation->block)->depends_on_kernel,
         .needed = plan_memory(&operation->block, operation->tiling),
         .context = matmul,
         .on_turn = on_turn};

@@ -5,6 +5,7 @@
 /* `matmul` or `nearest`, from the command line to the exit code.  Its stages follow in this order
  * until one returns false; matmul_end and matmul_close come in any case. */
 
+#include <cluster/util/budget.h>
 #include <coordinator/driver/monitor.h>
 #include <coordinator/driver/progress.h>
 #include <coordinator/launch/standalone.h>
@@ -22,6 +23,7 @@ struct matmul {
     struct progress progress;
     struct monitor *monitor;
     struct tracker tracker;
+    struct budget budget;
 
     /* Set by matmul_run. */
     struct dispatcher_status outcome;

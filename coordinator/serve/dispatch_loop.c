@@ -1,27 +1,22 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/dispatch_loop.h>
 
-#include <cluster/util/cpus.h>
-#include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>
-#include <math.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
-#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
 enum {
-    THREADS_MAX = 256 * LOCAL_KINDS,
+    THREADS_MAX = BUDGET_THREADS_MAX * LOCAL_KINDS,
     LOGS_MAX = 1024,
-    READ_CACHE_LEN_MAX = 256 << 20,
     READ_CACHE_IDLE_LEN =
-        32 << 20,          /* stays between operations, so that small ones need no new pages */
-    READ_CACHE_SHARE = 16, /* it takes at most this part of the process's memory */
+        32 << 20, /* stays between operations, so that small ones need no new pages */
     DEFAULT_WAIT_S = 60,
     STUCK_S = 60,
     NS_PER_S = 1000000000
@@ -185,12 +180,7 @@ static void set_locked(void *mutex, bool is_locked)
 /* Only the pages that are used take memory.  Without any, panels are read for each tile. */
 static void open_cache(struct dispatch_loop *loop)
 {
-    struct rlimit space = {.rlim_cur = RLIM_INFINITY}, data = space;
-
-    getrlimit(RLIMIT_AS, &space);
-    getrlimit(RLIMIT_DATA, &data);
-    const double allowed = fmin(memory_here(), fmin((double)space.rlim_cur, (double)data.rlim_cur));
-    const size_t len = (size_t)fmin(allowed / READ_CACHE_SHARE, READ_CACHE_LEN_MAX);
+    const size_t len = loop->config.budget.read_cache_len;
     void *memory = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     loop->cache.set_locked = set_locked;
@@ -394,8 +384,10 @@ static int open_dispatcher(struct dispatch_loop *loop)
     struct dispatcher_config config = {.lifecycle = driver_lifecycle(&loop->remote, &cluster),
                                        .welcome.needed = loop->config.needed,
                                        .probe_ns = is_service ? dispatch_loop_probe_ns() : 0,
-                                       .threads = loop->config.threads,
-                                       .cpus = cpus_available(),
+                                       .threads = loop->config.budget.tiles,
+                                       .cpus = loop->config.budget.cpus,
+                                       .scratch_len = loop->config.budget.scratch_len,
+                                       .results_len = loop->config.budget.results_len,
                                        .check = args->check,
                                        .is_service = is_service};
 
@@ -403,7 +395,8 @@ static int open_dispatcher(struct dispatch_loop *loop)
     config.lifecycle.nodes = args->where == WHERE_STANDALONE ? args->standalone
                              : args->has_nodes               ? args->nodes
                                                              : !is_service;
-    text_format(config.welcome.kernel, sizeof config.welcome.kernel, "%s", nn_blas_kernel());
+    if (loop->config.shares_kernel)
+        text_format(config.welcome.kernel, sizeof config.welcome.kernel, "%s", nn_blas_kernel());
     if (tile_fingerprint(&config.fingerprint) < 0)
         return NN_ENOMEM;
     return dispatcher_open(&loop->dispatcher, &config);
@@ -440,6 +433,15 @@ static void end_logs(const struct dispatch_loop *loop, int code)
     rmdir(loop->logs);
 }
 
+static void warn_of_threads(const struct dispatch_loop_config *config)
+{
+    char text[BUDGET_TEXT_MAX] = "warning: the coordinator is ";
+    const size_t len = strlen(text);
+
+    if (budget_explain(&config->budget, text + len, sizeof text - len))
+        progress_say(config->progress, text);
+}
+
 int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_config *config,
                        char *why, size_t cap)
 {
@@ -453,6 +455,7 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
     pthread_mutex_init(&loop->mutex, NULL);
     pthread_cond_init(&loop->has_task, NULL);
     open_cache(loop);
+    warn_of_threads(config);
     const int code = remote_config(&loop->remote, config->args, why, cap);
     if (code != 0 || open_dispatcher(loop) < 0)
         return code != 0 ? code : EXIT_OTHER;

@@ -5,6 +5,7 @@
 /* Runs a dispatcher: its event loop, the threads for its local tasks, and a mailbox through which
  * other threads reach it. */
 
+#include <cluster/util/budget.h>
 #include <coordinator/dispatch/dispatcher.h>
 #include <coordinator/driver/driver.h>
 
@@ -14,8 +15,9 @@ struct dispatch_loop_config {
     struct standalone *nodes; /* forked, not yet started */
     struct progress *progress;
     struct monitor *monitor; /* NULL: none */
-    uint32_t threads;
-    uint64_t needed; /* as in struct block_welcome */
+    struct budget budget;
+    bool shares_kernel; /* nodes must use the BLAS kernel of this process, and not their best */
+    uint64_t needed;    /* as in struct block_welcome */
     bool is_service;
     void *context;
     void (*on_turn)(void *context, struct dispatcher *dispatcher, uint64_t now_ns);

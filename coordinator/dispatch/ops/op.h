@@ -55,8 +55,9 @@ struct dispatch_op {
     const char *(*compute)(struct tile_io *io, struct scratch *result, uint64_t idx);
     /* Merges a node's result.  If task->checks, it first checks and corrects it. */
     const char *(*store)(struct tile_io *io, struct local_task *task);
-    /* Follows the last tile, if there are partial sums or the submitter has asked for it. */
-    const char *(*finish)(struct tile_io *io);
+    /* Follows the last tile, if there are partial sums or the submitter has asked for it.  It runs
+     * once for each of partial_sums_parts. */
+    const char *(*finish)(struct tile_io *io, uint64_t part);
 };
 
 extern const struct dispatch_op dispatch_op_product, dispatch_op_sum, dispatch_op_inference,

@@ -93,8 +93,9 @@ static const char *store(struct tile_io *io, struct local_task *task)
     return search_io_store(io, task->idx, (void *)task->bytes, task->seed, &task->wrong);
 }
 
-static const char *finish(struct tile_io *io)
+static const char *finish(struct tile_io *io, uint64_t part)
 {
+    (void)part;
     return io->operation->matches.finish(io->operation);
 }
 

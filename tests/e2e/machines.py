@@ -1,0 +1,184 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: MIT
+"""Imitated machines: many cores, little memory or address space, and older CPUs."""
+
+import itertools
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+from matrix_files import Files, assert_equal
+
+from gradwire import COORDINATOR, NODE, Place, finish, free_port, main, one_line, wait_until
+
+RANDOM = np.random.default_rng(2)
+OLD_CPU = {**os.environ, "OPENBLAS_CORETYPE": "Prescott"}
+MIB = 1 << 20
+
+
+def skip(reason: str) -> None:
+    print(f"{reason}: skipped")
+    sys.exit(77)
+
+
+def build_library(place: Place, source: str, name: str) -> Path:
+    finish(place.start("cc", "-shared", "-fPIC", Path(__file__).with_name(source), "-o", name))
+    return place.path / name
+
+
+def many_cpus(place: Place) -> tuple[str, ...]:
+    """Returns the words before a command that let it see 256 CPUs."""
+    return "env", f"LD_PRELOAD={build_library(place, 'many_cpus.c', 'many_cpus.so')}"
+
+
+def memory_limit(place: Place, mib: int) -> tuple[str, ...]:
+    """The same for a cgroup's limit, which nothing enforces. It also hides any CPU quota."""
+    (place.path / "cgroup/memory").mkdir(parents=True, exist_ok=True)
+    for name in ("memory.max", "memory/memory.limit_in_bytes"):
+        (place.path / "cgroup" / name).write_text(f"{mib * MIB}\n")
+    words = ("unshare", "-rm", "sh", "-c", 'mount --bind cgroup /sys/fs/cgroup && exec "$@"', "sh")
+    if subprocess.run([*words, "true"], cwd=place.path, check=False).returncode != 0:
+        skip("nothing may be mounted over /sys/fs/cgroup here")
+    return words
+
+
+def peak_mib(process: subprocess.Popen[bytes]) -> int:
+    """Waits for its success, and returns the most anonymous memory that it was seen to hold."""
+    sizes: list[str] = []
+
+    def has_ended() -> bool:
+        sizes.extend(re.findall(r"RssAnon:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text()))
+        return process.poll() is not None
+
+    wait_until(has_ended, "the end")
+    finish(process)
+    return max(map(int, sizes)) >> 10
+
+
+def address_space() -> None:
+    """More threads than have space for a BLAS buffer neither spin nor change the result."""
+    with Files() as place:
+        place.save(a=RANDOM.random((900, 900), "f4"))
+        for job in ("matmul a.npy a.npy", "nearest a.npy --top 3"):
+            finish(place.coordinator(*job.split(), "-o", "free", "--standalone", 0, "--threads", 1))
+            for limit, nodes in itertools.product(("--as", "--data"), (0, 1)):
+                words = (*job.split(), "-o", "limited", "--standalone", nodes, "--threads", 64)
+                log = finish(place.start("prlimit", f"{limit}={1024 * MIB}", "--cpu=30", COORDINATOR, *words))[1]
+                assert re.search(r"using [1-7] of 64 threads.* address space.* 1024 MiB", log), log
+                assert place.bytes("limited") == place.bytes("free")
+
+
+def training() -> None:
+    """The stacks of 256 threads alone would exceed the limit."""
+    with Place(train=64, test=8, epochs=1) as place:
+        place.train("free", "--standalone", 0, "--threads", 1)
+        limited = ("prlimit", f"--as={1024 * MIB}", f"--stack={8 * MIB}", COORDINATOR)
+        for nodes in (0, 1):
+            finish(place.start(*limited, "train", "run.json", "--out", nodes, "--standalone", nodes, "--threads", 256))
+            assert place.hash(str(nodes)) == place.hash("free")
+        assert "of 256 threads" in place.events("0")
+        assert "of 256 threads" in finish(place.start(*limited, "eval", "free", "run.json", "--threads", 256))[1]
+
+
+def little_memory() -> None:
+    """256 CPUs under 256 MiB, as the coordinator and as a node."""
+    with Files() as place:
+        place.save(a=RANDOM.random((5000, 2048), "f4"))
+        small = (*memory_limit(place, 256), *many_cpus(place))
+        for job in ("nearest a.npy --top 100", "matmul a.npy a.npy --transpose-b"):
+            assert peak_mib(place.start(*small, COORDINATOR, *job.split(), "-o", "alone", "--standalone", 0)) <= 256
+            address = f"127.0.0.1:{free_port()}"
+            run = place.coordinator(*job.split(), "-o", "joined", "--listen", address)
+            assert peak_mib(place.start(*small, NODE, "--join", address)) <= 256
+            finish(run)
+            assert place.bytes("alone") == place.bytes("joined")
+        words = ("nearest", "a.npy", "--top", 100, "-o", "c.npz", "--standalone", 64)
+        one_line(finish(place.start(*small, COORDINATOR, *words), 3)[1], r"needs at least \d+ MiB.* allows 256 MiB")
+        assert not list(place.path.glob("c.npz*"))
+
+
+def keep_cores_busy(nodes: int) -> None:
+    with Files() as place:
+        np.lib.format.open_memmap(place.path / "x.npy", "w+", "i1", (1_000_000, 4096))
+        build_library(place, "sleeping_blas.c", "libopenblas-gradwire.so.0")
+        (place.path / "calls").touch()
+        server = (*memory_limit(place, 1 << 20), *many_cpus(place), "LD_LIBRARY_PATH=.", "OPENBLAS_CORETYPE=Sleeping")
+        words = ("matmul", "x.npy", "x.npy", "--transpose-a", "-o", "c.npy", "--standalone", nodes)
+        run = place.start(*server, COORDINATOR, *words)
+
+        def most_busy() -> int:
+            return max(itertools.accumulate((1 if c == ord("+") else -1 for c in place.bytes("calls")), initial=0))
+
+        try:
+            wait_until(lambda: most_busy() == 256 or run.poll() is not None, "256 busy cores", within=100)
+        finally:
+            print(f"--standalone {nodes}: {most_busy()} cores were busy at one time")
+            run.terminate()
+        finish(run, 4)
+
+
+def busy_cores() -> None:
+    """X'X of 1,000,000 x 4,096 on 256 cores: in one process, on one node, and on 32."""
+    if os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") < 12_000 * MIB:
+        skip("256 threads need more memory")
+    for nodes in (0, 1, 32):
+        keep_cores_busy(nodes)
+
+
+def many_partial_sums() -> None:
+    """Threads share the final sum, and the bits do not depend on how many they are."""
+    with Files() as place:
+        x = RANDOM.integers(-127, 128, (50_000, 700), "i1")
+        place.save(a=x)
+        found = [
+            place.compute("--transpose-a", "--threads", threads, inputs=("a.npy", "a.npy"), nodes=nodes)
+            for threads, nodes in ((1, 0), (200, 0), (3, 2))
+        ]
+        assert np.allclose(found[0], x.T.astype("f8") @ x, rtol=1e-6, atol=0.5)
+        assert_equal(found[1], found[0])
+        assert_equal(found[2], found[0])
+
+
+def require_avx2() -> None:
+    if "avx2" not in Path("/proc/cpuinfo").read_text():
+        skip("this CPU has no AVX2")
+
+
+def old_coordinator() -> None:
+    """A node takes the coordinator's kernel for a product, and returns to its own for a search."""
+    require_avx2()
+    with Files() as place:
+        place.save(a=RANDOM.random((300, 300), "f4"))
+        port = free_port()
+        node = place.node(port, "--stay")
+        for job, is_shared in (("matmul a.npy a.npy", True), ("nearest a.npy --top 3", False)):
+            finish(place.coordinator(*job.split(), "-o", "alone", "--standalone", 0, env=OLD_CPU))
+            run = place.coordinator(*job.split(), "-o", "joined", "--listen", f"127.0.0.1:{port}", env=OLD_CPU)
+            assert ("times slower" in finish(run)[1]) == is_shared, run.log.read_text()
+            assert (re.findall(r"kernel=(\w+)", node.log.read_text())[-1] == "Prescott") == is_shared
+            assert place.bytes("alone") == place.bytes("joined")
+
+
+def newer_cpu() -> None:
+    """A stopped product resumes with its first kernel, to the bits that it would have had."""
+    require_avx2()
+    with Files() as place:
+        place.save(a=RANDOM.integers(-99, 99, (24576, 512), "i1"), b=RANDOM.random((512, 8), "f4"))
+        expected = place.compute(env=OLD_CPU)
+        assert not np.array_equal(place.compute(), expected)
+        words = ("matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", 1, "--impair", "rate=8mbit")
+        run = place.coordinator(*words, env=OLD_CPU)
+        wait_until(lambda: place.recorded() > 0, "a recorded tile")
+        run.terminate()
+        finish(run, 4)
+        assert_equal(place.compute(nodes=1), expected)
+        assert place.report["blocks_resumed"] > 0
+        assert "began with kernel Prescott" in place.log, place.log
+
+
+if __name__ == "__main__":
+    cases = (address_space, training, little_memory, busy_cores, many_partial_sums, old_coordinator, newer_cpu)
+    main({case.__name__: case for case in cases})
