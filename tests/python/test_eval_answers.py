@@ -3,6 +3,7 @@
 
 import hashlib
 import importlib.util
+import itertools
 import json
 import threading
 import unicodedata
@@ -306,6 +307,33 @@ class Servers(common.EvalCase):
         self.assertEqual([call.args[0] for call in self.sleep.call_args_list], [7, 60, 2, 4])
         self.server.fault = 429, "", [("Retry-After", "86400")]
         self.assert_refused(self.words, "asks to wait 86400 s", code=3)
+
+    def ask_under_quota(self, refusal, per_minute, counts_refusals):
+        """The clock advances only while `eval` sleeps."""
+        counted, lock = [], threading.Lock()
+
+        def now():
+            return sum(call.args[0] for call in self.sleep.call_args_list)
+
+        def quota(_):
+            with lock:
+                is_refused = sum(now() - moment <= 60 for moment in counted) >= per_minute
+                if counts_refusals or not is_refused:
+                    counted.append(now())
+            return is_refused and refusal
+
+        with mock.patch.object(_dispatch, "monotonic", now):
+            return self.ask(quota)
+
+    def test_it_outlasts_a_quota_per_minute(self):
+        refusals = (429, ""), (429, "", [("Retry-After", "1")]), (200, {"error": {"code": 429}})
+        for case in itertools.product(refusals, (1, 3), (False, True)):
+            self.assertIn("1/4", self.ask_under_quota(*case), case)
+            self.assertGreater(len(self.server.requests), 4, case)
+
+    def test_a_quota_that_never_recovers_ends_it(self):
+        self.server.fault = 429, "out of credit"
+        self.assert_refused(f"{self.words} --limit 1", "after 9 attempts.*HTTP 429.*out of credit", code=3)
 
     def test_it_sends_fewer_requests_to_a_server_that_fails_on_several(self):
         barriers = iter([threading.Barrier(4)] * 4 + [threading.Barrier(2)] * 2)

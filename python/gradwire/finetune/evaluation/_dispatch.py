@@ -5,6 +5,7 @@ import collections
 import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from http import HTTPStatus
 from time import monotonic, sleep
 from typing import Generic, TypeVar
 
@@ -14,6 +15,8 @@ from ...errors import PeerError
 _Result = TypeVar("_Result")
 _PARALLEL_MAX = 4
 _WAITS_S = (0.5, 1, 2, 4, 8, 16)  # before each further attempt, unless the server asks for longer
+# Many quotas last a minute, and some count refused requests too. So the last wait alone is longer than that.
+_QUOTA_WAITS_S = (*_WAITS_S, 32, 64)
 _RETRY_AFTER_MAX_S = 600
 
 
@@ -69,7 +72,8 @@ class Dispatcher(Generic[_Result]):
         if not isinstance(error, TransientError):
             return error
         failures = self._failures[number]
-        if failures == len(_WAITS_S):
+        waits_s = _QUOTA_WAITS_S if error.status == HTTPStatus.TOO_MANY_REQUESTS else _WAITS_S
+        if failures >= len(waits_s):
             return RequestError(f"after {failures + 1} attempts, {error}", error.status)
         if error.retry_after_s > _RETRY_AFTER_MAX_S:
             return PeerError(
@@ -78,7 +82,7 @@ class Dispatcher(Generic[_Result]):
         self._failures[number] += 1
         self._waiting.appendleft(number)
         self._limit = min(self._limit, max(1, sent_limit // 2))  # Requests that fail together halve it once.
-        wait_s = max(error.retry_after_s, _WAITS_S[failures])
+        wait_s = max(error.retry_after_s, waits_s[failures])
         if self._resume_time is None:
             log(f"{error}; continuing in {wait_s:g} s, with {counted(self._limit, 'request')} at a time")
         self._resume_time = max(self._resume_time or 0, monotonic() + wait_s)
