@@ -82,6 +82,7 @@ add_library(coordinator_run STATIC
   run/advice.c run/closing.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
+  matmul/ops/matches.c matmul/ops/matrix.c matmul/ops/product.c matmul/ops/search.c matmul/ops/sum.c
   matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c)
 # This vectorizes the search for integers that were rounded.
 set_source_files_properties(matmul/stored_product.c PROPERTIES COMPILE_OPTIONS -O3)

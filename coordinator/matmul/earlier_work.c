@@ -5,8 +5,8 @@
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
-#include <coordinator/matmul/match_files.h>
-#include <coordinator/matmul/result_files.h>
+#include <coordinator/dispatch/ops/op.h>
+#include <coordinator/matmul/ops/op.h>
 #include <coordinator/store/text_file.h>
 
 #include <errno.h>
@@ -22,14 +22,18 @@ enum { ANNOUNCED_LEN = 1 << 30 }; /* reading this much of an input is a noticeab
 /* Sums, and products with only_gemm, have the hash that release 0.5.0 gave them. */
 static uint64_t hash_options(const struct matmul_request *request, const struct block *block)
 {
-    const double options[] = {block->op == BLOCK_MULTIPLY, request->weights[0],
-                              request->weights[1],         request->transposed[0],
-                              request->transposed[1],      block->f64,
-                              request->headers[0],         request->headers[1]};
+    const double options[] = {dispatch_op_of(block)->depends_on_kernel,
+                              request->weights[0],
+                              request->weights[1],
+                              request->transposed[0],
+                              request->transposed[1],
+                              block->f64,
+                              request->headers[0],
+                              request->headers[1]};
     const uint64_t hash = nn_hash64(options, sizeof options);
     const struct search_options *search = &block->search;
 
-    if (block->op == BLOCK_COMBINE || block->only_gemm)
+    if (!shape_op_of(block)->has_factors || block->only_gemm)
         return hash;
     const uint64_t threshold = nn_hash64(&search->threshold, sizeof search->threshold);
     const uint64_t extended[] = {hash,           block->op,   block->symmetric,
@@ -37,24 +41,16 @@ static uint64_t hash_options(const struct matmul_request *request, const struct 
     return nn_hash64(extended, sizeof extended);
 }
 
-/* A search has no C, so the rows that a tile compares give its place. */
-static uint64_t place_of(const struct tile *tile)
-{
-    const uint64_t rows[] = {tile->panels[BLOCK_A].offset, tile->panels[BLOCK_B].offset};
-
-    return tile->block.op == BLOCK_SEARCH ? nn_hash64(rows, sizeof rows)
-                                          : tile->panels[BLOCK_C].offset;
-}
-
 /* It covers the place of every tile, because a different release may number them differently. */
-static uint64_t hash_tiling(const struct block *block, struct tiling tiling)
+static uint64_t hash_tiling(const struct result_op *result, const struct block *block,
+                            struct tiling tiling)
 {
     const uint64_t tiles = tiling_count(block, tiling);
     uint64_t hash = nn_hash64(&tiling, sizeof tiling);
 
     for (uint64_t idx = 0; idx < tiles; idx++) {
         const struct tile tile = tiling_at(block, tiling, idx);
-        const uint64_t chained[] = {hash, place_of(&tile)};
+        const uint64_t chained[] = {hash, result->place_of(&tile)};
 
         hash = nn_hash64(chained, sizeof chained);
     }
@@ -69,16 +65,17 @@ static bool plan(struct earlier_work *work, const struct block *block)
 
     work->block = *block;
     work->tiling = plan_exact(block);
-    *head = (struct tile_journal_head){.options = hash_options(work->request, block),
-                                       .tiling = hash_tiling(block, work->tiling),
-                                       .tiles = tiling_count(block, work->tiling)};
+    *head = (struct tile_journal_head){
+        .options = hash_options(work->request, block),
+        .tiling = hash_tiling(work->request->kind->result, block, work->tiling),
+        .tiles = tiling_count(block, work->tiling)};
     for (size_t i = 0; i < 2; i++) {
         const struct input_file *file = work->operands->views[i].file;
 
         head->inputs[i] = input_file_identity(file);
         work->digests.inputs[i] = (struct input_digest){.file_len = (uint64_t)file->opened.st_size};
     }
-    if (block->op == BLOCK_MULTIPLY)
+    if (dispatch_op_of(block)->depends_on_kernel)
         err =
             block->only_gemm ? nn_product_fingerprint(&head->blas) : tile_fingerprint(&head->blas);
     tile_journal_seal(head);
@@ -100,7 +97,8 @@ static struct block block_for(const struct earlier_work *work, const struct tile
 
     released.only_gemm = true;
     released.symmetric = false;
-    if (released.op == BLOCK_MULTIPLY && old->options == hash_options(work->request, &released))
+    if (dispatch_op_of(&released)->depends_on_kernel &&
+        old->options == hash_options(work->request, &released))
         return released;
     return work->operands->block;
 }
@@ -168,33 +166,20 @@ static const char *compare_inputs(struct earlier_work *work, const struct tile_j
 static const char *compare_heads(struct earlier_work *work, const struct tile_journal_head *old)
 {
     const struct tile_journal_head *head = &work->head;
-    const bool is_search = work->block.op == BLOCK_SEARCH;
+    const struct result_op *result = work->request->kind->result;
     const char *obstacle = compare_inputs(work, old);
 
     if (obstacle)
         return obstacle;
-    if (old->options != head->options && is_search)
-        return "--top, --within, --metric, the number of inputs, a header option or a "
-               "transposition has changed";
     if (old->options != head->options)
-        return "--op, --weights, --dtype, a header option or a transposition has changed";
+        return result->changed_options;
     if (old->tiling != head->tiling || old->tiles != head->tiles)
         return "this release cuts the matrices differently";
     if (old->blas != head->blas)
         return "this BLAS kernel rounds differently";
-    if (is_search && work->checks && !match_files_are_checked(work->dir))
+    if (work->checks && result->are_checked && !result->are_checked(work->dir))
         return "a run without --check has written to it";
     return NULL;
-}
-
-static bool has_files(const struct earlier_work *work)
-{
-    if (work->block.op == BLOCK_SEARCH)
-        return match_files_exist(work->dir, work->store_len);
-    const struct result_files files = {.dir = work->dir,
-                                       .layout = work->operands->result,
-                                       .segments = tiling_segments(&work->block, work->tiling)};
-    return result_files_exist(&files);
 }
 
 /* A checked run does not take over unchecked tiles, so checked records always come first, and the
@@ -222,7 +207,9 @@ static const char *read_records(struct earlier_work *work, FILE *journal)
                     work->dir->path, work->resumed, work->head.tiles,
                     has_unchecked ? "; those from a run without --check are computed again" : "");
     }
-    return has_files(work) ? NULL : "one of its files is missing or truncated";
+    return work->request->kind->result->has_files(work)
+               ? NULL
+               : "one of its files is missing or truncated";
 }
 
 /* The answer means nothing if the failure is set. */

@@ -55,6 +55,11 @@ struct input_view {
     size_t shape[2], steps[2];
 };
 
+static inline uint32_t input_view_rank(const struct input_view *view)
+{
+    return view->file->layout.rank;
+}
+
 struct input_view input_view_of(const struct input_file *file);
 void input_view_transpose(struct input_view *view);
 

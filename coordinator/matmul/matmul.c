@@ -5,6 +5,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/ops/op.h>
+#include <coordinator/matmul/ops/op.h>
 #include <coordinator/matmul/output_file.h>
 #include <coordinator/serve/dispatch_budget.h>
 #include <coordinator/serve/dispatch_loop.h>
@@ -42,8 +43,8 @@ static bool check_output(struct matmul *matmul, const char *const inputs[2])
 
     if (!wrong && (room_replaces(path, inputs[0]) || room_replaces(path, inputs[1])))
         wrong = "would replace an input matrix (allowed: a different file)";
-    if (!wrong && matmul->request.kind == BLOCK_SEARCH && output_file_has_suffix(path, ".npy"))
-        wrong = "a .npy file cannot hold both indices and scores (allowed: .npz or .csv)";
+    if (!wrong && output_file_has_suffix(path, ".npy"))
+        wrong = matmul->request.kind->result->npy_obstacle;
     return !wrong || failure_set(&matmul->failure, EXIT_USAGE, "-o %.400s: %s",
                                  path[0] ? path : "\"\"", wrong);
 }
@@ -84,7 +85,7 @@ static void warn_of_first_rows(struct matmul *matmul)
 static bool check_column_order(struct matmul *matmul, const char *const paths[2])
 {
     const char *name = operands_moved_column(&matmul->operands, &matmul->request);
-    const bool refuses = matmul->request.kind == BLOCK_SEARCH;
+    const bool refuses = matmul->request.kind->refuses_moved_columns;
     char text[MATMUL_WHY_MAX];
 
     if (!name)
@@ -170,7 +171,7 @@ static bool open_directory(struct matmul *matmul)
     if (errno == EBUSY)
         return failure_set(failure, EXIT_NOT_STARTED,
                            "-o %.400s: a different %s is writing it; wait for that one, or stop it",
-                           out, matmul->request.kind == BLOCK_SEARCH ? "search" : "matmul");
+                           out, matmul->request.kind->result->noun);
     if (errno == EEXIST) {
         return failure_set(failure, EXIT_NOT_STARTED,
                            "%.400s: exists, but is not an unfinished product of yours; move it, or "
@@ -206,7 +207,7 @@ static bool open_monitor(struct matmul *matmul)
 static void warn_of_suffix(struct matmul *matmul)
 {
     const char *output = matmul->dir.output, *suffix = strrchr(output, '.');
-    const char *binary = matmul->request.kind == BLOCK_SEARCH ? ".npz" : ".npy";
+    const char *binary = matmul->request.kind->result->suffix;
     char text[MATMUL_WHY_MAX];
 
     if (!suffix || strchr(suffix, '/') || output_file_has_suffix(output, binary) ||

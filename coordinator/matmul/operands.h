@@ -10,6 +10,7 @@
 
 /* Zero it first, do not move it, and close it even after a failure. */
 struct operands {
+    const struct file_op *kind;
     struct input_file files[2];
     size_t files_count;         /* 1 if both names lead to the same file */
     struct input_view views[2]; /* A and B, transposed and broadcast */

@@ -2,6 +2,7 @@
 #include <coordinator/matmul/options.h>
 
 #include <cluster/config/config.h>
+#include <coordinator/matmul/ops/op.h>
 
 #include <math.h>
 #include <stdlib.h>
@@ -48,7 +49,7 @@ static bool read_arithmetic(const struct matmul_options *given, struct matmul_re
 
     const double divisor = op == OP_AVG ? x + y : 1;
     *out = (struct matmul_request){.op = given->op ? given->op : "mul",
-                                   .kind = op == OP_MUL ? BLOCK_MULTIPLY : BLOCK_COMBINE,
+                                   .kind = op == OP_MUL ? &file_op_product : &file_op_sum,
                                    .weights = {x / divisor, y / divisor},
                                    .dtype = (unsigned)dtype};
     return true;
@@ -98,7 +99,7 @@ static bool read_search(const struct matmul_options *given, struct matmul_reques
 
     *out =
         (struct matmul_request){.op = "nearest",
-                                .kind = BLOCK_SEARCH,
+                                .kind = &file_op_search,
                                 .search = {.metric = (enum search_metric)metric, .top = given->top},
                                 .metric = name,
                                 .searches_itself = !given->has_b,

@@ -18,9 +18,11 @@ struct matmul_options {
     uint32_t top;
 };
 
+struct file_op;
+
 struct matmul_request {
     const char *op;
-    enum block_op kind;
+    const struct file_op *kind;
     struct search_options search;
     const char *metric;   /* its name */
     bool searches_itself; /* there is no B */

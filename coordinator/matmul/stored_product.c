@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/stored_product.h>
 
-#include <blocks/exact_score.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
+#include <coordinator/matmul/ops/op.h>
 #include <coordinator/matmul/output_file.h>
-#include <coordinator/search/survey.h>
 #include <coordinator/store/room.h>
 
 #include <errno.h>
@@ -15,19 +14,19 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-static bool check_write(const struct stored_product *product, int err)
+bool stored_product_check(const struct stored_product *product, int err)
 {
     return output_file_check(product->dir, product->failure, err);
 }
 
-static bool is_search(const struct stored_product *product)
+static const struct result_op *result_op(const struct stored_product *product)
 {
-    return product->request->kind == BLOCK_SEARCH;
+    return product->request->kind->result;
 }
 
 /* ---------- the operation's callbacks ---------- */
 
-static void watch_integers(struct stored_product *product, const void *values, size_t len)
+void stored_product_watch_integers(struct stored_product *product, const void *values, size_t len)
 {
     const struct block *block = &product->operands->block;
     const size_t count = product->rounded ? 0 : len / block_item(block);
@@ -40,7 +39,7 @@ static void watch_integers(struct stored_product *product, const void *values, s
         product->rounded = true;
 }
 
-static const char *read_operand(struct stored_product *product, enum block_side side,
+const char *stored_product_read(struct stored_product *product, enum block_side side,
                                 const struct panel *panel, void *out)
 {
     const struct operands *operands = product->operands;
@@ -55,97 +54,40 @@ static const char *read_operand(struct stored_product *product, enum block_side 
     const bool is_read = operands_read(operands, side, panel, out);
     product->readers--;
     if (is_read && may_round)
-        watch_integers(product, out, panel_len(panel));
+        stored_product_watch_integers(product, out, panel_len(panel));
     return failure_text(product->failure);
 }
 
 static const char *read_a(void *product, const struct panel *panel, void *out)
 {
-    return read_operand(product, BLOCK_A, panel, out);
+    return stored_product_read(product, BLOCK_A, panel, out);
 }
 
 static const char *read_b(void *product, const struct panel *panel, void *out)
 {
-    return read_operand(product, BLOCK_B, panel, out);
+    return stored_product_read(product, BLOCK_B, panel, out);
 }
 
-/* The B of a weighted sum has one row for each input, with all of that input's elements. */
-static const char *read_terms(void *context, const struct panel *panel, void *out)
+void stored_product_connect_factors(struct stored_product *product)
 {
-    struct stored_product *product = context;
-    const size_t term_len = block_len(&product->operands->block, BLOCK_C);
+    struct operation *operation = &product->operation;
 
-    for (size_t row = 0; row < panel->rows; row++) {
-        const size_t at = panel->offset + row * panel->stride;
-        const struct panel part = {at % term_len, 1, panel->row_len, panel->row_len};
-
-        read_operand(product, at < term_len ? BLOCK_A : BLOCK_B, &part,
-                     (uint8_t *)out + row * panel->row_len);
-    }
-    return failure_text(product->failure);
-}
-
-static const char *write_to(struct stored_product *product, const struct matrix_file *file,
-                            const struct panel *panel, const void *bytes)
-{
-    const struct input_view *views = product->operands->views;
-
-    if (views[BLOCK_A].file->is_integer && views[BLOCK_B].file->is_integer)
-        watch_integers(product, bytes, panel_len(panel));
-    check_write(product, matrix_file_write(file, panel, bytes));
-    return failure_text(product->failure);
-}
-
-static const char *write_c(void *context, const struct panel *panel, const void *bytes)
-{
-    struct stored_product *product = context;
-
-    return write_to(product, &product->files.c, panel, bytes);
-}
-
-static const char *write_sums(void *context, const struct panel *panel, const void *bytes)
-{
-    struct stored_product *product = context;
-
-    return write_to(product, &product->files.sums, panel, bytes);
-}
-
-static const char *read_sums(void *context, const struct panel *panel, void *out)
-{
-    const struct stored_product *product = context;
-    const bool f64 = product->operands->block.f64;
-
-    check_write(product, matrix_file_read(&product->files.sums, f64, panel, out));
-    return failure_text(product->failure);
-}
-
-static const char *add_matches(void *context, const struct match *matches, size_t count)
-{
-    const struct stored_product *product = context;
-    const struct match_io io = match_store_io(product->matches.store);
-
-    if (io.add(io.context, matches, count))
-        check_write(product, match_store_error(product->matches.store));
-    return failure_text(product->failure);
-}
-
-static void read_bounds(void *context, uint64_t first, size_t count, float *out)
-{
-    const struct stored_product *product = context;
-    const struct match_io io = match_store_io(product->matches.store);
-
-    io.bounds(io.context, first, count, out);
+    operation->io[BLOCK_A] = (struct matrix_io){.read = read_a, .context = product};
+    operation->io[BLOCK_B] = (struct matrix_io){.read = read_b, .context = product};
+    operation->keys[BLOCK_A] = 1;
+    operation->keys[BLOCK_B] = operands_share_panels(product->operands) ? 1 : 2;
 }
 
 static const char *on_stored(struct operation *operation, uint64_t idx)
 {
     struct stored_product *product = operation->context;
-    const uint64_t store_len = is_search(product) ? match_store_len(product->matches.store) : 0;
+    const uint64_t store_len =
+        result_op(product)->summarize ? result_op(product)->summarize(product) : 0;
     const uint64_t flags = (product->checks ? TILE_CHECKED : 0U) |
                            (product->rounded ? TILE_ROUNDED : 0U) |
                            store_len << TILE_STORE_LEN_SHIFT;
 
-    check_write(product, journal_writer_add(product->writer, idx, flags));
+    stored_product_check(product, journal_writer_add(product->writer, idx, flags));
     return failure_text(product->failure);
 }
 
@@ -159,34 +101,16 @@ static void plan_operation(struct stored_product *product, const struct block *b
     operation->where = OPERATION_NODES;
     operation->context = product;
     operation->stored = on_stored;
-    if (operation->block.op != BLOCK_COMBINE) {
-        operation->io[BLOCK_A] = (struct matrix_io){.read = read_a, .context = product};
-        operation->io[BLOCK_B] = (struct matrix_io){.read = read_b, .context = product};
-        operation->keys[BLOCK_A] = 1;
-        operation->keys[BLOCK_B] = operands_share_panels(product->operands) ? 1 : 2;
-    } else {
-        operation->data.operands[BLOCK_A] = product->request->weights;
-        operation->io[BLOCK_B] = (struct matrix_io){.read = read_terms, .context = product};
-    }
     product->tiles = tiling_count(block, operation->tiling);
-    if (is_search(product)) {
-        operation->matches =
-            (struct match_io){.add = add_matches, .bounds = read_bounds, .context = product};
-        return;
-    }
-    operation->io[BLOCK_C] = (struct matrix_io){.write = write_c, .context = product};
-    operation->partial_io = (struct matrix_io){read_sums, write_sums, product};
-    product->files =
-        (struct result_files){.dir = product->dir,
-                              .failure = product->failure,
-                              .layout = product->operands->result,
-                              .segments = tiling_segments(&operation->block, operation->tiling)};
+    product->request->kind->connect(product);
+    result_op(product)->connect(product);
 }
 
 /* ---------- before the first tile ---------- */
 
 /* What an earlier process has left is either used or removed, so its space counts as free. */
-static bool check_room(const struct stored_product *product, uint64_t files_len, const char *advice)
+bool stored_product_check_room(const struct stored_product *product, uint64_t files_len,
+                               const char *advice)
 {
     const uint64_t held = product_dir_bytes(product->dir);
     const uint64_t needed =
@@ -199,82 +123,19 @@ static bool check_room(const struct stored_product *product, uint64_t files_len,
                        room, advice);
 }
 
-/* The matches of a threshold count as none here, since no value has been read yet. */
 static bool check_room_for_shapes(const struct stored_product *product)
 {
-    const struct block *block = &product->operation.block;
-    const double matches = (double)block->m * block->search.top;
-    uint64_t len = is_search(product) ? match_files_len(product->dir, block, matches)
-                                      : result_files_len(&product->files);
-    const char *advice = is_search(product) ? "; a .npz file needs less than CSV"
-                                            : "; a .npy file needs much less than CSV";
+    uint64_t len = result_op(product)->disk_len(product);
+    const char *advice = result_op(product)->csv_advice;
 
     for (size_t i = 0; i < product->operands->files_count; i++)
         len += input_file_converted_len(&product->operands->files[i]);
-    return check_room(product, len, output_file_is_csv(product->dir) ? advice : "");
-}
-
-static bool check_room_for_threshold(struct stored_product *product)
-{
-    const struct block *block = &product->operation.block;
-    char advice[MATMUL_WHY_MAX];
-    double matches = (double)block->m * (double)block->n;
-
-    /* If every pair would fit, no estimate is needed. */
-    if (room_for(product->dir->path, match_files_len(product->dir, block, matches), advice,
-                 sizeof advice))
-        return true;
-    const char *error = survey_estimate_matches(&product->operation, &matches);
-    if (error)
-        return failure_set(product->failure, EXIT_OTHER, "%s", error);
-    text_format(advice, sizeof advice,
-                "; an estimated %.0f pairs match, so use a %s --within, or --top", matches,
-                block->search.metric == SEARCH_EUCLIDEAN ? "lower" : "higher");
-    return check_room(product, match_files_len(product->dir, block, matches), advice);
-}
-
-static bool check_rows(struct stored_product *product, enum block_side side)
-{
-    const char *path = product->operands->views[side].file->path;
-    const char *form = product->request->transposed[side] ? " (transposed)" : "";
-    char text[MATMUL_WHY_MAX];
-    struct survey survey;
-    const char *error = survey_operand(&product->operation, side, &survey);
-
-    if (error)
-        return failure_set(product->failure, EXIT_OTHER, "%s", error);
-    if (survey.has_bad_value) {
-        text_format(text, sizeof text, "%g", survey.bad_value);
-        return failure_set(
-            product->failure, EXIT_USAGE,
-            "%.400s%s: row %" PRIu64 ", column %" PRIu64
-            " is %s, counting from 0 (allowed: finite values of a magnitude up to %g)",
-            path, form, survey.bad_row, survey.bad_column, isnan(survey.bad_value) ? "NaN" : text,
-            SEARCH_VALUE_MAX);
-    }
-    if (survey.zero_rows > 0) {
-        text_format(text, sizeof text,
-                    "warning: %.400s%s has %" PRIu64 " zero row%s, first row %" PRIu64
-                    "; a zero row has cosine similarity 0 with every row",
-                    path, form, survey.zero_rows, survey.zero_rows == 1 ? "" : "s",
-                    survey.first_zero_row);
-        progress_say(product->progress, text);
-    }
-    return true;
-}
-
-static bool survey_inputs(struct stored_product *product)
-{
-    if (!check_rows(product, BLOCK_A))
-        return false;
-    if (!operands_share_panels(product->operands) && !check_rows(product, BLOCK_B))
-        return false;
-    return product->request->search.top > 0 || check_room_for_threshold(product);
+    return stored_product_check_room(product, len, output_file_is_csv(product->dir) ? advice : "");
 }
 
 /* Adopts the plan of the earlier work, and cuts the journal down to the tiles that this process can
  * use.  Returns 0 or an errno. */
-static int take_over(struct stored_product *product)
+int stored_product_take_over(struct stored_product *product)
 {
     const struct earlier_work *earlier = &product->earlier;
 
@@ -286,37 +147,6 @@ static int take_over(struct stored_product *product)
         return product_dir_clear(product->dir) ? 0 : errno;
     const size_t len = sizeof earlier->head + product->resumed * sizeof(struct tile_record);
     return ftruncate(product->dir->journal, (off_t)len) < 0 ? errno : 0;
-}
-
-/* Only the store itself can find damage within its file. */
-static bool open_matches(struct stored_product *product)
-{
-    struct match_files *files = &product->matches;
-    struct earlier_work *earlier = &product->earlier;
-    int err =
-        match_files_open(files, product->dir, &earlier->block, earlier->store_len, product->checks);
-
-    if (err != EIO || product->resumed == 0)
-        return check_write(product, err);
-    match_files_close(files);
-    if (!earlier_work_discard(earlier, "its matches are damaged"))
-        return false;
-    err = take_over(product);
-    if (!err)
-        err = match_files_open(files, product->dir, &earlier->block, 0, product->checks);
-    return check_write(product, err);
-}
-
-/* Returns the descriptor of the file that takes the tiles, or -1. */
-static int open_files(struct stored_product *product)
-{
-    struct result_files *files = &product->files;
-
-    if (is_search(product))
-        return open_matches(product) ? product->matches.fd : -1;
-    if (!result_files_open(files))
-        return -1;
-    return files->segments > 1 ? files->sums.fd : files->c.fd;
 }
 
 /* Returns 0 or an errno. */
@@ -347,9 +177,10 @@ bool stored_product_open(struct stored_product *product)
     plan_operation(product, &product->operands->block);
     if (!check_room_for_shapes(product))
         return false;
-    if (!earlier_work_find(&product->earlier) || !check_write(product, take_over(product)))
+    if (!earlier_work_find(&product->earlier) ||
+        !stored_product_check(product, stored_product_take_over(product)))
         return false;
-    const int tiles_fd = open_files(product);
+    const int tiles_fd = result_op(product)->open(product);
     if (product->earlier.note[0])
         progress_say(product->progress, product->earlier.note);
     if (tiles_fd < 0)
@@ -357,9 +188,9 @@ bool stored_product_open(struct stored_product *product)
     for (size_t i = 0; i < product->operands->files_count; i++)
         if (!input_file_convert(&product->operands->files[i], product->dir))
             return false;
-    if (is_search(product) && !survey_inputs(product))
+    if (result_op(product)->survey && !result_op(product)->survey(product))
         return false;
-    return check_write(product, start_recording(product, tiles_fd));
+    return stored_product_check(product, start_recording(product, tiles_fd));
 }
 
 bool stored_product_save(struct stored_product *product)
@@ -367,7 +198,7 @@ bool stored_product_save(struct stored_product *product)
     const int err = product->writer ? journal_writer_close(product->writer, &product->saved) : 0;
 
     product->writer = NULL;
-    return check_write(product, err);
+    return stored_product_check(product, err);
 }
 
 bool stored_product_publish(struct stored_product *product)
@@ -375,16 +206,14 @@ bool stored_product_publish(struct stored_product *product)
     for (size_t i = 0; i < product->operands->files_count; i++)
         if (!input_file_check_unchanged(&product->operands->files[i]))
             return false;
-    if (is_search(product))
-        return check_write(product, match_files_publish(&product->matches));
-    return result_files_publish(&product->files);
+    return result_op(product)->publish(product);
 }
 
 void stored_product_close(struct stored_product *product, bool keeps)
 {
     stored_product_save(product);
-    result_files_close(&product->files);
-    match_files_close(&product->matches);
+    if (product->request)
+        result_op(product)->close(product);
     free(product->earlier.was_stored);
     if (!keeps)
         product->saved = 0;

@@ -50,4 +50,25 @@ bool stored_product_publish(struct stored_product *product);
 /* Clears the directory, unless it holds tiles and `keeps` is set. */
 void stored_product_close(struct stored_product *product, bool keeps);
 
+/* ---------- for the entries in ops/ ---------- */
+
+/* Sets the failure for this errno of the result's files, unless it is 0. */
+bool stored_product_check(const struct stored_product *product, int err);
+
+/* Sets `rounded` if one of these values is too large for exact integers. */
+void stored_product_watch_integers(struct stored_product *product, const void *values, size_t len);
+
+/* Reads a panel of an input, and fails like a matrix_io. */
+const char *stored_product_read(struct stored_product *product, enum block_side side,
+                                const struct panel *panel, void *out);
+
+/* Makes the two inputs the operation's A and B. */
+void stored_product_connect_factors(struct stored_product *product);
+
+/* Is there disk space for files of this length?  The advice ends the error message. */
+bool stored_product_check_room(const struct stored_product *product, uint64_t files_len,
+                               const char *advice);
+
+int stored_product_take_over(struct stored_product *product);
+
 #endif

@@ -2,8 +2,10 @@
 #include <coordinator/matmul/summary.h>
 
 #include <blocks/tile_compute.h>
+#include <cluster/proto/ops/op.h>
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
+#include <coordinator/matmul/ops/op.h>
 #include <coordinator/serve/dispatch_loop.h>
 
 #include <inttypes.h>
@@ -35,38 +37,9 @@ static void print_json(const struct matmul *matmul)
     json_write_uint(&json, "blocks_resumed", matmul->product.resumed);
     json_write_uint(&json, "bytes_between_nodes", operation->usage.peer_bytes);
     json_write_text(&json, "bottleneck", status->limit.kind);
-    if (matmul->request.kind == BLOCK_SEARCH) {
-        json_write_text(&json, "metric", matmul->request.metric);
-        json_write_uint(&json, "matches", matmul->product.matches.count);
-    }
+    if (matmul->request.kind->result->print_json)
+        matmul->request.kind->result->print_json(&matmul->product, &json);
     json_write_end(&json);
-}
-
-static void print_search(const struct matmul *matmul)
-{
-    const struct block *block = &matmul->operands.block;
-    const uint64_t count = matmul->product.matches.count;
-
-    printf("%s: %" PRIu64 " %s match%s for %" PRIu64 " x %" PRIu64, matmul->args->out, count,
-           matmul->request.metric, count == 1 ? "" : "es", block->m, block->k);
-    if (!block->symmetric)
-        printf(" among %" PRIu64 " x %" PRIu64, block->n, block->k);
-}
-
-static void print_arithmetic(const struct matmul *matmul)
-{
-    const struct nn_npy_layout *c = &matmul->operands.result;
-    const size_t *a = matmul->operands.views[BLOCK_A].shape;
-    const size_t *b = matmul->operands.views[BLOCK_B].shape;
-
-    if (c->rank == 2)
-        printf("%s %zu x %zu", matmul->args->out, c->rows, c->cols);
-    else if (c->rank == 1)
-        printf("%s, a vector of %zu", matmul->args->out, c->rows * c->cols);
-    else
-        printf("%s, a scalar", matmul->args->out);
-    printf(": %s of %zu x %zu and %zu x %zu%s", matmul->request.op, a[0], a[1], b[0], b[1],
-           matmul->operands.block.f64 ? " as float64" : "");
 }
 
 static void print_line(const struct matmul *matmul)
@@ -74,10 +47,7 @@ static void print_line(const struct matmul *matmul)
     const struct product_status *status = &matmul->tracker.status;
     const uint32_t nodes = matmul->outcome.helped;
 
-    if (matmul->request.kind == BLOCK_SEARCH)
-        print_search(matmul);
-    else
-        print_arithmetic(matmul);
+    matmul->request.kind->result->print(&matmul->product, matmul->args->out);
     printf(" in %.4g s, %.2f GFLOP/s, %.1f MB moved, ", status->seconds, status->gflops,
            (double)matmul->bytes_moved * 1e-6);
     if (nodes > 0)
@@ -105,7 +75,7 @@ static void compare_with_local(struct matmul *matmul)
                 local_s);
     /* With order n, sending A and B takes 2 n^2 * 4 / link, and computing here 2 n^3 / speed.  In
      * float64 both take twice as long. */
-    if (block->op == BLOCK_MULTIPLY && load->seconds >= explained_s && load->link_rate > 0 &&
+    if (shape_op_of(block)->has_slices && load->seconds >= explained_s && load->link_rate > 0 &&
         strcmp(tracker->status.limit.kind, "network") == 0)
         text_append(text, sizeof text,
                     "; at %.3g MB/s, no cluster pays for n x n matrices below about n = %.0f",
@@ -116,18 +86,10 @@ static void compare_with_local(struct matmul *matmul)
 void matmul_summarize(struct matmul *matmul)
 {
     const struct product_load *load = &matmul->tracker.load;
+    const struct result_op *result = matmul->request.kind->result;
 
-    if (matmul->product.rounded && matmul->request.kind == BLOCK_SEARCH) {
-        progress_say(&matmul->progress, "warning: the rows are compared as float64, so integers "
-                                        "above 9007199254740992 are rounded");
-    } else if (matmul->product.rounded) {
-        progress_say(
-            &matmul->progress,
-            matmul->operands.block.f64
-                ? "warning: the result is float64, so integers above 9007199254740992 are rounded"
-                : "warning: the result is float32, so integers above 16777216 are rounded; use "
-                  "--dtype float64");
-    }
+    if (matmul->product.rounded)
+        progress_say(&matmul->progress, result->rounding_warnings[matmul->operands.block.f64]);
     if (matmul->args->json)
         print_json(matmul);
     else

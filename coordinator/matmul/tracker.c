@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/tracker.h>
 
+#include <cluster/proto/ops/op.h>
 #include <cluster/util/cpus.h>
 
 #include <math.h>
@@ -15,13 +16,13 @@ void tracker_init(struct tracker *tracker, const struct operation *operation, ui
     const double share = (double)resumed / (double)tiles;
     /* The speed counts both triangles of a symmetric block, so that it is 2 m n k over the time. */
     const double product_flops = 2 * (double)block->m * (double)block->n * (double)block->k;
-    const double flops = block->op == BLOCK_COMBINE ? (double)block->n : product_flops;
+    const double flops = shape_op_of(block)->has_factors ? product_flops : (double)block->n;
     const bool is_standalone = args->where == WHERE_STANDALONE;
 
     *tracker = (struct tracker){
         .operation = operation,
         .flops = flops * (1 - share),
-        .status = {.is_search = block->op == BLOCK_SEARCH,
+        .status = {.is_search = operation->matches.add != NULL,
                    .done = resumed,
                    .blocks = tiles,
                    .progress = share,

@@ -26,7 +26,6 @@ int match_store_open(struct match_store **out, const struct match_store_config *
     const struct block *block = &config->block;
     const struct record_file file = {config->fd, config->is_cancelled, config->context};
 
-    assert(block->op == BLOCK_SEARCH);
     if (block->search.top > MATCH_STORE_TOP_MAX)
         return EINVAL;
     struct match_store *store = calloc(1, sizeof *store);
