@@ -47,7 +47,7 @@ pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
 add_library(coordinator_store STATIC store/npz_writer.c store/product_dir.c store/tile_journal.c
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
   store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
-  store/cache_directory.c store/run_index.c store/stored_run.c
+  store/cache_directory.c store/run_index.c store/stored_run.c store/file_system.c store/tile_file.c
   store/group_files.c store/group_work.c store/matrix_file.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options PkgConfig::ZIP m)
@@ -59,7 +59,7 @@ target_link_libraries(coordinator_decisions PUBLIC coordinator_store coordinator
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
 add_library(coordinator_search STATIC search/match_log.c search/match_sort.c search/match_store.c
-  search/record_file.c search/survey.c search/top_row.c search/top_table.c)
+  search/record_file.c search/survey.c search/top_row.c search/top_table.c search/top_verify.c)
 target_compile_definitions(coordinator_search PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_search PUBLIC coordinator_store coordinator_core PRIVATE gradwire_options Threads::Threads)
 set_source_files_properties(search/survey.c PROPERTIES COMPILE_OPTIONS -O3)
@@ -83,7 +83,8 @@ add_library(coordinator_run STATIC
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
   matmul/ops/matches.c matmul/ops/matrix.c matmul/ops/product.c matmul/ops/search.c matmul/ops/sum.c
-  matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c)
+  matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c
+  matmul/work_choice.c)
 # This vectorizes the search for integers that were rounded.
 set_source_files_properties(matmul/stored_product.c PROPERTIES COMPILE_OPTIONS -O3)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/earlier_work.h>
 
+#include <blocks/kernel.h>
 #include <blocks/tile_compute.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
@@ -10,12 +11,18 @@
 #include <coordinator/store/text_file.h>
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 enum { ANNOUNCED_LEN = 1 << 30 }; /* reading this much of an input is a noticeable wait */
+
+/* What a directory says about its work. */
+struct description {
+    struct tile_plan plan; /* without a plan's file, all but the head is zero */
+    struct input_digests digests;
+    bool has_head, has_plan, has_digests;
+};
 
 /* ---------- the head of a journal ---------- */
 
@@ -58,33 +65,34 @@ static uint64_t hash_tiling(const struct result_op *result, const struct block *
 }
 
 /* Plans the block as if nothing were done. */
-static bool plan(struct earlier_work *work, const struct block *block)
+static bool plan(struct earlier_work *work, const struct block *block, struct tiling tiling)
 {
-    struct tile_journal_head *head = &work->head;
+    struct tile_journal_head *head = &work->plan.head;
     int err = 0;
 
     work->block = *block;
-    work->tiling = plan_exact(block);
-    *head = (struct tile_journal_head){
-        .options = hash_options(work->request, block),
-        .tiling = hash_tiling(work->request->kind->result, block, work->tiling),
-        .tiles = tiling_count(block, work->tiling)};
+    work->plan = (struct tile_plan){.tiling = tiling};
+    *head = (struct tile_journal_head){.options = hash_options(work->request, block),
+                                       .tiling =
+                                           hash_tiling(work->request->kind->result, block, tiling),
+                                       .tiles = tiling_count(block, tiling)};
     for (size_t i = 0; i < 2; i++) {
         const struct input_file *file = work->operands->views[i].file;
 
         head->inputs[i] = input_file_identity(file);
         work->digests.inputs[i] = (struct input_digest){.file_len = (uint64_t)file->opened.st_size};
     }
-    if (dispatch_op_of(block)->depends_on_kernel)
+    if (dispatch_op_of(block)->depends_on_kernel) {
         err =
             block->only_gemm ? nn_product_fingerprint(&head->blas) : tile_fingerprint(&head->blas);
+        text_format(work->plan.kernel, sizeof work->plan.kernel, "%s", nn_blas_kernel());
+    }
     tile_journal_seal(head);
 
-    free(work->was_stored);
-    work->was_stored = calloc(head->tiles, sizeof *work->was_stored);
-    work->resumed = work->store_len = 0;
-    work->rounded = false;
-    if (err < 0 || !work->was_stored)
+    earlier_work_close(work);
+    work->stored = (struct stored_tiles){calloc(head->tiles, sizeof(bool)),
+                                         calloc(head->tiles, sizeof(uint64_t))};
+    if (err < 0 || !work->stored.is_stored || !work->stored.flags)
         return failure_set(work->failure, EXIT_OTHER, "not enough memory for the tiles");
     return true;
 }
@@ -101,6 +109,24 @@ static struct block block_for(const struct earlier_work *work, const struct tile
         old->options == hash_options(work->request, &released))
         return released;
     return work->operands->block;
+}
+
+/* Work keeps the tiles with which it began.  Without a plan's file, the head's hash tells them. */
+static struct tiling tiling_for(const struct earlier_work *work, const struct block *block,
+                                const struct tile_plan *old)
+{
+    const struct tiling candidates[] = {old->tiling, plan_released(block)};
+
+    for (size_t i = 0; i < sizeof candidates / sizeof *candidates; i++) {
+        const struct tiling tiling = candidates[i];
+        const bool fits = tiling.batch == 1 && tiling.m <= block->m && tiling.n <= block->n &&
+                          (!block->symmetric || tiling.m == tiling.n);
+
+        if (fits && tiling_count(block, tiling) == old->head.tiles &&
+            hash_tiling(work->request->kind->result, block, tiling) == old->head.tiling)
+            return tiling;
+    }
+    return plan_exact(block);
 }
 
 /* ---------- obstacles: each function returns what keeps the tiles from being used, or NULL
@@ -136,22 +162,17 @@ static bool has_digest(struct earlier_work *work, size_t side, const struct inpu
 
 /* A digest counts even against equal metadata, because FAT has no status change time that would
  * reveal a file that was overwritten with its modification time preserved. */
-static const char *compare_inputs(struct earlier_work *work, const struct tile_journal_head *old)
+static const char *compare_inputs(struct earlier_work *work, const struct description *old)
 {
     static const char *const changed[] = {"the first input has changed",
                                           "the second input has changed"};
     static const char *const unknown[] = {
         "the first input has changed, or got new timestamps before it had been hashed",
         "the second input has changed, or got new timestamps before it had been hashed"};
-    struct input_digests saved;
-    FILE *file = text_file_open(work->dir->fd, PRODUCT_DIGESTS);
+    const struct input_digests saved = old->has_digests ? old->digests : work->digests;
 
-    if (!file || !tile_journal_read_digests(file, old, &saved))
-        saved = work->digests;
-    if (file)
-        fclose(file);
     for (size_t i = 0; i < 2; i++) {
-        const bool is_known = old->inputs[i] == work->head.inputs[i] ||
+        const bool is_known = old->plan.head.inputs[i] == work->plan.head.inputs[i] ||
                               input_digest_is_complete(&saved.inputs[i]) ||
                               input_file_has_stamp(work->operands->views[i].file, saved.stamps[i]);
 
@@ -163,94 +184,162 @@ static const char *compare_inputs(struct earlier_work *work, const struct tile_j
     return NULL;
 }
 
-static const char *compare_heads(struct earlier_work *work, const struct tile_journal_head *old)
+static const char *restore_kernel(struct earlier_work *work, const struct tile_plan *old)
 {
-    const struct tile_journal_head *head = &work->head;
-    const struct result_op *result = work->request->kind->result;
-    const char *obstacle = compare_inputs(work, old);
+    char text[MATMUL_WHY_MAX];
 
-    if (obstacle)
-        return obstacle;
-    if (old->options != head->options)
-        return result->changed_options;
-    if (old->tiling != head->tiling || old->tiles != head->tiles)
-        return "this release cuts the matrices differently";
-    if (old->blas != head->blas)
-        return "this BLAS kernel rounds differently";
-    if (work->checks && result->are_checked && !result->are_checked(work->dir))
-        return "a run without --check has written to it";
+    if (!kernel_restore(old->kernel, old->head.blas, work->block.only_gemm))
+        return "every BLAS kernel of this machine rounds differently";
+    text_format(text, sizeof text,
+                "using the kernel %s instead of %s, to round as the finished tiles do",
+                nn_blas_kernel(), work->plan.kernel);
+    progress_say(work->progress, text);
+    text_format(work->plan.kernel, sizeof work->plan.kernel, "%s", nn_blas_kernel());
     return NULL;
 }
 
-/* A checked run does not take over unchecked tiles, so checked records always come first, and the
- * usable ones are a prefix of the journal. */
-static const char *read_records(struct earlier_work *work, FILE *journal)
+static const char *compare(struct earlier_work *work, const struct product_dir *dir,
+                           const struct description *old)
 {
-    struct tile_record record;
-    bool has_unchecked = false;
+    const struct tile_journal_head *head = &work->plan.head, *old_head = &old->plan.head;
+    const struct result_op *result = work->request->kind->result;
 
-    while (tile_journal_read_record(journal, &work->head, &record) &&
-           !work->was_stored[record.idx]) {
-        has_unchecked = work->checks && !(record.flags & TILE_CHECKED);
-        if (has_unchecked)
-            break;
-        if (record.flags & TILE_ROUNDED)
-            work->rounded = true;
-        if (record.flags >> TILE_STORE_LEN_SHIFT > work->store_len)
-            work->store_len = record.flags >> TILE_STORE_LEN_SHIFT;
-        work->was_stored[record.idx] = true;
-        work->resumed++;
-    }
-    if (work->resumed > 0 || has_unchecked) {
-        text_format(work->note, sizeof work->note,
-                    "resuming from %.400s: %" PRIu64 " of %" PRIu64 " tiles are done%s",
-                    work->dir->path, work->resumed, work->head.tiles,
-                    has_unchecked ? "; those from a run without --check are computed again" : "");
-    }
-    return work->request->kind->result->has_files(work)
-               ? NULL
-               : "one of its files is missing or truncated";
-}
-
-/* The answer means nothing if the failure is set. */
-static const char *read_journal(struct earlier_work *work, FILE *journal)
-{
-    struct tile_journal_head old;
-
-    if (!tile_journal_read_head(journal, &old))
-        return "its journal is damaged";
-    const struct block block = block_for(work, &old);
-    if (!plan(work, &block))
-        return NULL;
-    const char *obstacle = compare_heads(work, &old);
+    if (old_head->options != head->options)
+        return result->changed_options;
+    if (work->checks && result->are_checked && !result->are_checked(dir))
+        return "a run without --check has written to it";
+    const char *obstacle = compare_inputs(work, old);
     if (obstacle)
         return obstacle;
-    work->head = old;
-    return read_records(work, journal);
+    if (old_head->tiling != head->tiling || old_head->tiles != head->tiles)
+        return "this release cuts the matrices differently";
+    return old_head->blas == head->blas ? NULL : restore_kernel(work, &old->plan);
 }
 
-bool earlier_work_find(struct earlier_work *work)
-{
-    const struct product_dir *dir = work->dir;
+/* ---------- reading; an int is 0 or an errno, and damage is no error ---------- */
 
-    if (lseek(dir->journal, 0, SEEK_END) <= (off_t)sizeof work->head)
-        return plan(work, &work->operands->block);
-    FILE *journal = text_file_open(dir->fd, PRODUCT_JOURNAL);
-    if (!journal)
-        return failure_set(work->failure, EXIT_OTHER, "%.400s: cannot be read: %s", dir->path,
-                           strerror(errno));
-    const char *obstacle = read_journal(work, journal);
+static int error_of(FILE *file)
+{
+    if (!ferror(file))
+        return 0;
+    return errno != 0 ? errno : EIO;
+}
+
+/* NULL is a file that could not be opened. */
+static int close_optional(FILE *file)
+{
+    if (!file)
+        return errno == ENOENT ? 0 : errno;
+    const int err = error_of(file);
+    fclose(file);
+    return err;
+}
+
+static int read_description(const struct product_dir *dir, FILE *journal, struct description *out)
+{
+    struct tile_plan plan;
+
+    *out = (struct description){.has_head = false};
+    out->has_head = tile_journal_read_head(journal, &out->plan.head);
+    if (ferror(journal))
+        return error_of(journal);
+
+    FILE *file = text_file_open(dir->fd, PRODUCT_PLAN);
+    out->has_plan = file && tile_journal_read_plan(file, &plan) &&
+                    (!out->has_head || plan.head.checksum == out->plan.head.checksum);
+    if (out->has_plan)
+        out->plan = plan;
+    const int err = close_optional(file);
+    if (err)
+        return err;
+
+    file = text_file_open(dir->fd, PRODUCT_DIGESTS);
+    out->has_digests = file && tile_journal_read_digests(file, &out->plan.head, &out->digests);
+    return close_optional(file);
+}
+
+/* A tile that --check has computed again has two records, and the later one counts. */
+static int read_records(struct earlier_work *work, FILE *journal, const struct description *old)
+{
+    struct tile_record record;
+    uint64_t intact = 0, summarized = 0;
+
+    work->plan.head = old->plan.head;
+    for (; tile_journal_read_record(journal, &work->plan.head, &record); intact++) {
+        work->recorded += !work->stored.is_stored[record.idx];
+        work->stored.is_stored[record.idx] = true;
+        work->stored.flags[record.idx] = record.flags;
+        summarized += (record.flags & TILE_SUMMARIZED) != 0;
+    }
+    if (ferror(journal))
+        return error_of(journal);
+    const uint64_t records_len = (uint64_t)ftello(journal) - sizeof work->plan.head;
+    work->has_damaged_journal = !old->has_head || intact < records_len / sizeof record;
+    work->is_tidy = old->has_head && old->has_plan && summarized == work->recorded &&
+                    records_len == work->recorded * sizeof record;
+    return 0;
+}
+
+/* It may also set the failure. */
+static int read_work(struct earlier_work *work, const struct product_dir *dir, FILE *journal)
+{
+    struct description old;
+    const int err = read_description(dir, journal, &old);
+
+    if (err)
+        return err;
+    if (!old.has_head && !old.has_plan) {
+        work->obstacle = "its journal is damaged, or from a later release";
+        return 0;
+    }
+    const struct block block = block_for(work, &old.plan.head);
+    if (!plan(work, &block, tiling_for(work, &block, &old.plan)))
+        return 0;
+    work->obstacle = compare(work, dir, &old);
+    return work->obstacle ? 0 : read_records(work, journal, &old);
+}
+
+/* A duplicate is the same open file as the one that has the lock, which no share can refuse. */
+static int read_journal(struct earlier_work *work, const struct product_dir *dir)
+{
+    const off_t len = lseek(dir->journal, 0, SEEK_END);
+
+    if (len < 0 || lseek(dir->journal, 0, SEEK_SET) < 0)
+        return errno;
+    if ((size_t)len < sizeof(struct tile_journal_head) + sizeof(struct tile_record))
+        return 0;
+    const int fd = fcntl(dir->journal, F_DUPFD_CLOEXEC, 0);
+    if (fd < 0)
+        return errno;
+    FILE *journal = fdopen(fd, "r");
+    if (!journal) {
+        close(fd);
+        return ENOMEM;
+    }
+    const int err = read_work(work, dir, journal);
     fclose(journal);
+    return err;
+}
+
+bool earlier_work_find(struct earlier_work *work, const struct product_dir *dir)
+{
+    const struct block *block = &work->operands->block;
+
+    work->recorded = 0;
+    work->is_tidy = work->has_damaged_journal = false;
+    work->obstacle = NULL;
+    const int err = read_journal(work, dir);
+    if (err)
+        failure_set(work->failure, EXIT_OTHER, "%.400s: cannot be read: %s", dir->path,
+                    strerror(err));
     if (failure_text(work->failure))
         return false;
-    if (obstacle)
-        return earlier_work_discard(work, obstacle);
-    return work->resumed > 0 || plan(work, &work->operands->block);
+    return work->recorded > 0 || plan(work, block, plan_exact(block));
 }
 
-bool earlier_work_discard(struct earlier_work *work, const char *reason)
+void earlier_work_close(struct earlier_work *work)
 {
-    text_format(work->note, sizeof work->note,
-                "discarding the unfinished work in %.400s, because %s", work->dir->path, reason);
-    return plan(work, &work->operands->block);
+    free(work->stored.is_stored);
+    free(work->stored.flags);
+    work->stored = (struct stored_tiles){NULL, NULL};
 }

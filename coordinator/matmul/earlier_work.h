@@ -2,37 +2,36 @@
 #ifndef COORDINATOR_MATMUL_EARLIER_WORK_H
 #define COORDINATOR_MATMUL_EARLIER_WORK_H
 
-/* Decides how a run cuts its block, and which tiles of an earlier process it can use.  It changes
- * no file. */
+/* Decides how a run cuts its block, and which tiles an earlier process has recorded for it.  It
+ * changes no file. */
 
 #include <coordinator/driver/progress.h>
 #include <coordinator/matmul/operands.h>
 
-/* The owner zeroes it, fills in the first group, which is borrowed, and frees `was_stored`. */
+/* The owner zeroes it, and fills in the first group, which is borrowed. */
 struct earlier_work {
     const struct matmul_request *request;
     const struct operands *operands;
-    const struct product_dir *dir;
     struct progress *progress;
     struct failure *failure;
     bool checks;
 
     /* The operands' block, or its form in release 0.5.0 if that release began the work. */
     struct block block;
-    struct tiling tiling;
-    struct tile_journal_head head; /* the earlier one if any tile is resumed */
+    struct tile_plan plan; /* the earlier one if any tile is recorded */
     struct input_digests digests;
-    bool *was_stored;   /* (head.tiles) */
-    uint64_t resumed;   /* the first records of the journal */
-    uint64_t store_len; /* of a search: the part of its store that holds those tiles */
-    bool rounded;
-    char note[MATMUL_WHY_MAX]; /* what becomes of the work; "": there is none */
+    struct stored_tiles stored; /* not yet verified */
+    uint64_t recorded;
+    /* The plan is intact, and the journal has nothing but one summarized record for each tile. */
+    bool is_tidy;
+    bool has_damaged_journal;
+    const char *obstacle; /* NULL, or why the directory's work is not for this run */
 };
 
-/* After nn_blas_open.  false: the failure is set. */
-bool earlier_work_find(struct earlier_work *work);
+/* After nn_blas_open.  Without tiles to resume, it plans a fresh run.  It may be repeated for a
+ * different directory.  false: the failure is set. */
+bool earlier_work_find(struct earlier_work *work, const struct product_dir *dir);
 
-/* Gives up what was found, and plans a fresh run.  Fails likewise. */
-bool earlier_work_discard(struct earlier_work *work, const char *reason);
+void earlier_work_close(struct earlier_work *work);
 
 #endif

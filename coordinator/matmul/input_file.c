@@ -48,7 +48,6 @@ static bool is_same_version(const struct stat *a, const struct stat *b)
 
 static bool report_change(const struct input_file *file)
 {
-    file->failure->blames_input = true;
     return failure_set(file->failure, EXIT_USAGE, "%.400s: changed while it was being read",
                        file->path);
 }
@@ -98,7 +97,7 @@ uint64_t input_file_converted_len(const struct input_file *file)
     return file->is_table ? file->layout.rows * file->layout.cols * file->layout.item : 0;
 }
 
-bool input_file_convert(struct input_file *file, const struct product_dir *dir)
+bool input_file_convert(struct input_file *file, const struct product_dir *dir, const char *name)
 {
     const size_t count = file->layout.rows * file->layout.cols, item = file->layout.item;
     double values[CONVERTED_AT_ONCE];
@@ -106,8 +105,8 @@ bool input_file_convert(struct input_file *file, const struct product_dir *dir)
 
     if (!file->is_table)
         return true;
-    file->converted_fd = product_dir_file(dir, PRODUCT_SCRATCH, O_CREAT | O_TRUNC);
-    int err = file->converted_fd < 0 || unlinkat(dir->fd, PRODUCT_SCRATCH, 0) < 0 ? errno : 0;
+    file->converted_fd = product_dir_file(dir, name, O_CREAT | O_TRUNC);
+    int err = file->converted_fd < 0 ? errno : 0;
     const struct matrix_file converted =
         matrix_file_flat(file->converted_fd, item == sizeof(double), count);
 

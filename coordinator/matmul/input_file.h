@@ -33,7 +33,7 @@ void input_file_close(struct input_file *file);
 
 /* The disk space that the conversion needs, and the conversion.  A .npy file needs none. */
 uint64_t input_file_converted_len(const struct input_file *file);
-bool input_file_convert(struct input_file *file, const struct product_dir *dir);
+bool input_file_convert(struct input_file *file, const struct product_dir *dir, const char *name);
 
 /* A hash of the metadata.  It changes when the file is written or replaced, and on some file
  * systems also at a remount. */

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/journal_writer.h>
 
+#include <coordinator/store/matrix_file.h>
+
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <time.h>
@@ -15,6 +18,7 @@ struct journal_writer {
     struct tile_journal_head head;
     int tiles_fd;
     pthread_t thread;
+    off_t start;       /* of its first record in the file */
     uint64_t recorded; /* the thread's own */
 
     pthread_mutex_t mutex; /* for the rest */
@@ -25,17 +29,49 @@ struct journal_writer {
     struct tile_record records[]; /* (head.tiles); those below `added` no longer change */
 };
 
-static int append(int fd, const void *bytes, size_t len)
+/* It is not synced, because the same release finds the plan again from the head's hashes. */
+static int write_plan(const struct product_dir *dir, struct tile_plan plan)
 {
-    for (size_t done = 0; done < len;) {
-        const ssize_t written = write(fd, (const char *)bytes + done, len - done);
+    const int fd = product_dir_file(dir, PRODUCT_PLAN, O_CREAT);
 
-        if (written >= 0)
-            done += (size_t)written;
-        else if (errno != EINTR)
-            return errno;
-    }
-    return 0;
+    if (fd < 0)
+        return errno;
+    tile_journal_seal_plan(&plan);
+    const int err = matrix_file_write_bytes(fd, &plan, sizeof plan, 0);
+    return close(fd) < 0 && !err ? errno : err;
+}
+
+/* The journal is also the lock, so it is overwritten instead of replaced.  A crash meanwhile leaves
+ * a mixture of old and new records, which are all verified again. */
+static int replace_records(int journal, const struct tile_journal_head *head,
+                           const struct stored_tiles *stored)
+{
+    struct tile_record *records = calloc(head->tiles, sizeof *records);
+    size_t count = 0;
+
+    if (!records)
+        return ENOMEM;
+    for (uint64_t idx = 0; idx < head->tiles; idx++)
+        if (stored->is_stored[idx])
+            records[count++] = tile_journal_record(head, idx, stored->flags[idx]);
+    const size_t len = count * sizeof *records;
+    const int err = matrix_file_write_bytes(journal, records, len, sizeof *head);
+    free(records);
+    if (err)
+        return err;
+    return ftruncate(journal, (off_t)(sizeof *head + len)) < 0 || fdatasync(journal) < 0 ? errno
+                                                                                         : 0;
+}
+
+int journal_writer_reset(const struct product_dir *dir, const struct tile_plan *plan,
+                         const struct stored_tiles *stored)
+{
+    const bool is_new = lseek(dir->journal, 0, SEEK_END) == 0;
+    int err = matrix_file_write_bytes(dir->journal, &plan->head, sizeof plan->head, 0);
+
+    if (!err && !is_new)
+        err = replace_records(dir->journal, &plan->head, stored);
+    return err ? err : write_plan(dir, *plan);
 }
 
 static int record_until(struct journal_writer *writer, uint64_t end)
@@ -46,8 +82,9 @@ static int record_until(struct journal_writer *writer, uint64_t end)
         return 0;
     if (fdatasync(writer->tiles_fd) < 0 || (first == 0 && !product_dir_sync(writer->dir)))
         return errno;
-    const int err = append(writer->dir->journal, &writer->records[first],
-                           (end - first) * sizeof *writer->records);
+    const int err = matrix_file_write_bytes(
+        writer->dir->journal, &writer->records[first], (end - first) * sizeof *writer->records,
+        writer->start + (off_t)(first * sizeof *writer->records));
     if (err)
         return err;
     writer->recorded = end;
@@ -102,7 +139,8 @@ int journal_writer_open(struct journal_writer **out, const struct product_dir *d
     pthread_cond_init(&writer->closing, &monotonic);
     pthread_condattr_destroy(&monotonic);
 
-    int err = lseek(dir->journal, 0, SEEK_END) == 0 ? append(dir->journal, head, sizeof *head) : 0;
+    writer->start = lseek(dir->journal, 0, SEEK_END);
+    int err = writer->start < 0 ? errno : 0;
     if (!err)
         err = pthread_create(&writer->thread, NULL, run, writer);
     if (err)

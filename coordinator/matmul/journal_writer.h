@@ -13,8 +13,13 @@
 
 struct journal_writer;
 
-/* Writes the head if the journal is empty.  `dir` and the file of the tiles are borrowed.  All
- * functions return 0 or an errno, and after an error nothing more is recorded. */
+/* All functions return 0 or an errno.  This one writes the plan, and makes the journal hold exactly
+ * these tiles. */
+int journal_writer_reset(const struct product_dir *dir, const struct tile_plan *plan,
+                         const struct stored_tiles *stored);
+
+/* Continues a journal that has no damaged or torn record.  `dir` and the file of the tiles are
+ * borrowed. After an error nothing more is recorded. */
 int journal_writer_open(struct journal_writer **out, const struct product_dir *dir,
                         const struct tile_journal_head *head, int tiles_fd);
 

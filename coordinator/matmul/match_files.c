@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 /* No disk holds this many, and their bytes still fit 64 bits. */
@@ -21,13 +20,6 @@ uint64_t match_files_len(const struct product_dir *dir, const struct block *bloc
                                                         : match_formats_npz_len(block, count);
 
     return match_store_disk_len(block, count) + output_len;
-}
-
-bool match_files_exist(const struct product_dir *dir, uint64_t store_len)
-{
-    struct stat info;
-
-    return fstatat(dir->fd, PRODUCT_MATCHES, &info, 0) == 0 && (uint64_t)info.st_size >= store_len;
 }
 
 bool match_files_are_checked(const struct product_dir *dir)
@@ -55,7 +47,7 @@ static bool is_stopped(void *context)
 }
 
 int match_files_open(struct match_files *files, const struct product_dir *dir,
-                     const struct block *block, uint64_t store_len, bool checks)
+                     const struct block *block, const struct tile_plan *plan, bool checks)
 {
     *files = (struct match_files){.dir = dir, .block = *block, .fd = -1, .scratch_fd = -1};
     const int err = set_checked(dir, checks);
@@ -64,13 +56,14 @@ int match_files_open(struct match_files *files, const struct product_dir *dir,
     files->fd = product_dir_file(dir, PRODUCT_MATCHES, O_CREAT);
     if (files->fd < 0)
         return errno;
-    files->scratch_fd = product_dir_file(dir, PRODUCT_SCRATCH, O_CREAT | O_TRUNC);
-    if (files->scratch_fd < 0 || unlinkat(dir->fd, PRODUCT_SCRATCH, 0) < 0)
+    files->scratch_fd = product_dir_file(dir, PRODUCT_SORTED, O_CREAT | O_TRUNC);
+    if (files->scratch_fd < 0)
         return errno;
     const struct match_store_config config = {.block = *block,
                                               .fd = files->fd,
                                               .scratch_fd = files->scratch_fd,
-                                              .synced_len = store_len,
+                                              .tiling = plan->tiling,
+                                              .salt = tile_journal_salt(&plan->head),
                                               .is_cancelled = is_stopped};
     return match_store_open(&files->store, &config);
 }

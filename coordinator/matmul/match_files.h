@@ -20,17 +20,14 @@ struct match_files {
 /* The most disk space that they and the output take for this number of matches. */
 uint64_t match_files_len(const struct product_dir *dir, const struct block *block, double matches);
 
-/* Has an earlier process left a store of at least this length? */
-bool match_files_exist(const struct product_dir *dir, uint64_t store_len);
-
 /* Have only runs with --check written to the store?  The journal cannot tell, because a tile is
  * merged into the store before it is recorded, and cannot be taken out again. */
 bool match_files_are_checked(const struct product_dir *dir);
 
 /* Keeps what the store holds.  With `checks`, it must be checked or absent.  `dir` is borrowed.
- * EIO: less than `store_len` is intact.  Close them even after a failure. */
+ * Close them even after a failure. */
 int match_files_open(struct match_files *files, const struct product_dir *dir,
-                     const struct block *block, uint64_t store_len, bool checks);
+                     const struct block *block, const struct tile_plan *plan, bool checks);
 void match_files_close(struct match_files *files);
 
 /* Replaces the output by the complete result.  ECANCELED: the user has stopped the command. */

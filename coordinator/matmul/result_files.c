@@ -3,16 +3,27 @@
 
 #include <cluster/runtime/process.h>
 #include <coordinator/matmul/output_file.h>
+#include <coordinator/store/matrix_file.h>
 
 #include <errno.h>
 #include <fcntl.h>
 #include <float.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-enum { PRINTED_AT_ONCE = 8192 }; /* elements */
+enum {
+    PRINTED_AT_ONCE = 8192, /* elements */
+    SHORT_ROW_LEN = 128 << 10,
+    UNPACKED_LEN = 16 << 20,     /* at once */
+    UNPACKED_ROW_LEN = 512 << 10 /* so that a read still takes 32 rows of a tile */
+};
+
+static size_t smaller(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
 
 static bool is_f64(const struct result_files *files)
 {
@@ -29,9 +40,22 @@ static uint64_t npy_len(const struct result_files *files)
     return NN_NPY_HEADER_LEN + elements(files) * files->layout.item;
 }
 
-static uint64_t sums_len(const struct result_files *files)
+static uint64_t segments(const struct result_files *files)
 {
-    return files->segments > 1 ? files->segments * elements(files) * files->layout.item : 0;
+    return tiling_segments(&files->block, files->tiling);
+}
+
+static bool has_tiles_apart(const struct result_files *files)
+{
+    return files->is_packed || segments(files) > 1;
+}
+
+bool result_files_have_short_rows(const struct result_files *files)
+{
+    const struct tiling tiling = files->tiling;
+
+    return tiling.m > 1 && tiling.n < files->block.n &&
+           tiling.n * files->layout.item < SHORT_ROW_LEN;
 }
 
 uint64_t result_files_len(const struct result_files *files)
@@ -39,71 +63,155 @@ uint64_t result_files_len(const struct result_files *files)
     const char *longest_cell = is_f64(files) ? "-1.2345678901234567e-308," : "-1.23456789e-38,";
     const uint64_t csv_len =
         output_file_is_csv(files->dir) ? elements(files) * strlen(longest_cell) : 0;
+    const uint64_t tiles_len =
+        has_tiles_apart(files) ? segments(files) * elements(files) * files->layout.item : 0;
 
-    return npy_len(files) + sums_len(files) + csv_len;
+    return npy_len(files) + tiles_len + csv_len;
 }
 
-static bool has_len(const struct result_files *files, const char *name, uint64_t len)
+int result_files_open(struct result_files *files)
 {
-    struct stat info;
+    files->tiles = files->c =
+        (struct tile_file){.fd = -1,
+                           .offset = NN_NPY_HEADER_LEN,
+                           .matrices = 1,
+                           .rows = files->block.m,
+                           .row_len = files->block.n * files->layout.item,
+                           .tile_rows = files->tiling.m,
+                           .tile_row_len = files->tiling.n * files->layout.item};
+    files->tiles.matrices = segments(files);
+    files->hashes = calloc(tile_file_places(&files->tiles), sizeof *files->hashes);
+    if (!files->hashes)
+        return ENOMEM;
+    files->tiles.fd = files->c.fd = product_dir_file(files->dir, PRODUCT_RESULT, O_CREAT);
+    if (files->c.fd >= 0 && has_tiles_apart(files)) {
+        const char *name = files->is_packed ? PRODUCT_PACKED : PRODUCT_SUMS;
 
-    return fstatat(files->dir->fd, name, &info, 0) == 0 && (uint64_t)info.st_size == len;
-}
-
-bool result_files_exist(const struct result_files *files)
-{
-    return has_len(files, PRODUCT_RESULT, npy_len(files)) &&
-           (files->segments == 1 || has_len(files, PRODUCT_SUMS, sums_len(files)));
-}
-
-/* 0 or an errno.  posix_fallocate would write every block where this leaves a sparse file. */
-static int reserve(int fd, uint64_t len)
-{
-    int err;
-
-    do
-        err = fallocate(fd, 0, 0, (off_t)len) < 0 ? errno : 0;
-    while (err == EINTR);
-    if (err != EOPNOTSUPP && err != ENOSYS)
-        return err;
-    return ftruncate(fd, (off_t)len) < 0 ? errno : 0;
-}
-
-static bool open_array(const struct result_files *files, const char *name, uint64_t offset,
-                       uint64_t len, struct matrix_file *out)
-{
-    const int fd = product_dir_file(files->dir, name, O_CREAT);
-    const int err = fd < 0 ? errno : reserve(fd, len);
-
-    if (fd >= 0) {
-        *out = matrix_file_flat(fd, is_f64(files), (len - offset) / files->layout.item);
-        out->offset = offset;
+        files->tiles.offset = 0;
+        files->tiles.is_packed = files->is_packed;
+        files->tiles.fd = product_dir_file(files->dir, name, O_CREAT);
     }
-    if (err == ENOSPC || err == EDQUOT)
-        return failure_set(files->failure, EXIT_NOT_STARTED,
-                           "-o %.400s: cannot reserve %.3f MB: %s", files->dir->output,
-                           (double)len * 1e-6, strerror(err));
-    return output_file_check(files->dir, files->failure, err);
-}
-
-bool result_files_open(struct result_files *files)
-{
-    if (!open_array(files, PRODUCT_RESULT, NN_NPY_HEADER_LEN, npy_len(files), &files->c))
-        return false;
-    return files->segments == 1 ||
-           open_array(files, PRODUCT_SUMS, 0, sums_len(files), &files->sums);
+    return files->tiles.fd < 0 ? errno : 0;
 }
 
 void result_files_close(struct result_files *files)
 {
-    if (files->c.rank > 0)
+    if (!files->hashes)
+        return;
+    if (files->c.fd >= 0)
         close(files->c.fd);
-    if (files->sums.rank > 0)
-        close(files->sums.fd);
-    files->c.rank = files->sums.rank = 0;
+    if (files->tiles.fd >= 0 && has_tiles_apart(files))
+        close(files->tiles.fd);
+    free(files->hashes);
+    files->hashes = NULL;
 }
 
-/* ---------- publishing; the helpers return 0 or an errno ---------- */
+static _Atomic uint64_t *hash_of(const struct result_files *files, const struct panel *tile)
+{
+    return &files->hashes[tile_file_place_of(&files->tiles, tile)];
+}
+
+static int read_hash(struct result_files *files, const struct panel *tile, void *buffer)
+{
+    const int err = tile_file_read(&files->tiles, tile, buffer);
+
+    if (!err)
+        *hash_of(files, tile) = nn_hash64(buffer, panel_len(tile));
+    return err;
+}
+
+/* A tile of 0.5.0 or 0.6.0 has no checksum, and gets that of the bytes that are found. */
+static int verify_tile(struct result_files *files, const struct stored_tiles *stored, uint64_t idx,
+                       void *buffer)
+{
+    const struct tile tile = tiling_at(&files->block, files->tiling, idx);
+    const uint64_t recorded = stored->flags[idx];
+    int err = read_hash(files, &tile.panels[BLOCK_C], buffer);
+
+    if (!err && tile.block.mirrored)
+        err = read_hash(files, &tile.mirror, buffer);
+    if (err && err != ENODATA)
+        return err;
+    stored->flags[idx] = tile_flags_with_summary(recorded, result_files_summary(files, idx));
+    stored->is_stored[idx] =
+        !err && (recorded == stored->flags[idx] || !(recorded & TILE_SUMMARIZED));
+    return 0;
+}
+
+int result_files_verify(struct result_files *files, const struct stored_tiles *stored)
+{
+    const uint64_t tiles = tiling_count(&files->block, files->tiling);
+    void *buffer = malloc(files->tiles.tile_rows * files->tiles.tile_row_len);
+    int err = buffer ? 0 : ENOMEM;
+
+    for (uint64_t idx = 0; idx < tiles && !err; idx++)
+        if (stored->is_stored[idx])
+            err = process_stop_requested() ? ECANCELED : verify_tile(files, stored, idx, buffer);
+    free(buffer);
+    return err;
+}
+
+/* posix_fallocate would write every block where this leaves a sparse file. */
+static int reserve(const struct tile_file *file)
+{
+    const off_t len = (off_t)tile_file_len(file);
+    int err;
+
+    do
+        err = fallocate(file->fd, 0, 0, len) < 0 ? errno : 0;
+    while (err == EINTR);
+    if (err && err != EOPNOTSUPP && err != ENOSYS)
+        return err;
+    return ftruncate(file->fd, len) < 0 ? errno : 0;
+}
+
+int result_files_reserve(const struct result_files *files)
+{
+    const int err = reserve(&files->c);
+
+    return !err && has_tiles_apart(files) ? reserve(&files->tiles) : err;
+}
+
+int result_files_write_tile(struct result_files *files, const struct panel *tile, const void *bytes)
+{
+    *hash_of(files, tile) = nn_hash64(bytes, panel_len(tile));
+    return tile_file_write(&files->tiles, tile, bytes);
+}
+
+uint64_t result_files_summary(const struct result_files *files, uint64_t idx)
+{
+    const struct tile tile = tiling_at(&files->block, files->tiling, idx);
+    const uint64_t hashes[] = {*hash_of(files, &tile.panels[BLOCK_C]),
+                               tile.block.mirrored ? *hash_of(files, &tile.mirror) : 0};
+
+    return nn_hash64(hashes, sizeof hashes);
+}
+
+/* ---------- publishing ---------- */
+
+/* Copies packed tiles to C.  They stay unchanged, so an interrupted copy can be repeated. */
+static int unpack(const struct result_files *files)
+{
+    const size_t rows = files->c.rows, stride = files->c.row_len;
+    const size_t row_len_max = smaller(stride, UNPACKED_ROW_LEN);
+    const size_t rows_max = smaller(rows, UNPACKED_LEN / row_len_max);
+    void *buffer = malloc(rows_max * row_len_max);
+    int err = buffer ? 0 : ENOMEM;
+
+    for (size_t row = 0; row < rows && !err; row += rows_max) {
+        for (size_t at = 0; at < stride && !err; at += row_len_max) {
+            const struct panel panel = {row * stride + at, smaller(rows_max, rows - row),
+                                        smaller(row_len_max, stride - at), stride};
+
+            err = process_stop_requested() ? ECANCELED
+                                           : tile_file_read(&files->tiles, &panel, buffer);
+            if (!err)
+                err = tile_file_write(&files->c, &panel, buffer);
+        }
+    }
+    free(buffer);
+    return err;
+}
 
 /* The header comes last, so that no program takes an unfinished file for a matrix. */
 static int publish_npy(const struct result_files *files)
@@ -122,13 +230,15 @@ static int print_elements(void *context, FILE *csv)
     const struct result_files *files = context;
     const size_t count = elements(files), cols = files->layout.rank == 2 ? files->layout.cols : 1;
     const int digits = is_f64(files) ? DBL_DECIMAL_DIG : FLT_DECIMAL_DIG;
+    struct matrix_file c = matrix_file_flat(files->c.fd, is_f64(files), count);
     double values[PRINTED_AT_ONCE];
 
+    c.offset = files->c.offset;
     for (size_t done = 0; done < count; done += PRINTED_AT_ONCE) {
         const size_t part = count - done < PRINTED_AT_ONCE ? count - done : PRINTED_AT_ONCE;
         const size_t len = part * sizeof *values;
         const struct panel panel = {done * sizeof *values, 1, len, len};
-        const int err = matrix_file_read(&files->c, true, &panel, values);
+        const int err = matrix_file_read(&c, true, &panel, values);
 
         if (err)
             return err;
@@ -144,11 +254,13 @@ static int print_elements(void *context, FILE *csv)
     return 0;
 }
 
-bool result_files_publish(struct result_files *files)
+int result_files_publish(struct result_files *files)
 {
     const struct product_dir *dir = files->dir;
-    const int err = output_file_is_csv(dir) ? output_file_print(dir, print_elements, files)
-                                            : publish_npy(files);
+    const int err = files->is_packed && segments(files) == 1 ? unpack(files) : 0;
 
-    return output_file_check(dir, files->failure, err);
+    if (err)
+        return err;
+    return output_file_is_csv(dir) ? output_file_print(dir, print_elements, files)
+                                   : publish_npy(files);
 }

@@ -2,35 +2,48 @@
 #ifndef COORDINATOR_MATMUL_RESULT_FILES_H
 #define COORDINATOR_MATMUL_RESULT_FILES_H
 
-/* The files into which `matmul` writes tiles, and their way to the output's name.  Functions that
- * return false have set the failure. */
+/* The files into which `matmul` writes tiles, and their way to the output's name.  An int result is
+ * 0 or an errno, which is ECANCELED if the user has stopped the command. */
 
-#include <coordinator/matmul/failure.h>
-#include <coordinator/store/matrix_file.h>
 #include <coordinator/store/product_dir.h>
+#include <coordinator/store/tile_file.h>
+#include <coordinator/store/tile_journal.h>
 #include <nn/matrix_files.h>
 
 /* The owner zeroes it and fills in the first group. */
 struct result_files {
     const struct product_dir *dir;
-    struct failure *failure;
     struct nn_npy_layout layout;
-    uint64_t segments; /* with more than one, tiles go to the partial sums */
+    struct block block;
+    struct tiling tiling;
+    bool is_packed;
 
-    struct matrix_file c, sums; /* rank 0: not open */
+    struct tile_file c;
+    struct tile_file tiles;   /* the same as `c`, unless they are partial sums or packed */
+    _Atomic uint64_t *hashes; /* (tile_file_places); NULL: nothing is open */
 };
+
+/* Are the tiles' rows so short that a network share needs them packed? */
+bool result_files_have_short_rows(const struct result_files *files);
 
 /* The most disk space that they take. */
 uint64_t result_files_len(const struct result_files *files);
 
-/* Has an earlier process left them at their full lengths? */
-bool result_files_exist(const struct result_files *files);
-
-/* Keeps what they hold, and reserves their space.  Close them even after a failure. */
-bool result_files_open(struct result_files *files);
+/* Keeps what they hold.  Close them even after a failure. */
+int result_files_open(struct result_files *files);
 void result_files_close(struct result_files *files);
 
+int result_files_verify(struct result_files *files, const struct stored_tiles *stored);
+
+/* Gives them their full lengths, which hides a truncation from result_files_verify. */
+int result_files_reserve(const struct result_files *files);
+
+/* For any thread.  The summary follows the writes of a tile and its mirror image. */
+int result_files_write_tile(struct result_files *files, const struct panel *tile,
+                            const void *bytes);
+uint64_t result_files_summary(const struct result_files *files, uint64_t idx);
+
 /* Replaces the output by the complete result, atomically and durably. */
-bool result_files_publish(struct result_files *files);
+int result_files_publish(struct result_files *files);
 
 #endif

@@ -6,13 +6,20 @@
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/matmul/ops/op.h>
 #include <coordinator/matmul/output_file.h>
+#include <coordinator/matmul/work_choice.h>
 #include <coordinator/store/room.h>
 
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
-#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
+
+enum {
+    ROOM_TEXT_MAX = 128,
+    QUICKLY_PLANNED_TILES = 1 << 20,
+    ANNOUNCED_LEN = 1 << 30 /* verifying this much is a noticeable wait */
+};
 
 bool stored_product_check(const struct stored_product *product, int err)
 {
@@ -81,23 +88,23 @@ void stored_product_connect_factors(struct stored_product *product)
 static const char *on_stored(struct operation *operation, uint64_t idx)
 {
     struct stored_product *product = operation->context;
-    const uint64_t store_len =
-        result_op(product)->summarize ? result_op(product)->summarize(product) : 0;
-    const uint64_t flags = (product->checks ? TILE_CHECKED : 0U) |
-                           (product->rounded ? TILE_ROUNDED : 0U) |
-                           store_len << TILE_STORE_LEN_SHIFT;
+    const uint64_t marks =
+        (product->checks ? TILE_CHECKED : 0U) | (product->rounded ? TILE_ROUNDED : 0U);
+    const uint64_t flags =
+        tile_flags_with_summary(marks, result_op(product)->summarize(product, idx));
 
     stored_product_check(product, journal_writer_add(product->writer, idx, flags));
     return failure_text(product->failure);
 }
 
-static void plan_operation(struct stored_product *product, const struct block *block)
+static void plan_operation(struct stored_product *product, const struct block *block,
+                           struct tiling tiling)
 {
     struct operation *operation = &product->operation;
 
     operation->block = *block;
-    operation->tiling = plan_exact(block);
-    operation->was_stored = product->earlier.was_stored;
+    operation->tiling = tiling;
+    operation->was_stored = product->earlier.stored.is_stored;
     operation->where = OPERATION_NODES;
     operation->context = product;
     operation->stored = on_stored;
@@ -108,45 +115,141 @@ static void plan_operation(struct stored_product *product, const struct block *b
 
 /* ---------- before the first tile ---------- */
 
-/* What an earlier process has left is either used or removed, so its space counts as free. */
+/* What the directory holds is used again, so its space counts as free. */
+static bool find_room(const struct stored_product *product, uint64_t files_len,
+                      char why[ROOM_TEXT_MAX])
+{
+    const uint64_t held = product_dir_bytes(product->dir);
+    uint64_t needed =
+        files_len + sizeof(struct tile_journal_head) + product->tiles * sizeof(struct tile_record);
+
+    for (size_t i = 0; i < product->operands->files_count; i++)
+        needed += input_file_converted_len(&product->operands->files[i]);
+    return needed <= held || room_for(product->dir->path, needed - held, why, ROOM_TEXT_MAX);
+}
+
+bool stored_product_has_room(const struct stored_product *product, uint64_t files_len)
+{
+    char why[ROOM_TEXT_MAX];
+
+    return find_room(product, files_len, why);
+}
+
 bool stored_product_check_room(const struct stored_product *product, uint64_t files_len,
                                const char *advice)
 {
-    const uint64_t held = product_dir_bytes(product->dir);
-    const uint64_t needed =
-        files_len + sizeof(struct tile_journal_head) + product->tiles * sizeof(struct tile_record);
-    char room[128];
+    char why[MATMUL_WHY_MAX];
 
-    if (needed <= held || room_for(product->dir->path, needed - held, room, sizeof room))
+    if (find_room(product, files_len, why))
         return true;
+    if (product_dir_find_earlier(product->dir, UINT32_MAX) > 0)
+        text_append(why, sizeof why, "; deleting %.200s would free some", product->dir->earlier);
     return failure_set(product->failure, EXIT_NOT_STARTED, "-o %.300s: %s%s", product->dir->output,
-                       room, advice);
+                       why, advice);
 }
 
 static bool check_room_for_shapes(const struct stored_product *product)
 {
-    uint64_t len = result_op(product)->disk_len(product);
-    const char *advice = result_op(product)->csv_advice;
+    const char *advice = output_file_is_csv(product->dir) ? result_op(product)->csv_advice : "";
 
-    for (size_t i = 0; i < product->operands->files_count; i++)
-        len += input_file_converted_len(&product->operands->files[i]);
-    return stored_product_check_room(product, len, output_file_is_csv(product->dir) ? advice : "");
+    return stored_product_check_room(product, result_op(product)->disk_len(product), advice);
 }
 
-/* Adopts the plan of the earlier work, and cuts the journal down to the tiles that this process can
- * use.  Returns 0 or an errno. */
-int stored_product_take_over(struct stored_product *product)
+/* Finds the earlier work, and plans the operation for it. */
+static bool choose_plan(struct stored_product *product)
+{
+    struct earlier_work *earlier = &product->earlier;
+    const struct block *block = &product->operands->block;
+
+    *earlier = (struct earlier_work){.request = product->request,
+                                     .operands = product->operands,
+                                     .progress = product->progress,
+                                     .failure = product->failure,
+                                     .checks = product->checks};
+    /* Describing each tile of an impossibly large result would take hours. */
+    plan_operation(product, block, plan_exact(block));
+    if (product->tiles > QUICKLY_PLANNED_TILES && !check_room_for_shapes(product))
+        return false;
+    if (!work_choice_make(earlier, product->dir))
+        return false;
+    plan_operation(product, &earlier->block, earlier->plan.tiling);
+    return check_room_for_shapes(product);
+}
+
+static bool open_fresh(struct stored_product *product, int *tiles_fd)
 {
     const struct earlier_work *earlier = &product->earlier;
+    char text[MATMUL_WHY_MAX];
+    int err = product_dir_clear(product->dir) ? 0 : errno;
 
-    plan_operation(product, &earlier->block);
+    if (earlier->has_damaged_journal) {
+        text_format(text, sizeof text,
+                    "starting again, because the whole journal in %.400s is damaged",
+                    product->dir->path);
+        progress_say(product->progress, text);
+    }
     product->owns_journal = true;
-    product->saved = product->resumed = earlier->resumed;
-    product->rounded = earlier->rounded;
-    if (product->resumed == 0)
-        return product_dir_clear(product->dir) ? 0 : errno;
-    const size_t len = sizeof earlier->head + product->resumed * sizeof(struct tile_record);
-    return ftruncate(product->dir->journal, (off_t)len) < 0 ? errno : 0;
+    if (!err)
+        err = result_op(product)->open(product, tiles_fd);
+    if (!err)
+        err = journal_writer_reset(product->dir, &earlier->plan, &earlier->stored);
+    return stored_product_check(product, err);
+}
+
+/* Counts the intact tiles as done, unless --check must compute them again. */
+static void take_tiles(struct stored_product *product, uint64_t damaged)
+{
+    const struct stored_tiles *stored = &product->earlier.stored;
+    char text[MATMUL_WHY_MAX];
+
+    for (uint64_t idx = 0; idx < product->tiles; idx++) {
+        if (!stored->is_stored[idx])
+            continue;
+        if (stored->flags[idx] & TILE_ROUNDED)
+            product->rounded = true;
+        stored->is_stored[idx] = !product->checks || (stored->flags[idx] & TILE_CHECKED);
+        product->resumed += stored->is_stored[idx];
+        product->unchecked += !stored->is_stored[idx];
+    }
+    product->saved = product->resumed;
+    product->owns_journal = true;
+
+    text_format(text, sizeof text,
+                "resuming from %.400s: %" PRIu64 " of %" PRIu64 " tiles are done",
+                product->dir->path, product->resumed, product->tiles);
+    if (damaged > 0)
+        text_append(text, sizeof text, "; %" PRIu64 " more %s damaged or missing", damaged,
+                    damaged == 1 ? "was" : "were");
+    if (product->earlier.has_damaged_journal)
+        text_append(text, sizeof text, "; a part of the journal is damaged");
+    if (product->unchecked > 0)
+        text_append(text, sizeof text, "; those from a run without --check are computed again");
+    progress_say(product->progress, text);
+}
+
+/* An error may pass, unlike damage, so it ends the run and leaves the journal as it is. */
+static bool open_earlier(struct stored_product *product, int *tiles_fd)
+{
+    const struct earlier_work *earlier = &product->earlier;
+    uint64_t damaged = earlier->recorded;
+
+    product->saved = earlier->recorded;
+    if (product_dir_bytes(product->dir) >= ANNOUNCED_LEN)
+        progress_say(product->progress, "reading the finished tiles to verify them");
+    int err = result_op(product)->open(product, tiles_fd);
+    if (!err)
+        err = result_op(product)->verify(product, &earlier->stored);
+    if (err && err != ECANCELED)
+        return failure_set(product->failure, EXIT_OTHER, "%.400s: cannot be read: %s",
+                           product->dir->path, strerror(err));
+
+    for (uint64_t idx = 0; idx < product->tiles; idx++)
+        damaged -= earlier->stored.is_stored[idx];
+    if (!err && (damaged > 0 || !earlier->is_tidy))
+        err = journal_writer_reset(product->dir, &earlier->plan, &earlier->stored);
+    if (!err)
+        take_tiles(product, damaged);
+    return stored_product_check(product, err);
 }
 
 /* Returns 0 or an errno. */
@@ -154,7 +257,7 @@ static int start_recording(struct stored_product *product, int tiles_fd)
 {
     const struct input_hasher_config config = {.operands = product->operands,
                                                .dir = product->dir,
-                                               .head = &product->earlier.head,
+                                               .head = &product->earlier.plan.head,
                                                .digests = product->earlier.digests,
                                                .readers = &product->readers};
     const int err = journal_writer_open(&product->writer, product->dir, config.head, tiles_fd);
@@ -166,31 +269,22 @@ static int start_recording(struct stored_product *product, int tiles_fd)
 
 bool stored_product_open(struct stored_product *product)
 {
-    product->earlier = (struct earlier_work){.request = product->request,
-                                             .operands = product->operands,
-                                             .dir = product->dir,
-                                             .progress = product->progress,
-                                             .failure = product->failure,
-                                             .checks = product->checks};
-    /* The space comes first: describing each tile of an impossibly large result would take hours.
-     */
-    plan_operation(product, &product->operands->block);
-    if (!check_room_for_shapes(product))
+    int tiles_fd = -1;
+
+    if (!choose_plan(product))
         return false;
-    if (!earlier_work_find(&product->earlier) ||
-        !stored_product_check(product, stored_product_take_over(product)))
+    const bool is_open = product->earlier.recorded > 0 ? open_earlier(product, &tiles_fd)
+                                                       : open_fresh(product, &tiles_fd);
+    if (!is_open)
         return false;
-    const int tiles_fd = result_op(product)->open(product);
-    if (product->earlier.note[0])
-        progress_say(product->progress, product->earlier.note);
-    if (tiles_fd < 0)
-        return false;
-    for (size_t i = 0; i < product->operands->files_count; i++)
-        if (!input_file_convert(&product->operands->files[i], product->dir))
+    for (size_t i = 0; i < product->operands->files_count; i++) {
+        const char *name = i == BLOCK_A ? PRODUCT_TABLE_A : PRODUCT_TABLE_B;
+
+        if (!input_file_convert(&product->operands->files[i], product->dir, name))
             return false;
-    if (result_op(product)->survey && !result_op(product)->survey(product))
-        return false;
-    return stored_product_check(product, start_recording(product, tiles_fd));
+    }
+    return result_op(product)->prepare(product) &&
+           stored_product_check(product, start_recording(product, tiles_fd));
 }
 
 bool stored_product_save(struct stored_product *product)
@@ -206,7 +300,7 @@ bool stored_product_publish(struct stored_product *product)
     for (size_t i = 0; i < product->operands->files_count; i++)
         if (!input_file_check_unchanged(&product->operands->files[i]))
             return false;
-    return result_op(product)->publish(product);
+    return stored_product_check(product, result_op(product)->publish(product));
 }
 
 void stored_product_close(struct stored_product *product, bool keeps)
@@ -214,15 +308,15 @@ void stored_product_close(struct stored_product *product, bool keeps)
     stored_product_save(product);
     if (product->request)
         result_op(product)->close(product);
-    free(product->earlier.was_stored);
+    earlier_work_close(&product->earlier);
     if (!keeps)
-        product->saved = 0;
-    const bool can_resume = product->saved > 0;
+        product->saved = product->unchecked = 0;
+    const bool can_resume = product->saved + product->unchecked > 0;
     if (product->hasher && !input_hasher_close(product->hasher, can_resume) && can_resume) {
         progress_say(product->progress,
                      "warning: the inputs are not completely hashed, so resuming needs their "
                      "present names and timestamps; do not copy or move them");
     }
-    if (product->owns_journal && product->saved == 0)
+    if (product->owns_journal && !can_resume)
         product_dir_clear(product->dir);
 }

@@ -19,7 +19,7 @@
 struct stored_product {
     const struct matmul_request *request;
     struct operands *operands;
-    const struct product_dir *dir;
+    struct product_dir *dir;
     struct progress *progress;
     struct failure *failure;
     bool checks;
@@ -35,6 +35,7 @@ struct stored_product {
     struct journal_writer *writer;
     struct input_hasher *hasher;
     _Atomic uint32_t readers; /* threads that are reading an input */
+    uint64_t unchecked;       /* tiles that stay in the journal while --check computes them again */
     bool owns_journal;        /* it describes this product, and not an earlier one */
 };
 
@@ -65,10 +66,10 @@ const char *stored_product_read(struct stored_product *product, enum block_side 
 /* Makes the two inputs the operation's A and B. */
 void stored_product_connect_factors(struct stored_product *product);
 
-/* Is there disk space for files of this length?  The advice ends the error message. */
+/* Is there disk space for result files of this length?  The second function also sets the failure,
+ * and ends its message with the advice. */
+bool stored_product_has_room(const struct stored_product *product, uint64_t files_len);
 bool stored_product_check_room(const struct stored_product *product, uint64_t files_len,
                                const char *advice);
-
-int stored_product_take_over(struct stored_product *product);
 
 #endif

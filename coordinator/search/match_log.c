@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * DESIGN: chunks are written one at a time, so a sync after a chunk also covers all earlier ones.
- * Whatever a crash has damaged therefore lies after the last recorded tile.
+ * DESIGN: a tile's summary is the sum of its chunks' checksums.  So a chunk that is damaged or
+ * missing costs only its own tile, wherever it lay, and the log needs no repair.
  */
 #include <coordinator/search/match_log.h>
 
+#include <coordinator/search/tile_grid.h>
 #include <nn/nn.h>
 
 #include <assert.h>
@@ -12,18 +13,40 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-enum { DAMAGED = -1 }; /* unlike a failed read, this may be the trace of a crash */
+enum { DAMAGED = -1 };           /* unlike a failed read, this may be the trace of a crash */
+enum { SCANNED_AT_ONCE = 1024 }; /* records */
 
 static_assert(sizeof(struct match_chunk_head) == RECORD_LEN, "a head is a record");
 static_assert(sizeof(struct match) == RECORD_LEN, "a match is a record");
 
 struct match_log {
     struct record_file file;
-    uint64_t rows, columns;
-    pthread_mutex_t lock; /* for appending */
-    _Atomic uint64_t end; /* in records */
+    struct block block;
+    struct tiling tiling;
+    struct tile_grid grid;
+    uint64_t intact_end;         /* the first damaged record when it was opened */
+    pthread_mutex_t lock;        /* for appending */
+    _Atomic uint64_t end;        /* in records */
+    uint64_t total;              /* of all checksums */
+    _Atomic uint64_t *summaries; /* (bands, across) */
     struct match buffer[MATCH_CHUNK_MAX];
 };
+
+static uint64_t checksum_of(const struct match_log *log, const struct match *matches, size_t count)
+{
+    return nn_hash64(matches, count * RECORD_LEN) + log->file.salt;
+}
+
+static void count_chunk(struct match_log *log, struct match first, uint64_t checksum)
+{
+    log->summaries[tile_grid_place(&log->grid, first.row, first.column)] += checksum;
+    log->total += checksum;
+}
+
+static bool is_plausible(struct match_chunk_head head)
+{
+    return head.count > 0 && head.count <= MATCH_CHUNK_MAX;
+}
 
 /* Returns 0, DAMAGED or an errno.  The chunk is unchanged after a failure. */
 static int read_next(struct match_log *log, struct match_chunk *chunk)
@@ -34,48 +57,81 @@ static int read_next(struct match_log *log, struct match_chunk *chunk)
 
     if (err != 0)
         return err;
-    if (head.count == 0 || head.count > MATCH_CHUNK_MAX || head.count >= records_left)
+    if (!is_plausible(head) || head.count >= records_left)
         return DAMAGED;
     err = record_file_read(&log->file, chunk->end + 1, head.count, log->buffer);
     if (err != 0)
         return err;
-    if (head.checksum != nn_hash64(log->buffer, head.count * RECORD_LEN))
+    if (head.checksum != checksum_of(log, log->buffer, head.count))
         return DAMAGED;
     for (size_t i = 0; i < head.count; i++) {
-        if (log->buffer[i].row >= log->rows || log->buffer[i].column >= log->columns)
+        if (log->buffer[i].row >= log->block.m || log->buffer[i].column >= log->block.n)
             return DAMAGED;
     }
-    *chunk = (struct match_chunk){log->buffer, head.count, chunk->end + 1 + head.count};
+    *chunk = (struct match_chunk){log->buffer, head.count, chunk->end + 1 + head.count,
+                                  chunk->total + head.checksum};
     return 0;
 }
 
-static int recover(struct match_log *log, uint64_t synced_len)
+/* Moves on from a damaged record, at most to the next one that may be a head. */
+static int skip_damage(const struct match_log *log, uint64_t *at)
+{
+    struct match_chunk_head records[SCANNED_AT_ONCE];
+    const uint64_t first = *at + 1, left = log->end - first;
+    const size_t count = left < SCANNED_AT_ONCE ? left : SCANNED_AT_ONCE;
+    const int err = record_file_read(&log->file, first, count, records);
+    size_t skipped = 0;
+
+    while (err == 0 && skipped < count && !is_plausible(records[skipped]))
+        skipped++;
+    *at = first + skipped;
+    return err;
+}
+
+static int read_next_intact(struct match_log *log, struct match_chunk *chunk)
+{
+    int err = 0;
+
+    chunk->count = 0;
+    while (err == 0 && chunk->count == 0 && chunk->end < log->end) {
+        err = read_next(log, chunk);
+        if (err == DAMAGED)
+            err = skip_damage(log, &chunk->end);
+    }
+    return err;
+}
+
+static int recover(struct match_log *log)
 {
     struct match_chunk chunk = {0};
-    uint64_t records = 0;
+    uint64_t records = 0, last_end = 0;
     int err = record_file_count(&log->file, &records);
 
     log->end = records;
-    while (err == 0 && chunk.end < records)
-        err = read_next(log, &chunk);
-    if (err != 0 && err != DAMAGED)
-        return err;
-    log->end = chunk.end;
-    return match_log_len(log) < synced_len ? EIO : record_file_resize(&log->file, chunk.end);
+    while (err == 0 && (err = read_next_intact(log, &chunk)) == 0 && chunk.count > 0) {
+        count_chunk(log, chunk.matches[0], chunk.total - log->total);
+        if (chunk.end == log->intact_end + 1 + chunk.count)
+            log->intact_end = chunk.end;
+        last_end = chunk.end;
+    }
+    log->end = last_end;
+    return err != 0 ? err : record_file_resize(&log->file, last_end);
 }
 
 int match_log_open(struct match_log **out, const struct block *block, struct record_file file,
-                   uint64_t synced_len)
+                   struct tiling tiling)
 {
     struct match_log *log = calloc(1, sizeof *log);
 
     if (!log)
         return ENOMEM;
     log->file = file;
-    log->rows = block->m;
-    log->columns = block->n;
+    log->block = *block;
+    log->tiling = tiling;
+    log->grid = tile_grid_of(block, tiling);
+    log->summaries = calloc(log->grid.bands * log->grid.across, sizeof *log->summaries);
     pthread_mutex_init(&log->lock, NULL);
-    const int err = recover(log, synced_len);
+    const int err = log->summaries ? recover(log) : ENOMEM;
     if (err == 0)
         *out = log;
     else
@@ -85,21 +141,43 @@ int match_log_open(struct match_log **out, const struct block *block, struct rec
 
 void match_log_close(struct match_log *log)
 {
-    if (log)
-        pthread_mutex_destroy(&log->lock);
+    if (!log)
+        return;
+    pthread_mutex_destroy(&log->lock);
+    free(log->summaries);
     free(log);
+}
+
+void match_log_verify(const struct match_log *log, const struct stored_tiles *stored)
+{
+    const uint64_t tiles = tiling_count(&log->block, log->tiling);
+
+    for (uint64_t idx = 0; idx < tiles; idx++) {
+        if (!stored->is_stored[idx])
+            continue;
+        const struct tile tile = tiling_at(&log->block, log->tiling, idx);
+        const uint64_t recorded = stored->flags[idx];
+
+        stored->flags[idx] = tile_flags_with_summary(recorded, match_log_summary(log, &tile));
+        if (recorded & TILE_SUMMARIZED)
+            stored->is_stored[idx] = recorded == stored->flags[idx];
+        else
+            stored->is_stored[idx] = recorded >> TILE_SUMMARY_SHIFT <= log->intact_end * RECORD_LEN;
+    }
 }
 
 static int append_chunk(struct match_log *log, const struct match *matches, size_t count)
 {
-    const struct match_chunk_head head = {count, nn_hash64(matches, count * RECORD_LEN)};
+    const struct match_chunk_head head = {count, checksum_of(log, matches, count)};
 
     pthread_mutex_lock(&log->lock);
     int err = record_file_write(&log->file, log->end, 1, &head);
     if (err == 0)
         err = record_file_write(&log->file, log->end + 1, count, matches);
-    if (err == 0)
+    if (err == 0) {
         log->end += 1 + count;
+        count_chunk(log, matches[0], head.checksum);
+    }
     pthread_mutex_unlock(&log->lock);
     return err;
 }
@@ -121,12 +199,14 @@ uint64_t match_log_len(const struct match_log *log)
     return log->end * RECORD_LEN;
 }
 
+uint64_t match_log_summary(const struct match_log *log, const struct tile *tile)
+{
+    return log->summaries[tile_grid_place(&log->grid, tile->first, tile->first_column)];
+}
+
 int match_log_next(struct match_log *log, struct match_chunk *chunk)
 {
-    if (chunk->end == log->end) {
-        chunk->count = 0;
-        return 0;
-    }
-    const int err = read_next(log, chunk);
-    return err == DAMAGED ? EIO : err;
+    const int err = read_next_intact(log, chunk);
+
+    return err == 0 && chunk->count == 0 && chunk->total != log->total ? EIO : err;
 }

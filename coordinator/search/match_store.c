@@ -2,7 +2,7 @@
 #include <coordinator/search/match_store.h>
 
 #include <coordinator/search/match_sort.h>
-#include <coordinator/search/top_table.h>
+#include <coordinator/search/top_verify.h>
 
 #include <assert.h>
 #include <errno.h>
@@ -14,6 +14,7 @@ enum { RUN_MAX = 1 << 21 }; /* the sort then takes 64 MiB, and at most 2^42 matc
 
 struct match_store {
     struct block block;
+    struct tiling tiling;
     struct top_table *table; /* with `top` */
     struct match_log *log;   /* with a threshold */
     struct record_file sorted;
@@ -24,7 +25,8 @@ struct match_store {
 int match_store_open(struct match_store **out, const struct match_store_config *config)
 {
     const struct block *block = &config->block;
-    const struct record_file file = {config->fd, config->is_cancelled, config->context};
+    const struct record_file file = {config->fd, config->is_cancelled, config->context,
+                                     config->salt};
 
     if (block->search.top > MATCH_STORE_TOP_MAX)
         return EINVAL;
@@ -32,10 +34,12 @@ int match_store_open(struct match_store **out, const struct match_store_config *
     if (!store)
         return ENOMEM;
     store->block = *block;
-    store->sorted = (struct record_file){config->scratch_fd, config->is_cancelled, config->context};
+    store->tiling = config->tiling;
+    store->sorted = (struct record_file){config->scratch_fd, config->is_cancelled, config->context,
+                                         config->salt};
     const int err = block->search.top > 0
-                        ? top_table_open(&store->table, block, file, config->synced_len)
-                        : match_log_open(&store->log, block, file, config->synced_len);
+                        ? top_table_open(&store->table, block, file, config->tiling)
+                        : match_log_open(&store->log, block, file, config->tiling);
     if (err == 0)
         *out = store;
     else
@@ -83,9 +87,20 @@ int match_store_error(const struct match_store *store)
     return store->error;
 }
 
-uint64_t match_store_len(const struct match_store *store)
+uint64_t match_store_summary(const struct match_store *store, uint64_t idx)
 {
-    return store->table ? top_table_len(&store->block) : match_log_len(store->log);
+    const struct tile tile = tiling_at(&store->block, store->tiling, idx);
+
+    return store->table ? top_table_level(store->table, &tile)
+                        : match_log_summary(store->log, &tile);
+}
+
+int match_store_verify(struct match_store *store, const struct stored_tiles *stored)
+{
+    if (store->table)
+        return top_verify(store->table, &store->block, store->tiling, stored);
+    match_log_verify(store->log, stored);
+    return 0;
 }
 
 uint64_t match_store_disk_len(const struct block *block, uint64_t matches)

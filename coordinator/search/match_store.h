@@ -7,12 +7,14 @@
  * takes less than 200 MiB of memory for any number of rows and matches.
  *
  * The store buffers nothing and never syncs.  A caller that wants to resume syncs the file, and
- * then records the tiles that were added before the sync.  After a crash it adds all others again.
+ * then records the tiles that were added before the sync, with their summaries.  After a crash it
+ * verifies those, and adds all others again.
  *
  * Functions return 0 or an errno.  EIO also means that the file is damaged or lacks matches.
  */
 
 #include <coordinator/dispatch/operation.h>
+#include <coordinator/store/tile_journal.h>
 
 /* The greatest `top`.  The matches of one row are merged in memory. */
 enum { MATCH_STORE_TOP_MAX = 1 << 20 };
@@ -21,12 +23,11 @@ struct match_store;
 
 /* Both files are borrowed.  They are regular files or memfds, open for reading and writing. */
 struct match_store_config {
-    struct block block; /* the whole search */
-    int fd;             /* empty, or left by the same search */
-    int scratch_fd;     /* for sorting, and overwritten; not used with `top` */
-    /* The greatest match_store_len of a recorded tile, or 0.  If less than this is intact, opening
-     * fails with EIO. */
-    uint64_t synced_len;
+    struct block block;                  /* the whole search */
+    int fd;                              /* empty, or left by the same search */
+    int scratch_fd;                      /* for sorting, and overwritten; not used with `top` */
+    struct tiling tiling;                /* all 0 if the caller will not resume */
+    uint64_t salt;                       /* for the checksums */
     bool (*is_cancelled)(void *context); /* optional; ends long calls with ECANCELED */
     void *context;
 };
@@ -43,8 +44,12 @@ struct match_io match_store_io(struct match_store *store);
 /* The errno of the first `add` that failed, or 0. */
 int match_store_error(const struct match_store *store);
 
-/* The length of the file that holds all matches added so far.  Any thread may call it. */
-uint64_t match_store_len(const struct match_store *store);
+/* What to record of a tile that has been added.  Any thread may call it. */
+uint64_t match_store_summary(const struct match_store *store, uint64_t idx);
+
+/* Follows the opening of a file that is not empty.  Remove the records of the tiles that it finds
+ * damaged before adding any matches. */
+int match_store_verify(struct match_store *store, const struct stored_tiles *stored);
 
 /* About the most that both files take together, for a result with this many matches.  With `top`,
  * the block determines that number, and the argument is ignored. */

@@ -15,6 +15,7 @@ struct record_file {
     int fd;                              /* borrowed */
     bool (*is_cancelled)(void *context); /* optional; reads then fail with ECANCELED */
     void *context;
+    uint64_t salt; /* for the checksums of its contents */
 };
 
 /* The number of whole records. */

@@ -18,10 +18,10 @@
 
 /* The high half of a slot is its score.  The low half is the column, inverted so that a lower one
  * is better, and then a checksum. */
-static struct key slot_of(uint32_t row, uint32_t column, uint64_t rank)
+static struct key slot_of(const struct top_row *row, uint32_t column, uint64_t rank)
 {
     const uint64_t multiplier = UINT64_C(0x9e3779b97f4a7c15); /* 2^64 over the golden ratio */
-    const uint64_t mixed = (((uint64_t)row << 32 | column) * multiplier) ^ rank;
+    const uint64_t mixed = (((uint64_t)row->idx << 32 | column) * multiplier) ^ rank ^ row->salt;
     const uint64_t checksum = ((mixed ^ mixed >> 32) * multiplier) >> 32 | 1;
 
     return (struct key){.high = rank, .low = (uint64_t)~column << 32 | checksum};
@@ -38,9 +38,19 @@ static bool is_empty(struct key slot)
     return (slot.high | slot.low) == 0;
 }
 
+static double score_of(struct key slot)
+{
+    return is_empty(slot) ? -HUGE_VAL : key_score(slot);
+}
+
+static uint64_t level_of(const struct top_row *row, struct key slot)
+{
+    return slot.high >> row->level_shift;
+}
+
 static bool is_intact(const struct top_row *row, struct key slot)
 {
-    return is_empty(slot) || slot.low == slot_of(row->idx, column_of(slot), slot.high).low;
+    return is_empty(slot) || slot.low == slot_of(row, column_of(slot), slot.high).low;
 }
 
 /* A merge needs the new keys, and two arrays for the old and new keys together. */
@@ -80,7 +90,7 @@ static size_t collect_new(const struct top_row *row, const struct match *matches
         const struct key column = {.high = match.column};
 
         if (!bsearch(&column, known, known_count, sizeof *known, compare_keys))
-            row->work[new_count++] = slot_of(row->idx, match.column, key_half_of(match.score));
+            row->work[new_count++] = slot_of(row, match.column, key_half_of(match.score));
     }
     return new_count;
 }
@@ -99,7 +109,7 @@ static bool is_dropped(struct key key, struct key cutoff, size_t *ties)
 }
 
 bool top_row_merge(const struct top_row *row, const struct match *matches, size_t count,
-                   double *worst_score)
+                   struct top_row_change *out)
 {
     assert(count > 0);
     assert(count <= TOP_ROW_BATCH_MAX);
@@ -115,6 +125,8 @@ bool top_row_merge(const struct top_row *row, const struct match *matches, size_
     const struct key_selection cutoff = keys_select(all, all + total, total, new_count);
     size_t ties = new_count - cutoff.less_count, at = 0;
 
+    *out = (struct top_row_change){.worst_score = score_of(cutoff.key),
+                                   .had_empty_slot = is_empty(cutoff.key)};
     for (size_t i = 0; i < new_count; i++) {
         if (is_dropped(new_keys[i], cutoff.key, &ties))
             continue;
@@ -124,18 +136,34 @@ bool top_row_merge(const struct top_row *row, const struct match *matches, size_
         /* A damaged slot is either found here, or stays until the row is sorted. */
         if (!is_intact(row, row->slots[at]))
             return false;
+        out->had_empty_slot |= is_empty(row->slots[at]);
+        out->level_gain += level_of(row, new_keys[i]) - level_of(row, row->slots[at]);
         row->slots[at++] = new_keys[i];
     }
-    *worst_score = is_empty(cutoff.key) ? -HUGE_VAL : key_score(cutoff.key);
     return is_intact(row, cutoff.key);
 }
 
-bool top_row_is_intact(const struct top_row *row)
+bool top_row_inspect(const struct top_row *row, struct top_row_change *out)
 {
-    for (size_t i = 0; i < row->top; i++)
-        if (!is_intact(row, row->slots[i]))
+    struct key *sorted = row->work, previous = {0};
+
+    memcpy(sorted, row->slots, row->top * sizeof *sorted);
+    keys_sort(sorted, sorted + row->top, row->top);
+    *out = (struct top_row_change){.worst_score = score_of(sorted[0]), .had_empty_slot = true};
+    for (size_t i = 0; i < row->top; i++) {
+        if (is_empty(sorted[i]))
+            continue;
+        if (!key_is_less(previous, sorted[i]) || !is_intact(row, sorted[i]))
             return false;
+        out->level_gain += level_of(row, sorted[i]);
+        previous = sorted[i];
+    }
     return true;
+}
+
+uint32_t top_row_column(const struct top_row *row, size_t slot)
+{
+    return column_of(row->slots[slot]);
 }
 
 bool top_row_sort(const struct top_row *row, struct match *out)

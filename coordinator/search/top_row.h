@@ -14,19 +14,33 @@ enum { TOP_ROW_BATCH_MAX = 1 << 14 }; /* matches in one merge */
 
 struct top_row {
     uint32_t idx, top;
+    uint64_t salt; /* for the checksums */
+    unsigned level_shift;
     struct key *slots; /* (top) */
     struct key *work;  /* (top_row_work_count), which each call overwrites */
 };
 
+/* A row's level is the sum of its slots' high halves, each shifted right by level_shift.  A slot
+ * only ever gets a better match, so no later state of the row has a lower level, not even a torn
+ * one. */
+struct top_row_change {
+    double worst_score; /* -INFINITY if a slot is still empty */
+    uint64_t level_gain;
+    bool had_empty_slot;
+};
+
 size_t top_row_work_count(uint32_t top);
 
-/* Merges in matches with distinct columns, except for columns that the row already has.  Gives the
- * score of the worst slot, or -INFINITY if one is still empty.  false: a slot is damaged. */
+/* Merges in matches with distinct columns, except for columns that the row already has.
+ * false: a slot is damaged. */
 bool top_row_merge(const struct top_row *row, const struct match *matches, size_t count,
-                   double *worst_score);
+                   struct top_row_change *out);
 
-/* Whether each slot is empty or has the right checksum. */
-bool top_row_is_intact(const struct top_row *row);
+/* Gives the change from an empty row to this one.  false: a slot is damaged or repeated. */
+bool top_row_inspect(const struct top_row *row, struct top_row_change *out);
+
+/* The column of a slot's match, or UINT32_MAX if it is empty. */
+uint32_t top_row_column(const struct top_row *row, size_t slot);
 
 /* Writes the `top` matches to `out`, best first.  `out` may be the slots'
  * own memory.  false: a slot is empty, damaged or repeated. */

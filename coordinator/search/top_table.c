@@ -9,7 +9,10 @@
 #include <coordinator/search/top_table.h>
 
 #include <cluster/collective/half.h>
+#include <coordinator/search/tile_grid.h>
 #include <coordinator/search/top_row.h>
+#include <coordinator/store/file_system.h>
+#include <coordinator/store/tile_journal.h>
 
 #include <assert.h>
 #include <errno.h>
@@ -38,6 +41,10 @@ struct top_table {
     struct record_file file;
     uint64_t rows, columns, group_rows;
     uint32_t top;
+    uint32_t gap_slots_max;
+    struct tile_grid grid;
+    unsigned level_shift;
+    _Atomic uint64_t *levels; /* (bands): of what has been written */
     /* Each is XORed with -INFINITY, so that the zero pages of untouched rows mean no bound. */
     _Atomic uint32_t *bounds;
     size_t stripe_count;
@@ -67,44 +74,22 @@ static bool allocate(struct top_table *table)
             return false;
     }
     table->bounds = calloc(smaller(table->rows, TOP_TABLE_BOUNDS_MAX), sizeof *table->bounds);
-    return table->bounds != NULL;
+    table->levels = calloc(table->grid.bands, sizeof *table->levels);
+    return table->bounds && table->levels;
 }
 
-static int prepare_file(const struct record_file *file, uint64_t slots, uint64_t synced_len)
+/* The levels of two bands together must fit a record of the journal. */
+static unsigned level_shift_for(uint64_t band_slots)
 {
-    uint64_t found;
-    const int err = record_file_count(file, &found);
-
-    if (err != 0 || found == slots)
-        return err;
-    return found == 0 && synced_len == 0 ? record_file_resize(file, slots) : EIO;
-}
-
-/* Damage that was found only later would end every attempt to resume. */
-static int verify(const struct top_table *table)
-{
-    struct key *slots = table->stripes[0].slots;
-    int err = 0;
-
-    for (uint64_t first = 0; first < table->rows && err == 0; first += table->group_rows) {
-        const size_t rows = smaller(table->group_rows, table->rows - first);
-
-        err = record_file_read(&table->file, first * table->top, rows * table->top, slots);
-        for (size_t i = 0; i < rows && err == 0; i++) {
-            const struct top_row row = {
-                .idx = (uint32_t)(first + i), .top = table->top, .slots = slots + i * table->top};
-
-            err = top_row_is_intact(&row) ? 0 : EIO;
-        }
-    }
-    return err;
+    return TILE_SUMMARY_SHIFT + 64 - (unsigned)__builtin_clzll(2 * band_slots);
 }
 
 int top_table_open(struct top_table **out, const struct block *block, struct record_file file,
-                   uint64_t synced_len)
+                   struct tiling tiling)
 {
     const uint32_t top = block->search.top;
-    int err = prepare_file(&file, block->m * top, synced_len);
+    const struct tile_grid grid = tile_grid_of(block, tiling);
+    const int err = record_file_resize(&file, block->m * top);
 
     if (err != 0)
         return err;
@@ -116,13 +101,14 @@ int top_table_open(struct top_table **out, const struct block *block, struct rec
                                 .columns = block->n,
                                 .group_rows = top < GROUP_SLOTS ? GROUP_SLOTS / top : 1,
                                 .top = top,
+                                .gap_slots_max =
+                                    file_system_is_remote(file.fd) ? GROUP_SLOTS : GAP_SLOTS_MAX,
+                                .grid = grid,
+                                .level_shift = level_shift_for(grid.tile_rows * top),
                                 .sorted_group = UINT64_MAX};
-    err = allocate(table) ? 0 : ENOMEM;
-    if (err == 0 && synced_len > 0)
-        err = verify(table);
-    if (err != 0) {
+    if (!allocate(table)) {
         top_table_close(table);
-        return err;
+        return ENOMEM;
     }
     *out = table;
     return 0;
@@ -136,6 +122,7 @@ void top_table_close(struct top_table *table)
         pthread_mutex_destroy(&table->stripes[i].lock);
         free(table->stripes[i].slots);
     }
+    free(table->levels);
     free(table->bounds);
     free(table);
 }
@@ -151,19 +138,22 @@ static struct top_row row_in(const struct top_table *table, const struct stripe 
 {
     return (struct top_row){.idx = (uint32_t)idx,
                             .top = table->top,
+                            .salt = table->file.salt,
+                            .level_shift = table->level_shift,
                             .slots = stripe->slots + (idx - first_row) * table->top,
                             .work = stripe->slots + table->group_rows * table->top};
 }
 
-/* A span is the leading matches whose rows are close together, and in one group. */
+/* A span is the leading matches whose rows are close together, and in one group and band. */
 static size_t span_count(const struct top_table *table, const struct match *matches, size_t count)
 {
     const uint64_t group_end = (matches[0].row / table->group_rows + 1) * table->group_rows;
-    const uint32_t step_max = 1 + GAP_SLOTS_MAX / table->top;
+    const uint64_t band_end = (matches[0].row / table->grid.tile_rows + 1) * table->grid.tile_rows;
+    const uint32_t step_max = 1 + table->gap_slots_max / table->top;
     size_t taken = 1;
 
     /* A step back wraps around, and so ends the span too. */
-    while (taken < count && matches[taken].row < group_end &&
+    while (taken < count && matches[taken].row < smaller(group_end, band_end) &&
            matches[taken].row - matches[taken - 1].row <= step_max)
         taken++;
     assert(matches[taken - 1].row < table->rows);
@@ -178,27 +168,83 @@ static void set_bound(struct top_table *table, uint32_t row, double score)
         atomic_store_explicit(&table->bounds[row], bits, memory_order_relaxed);
 }
 
+static bool has_bound(const struct top_table *table, uint32_t row)
+{
+    return row < TOP_TABLE_BOUNDS_MAX &&
+           atomic_load_explicit(&table->bounds[row], memory_order_relaxed) != 0;
+}
+
+int top_table_load(struct top_table *table,
+                   void (*on_short_row)(void *context, const struct top_row *row), void *context)
+{
+    const struct stripe *stripe = &table->stripes[0];
+    int err = 0;
+
+    for (uint64_t first = 0; first < table->rows && err == 0; first += table->group_rows) {
+        const size_t rows = smaller(table->group_rows, table->rows - first);
+        bool is_changed = false;
+
+        err = record_file_read(&table->file, first * table->top, rows * table->top, stripe->slots);
+        for (size_t i = 0; i < rows && err == 0; i++) {
+            const struct top_row row = row_in(table, stripe, first, first + i);
+            struct top_row_change found;
+
+            if (!top_row_inspect(&row, &found)) {
+                memset(row.slots, 0, row.top * sizeof *row.slots);
+                found = (struct top_row_change){.worst_score = -HUGE_VAL};
+                is_changed = true;
+            }
+            table->levels[row.idx / table->grid.tile_rows] += found.level_gain;
+            if (found.worst_score > -HUGE_VAL)
+                set_bound(table, row.idx, found.worst_score);
+            else
+                on_short_row(context, &row);
+        }
+        if (is_changed)
+            err = record_file_write(&table->file, first * table->top, rows * table->top,
+                                    stripe->slots);
+    }
+    return err;
+}
+
+uint64_t top_table_level(const struct top_table *table, const struct tile *tile)
+{
+    const uint64_t band_rows = table->grid.tile_rows;
+    const uint64_t of_columns =
+        tile->block.mirrored ? table->levels[tile->first_column / band_rows] : 0;
+
+    return table->levels[tile->first / band_rows] + of_columns;
+}
+
 static int merge_span(struct top_table *table, const struct stripe *stripe,
                       const struct match *matches, size_t count)
 {
     const uint64_t first_row = matches[0].row, first_slot = first_row * table->top;
     const size_t slots = (matches[count - 1].row - first_row + 1) * table->top;
-    const int err = record_file_read(&table->file, first_slot, slots, stripe->slots);
+    uint64_t level_gain = 0;
+    int err = record_file_read(&table->file, first_slot, slots, stripe->slots);
 
     if (err != 0)
         return err;
     for (size_t first = 0, end = 0; first < count; first = end) {
         const struct top_row row = row_in(table, stripe, first_row, matches[first].row);
         const size_t limit = smaller(count, first + TOP_ROW_BATCH_MAX);
-        double worst_score;
+        struct top_row_change change;
 
         while (end < limit && matches[end].row == row.idx)
             end++;
-        if (!top_row_merge(&row, matches + first, end - first, &worst_score))
+        if (!top_row_merge(&row, matches + first, end - first, &change))
             return EIO;
-        set_bound(table, row.idx, worst_score);
+        /* A row with a bound was full, so the disk has returned zeros for it. */
+        if (change.had_empty_slot && has_bound(table, row.idx))
+            return EIO;
+        set_bound(table, row.idx, change.worst_score);
+        level_gain += change.level_gain;
     }
-    return record_file_write(&table->file, first_slot, slots, stripe->slots);
+    err = record_file_write(&table->file, first_slot, slots, stripe->slots);
+    if (err == 0)
+        table->levels[first_row / table->grid.tile_rows] += level_gain;
+    return err;
 }
 
 int top_table_add(struct top_table *table, const struct match *matches, size_t count)

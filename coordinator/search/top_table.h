@@ -8,22 +8,31 @@
  */
 
 #include <cluster/proto/matches.h>
+#include <cluster/proto/tiling.h>
 #include <coordinator/search/record_file.h>
 
 /* Later rows have no bounds, which makes their search slower.  A bound takes 4 bytes of memory. */
 enum { TOP_TABLE_BOUNDS_MAX = 1 << 25 };
 
+struct top_row;
 struct top_table;
 
 int top_table_open(struct top_table **out, const struct block *block, struct record_file file,
-                   uint64_t synced_len);
+                   struct tiling tiling);
 void top_table_close(struct top_table *table);
 
 uint64_t top_table_len(const struct block *block);
 
+/* Reads what an earlier process has left, and restores the bounds and levels.  A row with a damaged
+ * slot is emptied.  Each row that then has an empty slot goes to the callback. */
+int top_table_load(struct top_table *table,
+                   void (*on_short_row)(void *context, const struct top_row *row), void *context);
+
+/* The sum of the levels of the rows that get matches from this tile.  It is below 2^56. */
+uint64_t top_table_level(const struct top_table *table, const struct tile *tile);
+
 int top_table_add(struct top_table *table, const struct match *matches, size_t count);
 
-/* In a table that was opened again, a row has no bound until it gets a match. */
 void top_table_bounds(const struct top_table *table, uint64_t first, size_t count, float *out);
 
 /* Nothing may be added after the first read. */

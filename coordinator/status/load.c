@@ -4,12 +4,12 @@
 #include <cluster/util/text.h>
 #include <coordinator/status/finetune_status.h>
 #include <coordinator/status/history.h>
+#include <coordinator/store/file_system.h>
 #include <coordinator/store/product_dir.h>
 
 #include <errno.h>
 #include <fcntl.h>
 #include <jansson.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 static void explain(const struct status_source *source, const char *reason, char *why, size_t cap)
@@ -56,12 +56,8 @@ bool status_source_open(struct status_source *source, const char *run_dir, char 
 static bool is_in_use(const struct status_source *source)
 {
     const char *name = source->is_product ? PRODUCT_JOURNAL : "run.jsonl";
-    const int fd = openat(source->dir, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    const bool locked = fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
 
-    if (fd >= 0)
-        close(fd);
-    return locked;
+    return file_system_test_lock(source->dir, name) == EWOULDBLOCK;
 }
 
 json_t *status_source_ask(const struct status_source *source, const char *request, char *why,

@@ -231,10 +231,10 @@ static int convert_line(const struct transfer *transfer, struct axis line, const
 
 /* ---------- pieces ---------- */
 
-static int read_all(int fd, uint8_t *out, size_t len, int64_t at)
+int matrix_file_read_bytes(int fd, void *out, size_t len, int64_t at)
 {
     for (size_t done = 0; done < len;) {
-        const ssize_t got = pread(fd, out + done, len - done, at + (int64_t)done);
+        const ssize_t got = pread(fd, (uint8_t *)out + done, len - done, at + (int64_t)done);
 
         if (got > 0)
             done += (size_t)got;
@@ -246,10 +246,11 @@ static int read_all(int fd, uint8_t *out, size_t len, int64_t at)
     return 0;
 }
 
-static int write_all(int fd, const uint8_t *bytes, size_t len, int64_t at)
+int matrix_file_write_bytes(int fd, const void *bytes, size_t len, int64_t at)
 {
     for (size_t done = 0; done < len;) {
-        const ssize_t written = pwrite(fd, bytes + done, len - done, at + (int64_t)done);
+        const ssize_t written =
+            pwrite(fd, (const uint8_t *)bytes + done, len - done, at + (int64_t)done);
 
         if (written > 0)
             done += (size_t)written;
@@ -293,14 +294,14 @@ static int move_piece(const struct transfer *transfer, const struct rectangle *p
         for (size_t i = 0; i < outer.count && !is_verbatim; i++)
             gather_line(transfer, inner, in + i * outer.panel_stride,
                         transfer->piece + before + (int64_t)i * outer.file_stride);
-        return write_all(file->fd, is_verbatim ? in : transfer->piece, len, begin);
+        return matrix_file_write_bytes(file->fd, is_verbatim ? in : transfer->piece, len, begin);
     }
     assert(transfer->out);
     uint8_t *out = transfer->out + piece->panel_at;
     if (is_verbatim)
-        return read_all(file->fd, out, len, begin);
+        return matrix_file_read_bytes(file->fd, out, len, begin);
     const uint8_t *first = file->bytes ? file->bytes + piece->file_at : transfer->piece + before;
-    int err = file->bytes ? 0 : read_all(file->fd, transfer->piece, len, begin);
+    int err = file->bytes ? 0 : matrix_file_read_bytes(file->fd, transfer->piece, len, begin);
     for (size_t i = 0; i < outer.count && err == 0; i++)
         err = convert_line(transfer, inner, first + (int64_t)i * outer.file_stride,
                            out + i * outer.panel_stride);

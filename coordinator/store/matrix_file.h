@@ -54,4 +54,8 @@ int matrix_file_read_operand(const struct matrix_file *file, const struct block 
  * between them are left alone. */
 int matrix_file_write(const struct matrix_file *file, const struct panel *panel, const void *bytes);
 
+/* Both move consecutive bytes as they are, in one system call if possible, and fail likewise. */
+int matrix_file_read_bytes(int fd, void *out, size_t len, int64_t at);
+int matrix_file_write_bytes(int fd, const void *bytes, size_t len, int64_t at);
+
 #endif

@@ -1,14 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/product_dir.h>
 
+#include <cluster/util/text.h>
+#include <coordinator/store/file_system.h>
+
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -20,9 +24,11 @@ enum {
 };
 
 static const char suffix[] = ".partial";
-static const char *const data_files[] = {PRODUCT_RESULT,  PRODUCT_SUMS,      PRODUCT_DIGESTS,
-                                         PRODUCT_MATCHES, PRODUCT_CHECKED,   PRODUCT_SCRATCH,
-                                         "status.json",   "status.json.tmp", NULL};
+static const char *const data_files[] = {
+    PRODUCT_RESULT, PRODUCT_SUMS, PRODUCT_DIGESTS, PRODUCT_MATCHES,   PRODUCT_CHECKED,
+    PRODUCT_PACKED, PRODUCT_PLAN, "status.json",   "status.json.tmp", NULL};
+static const char *const temporary_files[] = {PRODUCT_SCRATCH, PRODUCT_SORTED, PRODUCT_TABLE_A,
+                                              PRODUCT_TABLE_B, NULL};
 
 static size_t parent_len(const char *path)
 {
@@ -69,6 +75,8 @@ bool product_dir_locate(struct product_dir *dir, const char *output)
         snprintf(dir->path, sizeof dir->path, "%.*s-%016" PRIx64 "%s", kept, target,
                  nn_hash64(name, strlen(name)), suffix);
     }
+    const int stem_len = (int)(strlen(dir->path) - strlen(suffix));
+    text_format(dir->earlier, sizeof dir->earlier, "%.*s.earlier", stem_len, dir->path);
     return true;
 }
 
@@ -109,7 +117,7 @@ static int lock_journal(const struct product_dir *dir)
     struct stat locked, named;
 
     /* A file system without locks is still usable. */
-    if (flock(dir->journal, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK)
+    if (file_system_lock(dir->journal, LOCK_KIND_EXCLUSIVE) == EWOULDBLOCK)
         return EBUSY;
     if (fstat(dir->journal, &locked) < 0 || !S_ISREG(locked.st_mode))
         return EEXIST;
@@ -123,11 +131,13 @@ static int take_journal(struct product_dir *dir, bool is_new)
 {
     if (!is_new && !is_trusted(dir->fd))
         return EEXIST;
-    dir->journal = product_dir_file(dir, PRODUCT_JOURNAL, O_APPEND | (is_new ? O_CREAT : 0));
+    const bool is_ours = is_new || faccessat(dir->fd, PRODUCT_PLAN, F_OK, 0) == 0;
+    dir->journal = product_dir_file(dir, PRODUCT_JOURNAL, is_ours ? O_CREAT : 0);
     if (dir->journal < 0) {
         const int err = errno;
 
-        /* Without a journal, only an empty directory can be ours.  The next try creates it anew. */
+        /* Without a journal or plan, only an empty directory can be ours.  The next try creates it
+         * anew. */
         const bool is_gone = rmdir(dir->path) == 0 || errno == ENOENT;
         if (err != ENOENT)
             return err;
@@ -169,9 +179,9 @@ bool product_dir_open(struct product_dir *dir)
     return dir->is_open;
 }
 
-static void remove_data(const struct product_dir *dir)
+static void remove_files(const struct product_dir *dir, const char *const *names)
 {
-    for (const char *const *name = data_files; *name; name++)
+    for (const char *const *name = names; *name; name++)
         unlinkat(dir->fd, *name, 0);
 }
 
@@ -180,8 +190,9 @@ void product_dir_close(struct product_dir *dir)
     if (!dir->is_open)
         return;
     const bool is_empty = lseek(dir->journal, 0, SEEK_END) == 0;
+    remove_files(dir, temporary_files);
     if (is_empty) {
-        remove_data(dir);
+        remove_files(dir, data_files);
         unlinkat(dir->fd, "control.sock", 0);
         unlinkat(dir->fd, PRODUCT_JOURNAL, 0);
     }
@@ -197,15 +208,20 @@ int product_dir_file(const struct product_dir *dir, const char *name, int flags)
     return openat(dir->fd, name, O_RDWR | O_NOFOLLOW | O_CLOEXEC | flags, 0666);
 }
 
-uint64_t product_dir_bytes(const struct product_dir *dir)
+static uint64_t bytes_of(const struct product_dir *dir, const char *const *names)
 {
     uint64_t bytes = 0;
     struct stat info;
 
-    for (const char *const *name = data_files; *name; name++)
+    for (const char *const *name = names; *name; name++)
         if (fstatat(dir->fd, *name, &info, AT_SYMLINK_NOFOLLOW) == 0)
             bytes += (uint64_t)info.st_blocks * S_BLKSIZE;
     return bytes;
+}
+
+uint64_t product_dir_bytes(const struct product_dir *dir)
+{
+    return bytes_of(dir, data_files) + bytes_of(dir, temporary_files);
 }
 
 bool product_dir_clear(const struct product_dir *dir)
@@ -215,7 +231,7 @@ bool product_dir_clear(const struct product_dir *dir)
 
     if (!is_empty && (ftruncate(dir->journal, 0) < 0 || fdatasync(dir->journal) < 0))
         return false;
-    remove_data(dir);
+    remove_files(dir, data_files);
     return true;
 }
 
@@ -234,4 +250,90 @@ bool product_dir_sync(const struct product_dir *dir)
     const bool is_synced = sync_directory(dir->fd) && sync_directory(parent);
     close(parent);
     return is_synced;
+}
+
+/* ---------- earlier work ---------- */
+
+static DIR *open_earlier(const struct product_dir *dir)
+{
+    const int fd = open(dir->earlier, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+    if (fd < 0)
+        return NULL;
+    errno = EEXIST;
+    DIR *entries = is_trusted(fd) ? fdopendir(fd) : NULL;
+    if (!entries)
+        close(fd);
+    return entries;
+}
+
+static uint32_t highest_number(DIR *entries, uint32_t limit)
+{
+    uint32_t highest = 0;
+
+    for (const struct dirent *entry; (entry = readdir(entries));) {
+        char *end;
+        const unsigned long number = strtoul(entry->d_name, &end, 10);
+
+        if (*end == '\0' && number > highest && number < limit)
+            highest = (uint32_t)number;
+    }
+    return highest;
+}
+
+uint32_t product_dir_find_earlier(const struct product_dir *dir, uint32_t limit)
+{
+    DIR *entries = open_earlier(dir);
+
+    if (!entries)
+        return 0;
+    const uint32_t number = highest_number(entries, limit);
+    closedir(entries);
+    return number;
+}
+
+struct product_dir product_dir_earlier(const struct product_dir *dir, uint32_t number)
+{
+    struct product_dir earlier = {.is_open = false};
+
+    snprintf(earlier.path, sizeof earlier.path, "%s/%" PRIu32, dir->earlier, number);
+    return earlier;
+}
+
+/* Returns the directory's new number, or 0. */
+static uint32_t move_aside(struct product_dir *dir)
+{
+    DIR *entries = mkdir(dir->earlier, 0777) == 0 || errno == EEXIST ? open_earlier(dir) : NULL;
+
+    if (!entries)
+        return 0;
+    const uint32_t number = highest_number(entries, UINT32_MAX) + 1;
+    const struct product_dir earlier = product_dir_earlier(dir, number);
+    closedir(entries);
+
+    /* The lock keeps a different process from taking the directory meanwhile.  SMB renames no
+     * directory with an open file, which has the same effect. */
+    const int err = rename(dir->path, earlier.path) < 0 ? errno : 0;
+    product_dir_close(dir);
+    errno = err;
+    return !err || (err == EACCES && rename(dir->path, earlier.path) == 0) ? number : 0;
+}
+
+bool product_dir_set_aside(struct product_dir *dir, uint32_t *number)
+{
+    *number = move_aside(dir);
+    return *number > 0 && product_dir_open(dir);
+}
+
+bool product_dir_take_back(struct product_dir *dir, uint32_t number)
+{
+    const struct product_dir earlier = product_dir_earlier(dir, number);
+
+    if (!product_dir_clear(dir))
+        return false;
+    product_dir_close(dir);
+    if (rename(earlier.path, dir->path) < 0)
+        return false;
+    rmdir(dir->earlier); /* if that was the last */
+    return product_dir_open(dir);
 }

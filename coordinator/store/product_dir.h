@@ -11,22 +11,30 @@
 #include <nn/nn.h>
 
 #define PRODUCT_JOURNAL "matmul.journal"
+#define PRODUCT_PLAN    "matmul.plan"
 #define PRODUCT_RESULT  "result"
 #define PRODUCT_SUMS    "sums"
+#define PRODUCT_PACKED  "tiles" /* on a network share, it takes the tiles instead of those two */
 #define PRODUCT_DIGESTS "digests"
 #define PRODUCT_MATCHES "matches" /* what a search has instead of a result and sums */
 #define PRODUCT_CHECKED "checked" /* empty; only runs with --check have written the matches */
-#define PRODUCT_SCRATCH "scratch" /* a table on its way in or out */
+
+/* These last for one run.  They keep their names while they are open, as SMB and NFS require. */
+#define PRODUCT_SCRATCH "scratch" /* the output, while it is printed */
+#define PRODUCT_SORTED  "sorted"
+#define PRODUCT_TABLE_A "table-a"
+#define PRODUCT_TABLE_B "table-b"
 
 /* It starts zeroed. */
 struct product_dir {
     char output[NN_PATH_MAX]; /* after following symbolic links, whether it exists or not */
     char path[NN_PATH_MAX + 32];
+    char earlier[NN_PATH_MAX + 16]; /* OUTPUT.earlier, which has work that was set aside */
     bool is_open;
     int fd, journal;
 };
 
-/* Fills in the two names. */
+/* Fills in the names. */
 bool product_dir_locate(struct product_dir *dir, const char *output);
 
 /* The inode of the output, given its name or its directory's; 0: there is none.  Publishing a
@@ -40,7 +48,7 @@ bool product_dir_has_search(int fd);
  * the name is taken by something else. */
 bool product_dir_open(struct product_dir *dir);
 
-/* Also removes the directory if its journal is empty. */
+/* Close its files first.  It removes the temporary ones, and all if the journal is empty. */
 void product_dir_close(struct product_dir *dir);
 
 /* Opens one of its files for reading and writing, with further flags of open(2). */
@@ -54,5 +62,20 @@ bool product_dir_clear(const struct product_dir *dir);
 
 /* Makes the names in the directory and beside it survive a power loss. */
 bool product_dir_sync(const struct product_dir *dir);
+
+/* ---------- work that a different command can resume, in numbered directories ---------- */
+
+/* The highest number below `limit` under which work is set aside, or 0. */
+uint32_t product_dir_find_earlier(const struct product_dir *dir, uint32_t limit);
+
+/* That directory, located but not open. */
+struct product_dir product_dir_earlier(const struct product_dir *dir, uint32_t number);
+
+/* Sets the directory aside, and opens an empty one.  Both functions may leave it closed if they
+ * fail. */
+bool product_dir_set_aside(struct product_dir *dir, uint32_t *number);
+
+/* Replaces the directory, which has no tiles, by one that was set aside. */
+bool product_dir_take_back(struct product_dir *dir, uint32_t number);
 
 #endif

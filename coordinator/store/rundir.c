@@ -3,6 +3,7 @@
 
 #include <cluster/runtime/event.h>
 #include <cluster/util/text.h>
+#include <coordinator/store/file_system.h>
 #include <coordinator/store/run_log.h>
 #include <coordinator/store/text_file.h>
 #include <nn/data.h>
@@ -14,7 +15,6 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -245,17 +245,17 @@ static bool take_lock(struct rundir *dir)
     enum { PAUSE_MS = 10, PAUSES_MAX = 500 };
     const int fd = dir->steps.fd;
 
-    for (int i = 0; flock(fd, LOCK_EX | LOCK_NB) < 0; i++) {
-        if (errno != EWOULDBLOCK) {
+    for (int i = 0, err; (err = file_system_lock(fd, LOCK_KIND_EXCLUSIVE)) != 0; i++) {
+        if (err != EWOULDBLOCK) {
             text_format(dir->warning, sizeof dir->warning,
                         "cannot lock run.jsonl: %s; make sure that no other coordinator uses this "
                         "run directory",
-                        strerror(errno));
+                        strerror(err));
             return true;
         }
-        if (i == PAUSES_MAX || flock(fd, LOCK_SH | LOCK_NB) < 0)
+        if (i == PAUSES_MAX || file_system_lock(fd, LOCK_KIND_SHARED) != 0)
             return false;
-        flock(fd, LOCK_UN);
+        file_system_lock(fd, LOCK_KIND_NONE);
         poll(NULL, 0, PAUSE_MS);
     }
     return true;

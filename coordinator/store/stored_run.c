@@ -3,13 +3,14 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/store/checkpoint.h>
+#include <coordinator/store/file_system.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/store/summary.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 static bool has_file(const char *dir, const char *name)
@@ -26,12 +27,7 @@ static int test_lock(const char *dir)
     char path[PATH_MAX];
 
     text_format(path, sizeof path, "%s/run.jsonl", dir);
-    const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    const int error = fd < 0 || flock(fd, LOCK_SH | LOCK_NB) < 0 ? errno : 0;
-
-    if (fd >= 0)
-        close(fd);
-    return error;
+    return file_system_test_lock(AT_FDCWD, path);
 }
 
 static bool find_newest_checkpoint(const char *dir, uint64_t *step)

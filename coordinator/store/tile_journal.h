@@ -5,8 +5,10 @@
 /*
  * The format of the journal of `matmul` and `nearest`: a head, and then a record for each tile that
  * is on the disk.  The file holds these structs as they are, in little-endian words.  Each has a
- * checksum, so the journal ends where a write was cut short.
+ * checksum, so damage costs only the records that it touches.
  */
+
+#include <cluster/proto/tiling.h>
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,14 +23,38 @@ struct tile_journal_head {
 };
 
 enum {
-    TILE_CHECKED = 1,        /* it was computed under --check */
-    TILE_ROUNDED = 2,        /* the run had met integers that its type does not hold */
-    TILE_STORE_LEN_SHIFT = 8 /* the higher bits: the length of a search's store after this tile */
+    TILE_CHECKED = 1, /* it was computed under --check */
+    TILE_ROUNDED = 2, /* the run had met integers that its type does not hold */
+    /* The higher bits are a summary by which the tile's data is verified.  In the records of 0.5.0
+     * and 0.6.0, which lack this flag, they are the length of a search's file after the tile. */
+    TILE_SUMMARIZED = 4,
+    TILE_SUMMARY_SHIFT = 8
 };
+
+static inline uint64_t tile_flags_with_summary(uint64_t flags, uint64_t summary)
+{
+    return (flags & (TILE_CHECKED | TILE_ROUNDED)) | TILE_SUMMARIZED |
+           summary << TILE_SUMMARY_SHIFT;
+}
 
 struct tile_record {
     uint64_t idx, flags;
     uint64_t checksum; /* also covers the head */
+};
+
+/* What the head has only hashes of, in a file of its own.  Releases 0.5.0 and 0.6.0 wrote none. */
+struct tile_plan {
+    struct tile_journal_head head; /* a copy, which stands in for a damaged one */
+    struct tiling tiling;
+    char kernel[32]; /* of OpenBLAS; "": the bits do not depend on it */
+    uint64_t checksum;
+};
+
+/* A journal's records by tile.  Verifying them unmarks the damaged tiles, and summarizes the rest.
+ */
+struct stored_tiles {
+    bool *is_stored; /* (tiles) */
+    uint64_t *flags; /* (tiles) */
 };
 
 /* The hash of the first `len` bytes of an input. */
@@ -59,13 +85,21 @@ void tile_journal_seal(struct tile_journal_head *head);
 struct tile_record tile_journal_record(const struct tile_journal_head *head, uint64_t idx,
                                        uint64_t flags);
 
-/* Both return false at the end of the file and for damaged bytes.  A record's idx is below
- * head->tiles. */
+/* A number for the checksums within a search's file, so that the bytes of a different search do not
+ * pass.  It is 0 for the work of release 0.6.0. */
+uint64_t tile_journal_salt(const struct tile_journal_head *head);
+
+/* Readers return false at the end of the file, after an error, and for damaged bytes.  Damaged
+ * records are skipped instead.  A record's idx is below head->tiles. */
 bool tile_journal_read_head(FILE *file, struct tile_journal_head *out);
 bool tile_journal_read_record(FILE *file, const struct tile_journal_head *head,
                               struct tile_record *out);
 
-/* Likewise.  A digest that was read covers no more than its file. */
+/* A plan that was read has a valid head, a terminated name, and tiles that are not empty. */
+void tile_journal_seal_plan(struct tile_plan *plan);
+bool tile_journal_read_plan(FILE *file, struct tile_plan *out);
+
+/* A digest that was read covers no more than its file. */
 void tile_journal_seal_digests(const struct tile_journal_head *head, struct input_digests *digests);
 bool tile_journal_read_digests(FILE *file, const struct tile_journal_head *head,
                                struct input_digests *out);

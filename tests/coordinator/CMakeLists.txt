@@ -16,6 +16,9 @@ set_source_files_properties(test_matrix_file.c PROPERTIES COMPILE_DEFINITIONS _G
 gradwire_test(NAME test_matrix_file SOURCES test_matrix_file.c LIBS coordinator_store LABELS coordinator)
 gradwire_test(NAME test_match_store SOURCES test_match_store.c LIBS coordinator_search LABELS coordinator threads)
 target_compile_definitions(test_match_store PRIVATE _GNU_SOURCE)
+set_source_files_properties(test_match_damage.c test_tile_file.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+gradwire_test(NAME test_match_damage SOURCES test_match_damage.c LIBS coordinator_search LABELS coordinator)
+gradwire_test(NAME test_tile_file SOURCES test_tile_file.c LIBS coordinator_store LABELS coordinator)
 gradwire_test(NAME test_survey SOURCES test_survey.c LIBS coordinator_search LABELS coordinator)
 set_source_files_properties(test_standalone.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_standalone SOURCES test_standalone.c LIBS coordinator_run LABELS coordinator)
@@ -41,4 +44,4 @@ gradwire_test(NAME test_command SOURCES test_command.c LIBS coordinator_cmd LABE
 gradwire_test(NAME test_decision_log SOURCES test_decision_log.c LIBS coordinator_decisions LABELS coordinator)
 target_compile_definitions(test_decision_log PRIVATE _GNU_SOURCE)
 gradwire_label("${matrix_folders}" test_block_plan test_local_task test_match_store test_matmul_command
-  test_matrix_file test_product_members test_survey)
+  test_matrix_file test_match_damage test_product_members test_survey test_tile_file)

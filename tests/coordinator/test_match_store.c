@@ -217,23 +217,28 @@ START_TEST(store__threads_add_at_once)
 }
 END_TEST
 
+static size_t file_len(void)
+{
+    return (size_t)lseek(config.fd, 0, SEEK_END);
+}
+
 /* Syncs, and adds more tiles.  Each sector then returns to its state after any one of those. */
 static void lose_power_after(size_t recorded)
 {
     enum { DISK_LEN = 1 << 20 };
     uint8_t *disk = calloc(1, DISK_LEN);
 
-    config.synced_len = match_store_len(store);
-    ck_assert_int_eq(pread(config.fd, disk, DISK_LEN, 0), (ssize_t)config.synced_len);
+    const size_t synced_len = file_len();
+    ck_assert_int_eq(pread(config.fd, disk, DISK_LEN, 0), (ssize_t)synced_len);
     for (size_t i = 0; i < 4; i++) {
         ck_assert_ptr_null(add_tile(recorded + below(TILES - recorded)));
-        ck_assert_uint_le(match_store_len(store), DISK_LEN);
-        for (size_t at = 0; at < match_store_len(store); at += SECTOR_LEN) {
+        ck_assert_uint_le(file_len(), DISK_LEN);
+        for (size_t at = 0; at < file_len(); at += SECTOR_LEN) {
             if (below(2))
                 ck_assert_int_gt(pread(config.fd, disk + at, SECTOR_LEN, (off_t)at), 0);
         }
     }
-    const size_t len = config.synced_len + below(match_store_len(store) - config.synced_len + 1);
+    const size_t len = synced_len + below(file_len() - synced_len + 1);
     ck_assert_int_eq(ftruncate(config.fd, 0), 0);
     ck_assert_int_eq(pwrite(config.fd, disk, len, 0), (ssize_t)len);
     free(disk);
@@ -253,16 +258,6 @@ START_TEST(store__power_losses_keep_the_recorded_tiles)
 }
 END_TEST
 
-START_TEST(store__a_file_without_its_recorded_tiles_is_refused)
-{
-    start(shapes[_i % 2]);
-    add_tiles(0, TILES);
-    config.synced_len = match_store_len(store);
-    ck_assert_int_eq(ftruncate(config.fd, _i < 2 ? 0 : (off_t)config.synced_len - 1), 0);
-    ck_assert_int_eq(match_store_open(&store, &config), EIO);
-}
-END_TEST
-
 START_TEST(store__a_changed_byte_is_an_error)
 {
     const off_t at = _i / 2;
@@ -273,8 +268,6 @@ START_TEST(store__a_changed_byte_is_an_error)
     ck_assert_int_eq(pread(config.fd, &byte, 1, at), 1);
     byte ^= 0x80;
     ck_assert_int_eq(pwrite(config.fd, &byte, 1, at), 1);
-    config.synced_len = match_store_len(store);
-    ck_assert_int_eq(match_store_open(&store, &config), EIO);
     for (size_t i = TILES / 2; i < TILES; i++)
         add_tile(i);
     ck_assert_int_eq(finish_and_read(), EIO);
@@ -330,6 +323,19 @@ START_TEST(top__a_row_with_too_few_matches_is_an_error)
     start((struct shape){3, TILES, TILES, false});
     add_tiles(1, TILES);
     ck_assert_int_eq(finish_and_read(), EIO);
+}
+END_TEST
+
+START_TEST(top__zeros_in_a_full_row_are_an_error)
+{
+    const uint8_t zeros[RECORD_LEN] = {0};
+
+    scores = RISING;
+    start((struct shape){1, TILES, 2, false});
+    add_tiles(0, 2);
+    ck_assert_int_eq(pwrite(config.fd, zeros, sizeof zeros, 0), sizeof zeros);
+    ck_assert_ptr_nonnull(add_tile(2));
+    ck_assert_int_eq(match_store_error(store), EIO);
 }
 END_TEST
 
@@ -408,8 +414,9 @@ START_TEST(sort__many_runs_are_merged_mirrored_and_without_repeats)
     add_tiles(0, TILES);
     add_tiles(0, TILES);
     struct match_sort_config sort = {.file.fd = config.scratch_fd, .mirrors = true, .run_max = 100};
-    ck_assert_int_eq(
-        match_log_open(&sort.log, &config.block, (struct record_file){.fd = config.fd}, 0), 0);
+    ck_assert_int_eq(match_log_open(&sort.log, &config.block, (struct record_file){.fd = config.fd},
+                                    config.tiling),
+                     0);
     ck_assert_int_eq(match_sort(&sort, &count), EFBIG);
     sort.run_max = run_sizes[_i];
     ck_assert_int_eq(match_sort(&sort, &count), 0);
@@ -436,7 +443,7 @@ int main(void)
                         SCORE_KINDS * (sizeof shapes / sizeof *shapes));
     tcase_add_loop_test(tcase, store__threads_add_at_once, 0, 2);
     tcase_add_loop_test(tcase, store__power_losses_keep_the_recorded_tiles, 0, 24);
-    tcase_add_loop_test(tcase, store__a_file_without_its_recorded_tiles_is_refused, 0, 4);
+    tcase_add_test(tcase, top__zeros_in_a_full_row_are_an_error);
     tcase_add_loop_test(tcase, store__a_changed_byte_is_an_error, 0, 4 * RECORD_LEN);
     tcase_add_loop_test(tcase, store__a_failed_write_keeps_its_errno, 0, 2);
     tcase_add_loop_test(tcase, store__distances_are_positive_and_both_zeros_tie, 0, 2);

@@ -72,13 +72,15 @@ START_TEST(journal_writer__records_only_tiles_that_are_on_the_disk)
     char output[] = "/tmp/gradwire-journal-XXXXXX";
     const int file = mkstemp(output), device = open("/dev/null", O_WRONLY | O_CLOEXEC);
     struct product_dir dir = {.is_open = false};
-    struct tile_journal_head head = {.tiles = 3};
+    struct tile_plan plan = {.head.tiles = 3};
+    const struct stored_tiles none = {(bool[3]){false}, (uint64_t[3]){0}};
     struct journal_writer *writer;
     uint64_t recorded = 0;
 
-    tile_journal_seal(&head);
+    tile_journal_seal(&plan.head);
     ck_assert(product_dir_locate(&dir, output) && product_dir_open(&dir));
-    ck_assert_int_eq(journal_writer_open(&writer, &dir, &head, can_sync ? file : device), 0);
+    ck_assert_int_eq(journal_writer_reset(&dir, &plan, &none), 0);
+    ck_assert_int_eq(journal_writer_open(&writer, &dir, &plan.head, can_sync ? file : device), 0);
     ck_assert_int_eq(journal_writer_add(writer, 2, 0), 0);
     ck_assert_int_eq(journal_writer_close(writer, &recorded), can_sync ? 0 : EINVAL);
     ck_assert_uint_eq(recorded, can_sync);

@@ -256,6 +256,18 @@ foreach(case scikit_learn flat_faiss sentences)
     COMMAND tests/python/with-torch -B ${CMAKE_CURRENT_SOURCE_DIR}/nearest_libraries.py ${case})
 endforeach()
 
+# It is loaded before a sanitizer's runtime, so it must not be built with one.
+add_library(imitated_share MODULE imitated_share.c)
+target_compile_definitions(imitated_share PRIVATE _GNU_SOURCE)
+target_compile_options(imitated_share PRIVATE -fno-sanitize=all)
+target_link_options(imitated_share PRIVATE -fno-sanitize=all)
+target_link_libraries(imitated_share PRIVATE ${CMAKE_DL_LIBS})
+set_target_properties(imitated_share PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+foreach(case damaged_products damaged_searches)
+  gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py ${case})
+endforeach()
+
 gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)
 gradwire_script_test(NAME e2e_tutorial LABELS e2e netns slow long TIMEOUT 180

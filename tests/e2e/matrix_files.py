@@ -255,30 +255,32 @@ def resumed_twice():
 
 
 def stale_work():
-    """The saved tiles are zeroed here, so that the result shows whether they were used."""
     with Files() as place:
         expected = place.tall()
         run = place.start_and_record()
         run.terminate()
         finish(run, 4)
         result = place.partial / "result"
-        result.write_bytes(bytes(result.stat().st_size))
         kept = shutil.copytree(place.partial, place.path / "kept")
-        assert not np.array_equal(place.compute(), expected)
+        assert_equal(place.compute(), expected)
+        assert place.report["blocks_resumed"] > 0
 
         def starts_again(reason, *words, change=lambda: None, **keys):
             shutil.copytree(kept, place.partial)
             change()
             assert_equal(place.compute(*words, **keys), expected)
             assert reason in place.log and place.report["blocks_resumed"] == 0, place.log
+            shutil.rmtree(place.path / "c.npy.earlier", ignore_errors=True)
 
         starts_again("without --check", "--check")
         starts_again("--dtype", "--dtype", "float64")
         starts_again("a header option", "--header-a", "yes")
-        starts_again("missing or truncated", change=result.unlink)
+        starts_again("damaged or missing", change=result.unlink)
         starts_again("damaged", change=lambda: place.journal.write_bytes(b"x" * 200))
         if re.search("kernel=(Haswell|SkylakeX|Zen)", place.log):
-            starts_again("rounds differently", env={**os.environ, "OPENBLAS_CORETYPE": "Prescott"})
+            shutil.copytree(kept, place.partial)
+            assert_equal(place.compute(env={**os.environ, "OPENBLAS_CORETYPE": "Prescott"}), expected)
+            assert "instead of Prescott" in place.log and place.report["blocks_resumed"] > 0, place.log
         before = (place.path / "b.npy").stat()
         place.save(b=-np.load(place.path / "b.npy"))
         os.utime(place.path / "b.npy", ns=(before.st_atime_ns, before.st_mtime_ns))
@@ -298,8 +300,9 @@ def input_changes():
         with (place.path / "a.npy").open("r+b") as file:
             file.seek(200)
             file.write(b"x")
-        one_line(finish(run, 2)[1], "a.npy: changed while it was being read$")
-        assert not list(place.path.glob("c.npy*"))
+        one_line(finish(run, 2)[1], "a.npy: changed while it was being read; .* to resume")
+        assert_equal(place.compute(), np.load(place.path / "a.npy") @ np.load(place.path / "b.npy"))
+        assert "the first input has changed" in place.log and place.report["blocks_resumed"] == 0
 
 
 def full_disk():
@@ -445,11 +448,11 @@ def partly_hashed():
             return finish(run, 4)[1]
 
         assert "not completely hashed" in stopped_after(r"[1-9]\d* of \d+ tiles")
-        assert "resuming from" in stopped_after("resuming|discarding", env=new_mount)
+        assert "resuming from" in stopped_after("resuming|moving", env=new_mount)
         before = os.stat(place.path / "a.npy")
         np.load(place.path / "a.npy", mmap_mode="r+")[-1000, 0] = 1
         os.utime(place.path / "a.npy", ns=(before.st_atime_ns, before.st_mtime_ns))
-        assert "before it had been hashed" in stopped_after("resuming|discarding")
+        assert "before it had been hashed" in stopped_after("resuming|moving")
 
 
 def narrow_types():
@@ -597,6 +600,7 @@ def check_stale_matches(goal):
             out, log = place.nearest(f"{search} {words}")
             assert saying in log and place.bytes("out.csv") == expected, log
             assert (json.loads(out)["blocks_resumed"] > 0) == (saying == "resuming")
+            shutil.rmtree(place.path / "out.csv.earlier", ignore_errors=True)
 
         interrupt("--check")
         assert status(place, "out.csv")["job"] == "nearest"
@@ -609,14 +613,10 @@ def check_stale_matches(goal):
         completes("has changed", "--header-a no")
         interrupt()
         store.unlink()
-        completes("missing or truncated")
+        completes("damaged or missing")
         interrupt()
-        os.truncate(store, store.stat().st_size - 1)
-        completes("missing or truncated")
-        if goal.startswith("--within"):
-            interrupt()
-            store.write_bytes(b"x" * store.stat().st_size)
-            completes("damaged")
+        store.write_bytes(b"x" * store.stat().st_size)
+        completes("damaged or missing")
 
 
 def stale_matches():

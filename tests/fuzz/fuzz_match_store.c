@@ -66,18 +66,36 @@ static void check_result(struct match_store *store, const struct block *block)
     }
 }
 
+/* Every other tile claims to be recorded. */
+static void verify(struct match_store *store, uint8_t flags)
+{
+    bool is_stored[COLUMNS];
+    uint64_t recorded[COLUMNS];
+
+    for (size_t i = 0; i < COLUMNS; i++) {
+        is_stored[i] = i % 2 == 0;
+        recorded[i] = flags | i << TILE_SUMMARY_SHIFT;
+    }
+    const int err = match_store_verify(store, &(struct stored_tiles){is_stored, recorded});
+    assert(err == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {bytes, len};
     const uint32_t top = fuzz_u8(&input) % COLUMNS;
-    const bool symmetric = (fuzz_u8(&input) & 1) && top < ROWS;
+    const uint8_t flags = fuzz_u8(&input);
+    const bool symmetric = (flags & 1) && top < ROWS;
     const struct fuzz_input before = fuzz_take(&input, fuzz_u8(&input));
     const struct fuzz_input after = fuzz_take(&input, fuzz_u8(&input));
     const struct match_store_config config = {.block = {.op = BLOCK_SEARCH,
+                                                        .batch = 1,
+                                                        .k = 1,
                                                         .m = ROWS,
                                                         .n = symmetric ? ROWS : COLUMNS,
                                                         .symmetric = symmetric,
                                                         .search.top = top},
+                                              .tiling = {.batch = 1, .m = 2, .n = 2},
                                               .fd = memfd_create("matches", 0),
                                               .scratch_fd = memfd_create("scratch", 0)};
     struct match_store *store;
@@ -88,12 +106,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     match_store_close(store);
     damage(config.fd, fuzz_take(&input, FILE_LEN_MAX));
     err = match_store_open(&store, &config);
-    assert(err == 0 || (err == EIO && top > 0));
-    if (err == 0) {
-        add_matches(store, &config.block, after);
-        check_result(store, &config.block);
-        match_store_close(store);
-    }
+    assert(err == 0);
+    if (!(flags & 2))
+        verify(store, flags);
+    add_matches(store, &config.block, after);
+    check_result(store, &config.block);
+    match_store_close(store);
     close(config.fd);
     close(config.scratch_fd);
     return 0;

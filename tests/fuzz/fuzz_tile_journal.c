@@ -66,19 +66,58 @@ static void check_digests(const uint8_t *bytes, size_t len)
     assert(!accepts_digests(digests, &head));
 }
 
+static bool accepts_plan(struct tile_plan plan)
+{
+    FILE *file = fmemopen(&plan, sizeof plan, "r");
+    struct tile_plan found;
+
+    assert(file);
+    const bool is_accepted = tile_journal_read_plan(file, &found);
+    fclose(file);
+    return is_accepted;
+}
+
+static void check_plan(const uint8_t *bytes, size_t len)
+{
+    struct tile_plan plan = {.checksum = 0};
+
+    memcpy(&plan, bytes, len < sizeof plan ? len : sizeof plan);
+    tile_journal_seal(&plan.head);
+    tile_journal_seal_plan(&plan);
+    const bool is_terminated = strnlen(plan.kernel, sizeof plan.kernel) < sizeof plan.kernel;
+    assert(accepts_plan(plan) ==
+           (is_terminated && plan.tiling.batch && plan.tiling.m && plan.tiling.n));
+    ((uint8_t *)&plan)[bytes[0] % sizeof plan] ^= 1;
+    assert(!accepts_plan(plan));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     if (len == 0)
         return 0;
     check_digests(bytes, len);
+    check_plan(bytes, len);
     uint8_t *copy = fuzz_copy(bytes, len);
     const size_t accepted = accepted_len(copy, len), damaged = bytes[0] % len;
 
     repair_checksums(copy, len);
-    assert(memcmp(copy, bytes, accepted) == 0);
-    assert(accepted_len(copy, len) >= accepted);
+    const size_t repaired = accepted_len(copy, len);
+    assert(repaired >= accepted);
+
+    /* Damage costs exactly the record that it touches, as if that were erased. */
+    const size_t head_len = sizeof(struct tile_journal_head),
+                 record_len = sizeof(struct tile_record);
     copy[damaged] ^= 1;
-    assert(accepted_len(copy, len) <= damaged);
+    const size_t left = accepted_len(copy, len);
+    if (damaged < head_len) {
+        assert(left == 0);
+    } else {
+        const size_t start = damaged - (damaged - head_len) % record_len;
+
+        memset(copy + start, 0xff, len - start < record_len ? len - start : record_len);
+        assert(left == accepted_len(copy, len));
+        assert(left + record_len >= repaired);
+    }
     free(copy);
     return 0;
 }

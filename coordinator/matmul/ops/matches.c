@@ -9,7 +9,6 @@
 #include <coordinator/search/survey.h>
 #include <coordinator/store/room.h>
 
-#include <errno.h>
 #include <inttypes.h>
 #include <math.h>
 
@@ -56,33 +55,19 @@ static uint64_t disk_len(const struct stored_product *product)
     return match_files_len(product->dir, block, (double)block->m * block->search.top);
 }
 
-static bool has_files(const struct earlier_work *work)
+static int open_files(struct stored_product *product, int *fd)
 {
-    return match_files_exist(work->dir, work->store_len);
+    const struct earlier_work *earlier = &product->earlier;
+    const int err = match_files_open(&product->matches, product->dir, &earlier->block,
+                                     &earlier->plan, product->checks);
+
+    *fd = product->matches.fd;
+    return err;
 }
 
-/* Only the store itself can find damage within its file. */
-static bool open_matches(struct stored_product *product)
+static int verify(struct stored_product *product, const struct stored_tiles *stored)
 {
-    struct match_files *files = &product->matches;
-    struct earlier_work *earlier = &product->earlier;
-    int err =
-        match_files_open(files, product->dir, &earlier->block, earlier->store_len, product->checks);
-
-    if (err != EIO || product->resumed == 0)
-        return stored_product_check(product, err);
-    match_files_close(files);
-    if (!earlier_work_discard(earlier, "its matches are damaged"))
-        return false;
-    err = stored_product_take_over(product);
-    if (!err)
-        err = match_files_open(files, product->dir, &earlier->block, 0, product->checks);
-    return stored_product_check(product, err);
-}
-
-static int open_files(struct stored_product *product)
-{
-    return open_matches(product) ? product->matches.fd : -1;
+    return match_store_verify(product->matches.store, stored);
 }
 
 static bool check_room_for_threshold(struct stored_product *product)
@@ -144,14 +129,14 @@ static bool survey_inputs(struct stored_product *product)
     return product->request->search.top > 0 || check_room_for_threshold(product);
 }
 
-static uint64_t summarize(const struct stored_product *product)
+static uint64_t summarize(const struct stored_product *product, uint64_t idx)
 {
-    return match_store_len(product->matches.store);
+    return match_store_summary(product->matches.store, idx);
 }
 
-static bool publish(struct stored_product *product)
+static int publish(struct stored_product *product)
 {
-    return stored_product_check(product, match_files_publish(&product->matches));
+    return match_files_publish(&product->matches);
 }
 
 static void close_files(struct stored_product *product)
@@ -188,9 +173,9 @@ const struct result_op result_op_matches = {
     .connect = connect_files,
     .disk_len = disk_len,
     .are_checked = match_files_are_checked,
-    .has_files = has_files,
     .open = open_files,
-    .survey = survey_inputs,
+    .verify = verify,
+    .prepare = survey_inputs,
     .summarize = summarize,
     .publish = publish,
     .close = close_files,

@@ -3,57 +3,65 @@
 #include <coordinator/matmul/ops/op.h>
 
 #include <coordinator/matmul/stored_product.h>
+#include <coordinator/store/file_system.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
 
 static uint64_t place_of(const struct tile *tile)
 {
     return tile->panels[BLOCK_C].offset;
 }
 
-static const char *write_to(struct stored_product *product, const struct matrix_file *file,
-                            const struct panel *panel, const void *bytes)
+static void watch_result(struct stored_product *product, const void *bytes, size_t len)
 {
     const struct input_view *views = product->operands->views;
 
     if (views[BLOCK_A].file->is_integer && views[BLOCK_B].file->is_integer)
-        stored_product_watch_integers(product, bytes, panel_len(panel));
-    stored_product_check(product, matrix_file_write(file, panel, bytes));
+        stored_product_watch_integers(product, bytes, len);
+}
+
+static const char *write_tile(void *context, const struct panel *panel, const void *bytes)
+{
+    struct stored_product *product = context;
+
+    watch_result(product, bytes, panel_len(panel));
+    stored_product_check(product, result_files_write_tile(&product->files, panel, bytes));
     return failure_text(product->failure);
-}
-
-static const char *write_c(void *context, const struct panel *panel, const void *bytes)
-{
-    struct stored_product *product = context;
-
-    return write_to(product, &product->files.c, panel, bytes);
-}
-
-static const char *write_sums(void *context, const struct panel *panel, const void *bytes)
-{
-    struct stored_product *product = context;
-
-    return write_to(product, &product->files.sums, panel, bytes);
 }
 
 static const char *read_sums(void *context, const struct panel *panel, void *out)
 {
     const struct stored_product *product = context;
-    const bool f64 = product->operands->block.f64;
 
-    stored_product_check(product, matrix_file_read(&product->files.sums, f64, panel, out));
+    stored_product_check(product, tile_file_read(&product->files.tiles, panel, out));
+    return failure_text(product->failure);
+}
+
+static const char *write_total(void *context, const struct panel *panel, const void *bytes)
+{
+    struct stored_product *product = context;
+
+    watch_result(product, bytes, panel_len(panel));
+    stored_product_check(product, tile_file_write(&product->files.c, panel, bytes));
     return failure_text(product->failure);
 }
 
 static void connect_files(struct stored_product *product)
 {
     struct operation *operation = &product->operation;
+    const bool has_sums = tiling_segments(&operation->block, operation->tiling) > 1;
 
-    operation->io[BLOCK_C] = (struct matrix_io){.write = write_c, .context = product};
-    operation->partial_io = (struct matrix_io){read_sums, write_sums, product};
-    product->files =
-        (struct result_files){.dir = product->dir,
-                              .failure = product->failure,
-                              .layout = product->operands->result,
-                              .segments = tiling_segments(&operation->block, operation->tiling)};
+    operation->io[BLOCK_C] =
+        (struct matrix_io){.write = has_sums ? write_total : write_tile, .context = product};
+    operation->partial_io =
+        (struct matrix_io){.read = read_sums, .write = write_tile, .context = product};
+    product->files = (struct result_files){.dir = product->dir,
+                                           .layout = product->operands->result,
+                                           .block = operation->block,
+                                           .tiling = operation->tiling};
 }
 
 static uint64_t disk_len(const struct stored_product *product)
@@ -61,24 +69,55 @@ static uint64_t disk_len(const struct stored_product *product)
     return result_files_len(&product->files);
 }
 
-static bool has_files(const struct earlier_work *work)
+/* Packed tiles are a second copy of C.  Without space for that, slow writes are better than none.
+ */
+static bool should_pack(const struct stored_product *product)
 {
-    const struct result_files files = {.dir = work->dir,
-                                       .layout = work->operands->result,
-                                       .segments = tiling_segments(&work->block, work->tiling)};
-    return result_files_exist(&files);
+    struct result_files packed = product->files;
+
+    packed.is_packed = true;
+    return file_system_is_remote(product->dir->fd) && result_files_have_short_rows(&packed) &&
+           stored_product_has_room(product, result_files_len(&packed));
 }
 
-static int open_files(struct stored_product *product)
+/* Earlier tiles keep their layout, wherever the directory has been moved. */
+static int open_files(struct stored_product *product, int *fd)
 {
     struct result_files *files = &product->files;
 
-    if (!result_files_open(files))
-        return -1;
-    return files->segments > 1 ? files->sums.fd : files->c.fd;
+    if (product->earlier.recorded == 0)
+        files->is_packed = should_pack(product);
+    else if (faccessat(product->dir->fd, PRODUCT_PACKED, F_OK, 0) == 0)
+        files->is_packed = true;
+    else if (errno != ENOENT)
+        return errno;
+    const int err = result_files_open(files);
+    *fd = files->tiles.fd;
+    return err;
 }
 
-static bool publish(struct stored_product *product)
+static int verify(struct stored_product *product, const struct stored_tiles *stored)
+{
+    return result_files_verify(&product->files, stored);
+}
+
+static bool reserve(struct stored_product *product)
+{
+    const int err = result_files_reserve(&product->files);
+
+    if (err == ENOSPC || err == EDQUOT)
+        return failure_set(product->failure, EXIT_NOT_STARTED,
+                           "-o %.400s: cannot reserve %.3f MB: %s", product->dir->output,
+                           (double)disk_len(product) * 1e-6, strerror(err));
+    return stored_product_check(product, err);
+}
+
+static uint64_t summarize(const struct stored_product *product, uint64_t idx)
+{
+    return result_files_summary(&product->files, idx);
+}
+
+static int publish(struct stored_product *product)
 {
     return result_files_publish(&product->files);
 }
@@ -116,8 +155,10 @@ const struct result_op result_op_matrix = {
     .place_of = place_of,
     .connect = connect_files,
     .disk_len = disk_len,
-    .has_files = has_files,
     .open = open_files,
+    .verify = verify,
+    .prepare = reserve,
+    .summarize = summarize,
     .publish = publish,
     .close = close_files,
     .print = print_arithmetic,

@@ -8,7 +8,6 @@
 
 #include <coordinator/matmul/operands.h>
 
-struct earlier_work;
 struct json_writer;
 struct stored_product;
 
@@ -29,14 +28,15 @@ struct result_op {
     uint64_t (*disk_len)(const struct stored_product *product);
     /* May a run with --check continue these files?  NULL: the journal tells, tile by tile. */
     bool (*are_checked)(const struct product_dir *dir);
-    bool (*has_files)(const struct earlier_work *work);
-    /* Returns the descriptor of the file that takes the tiles, or -1. */
-    int (*open)(struct stored_product *product);
-    /* Optional: inspects the inputs' values before the first tile. */
-    bool (*survey)(struct stored_product *product);
-    /* Optional: what the journal records of a tile that has just been stored. */
-    uint64_t (*summarize)(const struct stored_product *product);
-    bool (*publish)(struct stored_product *product);
+
+    /* The rest follow in this order, and an int is 0 or an errno.  `fd` will take the tiles. */
+    int (*open)(struct stored_product *product, int *fd);
+    int (*verify)(struct stored_product *product, const struct stored_tiles *stored);
+    /* The last step before the first tile.  The inputs can be read by then. */
+    bool (*prepare)(struct stored_product *product);
+    /* What `verify` will need of a tile that has just been stored.  For any thread. */
+    uint64_t (*summarize)(const struct stored_product *product, uint64_t idx);
+    int (*publish)(struct stored_product *product);
     void (*close)(struct stored_product *product);
 
     /* The start of the last line on stdout, and optionally further keys of the JSON result. */

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_STORE_FILE_SYSTEM_H
+#define COORDINATOR_STORE_FILE_SYSTEM_H
+
+/* Where network shares need different calls than local disks: docs/design/storage.md. */
+
+#include <stdbool.h>
+
+/* Does each write that reaches this file's disk take a request to a server?  FUSE counts too. */
+bool file_system_is_remote(int fd);
+
+enum lock_kind { LOCK_KIND_NONE, LOCK_KIND_SHARED, LOCK_KIND_EXCLUSIVE };
+
+/* Sets this descriptor's lock without waiting.  The lock keeps no process from reading the file.
+ * Returns 0 or an errno, which is EWOULDBLOCK if a different descriptor holds it. */
+int file_system_lock(int fd, enum lock_kind kind);
+
+/* Likewise, but shares the lock of a named file for a moment, to learn whether it is held. */
+int file_system_test_lock(int dir, const char *name);
+
+#endif
