@@ -38,7 +38,7 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 # Not through pkg-config, which would also require the development files of GnuTLS.
 find_library(MICROHTTPD microhttpd REQUIRED)
-add_library(coordinator_listen STATIC listen/http.c listen/unix_listener.c)
+add_library(coordinator_listen STATIC listen/http.c listen/socket_path.c listen/unix_listener.c)
 target_compile_definitions(coordinator_listen PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_listen PUBLIC cluster nn
   PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})

@@ -97,7 +97,8 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
 {
     const enum operation_where where = given.distribute ? OPERATION_NODES : OPERATION_AUTO;
     const struct unix_listener_config socket = {server->socket, matrix_client_serve,
-                                                matrix_client_refuse, &server->matrices};
+                                                matrix_client_refuse, &server->matrices,
+                                                .allows_stand_in = false};
     const struct http_config http = {
         args->http ? args->http : default_http,
         args->http_token_file,

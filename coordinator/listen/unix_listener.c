@@ -3,13 +3,13 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/listen/socket_path.h>
 
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -76,6 +76,8 @@ static void *accept_all(void *arg)
 
         if (fd < 0) {
             poll(NULL, 0, ACCEPT_PAUSE_MS);
+        } else if (!socket_path_admits(fd)) {
+            close(fd);
         } else if (!start_connection(listener, fd)) {
             if (listener->config.refuse)
                 listener->config.refuse(fd);
@@ -85,30 +87,14 @@ static void *accept_all(void *arg)
     return NULL;
 }
 
-static void remove_if_stale(const struct sockaddr_un *name)
-{
-    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    struct stat info;
-
-    if (fd < 0)
-        return;
-    if (lstat(name->sun_path, &info) == 0 && S_ISSOCK(info.st_mode) &&
-        connect(fd, (const struct sockaddr *)name, sizeof *name) < 0 && errno == ECONNREFUSED)
-        unlink(name->sun_path);
-    close(fd);
-}
-
-/* Returns 0 or an errno.  Linux creates the file with the socket's mode, so it is never open to
- * others. */
+/* Returns 0 or an errno. */
 static int start(struct unix_listener *listener, const struct sockaddr_un *name)
 {
     const int fd = listener->fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
 
     if (fd < 0)
         return errno;
-    remove_if_stale(name);
-    const bool bound = fchmod(fd, S_IRUSR | S_IWUSR) == 0 &&
-                       bind(fd, (const struct sockaddr *)name, sizeof *name) == 0;
+    const bool bound = socket_path_bind(fd, name, listener->config.allows_stand_in) == 0;
     const int err = bound && listen(fd, SOMAXCONN) == 0
                         ? pthread_create(&listener->thread, NULL, accept_all, listener)
                         : errno;

@@ -17,6 +17,7 @@ struct unix_listener_config {
     void (*serve)(void *context, int fd); /* must return after reading end of file */
     void (*refuse)(int fd);               /* too many connections; may be NULL, must not block */
     void *context;
+    bool allows_stand_in; /* the clients use socket_path_connect */
 };
 
 /* 0, or an exit code with one line in `why`. */

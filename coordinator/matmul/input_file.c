@@ -2,6 +2,7 @@
 #include <coordinator/matmul/input_file.h>
 
 #include <cluster/runtime/process.h>
+#include <nn/shares.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -61,6 +62,8 @@ bool input_file_open(struct input_file *file, const char *path,
 
     *file = (struct input_file){.path = path, .failure = failure, .converted_fd = -1};
     file->fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (file->fd >= 0)
+        nn_file_settle(path);
     if (file->fd < 0 || fstat(file->fd, &file->opened) < 0)
         return failure_set(failure, EXIT_USAGE, "%.400s: %s", path, strerror(errno));
 

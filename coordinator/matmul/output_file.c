@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/output_file.h>
 
+#include <nn/shares.h>
+
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -20,7 +23,10 @@ bool output_file_is_csv(const struct product_dir *dir)
 
 int output_file_move(const struct product_dir *dir, const char *name)
 {
-    return renameat(dir->fd, name, AT_FDCWD, dir->output) < 0 || !product_dir_sync(dir) ? errno : 0;
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/%s", dir->path, name);
+    return nn_file_move(path, dir->output) < 0 || !product_dir_sync(dir) ? errno : 0;
 }
 
 int output_file_print(const struct product_dir *dir, int (*print)(void *context, FILE *stream),

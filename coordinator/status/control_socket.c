@@ -2,6 +2,7 @@
 #include <coordinator/status/control_socket.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/listen/socket_path.h>
 
 #include <errno.h>
 #include <jansson.h>
@@ -141,7 +142,8 @@ const char *control_socket_open(struct unix_listener **out, int dir, struct stat
                                 char *why, size_t cap)
 {
     char path[PATH_BYTES];
-    const struct unix_listener_config config = {.path = path, .serve = serve, .context = board};
+    const struct unix_listener_config config = {
+        .path = path, .serve = serve, .context = board, .allows_stand_in = true};
 
     name_socket(dir, path, sizeof path);
     if (unix_listener_open(out, &config, why, cap) == 0)
@@ -180,7 +182,7 @@ static json_t *ask_once(int dir, const char *request, int timeout_s)
     if (fd < 0)
         return NULL;
     name_socket(dir, name.sun_path, sizeof name.sun_path);
-    if (connect(fd, (const struct sockaddr *)&name, sizeof name) == 0 &&
+    if (socket_path_connect(fd, &name) == 0 &&
         send(fd, request, strlen(request), MSG_NOSIGNAL) >= 0)
         reply = read_reply(fd, timeout_s);
     const int err = errno == ECONNREFUSED ? ENOENT : errno;

@@ -3,7 +3,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <sys/file.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -38,6 +40,24 @@ static const struct remote_type *remote_type_of(int fd)
 bool file_system_is_remote(int fd)
 {
     return remote_type_of(fd) != NULL;
+}
+
+/* The first refusal deletes the old file, whose name then gives ENOENT until its reader closes it.
+ */
+int file_system_replace(int dir, const char *from, const char *to)
+{
+    enum { PAUSE_MS = 10, PAUSES_MAX = 100 };
+    int status = renameat(dir, from, dir, to);
+
+    if (status == 0 || errno != EACCES)
+        return status;
+    for (int i = 0; i < PAUSES_MAX && status < 0 && (errno == EACCES || errno == ENOENT); i++) {
+        poll(NULL, 0, PAUSE_MS);
+        status = renameat(dir, from, dir, to);
+    }
+    if (status < 0 && errno == ENOENT)
+        errno = EBUSY;
+    return status;
 }
 
 /* SMB turns flock into a mandatory lock on all bytes.  A lock on one byte far beyond the end

@@ -9,6 +9,11 @@
 /* Does each write that reaches this file's disk take a request to a server?  FUSE counts too. */
 bool file_system_is_remote(int fd);
 
+/* As renameat(2) within a directory, for a record that must be replaced atomically, and that others
+ * read only briefly.  SMB refuses while they do, so it waits up to a second for them.  A file that
+ * a user may keep open needs nn_file_move. */
+int file_system_replace(int dir, const char *from, const char *to);
+
 enum lock_kind { LOCK_KIND_NONE, LOCK_KIND_SHARED, LOCK_KIND_EXCLUSIVE };
 
 /* Sets this descriptor's lock without waiting.  The lock keeps no process from reading the file.

@@ -5,6 +5,7 @@
 #include <coordinator/store/cache_directory.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/store/summary.h>
+#include <coordinator/store/text_file.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -44,17 +45,30 @@ static bool make_folder(const char *folder)
     return mkdir(folder, S_IRWXU) == 0 || errno == EEXIST;
 }
 
+/* An entry is a symbolic link, or a file with the path where the cache cannot hold links. */
+static bool follow(const char *link, char dir[PATH_MAX])
+{
+    char target[PATH_MAX];
+    FILE *file = text_file_open(AT_FDCWD, link);
+
+    if (!file)
+        return realpath(link, dir) != NULL;
+    target[fread(target, 1, sizeof target - 1, file)] = '\0';
+    fclose(file);
+    return realpath(target, dir) != NULL;
+}
+
 static void prune(const char *folder)
 {
     DIR *entries = opendir(folder);
     struct saved_summary summary;
-    char link[PATH_MAX];
+    char link[PATH_MAX], dir[PATH_MAX];
 
     if (!entries)
         return;
     for (const struct dirent *at; (at = readdir(entries));) {
         text_format(link, sizeof link, "%s/%s", folder, at->d_name);
-        if (access(link, F_OK) < 0 || (summary_read(link, &summary) && summary.is_done))
+        if (!follow(link, dir) || (summary_read(dir, &summary) && summary.is_done))
             unlink(link);
     }
     closedir(entries);
@@ -68,7 +82,7 @@ void run_index_add(const char *config_path, const char *out, const char *dir)
     if (!locate(&entry, config_path, out) || !realpath(dir, target) || !make_folder(entry.folder))
         return;
     unlink(entry.link);
-    if (symlink(target, entry.link) == 0)
+    if (symlink(target, entry.link) == 0 || text_file_replace(AT_FDCWD, entry.link, target, false))
         prune(entry.folder);
 }
 
@@ -76,5 +90,5 @@ bool run_index_find(const char *config_path, const char *out, char dir[PATH_MAX]
 {
     struct entry entry;
 
-    return locate(&entry, config_path, out) && realpath(entry.link, dir);
+    return locate(&entry, config_path, out) && follow(entry.link, dir);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/text_file.h>
 
+#include <coordinator/store/file_system.h>
+
 #include <errno.h>
 #include <limits.h>
 #include <string.h>
@@ -64,7 +66,7 @@ bool text_file_replace(int dir, const char *name, const char *text, bool durable
     snprintf(temporary, sizeof temporary, "%s.tmp", name);
     unlinkat(dir, temporary, 0); /* of a process that was killed */
     const int fd = openat(dir, temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    if (text_file_write(fd, text, durable) && renameat(dir, temporary, dir, name) == 0)
+    if (text_file_write(fd, text, durable) && file_system_replace(dir, temporary, name) == 0)
         return true;
     const int err = errno;
     unlinkat(dir, temporary, 0);

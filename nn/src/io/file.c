@@ -12,9 +12,11 @@
 #include "nn/data.h"
 
 #include <assert.h>
+
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <nn/shares.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -22,6 +24,8 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <zlib.h>
@@ -240,10 +244,23 @@ void file_release(const struct file_bytes *bytes, size_t *from, size_t to)
     *from = to;
 }
 
+void nn_file_settle(const char *path)
+{
+#ifdef STATX_MTIME
+    struct statx ignored;
+
+    statx(AT_FDCWD, path, AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &ignored);
+#else
+    (void)path;
+#endif
+}
+
 struct file_stamp file_stamp(const char *path)
 {
     struct stat info;
 
+    if (path)
+        nn_file_settle(path);
     if (!path || stat(path, &info) < 0 || !S_ISREG(info.st_mode))
         return (struct file_stamp){.inode = 0};
     const uint64_t modified_ns =
@@ -423,6 +440,46 @@ static int write_named(char name[PATH_BYTES], const char *path, const struct fil
     return close_after(fd, status);
 }
 
+static bool is_file_on_smb(const char *path)
+{
+    const uint32_t smb1_magic = 0xff534d42, smb2_magic = 0xfe534d42;
+    struct statfs system;
+    struct stat info;
+
+    if (lstat(path, &info) < 0 || !S_ISREG(info.st_mode) || statfs(path, &system) < 0)
+        return false;
+    return (uint32_t)system.f_type == smb1_magic || (uint32_t)system.f_type == smb2_magic;
+}
+
+/* A plain rename cannot be tried first: when SMB refuses it, Linux has already deleted `to`. */
+int nn_file_move(const char *from, const char *to)
+{
+    char parent[PATH_BYTES], aside[PATH_BYTES + 32];
+    struct timespec now;
+
+    if (!is_file_on_smb(to))
+        return rename(from, to);
+    if (strlen(to) >= NN_PATH_MAX) {
+        errno = ENAMETOOLONG;
+        return -1;
+    }
+    /* An earlier name may still be taken by a deleted file, which no call shows. */
+    timespec_get(&now, TIME_UTC);
+    parent_of(parent, to);
+    snprintf(aside, sizeof aside, "%s/.gradwire-%x-%x.old", parent, (unsigned)getpid(),
+             (unsigned)now.tv_nsec);
+    if (rename(to, aside) < 0)
+        return errno == ENOENT ? rename(from, to) : -1;
+    if (rename(from, to) == 0) {
+        unlink(aside);
+        return 0;
+    }
+    const int saved = errno;
+    rename(aside, to);
+    errno = saved;
+    return -1;
+}
+
 int file_replace(const char *path, const struct file_span *spans, size_t count,
                  struct nn_error *error)
 {
@@ -437,7 +494,7 @@ int file_replace(const char *path, const struct file_span *spans, size_t count,
     if (status > 0)
         status = write_named(name, path, spans, count);
     if (status == 0)
-        status = rename(name, path);
+        status = nn_file_move(name, path);
     if (status < 0) {
         int saved = errno;
 

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_SHARES_H
+#define NN_SHARES_H
+
+/* File operations that need care on a network share. */
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* As rename(2) for a file, but it also works on SMB while a program has `to` open.  There it is not
+ * atomic: for a moment, the old file has a hidden name and `to` does not exist. */
+int nn_file_move(const char *from, const char *to);
+
+/* After a write, a share's client reports its own guess of the file's times for a while.  This
+ * fetches the server's, so that their later arrival does not look like a change. */
+void nn_file_settle(const char *path);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
