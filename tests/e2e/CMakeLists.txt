@@ -175,8 +175,19 @@ foreach(case resumed_twice stale_work input_changes full_disk stopped_while_prin
   gradwire_script_test(NAME e2e_matmul_${case} TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py ${case})
 endforeach()
+function(machine_test case)
+  gradwire_script_test(NAME e2e_machine_${case} TIMEOUT 400 LABELS e2e ${ARGN}
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/machines.py ${case})
+endfunction()
+machine_test(old_coordinator)
+machine_test(newer_cpu long)
+machine_test(many_partial_sums long)
 # A sanitizer's own memory does not fit the limit that the test sets.
 if(NOT GRADWIRE_SANITIZE)
+  machine_test(address_space)
+  machine_test(training)
+  machine_test(little_memory long)
+  machine_test(busy_cores integration)
   gradwire_script_test(NAME e2e_matmul_larger_than_memory TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py larger_than_memory)
   gradwire_script_test(NAME e2e_matmul_b25_too_large TIMEOUT 180 LABELS e2e
