@@ -15,12 +15,13 @@ struct engine_loan {
 
 struct node_config {
     struct worker_config worker;
-    const char *data_dir;     /* borrowed; NULL: none */
-    struct data_store *store; /* borrowed; outlives the worker */
-    struct engine_loan loan;  /* inside the coordinator's process: its model and samples */
-    uint64_t memory;          /* for matrix operands and results; 0: by the machine's size */
-    struct nn_device *device; /* borrowed; NULL: the CPU */
-    struct offers *offers;    /* borrowed; NULL: the node has no private data */
+    const char *data_dir;      /* borrowed; NULL: none */
+    struct data_store *store;  /* borrowed; outlives the worker */
+    struct engine_loan loan;   /* inside the coordinator's process: its model and samples */
+    uint64_t memory;           /* for matrix operands and results; 0: by the machine's size */
+    struct nn_device *device;  /* borrowed; NULL: the CPU */
+    struct operand_disk *disk; /* borrowed; NULL: matrix operands only come from the network */
+    struct offers *offers;     /* borrowed; NULL: the node has no private data */
 };
 
 /* The configuration that a job's `init` has received. */

@@ -134,6 +134,20 @@ void peering_set_view(struct peering *peering, const struct view_peer *list, uin
         peers_set_contact(peers, &peers->list[i], list[i].contact);
 }
 
+void peering_close_unlisted(struct peering *peering, const struct view_peer *list, uint32_t count)
+{
+    struct peers *peers = current(peering);
+
+    for (struct peer_link *link = peers->links; link < peers->links + peers->links_end; link++) {
+        bool stays = !link->peer; /* the view that lists it may be on its way */
+
+        for (uint32_t i = 0; i < count && !stays; i++)
+            stays = list[i].id == link->id;
+        if (!stays)
+            peers_close_link(peers, link, false);
+    }
+}
+
 void peering_close_all(struct peering *peering)
 {
     peers_close_all(current(peering), false);

@@ -36,6 +36,9 @@ void peering_on_moved(struct peering *peering, const struct input *input);
 
 /* Replaces the set of peers.  Existing connections to them are kept. */
 void peering_set_view(struct peering *peering, const struct view_peer *list, uint32_t count);
+
+/* Closes the connections to the present peers that are not in this list. */
+void peering_close_unlisted(struct peering *peering, const struct view_peer *list, uint32_t count);
 void peering_close_all(struct peering *peering);
 
 /* Whether every peer is connected or has had its time to connect. */

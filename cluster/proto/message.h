@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 16 };
+enum { MESSAGE_PROTOCOL = 17 };
 
 /* Silence after which a member is absent, by default; and for how long it may then return. */
 enum { MESSAGE_SILENCE_MS = 2500, MESSAGE_ABSENCE_MS = 300000 };
@@ -75,6 +75,11 @@ enum message_kind {
     MSG_PULLED = 53,   /* node: slot `first` is full, and has this `hash` */
     MSG_PROGRESS = 54, /* node: it has computed `aux` slices of tile `step` */
     MSG_CANCEL = 55,   /* coordinator: abandon tile `step` */
+
+    MSG_FIND = 60,  /* coordinator: look for operand `count` on the node's disks */
+    MSG_FOUND = 61, /* node: what place `first` has of it (aux: enum disk_finding) */
+    MSG_READ = 62,  /* coordinator: fill slot `first` from place `aux`, if that gives this `hash` */
+    MSG_KEEP = 63,  /* coordinator: add the panel in slot `first` to the cache */
 
     MSG_FED_SETUP = 100,   /* coordinator: federated settings and the schema to match */
     MSG_FED_SCHEMA = 101,  /* coordinator: the schema with its statistics */

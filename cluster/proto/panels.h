@@ -10,7 +10,7 @@
 enum {
     PANEL_CHUNK_HEADER = 37,
     PANEL_PART_LEN = BODY_MAX - 64, /* the same on both routes; only the last part is shorter */
-    PANEL_GROUP_MAX = 64,           /* nodes that are each other's peers */
+    PANEL_GROUP_MAX = 64,           /* a node and its peers at one time */
     PANEL_PEERS_BODY_MAX = 1 + PANEL_GROUP_MAX * VIEW_PEER_LEN_MAX
 };
 
@@ -28,7 +28,7 @@ struct panel_chunk {
     enum panel_chunk_kind { PANEL_REQUEST, PANEL_PART, PANEL_STOP } kind;
     uint32_t sender;             /* the id of the node that sends this chunk */
     struct panel_place from, to; /* on the node that has the panel, and on the one that pulls it */
-    uint64_t offset;             /* of a part */
+    uint64_t offset;             /* of a part, or of the first that is requested */
 };
 
 void panel_chunk_encode(const struct panel_chunk *chunk, uint8_t out[PANEL_CHUNK_HEADER]);

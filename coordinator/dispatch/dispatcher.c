@@ -9,7 +9,6 @@
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
 #include <coordinator/dispatch/partial_sums.h>
-#include <coordinator/dispatch/peer_groups.h>
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -31,7 +30,6 @@ struct dispatcher {
     struct dispatcher_config config;
     struct lifecycle life;
     struct scheduler scheduler;
-    struct peer_groups groups;
     struct operation *first, **end; /* unfinished, in the order of their turns */
     struct operation *finished;
     uint64_t submitted;
@@ -219,7 +217,7 @@ static bool expects_reports(const struct dispatcher *d, const struct operation *
 
         if (node && node->threads == 0 && now < node->progress_ns + wait_ns)
             return true;
-        if (node && needs_links && now < node->settled_ns)
+        if (node && needs_links && !panel_supply_is_settled(&node->supply))
             return true;
     }
     return false;
@@ -460,7 +458,7 @@ static void on_advance(void *job)
     if (!has_news(d))
         return;
     d->changed = false;
-    peer_groups_announce(&d->groups, &d->scheduler);
+    peer_graph_pair_newcomers(&d->scheduler.network.peers);
     for (struct local_task *task; (task = local_queue_pop(&d->returned)); local_task_free(task))
         on_task_done(d, task);
     /* An operation that gets a region goes to the back, so that all take turns. */
@@ -628,6 +626,7 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
     node->threads = head->count;
     node->memory = head->aux;
     node->working_memory = head->hash > 0 && head->hash < head->aux ? head->hash : head->aux;
+    panel_supply_set_memory(&node->supply, node->memory, node->working_memory);
     node->speed = speed_from_probe(head->busy_ns);
     node->shares_cpu = is_here && head->first == 0;
     if (!is_here && d->scheduler.network.link.peak <= 0)
@@ -657,7 +656,9 @@ static void on_message(void *job, struct member *member, const struct input *inp
     else if (head->kind == MSG_PULLED)
         panel_supply_on_pulled(&node->supply, head);
     else if (head->kind == MSG_LINKS)
-        peer_groups_on_links(node, head);
+        peer_links_on_report(&node->supply.links, head);
+    else if (head->kind == MSG_FOUND)
+        is_valid = node_disk_on_found(&node->supply.disk, input);
     if (!is_valid)
         member_drop(&d->life.members, member, MEMBER_PROTOCOL);
     if (head->kind != MSG_RESULT)
@@ -692,18 +693,19 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
 {
     struct dispatcher *d = job;
     struct members *members = &d->life.members;
-    struct node_queue *node = queue_open(&d->scheduler.network, member);
     const bool differs = ready->fingerprint != d->config.fingerprint;
 
+    queue_free(d->scheduler.nodes[member->idx]);
+    struct node_queue *node = queue_open(&d->scheduler.network, member);
+    d->scheduler.nodes[member->idx] = node;
     if (!node) {
         member_refuse(members, member, "the coordinator is out of memory", false);
         return false;
     }
     member_moved(members, member);
-    queue_free(d->scheduler.nodes[member->idx]);
-    d->scheduler.nodes[member->idx] = node;
     d->scheduler.end = members->end;
-    peer_groups_on_change(&d->groups, &d->scheduler, node);
+    if (!d->config.is_service && d->first)
+        node_disk_open(&node->supply.disk, &d->scheduler.network.disks, member, d->first);
     if (differs && (d->config.is_service || dispatch_op_of(&d->first->block)->depends_on_kernel)) {
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"its BLAS kernel rounds differently; the "
@@ -754,7 +756,6 @@ static void on_member_down(void *job, struct member *member, enum member_end end
     if (!node)
         return;
     reissue(d, node);
-    peer_groups_on_change(&d->groups, &d->scheduler, node);
     d->scheduler.nodes[member->idx] = NULL;
     queue_free(node);
     rank_node(d, member->idx);
@@ -810,9 +811,7 @@ int dispatcher_open(struct dispatcher **out, const struct dispatcher_config *con
         return NN_ENOMEM;
     d->config = *config;
     d->end = &d->first;
-    TAILQ_INIT(&d->scheduler.network.woken);
-    d->scheduler.network.members = &d->life.members;
-    d->scheduler.network.reads = &d->waiting[LOCAL_READ];
+    panel_network_init(&d->scheduler.network, &d->life.members, &d->waiting[LOCAL_READ]);
     d->scheduler.network.link.rate = (struct rate){loopback_rate, loopback_rate};
     d->scheduler.local = speed_from_probe(config->probe_ns);
     d->scheduler.threads = config->threads;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/local_task.h>
 
+#include <blocks/panel_hash.h>
 #include <coordinator/dispatch/ops/op.h>
 
 #include <stdlib.h>
@@ -17,7 +18,13 @@ static const char *read_panel(struct tile_io *io, struct local_task *task)
     task->bytes = malloc(panel_len(&task->panel));
     if (!task->bytes)
         return operation_no_memory;
-    return tile_io_read_operand(io, task->side, &task->panel, task->bytes);
+    const char *error = tile_io_read_operand(io, task->side, &task->panel, task->bytes);
+    if (error || !task->only_hashes)
+        return error;
+    task->hash = panel_hash(task->bytes, panel_len(&task->panel));
+    free(task->bytes);
+    task->bytes = NULL;
+    return NULL;
 }
 
 void local_task_run(struct local_task *task, struct local_context *context)

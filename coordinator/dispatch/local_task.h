@@ -30,6 +30,8 @@ struct local_task {
     struct panel panel;
     uint32_t member_id;
     uint64_t entry_serial;
+    bool only_hashes; /* it returns `hash` instead of the bytes */
+    uint64_t hash;
 
     /* STORE; the node may be gone by then */
     size_t len;

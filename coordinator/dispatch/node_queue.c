@@ -19,26 +19,16 @@ enum {
 
 /* ---------- memory ---------- */
 
-/* Frees the least recently used panel of a class.  false: all are in use. */
-static bool evict(struct node_queue *queue, enum cache_class class)
-{
-    struct cache_entry *entry = TAILQ_FIRST(&queue->supply.cache.unused[class]);
-
-    if (entry)
-        panel_supply_discard(&queue->supply, entry);
-    return entry != NULL;
-}
-
 /* Frees panels until those that are not kept take at most `limit` bytes.  false: they are in use.
  */
 static bool shrink_working_set(struct node_queue *queue, uint64_t limit)
 {
     const struct operand_cache *cache = &queue->supply.cache;
 
-    while (evict(queue, CACHE_USELESS))
+    while (panel_supply_evict(&queue->supply, CACHE_USELESS))
         continue;
     while (cache->bytes - cache->kept_bytes > limit)
-        if (!evict(queue, CACHE_REUSABLE))
+        if (!panel_supply_evict(&queue->supply, CACHE_REUSABLE))
             return false;
     return true;
 }
@@ -64,8 +54,8 @@ static bool make_space(struct node_queue *queue, const struct block *block, uint
     if (!shrink_working_set(queue, needed < working ? working - needed : 0) && is_ahead)
         return false;
     while (cache->bytes + needed > queue->memory || cache->count + 2 > BLOCK_SLOTS)
-        if (!evict(queue, CACHE_REUSABLE) &&
-            (queue->pending_slices > 0 || !evict(queue, CACHE_KEPT)))
+        if (!panel_supply_evict(&queue->supply, CACHE_REUSABLE) &&
+            (queue->pending_slices > 0 || !panel_supply_evict(&queue->supply, CACHE_KEPT)))
             return false;
     return true;
 }
@@ -346,7 +336,8 @@ static void note_progress(struct node_queue *queue)
 /* Blocks go before further panels, so that the node does not wait for bytes that it needs later. */
 void queue_advance(struct node_queue *queue)
 {
-    if (queue->count == 0 || !queue_is_present(queue))
+    /* A node without tiles may be reading a panel for a peer. */
+    if (!queue_is_present(queue) || (queue->count == 0 && TAILQ_EMPTY(&queue->supply.transfers)))
         return;
     if (queue->sent_slices + queue->supply.in_flight == 0)
         note_progress(queue); /* it has owed nothing until now */

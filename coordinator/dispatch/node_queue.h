@@ -59,9 +59,7 @@ struct node_queue {
     uint32_t threads; /* 0 until CAPACITY */
     uint64_t memory, working_memory;
     struct speed speed;
-    bool shares_cpu;     /* with the coordinator */
-    uint64_t view;       /* of the latest PEERS */
-    uint64_t settled_ns; /* when its peers are taken to be connected, if they ever will be */
+    bool shares_cpu; /* with the coordinator */
 
     TAILQ_HEAD(assignment_list, assignment) assignments; /* oldest first */
     uint32_t count;

@@ -7,9 +7,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SPARED_MAX = 64 }; /* last copies that an eviction passes over */
+
 static size_t bucket_of(uint64_t key, const struct panel *panel)
 {
     const uint64_t name[] = {key, panel->offset};
+
+    return nn_hash64(name, sizeof name) % DIRECTORY_BUCKETS;
+}
+
+static size_t entry_bucket_of(const struct operand_cache *cache, const struct cached_panel *shared)
+{
+    const uintptr_t name[] = {(uintptr_t)cache, (uintptr_t)shared};
 
     return nn_hash64(name, sizeof name) % DIRECTORY_BUCKETS;
 }
@@ -24,6 +33,14 @@ struct cache_entry *directory_find(const struct panel_directory *directory, uint
             return LIST_FIRST(&shared->copies);
     }
     return NULL;
+}
+
+struct cache_entry *directory_next_copy(struct cached_panel *shared)
+{
+    struct cache_entry *entry = shared->cursor ? shared->cursor : LIST_FIRST(&shared->copies);
+
+    shared->cursor = LIST_NEXT(entry, copy);
+    return entry;
 }
 
 void cache_init(struct operand_cache *cache, struct panel_directory *directory)
@@ -44,11 +61,34 @@ void cache_close(struct operand_cache *cache)
 struct cache_entry *cache_find(const struct operand_cache *cache, uint64_t key,
                                const struct panel *panel)
 {
-    struct cache_entry *entry = directory_find(cache->directory, key, panel);
+    const struct cache_entry *any = directory_find(cache->directory, key, panel);
 
-    while (entry && entry->cache != cache)
-        entry = LIST_NEXT(entry, copy);
+    return any ? cache_find_copy(cache, any->shared) : NULL;
+}
+
+struct cache_entry *cache_find_copy(const struct operand_cache *cache,
+                                    const struct cached_panel *shared)
+{
+    struct cache_entry *entry =
+        LIST_FIRST(&cache->directory->entries[entry_bucket_of(cache, shared)]);
+
+    while (entry && (entry->cache != cache || entry->shared != shared))
+        entry = LIST_NEXT(entry, bucket);
     return entry;
+}
+
+/* A panel's last copy would have to come from the coordinator again.  So among the older half of
+ * the entries, one that a different node has too goes first. */
+struct cache_entry *cache_next_victim(const struct operand_cache *cache, enum cache_class class)
+{
+    struct cache_entry *oldest = TAILQ_FIRST(&cache->unused[class]), *entry = oldest;
+
+    for (uint32_t spared = 0; entry && spared < SPARED_MAX && spared < cache->count / 2; spared++) {
+        if (entry->shared->copies_count > 1)
+            return entry;
+        entry = TAILQ_NEXT(entry, unused);
+    }
+    return oldest;
 }
 
 /* Moves first_free to a free slot.  false: there is no memory. */
@@ -87,7 +127,7 @@ static struct cached_panel *find_or_list(struct panel_directory *directory, uint
 }
 
 struct cache_entry *cache_add(struct operand_cache *cache, uint64_t key, const struct panel *panel,
-                              bool kept)
+                              enum cache_class class)
 {
     struct cache_entry *entry = find_slot(cache) ? malloc(sizeof *entry) : NULL;
     struct cached_panel *shared = entry ? find_or_list(cache->directory, key, panel) : NULL;
@@ -100,13 +140,12 @@ struct cache_entry *cache_add(struct operand_cache *cache, uint64_t key, const s
                                   .cache = cache,
                                   .place = {cache->first_free, ++cache->serial},
                                   .len = panel_len(panel),
-                                  .class = key == 0 ? CACHE_USELESS : CACHE_REUSABLE,
+                                  .class = class,
                                   .users = 1};
-    if (kept) {
-        entry->class = CACHE_KEPT;
-        cache->kept_bytes += entry->len;
-    }
+    cache->kept_bytes += class == CACHE_KEPT ? entry->len : 0;
     LIST_INSERT_HEAD(&shared->copies, entry, copy);
+    shared->copies_count++;
+    LIST_INSERT_HEAD(&cache->directory->entries[entry_bucket_of(cache, shared)], entry, bucket);
     cache->slots[entry->place.slot] = entry;
     cache->count++;
     cache->bytes += entry->len;
@@ -134,8 +173,11 @@ void cache_remove(struct cache_entry *entry)
     assert(entry->users == 0);
     assert(!entry->transfer);
     TAILQ_REMOVE(&cache->unused[entry->class], entry, unused);
+    if (shared->cursor == entry)
+        shared->cursor = LIST_NEXT(entry, copy);
     LIST_REMOVE(entry, copy);
-    if (LIST_EMPTY(&shared->copies)) {
+    LIST_REMOVE(entry, bucket);
+    if (--shared->copies_count == 0) {
         if (shared->key != 0)
             LIST_REMOVE(shared, bucket);
         free(shared);

@@ -16,13 +16,17 @@ struct cached_panel {
     LIST_ENTRY(cached_panel) bucket; /* unless the key is 0 */
     uint64_t key;                    /* 0: it cannot be used again */
     struct panel panel;
-    uint64_t hash; /* once the coordinator has sent all of it */
+    uint64_t hash; /* of the bytes that the coordinator has read */
+    bool has_hash, is_being_hashed;
     LIST_HEAD(, cache_entry) copies;
+    uint32_t copies_count;
+    struct cache_entry *cursor; /* of directory_next_copy; NULL: the first */
 };
 
 /* It starts zeroed. */
 struct panel_directory {
     LIST_HEAD(, cached_panel) buckets[DIRECTORY_BUCKETS];
+    LIST_HEAD(, cache_entry) entries[DIRECTORY_BUCKETS]; /* by node and panel */
 };
 
 /* In the order of eviction. */
@@ -32,13 +36,14 @@ enum cache_class { CACHE_USELESS, CACHE_REUSABLE, CACHE_KEPT, CACHE_CLASSES };
 struct cache_entry {
     struct cached_panel *shared;
     struct operand_cache *cache;
-    LIST_ENTRY(cache_entry) copy;
+    LIST_ENTRY(cache_entry) copy, bucket;
     TAILQ_ENTRY(cache_entry) unused; /* while it has no users */
     struct panel_place place;
     size_t len;
     enum cache_class class;
-    uint32_t users;                  /* slices, and readers */
-    uint32_t readers;                /* nodes that are pulling it */
+    uint32_t users;                      /* slices, and readers */
+    LIST_HEAD(, panel_transfer) readers; /* the pulls of other nodes */
+    uint32_t readers_count;
     struct panel_transfer *transfer; /* NULL: a block may name it */
     uint64_t available_ns; /* when it was complete, or else began to leave the coordinator; or 0 */
 };
@@ -57,6 +62,9 @@ struct operand_cache {
 struct cache_entry *directory_find(const struct panel_directory *directory, uint64_t key,
                                    const struct panel *panel);
 
+/* Successive calls go round all of the panel's copies. */
+struct cache_entry *directory_next_copy(struct cached_panel *shared);
+
 /* On zeroed memory. */
 void cache_init(struct operand_cache *cache, struct panel_directory *directory);
 void cache_close(struct operand_cache *cache);
@@ -64,10 +72,15 @@ void cache_close(struct operand_cache *cache);
 /* NULL: this node does not have it. */
 struct cache_entry *cache_find(const struct operand_cache *cache, uint64_t key,
                                const struct panel *panel);
+struct cache_entry *cache_find_copy(const struct operand_cache *cache,
+                                    const struct cached_panel *shared);
+
+/* The entry of that class to evict next.  NULL: all are in use. */
+struct cache_entry *cache_next_victim(const struct operand_cache *cache, enum cache_class class);
 
 /* Returns the entry with one user, or NULL without memory.  A slot must be free. */
 struct cache_entry *cache_add(struct operand_cache *cache, uint64_t key, const struct panel *panel,
-                              bool kept);
+                              enum cache_class class);
 void cache_use(struct cache_entry *entry);
 void cache_release(struct cache_entry *entry);
 void cache_remove(struct cache_entry *entry);

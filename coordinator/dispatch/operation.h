@@ -11,6 +11,7 @@
 #include <sys/queue.h>
 
 struct operation;
+struct operand_file;
 
 enum operation_where { OPERATION_AUTO, OPERATION_LOCAL, OPERATION_NODES };
 
@@ -47,6 +48,7 @@ struct match_io {
 /* Where the time and the bytes of an operation went. */
 struct operation_usage {
     uint64_t peer_bytes;     /* of operands, from node to node */
+    uint64_t disk_bytes;     /* of operands, from the nodes' own files and caches */
     uint64_t fallback_bytes; /* of bytes_sent, although a different node had them */
     uint64_t result_bytes;
     uint64_t node_ns;                               /* computing, summed over the nodes */
@@ -81,6 +83,8 @@ struct operation {
     /* These name the contents of A and B in the nodes' caches, and are equal for X'X.  An operand
      * with the key 0 is sent again for each tile. */
     uint64_t keys[2];
+    /* Optional, for operands with keys outside the service: nodes may have copies of these. */
+    const struct operand_file *files[2];
     bool kept[2]; /* later operations will use the key, until dispatcher_forget */
     /* Not 0: the memory is shared with this client.  Operands in memory that are not kept get their
      * keys by hashing, and might change at any time. */

@@ -2,22 +2,20 @@
 #include <coordinator/dispatch/panel_supply.h>
 
 #include <blocks/panel_hash.h>
-#include <coordinator/dispatch/ops/op.h>
+#include <coordinator/dispatch/panel_source.h>
 
 #include <stdlib.h>
 
 enum {
-    PULLED_LEN_MIN = 32 << 10,  /* a shorter panel is not worth the extra round trips */
     UNSENT_LEN_MAX = 512 << 10, /* the next panel is chosen and read while these bytes leave */
     PULLS_MAX = 6,
-    PULL_SLACK_NS = 500000000,
-    PULL_ROUND_TRIPS = 8,
-    PULL_LATE_FACTOR = 2,
-    BUSY_RECEIVERS = 3,
-    BUSY_PATIENCE = 3
+    DISK_READS_MAX = 6,
+    /* With few receivers, panels become complete one after the other, and nodes can start. */
+    RECEIVERS_MIN = 8,
+    RECEIVERS_MAX = 64,
+    RESCUED_MAX = 8,
+    WIDENING_NS = 300000000 /* longer than a sample of the link's rate */
 };
-
-static const uint64_t avoidance_ns = 30000000000;
 
 static uint64_t now_of(const struct panel_supply *supply)
 {
@@ -31,6 +29,24 @@ static struct action *send_for(const struct cache_entry *entry, struct message h
     head.first = entry->place.slot;
     head.step = entry->place.serial;
     return member_send(supply->network->members, supply->member, head);
+}
+
+static enum block_side operand_of(const struct panel_transfer *transfer)
+{
+    return node_disk_operand(transfer->operation, transfer->side);
+}
+
+/* Sends READ or KEEP. */
+static void send_to_disk(const struct panel_transfer *transfer, struct message head)
+{
+    const struct cache_entry *entry = transfer->entry;
+    uint8_t body[PANEL_ENCODED_LEN];
+
+    head.count = operand_of(transfer);
+    head.total_len = entry->len;
+    panel_encode(&entry->shared->panel, body);
+    actions_copy_body(panel_supply_of(entry)->network->members->out, send_for(entry, head), body,
+                      sizeof body);
 }
 
 void panel_supply_wake(struct panel_supply *supply)
@@ -51,56 +67,168 @@ struct panel_supply *panel_network_next_woken(struct panel_network *network)
     return supply;
 }
 
-static void leave_source(struct panel_transfer *transfer)
+/* ---------- transfers ---------- */
+
+static void leave_source(struct panel_supply *supply, struct panel_transfer *transfer)
 {
-    panel_supply_wake(panel_supply_of(transfer->source));
-    panel_supply_wake(panel_supply_of(transfer->entry));
-    transfer->source->readers--;
-    cache_release(transfer->source);
+    struct cache_entry *source = transfer->source;
+
+    LIST_REMOVE(transfer, reader);
+    source->readers_count--;
+    panel_supply_of(source)->readers--;
+    cache_release(source);
+    if (source->users == 0) /* its node may be waiting for the memory */
+        panel_supply_wake(panel_supply_of(source));
+    peer_links_release(&supply->links, transfer->pair);
     transfer->source = NULL;
-    panel_supply_of(transfer->entry)->pulls--;
+}
+
+/* Gives up what the transfer holds for its present route. */
+static void set_route(struct panel_transfer *transfer, enum panel_route route)
+{
+    struct panel_supply *supply = panel_supply_of(transfer->entry);
+
+    if (transfer->route == ROUTE_PEER)
+        leave_source(supply, transfer);
+    if (transfer->route == ROUTE_COORDINATOR)
+        supply->unsent_bytes -= transfer->entry->len - transfer->sent;
+    if (transfer->route == ROUTE_DISK && transfer->is_reading)
+        transfer->entry->shared->is_being_hashed = false;
+    supply->network->disk_readers -= supply->counts[ROUTE_DISK] > 0;
+    supply->counts[transfer->route]--;
+    supply->counts[route]++;
+    supply->network->disk_readers += supply->counts[ROUTE_DISK] > 0;
+    transfer->route = route;
+    transfer->begun_ns = now_of(supply);
+    transfer->awaits_answer = false;
+}
+
+/* Its entry has one user.  NULL: there is no memory. */
+static struct panel_transfer *add_transfer(struct panel_supply *supply, struct operation *operation,
+                                           enum block_side side, const struct panel *panel)
+{
+    const bool is_reused = operation_cache_key(operation, side) != 0;
+    /* A panel of a file is listed even for one use, as one node may read it for a different one. */
+    const uint64_t key = is_reused || operation->files[side] ? operation->keys[side] : 0;
+    const enum cache_class unkept = is_reused ? CACHE_REUSABLE : CACHE_USELESS;
+    struct panel_transfer *transfer = malloc(sizeof *transfer);
+    struct cache_entry *entry = NULL;
+
+    if (transfer)
+        entry = cache_add(&supply->cache, key, panel, operation->kept[side] ? CACHE_KEPT : unkept);
+    if (!entry) {
+        free(transfer);
+        return NULL;
+    }
+    *transfer = (struct panel_transfer){
+        .entry = entry, .operation = operation, .side = side, .begun_ns = now_of(supply)};
+    entry->transfer = transfer;
+    TAILQ_INSERT_TAIL(&supply->transfers, transfer, link);
+    supply->counts[ROUTE_UNDECIDED]++;
+    return transfer;
 }
 
 static void end_transfer(struct panel_supply *supply, struct panel_transfer *transfer)
 {
-    if (transfer->source)
-        leave_source(transfer);
-    else
-        supply->unsent_bytes -= transfer->entry->len - transfer->sent;
+    set_route(transfer, ROUTE_UNDECIDED);
+    supply->counts[ROUTE_UNDECIDED]--;
+    if (transfer->turn)
+        send_turn_end_panel(transfer->turn, supply->parts_sent);
     TAILQ_REMOVE(&supply->transfers, transfer, link);
     transfer->entry->transfer = NULL;
+    transfer->entry->available_ns = now_of(supply);
     free(transfer->bytes);
     free(transfer);
 }
 
-/* The coordinator will send a panel that was to be pulled. */
-static void fall_back(struct panel_transfer *transfer)
-{
-    leave_source(transfer);
-    panel_supply_of(transfer->entry)->unsent_bytes += transfer->entry->len;
-    transfer->operation->usage.fallback_bytes += transfer->entry->len;
-}
-
-/* Ends the transfers to and from the entry. */
+/* Ends the transfer to the entry.  Those from it get new routes when their nodes advance. */
 static void disconnect(struct panel_supply *supply, struct cache_entry *entry)
 {
-    struct cache_entry *other;
-
     if (entry->transfer)
         end_transfer(supply, entry->transfer);
-    LIST_FOREACH (other, &entry->shared->copies, copy) {
-        if (other->transfer && other->transfer->source == entry)
-            fall_back(other->transfer);
+    for (struct panel_transfer *reader; (reader = LIST_FIRST(&entry->readers));) {
+        set_route(reader, ROUTE_UNDECIDED);
+        panel_supply_wake(panel_supply_of(reader->entry));
     }
+}
+
+/* NULL: it has ended. */
+static struct panel_transfer *find_transfer(const struct panel_supply *supply, uint64_t serial)
+{
+    struct panel_transfer *transfer = TAILQ_FIRST(&supply->transfers);
+
+    while (transfer && transfer->entry->place.serial != serial)
+        transfer = TAILQ_NEXT(transfer, link);
+    return transfer;
+}
+
+/* ---------- turns on the coordinator's link ---------- */
+
+static bool take_turn(struct panel_supply *supply, struct panel_transfer *transfer,
+                      enum turn_kind kind)
+{
+    if (!send_turn_add_panel(&supply->network->turns[kind], &supply->turns[kind]))
+        return false;
+    transfer->turn = &supply->turns[kind];
+    return true;
+}
+
+static void begin_turns(struct send_turns *turns)
+{
+    for (struct panel_supply *next; (next = send_turns_next(turns));)
+        panel_supply_wake(next);
+}
+
+static void review_turns(struct panel_supply *supply)
+{
+    const uint64_t parts_delivered = supply->parts_sent - supply->in_flight;
+
+    for (size_t kind = 0; kind < TURN_KINDS; kind++) {
+        struct send_turns *turns = &supply->network->turns[kind];
+
+        if (!send_turn_review(turns, &supply->turns[kind], parts_delivered))
+            continue;
+        begin_turns(turns);
+        if (supply->unsent_bytes > 0) /* it must ask for its next turn */
+            panel_supply_wake(supply);
+    }
+}
+
+static void review_receivers(struct panel_network *network)
+{
+    struct send_turns *turns = &network->turns[TURN_SEND];
+
+    if (TAILQ_EMPTY(&turns->waiting) || network->members->now - network->widened_ns < WIDENING_NS)
+        return;
+    network->widened_ns = network->members->now;
+    if (turns->limit < RECEIVERS_MAX && link_wants_more_receivers(&network->link))
+        turns->limit *= 2;
+    begin_turns(turns);
+}
+
+/* ---------- nodes ---------- */
+
+void panel_network_init(struct panel_network *network, struct members *members,
+                        struct local_queue *reads)
+{
+    network->members = network->peers.members = network->disks.members = members;
+    network->reads = reads;
+    TAILQ_INIT(&network->woken);
+    send_turns_init(&network->turns[TURN_SEND], RECEIVERS_MIN);
+    send_turns_init(&network->turns[TURN_RESCUE], RESCUED_MAX);
 }
 
 void panel_supply_init(struct panel_supply *supply, struct panel_network *network,
                        struct member *member)
 {
+    assert(!network->supplies[member->idx]);
+    network->supplies[member->idx] = supply;
     cache_init(&supply->cache, &network->directory);
+    peer_links_open(&supply->links, &network->peers, member);
     TAILQ_INIT(&supply->transfers);
     supply->network = network;
     supply->member = member;
+    supply->turns[TURN_SEND].owner = supply->turns[TURN_RESCUE].owner = supply;
 }
 
 void panel_supply_close(struct panel_supply *supply)
@@ -109,9 +237,21 @@ void panel_supply_close(struct panel_supply *supply)
         if (supply->cache.slots[slot])
             disconnect(supply, supply->cache.slots[slot]);
     cache_close(&supply->cache);
+    peer_links_close(&supply->links);
+    node_disk_close(&supply->disk);
     panel_supply_set_absent(supply, true);
     if (supply->is_woken)
         TAILQ_REMOVE(&supply->network->woken, supply, woken);
+    supply->network->supplies[supply->member->idx] = NULL;
+}
+
+/* The node's own panels may fill its working memory, so lending may add an eighth to that.  But it
+ * must stay within the hard limit, of which two regions' results may take two thirds. */
+void panel_supply_set_memory(struct panel_supply *supply, uint64_t memory, uint64_t working_memory)
+{
+    const uint64_t wanted = working_memory + working_memory / 8;
+
+    supply->lending_len_max = wanted < memory / 3 ? wanted : memory / 3;
 }
 
 void panel_supply_set_absent(struct panel_supply *supply, bool is_absent)
@@ -124,6 +264,10 @@ void panel_supply_set_absent(struct panel_supply *supply, bool is_absent)
     if (is_absent) {
         network->link.in_flight -= supply->in_flight;
         network->receivers -= supply->in_flight > 0;
+        for (size_t kind = 0; kind < TURN_KINDS; kind++) {
+            send_turn_leave(&network->turns[kind], &supply->turns[kind]);
+            begin_turns(&network->turns[kind]);
+        }
         return;
     }
     for (uint32_t i = 0; i < supply->in_flight; i++)
@@ -131,78 +275,115 @@ void panel_supply_set_absent(struct panel_supply *supply, bool is_absent)
     network->receivers += supply->in_flight > 0;
 }
 
-struct panel_supply *panel_supply_of(const struct cache_entry *entry)
+bool panel_supply_is_settled(const struct panel_supply *supply)
 {
-    return (struct panel_supply *)entry->cache;
+    return peer_links_are_settled(&supply->links) && node_disk_is_settled(&supply->disk);
 }
 
-uint64_t panel_supply_bit(const struct panel_supply *supply)
-{
-    return UINT64_C(1) << supply->member->idx % PANEL_GROUP_MAX;
-}
+/* ---------- starting on a route ---------- */
 
-/* ---------- choosing the route ---------- */
-
-static bool can_pull_from(const struct panel_supply *supply, const struct panel_supply *peer)
-{
-    const bool is_in_group =
-        supply->member->idx / PANEL_GROUP_MAX == peer->member->idx / PANEL_GROUP_MAX;
-
-    return is_in_group && (supply->linked & panel_supply_bit(peer)) && !peer->is_late &&
-           !(supply->avoided & panel_supply_bit(peer)) && member_is_able(peer->member);
-}
-
-/* The first copy on any node, if the panel is of a kind that peers pass on. */
-static struct cache_entry *first_copy(const struct panel_supply *supply,
-                                      const struct operation *operation, enum block_side side,
-                                      const struct panel *panel)
-{
-    if (dispatch_op_of(&operation->block)->is_interactive || panel_len(panel) < PULLED_LEN_MIN)
-        return NULL;
-    return directory_find(&supply->network->directory, operation->keys[side], panel);
-}
-
-/* The copy with the fewest readers, and then on the node that has uploaded least; or NULL. */
-static struct cache_entry *choose_source(const struct panel_supply *supply,
-                                         struct cache_entry *first)
-{
-    struct cache_entry *best = NULL;
-
-    for (struct cache_entry *entry = first; entry; entry = LIST_NEXT(entry, copy)) {
-        const struct panel_supply *peer = panel_supply_of(entry);
-
-        if (!can_pull_from(supply, peer))
-            continue;
-        if (!best || entry->readers < best->readers ||
-            (entry->readers == best->readers && peer->uploads < panel_supply_of(best)->uploads))
-            best = entry;
-    }
-    return best;
-}
-
-bool panel_supply_can_start(const struct panel_supply *supply, const struct operation *operation,
+bool panel_supply_can_start(struct panel_supply *supply, const struct operation *operation,
                             enum block_side side, const struct panel *panel)
 {
-    if (operation_is_quick(operation))
+    const bool can_pull = supply->counts[ROUTE_PEER] + supply->counts[ROUTE_UNDECIDED] < PULLS_MAX;
+    const bool can_read = supply->counts[ROUTE_DISK] < DISK_READS_MAX;
+    const bool can_send = supply->unsent_bytes < UNSENT_LEN_MAX;
+
+    if ((can_pull && can_read && can_send) || operation_is_quick(operation))
         return true;
-    if (choose_source(supply, first_copy(supply, operation, side, panel)))
-        return supply->pulls < PULLS_MAX;
-    return supply->unsent_bytes < UNSENT_LEN_MAX;
+    const struct route_plan plan =
+        panel_source_plan(&(struct panel_need){supply, operation, side, panel, NULL});
+
+    if (plan.route == ROUTE_DISK)
+        return can_read;
+    if (plan.route == ROUTE_COORDINATOR)
+        return can_send;
+    return can_pull && (can_send || !plan.wants_rescue);
 }
 
 static void start_pull(struct panel_supply *supply, struct panel_transfer *transfer,
                        struct cache_entry *source)
 {
+    struct panel_supply *peer = panel_supply_of(source);
+
+    set_route(transfer, ROUTE_PEER);
     transfer->source = source;
+    transfer->pair = peer_links_use(&supply->links, &peer->links);
+    transfer->attempts++;
+    transfer->awaits_answer = true;
     cache_use(source);
-    source->readers++;
-    panel_supply_of(source)->uploads++;
-    supply->pulls++;
+    LIST_INSERT_HEAD(&source->readers, transfer, reader);
+    source->readers_count++;
+    peer->readers++;
+    peer->uploads++;
     send_for(transfer->entry, (struct message){.kind = MSG_PULL,
                                                .total_len = source->len,
-                                               .count = panel_supply_of(source)->member->id,
+                                               .count = peer->member->id,
                                                .aux = source->place.slot,
                                                .hash = source->place.serial});
+}
+
+static void start_sending(struct panel_supply *supply, struct panel_transfer *transfer,
+                          bool is_second_copy)
+{
+    set_route(transfer, ROUTE_COORDINATOR);
+    supply->unsent_bytes += transfer->entry->len;
+    transfer->operation->usage.fallback_bytes += is_second_copy ? transfer->entry->len : 0;
+}
+
+static void start_from_disk(struct panel_transfer *transfer, enum disk_place place)
+{
+    set_route(transfer, ROUTE_DISK);
+    transfer->place = place;
+    transfer->tried_places |= 1u << place;
+}
+
+/* The lender reads the panel from its cache, although it has no use for it, and this node pulls it.
+ * false: the lender has no space. */
+static bool borrow(struct panel_supply *supply, struct panel_transfer *transfer,
+                   struct panel_supply *lender)
+{
+    const struct cache_entry *entry = transfer->entry;
+
+    while (panel_supply_evict(lender, CACHE_USELESS))
+        continue;
+    if (lender->cache.bytes + entry->len > lender->lending_len_max)
+        panel_supply_evict(lender, CACHE_REUSABLE);
+    if (lender->cache.bytes + entry->len > lender->lending_len_max ||
+        lender->cache.count >= BLOCK_SLOTS / 2)
+        return false;
+    struct panel_transfer *loan =
+        add_transfer(lender, transfer->operation, transfer->side, &entry->shared->panel);
+    if (!loan)
+        return false;
+    start_from_disk(loan, DISK_CACHE);
+    start_pull(supply, transfer, loan->entry);
+    cache_release(loan->entry);
+    panel_supply_wake(lender);
+    return true;
+}
+
+/* For a transfer without a route, or with a late pull.  false: it stays as it is. */
+static bool choose_route(struct panel_supply *supply, struct panel_transfer *transfer)
+{
+    const struct panel_need need = {supply, transfer->operation, transfer->side,
+                                    &transfer->entry->shared->panel, transfer};
+    const struct route_plan plan = panel_source_plan(&need);
+
+    if (plan.unlikely)
+        peer_links_explore(&supply->links, &plan.unlikely->links);
+    supply->network->has_probed_link |= plan.probes_link;
+    if (plan.wants_rescue && take_turn(supply, transfer, TURN_RESCUE))
+        start_sending(supply, transfer, true);
+    else if (plan.route == ROUTE_UNDECIDED)
+        return false;
+    else if (plan.route == ROUTE_DISK)
+        start_from_disk(transfer, plan.place);
+    else if (plan.source)
+        start_pull(supply, transfer, plan.source);
+    else if (!plan.lender || !borrow(supply, transfer, plan.lender))
+        start_sending(supply, transfer, plan.unlikely != NULL);
+    return true;
 }
 
 struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct operation *operation,
@@ -214,58 +395,30 @@ struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct ope
         cache_use(entry);
         return entry;
     }
-    struct cache_entry *first = first_copy(supply, operation, side, panel);
-    struct cache_entry *source = choose_source(supply, first);
-    struct panel_transfer *transfer = malloc(sizeof *transfer);
-    if (transfer)
-        entry = cache_add(&supply->cache, operation_cache_key(operation, side), panel,
-                          operation->kept[side]);
-    if (!entry) {
-        free(transfer);
+    struct panel_transfer *transfer = add_transfer(supply, operation, side, panel);
+    if (!transfer)
         return NULL;
-    }
-    *transfer = (struct panel_transfer){
-        .entry = entry, .operation = operation, .side = side, .begun_ns = now_of(supply)};
-    entry->transfer = transfer;
-    TAILQ_INSERT_TAIL(&supply->transfers, transfer, link);
-    if (source) {
-        start_pull(supply, transfer, source);
-    } else {
-        supply->unsent_bytes += entry->len;
-        operation->usage.fallback_bytes += first ? entry->len : 0;
-    }
-    return entry;
-}
-
-/* Closes the gap that an entry leaves in a chain: its readers pull from its own source. */
-static void redirect_readers(const struct cache_entry *entry)
-{
-    struct cache_entry *source = entry->transfer->source, *other;
-    const struct panel_supply *peer = panel_supply_of(source);
-
-    LIST_FOREACH (other, &entry->shared->copies, copy) {
-        struct panel_supply *reader = panel_supply_of(other);
-        struct panel_transfer *transfer = other->transfer;
-
-        if (!transfer || transfer->source != entry || !member_is_able(reader->member) ||
-            !can_pull_from(reader, peer))
-            continue;
-        leave_source(transfer);
-        transfer->begun_ns = now_of(reader);
-        start_pull(reader, transfer, source);
-    }
+    choose_route(supply, transfer);
+    return transfer->entry;
 }
 
 void panel_supply_discard(struct panel_supply *supply, struct cache_entry *entry)
 {
-    if (entry->transfer && entry->transfer->source)
-        redirect_readers(entry);
     disconnect(supply, entry);
     send_for(entry, (struct message){.kind = MSG_OPERAND});
     cache_remove(entry);
 }
 
-/* ---------- from the coordinator ---------- */
+bool panel_supply_evict(struct panel_supply *supply, enum cache_class class)
+{
+    struct cache_entry *entry = cache_next_victim(&supply->cache, class);
+
+    if (entry)
+        panel_supply_discard(supply, entry);
+    return entry != NULL;
+}
+
+/* ---------- following a route ---------- */
 
 static void start_read(struct panel_supply *supply, struct panel_transfer *transfer)
 {
@@ -278,7 +431,77 @@ static void start_read(struct panel_supply *supply, struct panel_transfer *trans
     task->panel = transfer->entry->shared->panel;
     task->member_id = supply->member->id;
     task->entry_serial = transfer->entry->place.serial;
+    task->only_hashes = transfer->route == ROUTE_DISK;
     transfer->is_reading = true;
+}
+
+/* READ carries the hash, for which the coordinator reads the panel once for all nodes. */
+static void review_disk_read(struct panel_supply *supply, struct panel_transfer *transfer)
+{
+    struct cached_panel *shared = transfer->entry->shared;
+
+    if (transfer->is_reading)
+        return;
+    if (transfer->awaits_answer && panel_source_is_late(supply, transfer))
+        node_disk_suspend(&supply->disk, transfer->place);
+    if (node_disk_find(&supply->disk, transfer->place, operand_of(transfer), &shared->panel) ==
+        DISK_MISSING) {
+        set_route(transfer, ROUTE_UNDECIDED);
+        panel_supply_wake(supply);
+    } else if (shared->has_hash && !transfer->awaits_answer) {
+        transfer->attempts++;
+        transfer->awaits_answer = true;
+        transfer->begun_ns = now_of(supply);
+        send_to_disk(transfer, (struct message){
+                                   .kind = MSG_READ, .aux = transfer->place, .hash = shared->hash});
+    } else if (!shared->has_hash && !shared->is_being_hashed) {
+        shared->is_being_hashed = true;
+        start_read(supply, transfer);
+    }
+}
+
+static void review_pull(struct panel_supply *supply, struct panel_transfer *transfer)
+{
+    struct panel_supply *peer = panel_supply_of(transfer->source);
+    const bool is_late = panel_source_is_late(supply, transfer);
+
+    if (peer_links_prospect(&supply->links, &peer->links) == PEER_UNLIKELY) {
+        set_route(transfer, ROUTE_UNDECIDED);
+        return;
+    }
+    if (!is_late && !panel_source_is_doubtful(supply, peer))
+        return;
+    if (!choose_route(supply, transfer))
+        return;
+    transfer->failures++;
+    if (is_late)
+        peer_links_avoid(&supply->links, &peer->links);
+}
+
+static bool awaits_turn(const struct panel_transfer *transfer)
+{
+    return !transfer->turn && transfer->entry->len >= PANEL_ROUTED_LEN_MIN &&
+           !operation_is_quick(transfer->operation);
+}
+
+/* Does all that needs no window.  No transfer of this node ends here. */
+static void review_transfers(struct panel_supply *supply, bool reviews_pulls)
+{
+    struct panel_transfer *transfer;
+
+    TAILQ_FOREACH (transfer, &supply->transfers, link) {
+        if (transfer->operation->error)
+            continue;
+        if (transfer->route == ROUTE_PEER && reviews_pulls)
+            review_pull(supply, transfer);
+        if (transfer->route == ROUTE_UNDECIDED)
+            choose_route(supply, transfer);
+        if (transfer->route == ROUTE_DISK)
+            review_disk_read(supply, transfer);
+        if (transfer->route == ROUTE_COORDINATOR && awaits_turn(transfer))
+            take_turn(supply, transfer, TURN_SEND);
+    }
+    review_turns(supply);
 }
 
 static void copy_part(const struct panel_transfer *transfer, uint8_t *out, size_t len)
@@ -315,9 +538,10 @@ static bool send_part(struct panel_supply *supply, struct panel_transfer *transf
     transfer->sent += len;
     transfer->operation->bytes_sent += len;
     supply->unsent_bytes -= len;
-    if (len >= PULLED_LEN_MIN) {
+    if (len >= PANEL_ROUTED_LEN_MIN) {
         link_on_sent(&network->link, network->members->ep, now_of(supply));
         network->receivers += supply->in_flight++ == 0;
+        supply->parts_sent++;
         action->user = supply;
     }
     return true;
@@ -328,7 +552,7 @@ static bool send_panel(struct panel_supply *supply, struct panel_transfer *trans
 {
     const struct operation *operation = transfer->operation;
 
-    if (operation->error || transfer->is_reading)
+    if (operation->error || transfer->is_reading || awaits_turn(transfer))
         return false;
     if (operation->io[transfer->side].context && !transfer->bytes) {
         start_read(supply, transfer);
@@ -340,22 +564,35 @@ static bool send_panel(struct panel_supply *supply, struct panel_transfer *trans
     return true;
 }
 
+static void finish_sending(struct panel_supply *supply, struct panel_transfer *transfer)
+{
+    struct cache_entry *entry = transfer->entry;
+
+    entry->shared->hash = transfer->hash;
+    entry->shared->has_hash = true;
+    if (entry->len >= PANEL_ROUTED_LEN_MIN &&
+        node_disk_should_keep(&supply->disk, operand_of(transfer)))
+        send_to_disk(transfer, (struct message){.kind = MSG_KEEP});
+    end_transfer(supply, transfer);
+}
+
 bool panel_supply_send(struct panel_supply *supply)
 {
     bool has_completed = false;
 
+    review_transfers(supply, supply->turns[TURN_RESCUE].state == TURN_BEGINNING);
     for (struct panel_transfer *transfer = TAILQ_FIRST(&supply->transfers), *next; transfer;
          transfer = next) {
         next = TAILQ_NEXT(transfer, link);
-        if (transfer->source || !send_panel(supply, transfer))
+        if (transfer->route != ROUTE_COORDINATOR || !send_panel(supply, transfer))
             continue;
-        transfer->entry->shared->hash = transfer->hash;
-        transfer->entry->available_ns = now_of(supply);
-        end_transfer(supply, transfer);
+        finish_sending(supply, transfer);
         has_completed = true;
     }
     return has_completed;
 }
+
+/* ---------- answers ---------- */
 
 void panel_supply_on_released(struct panel_supply *supply)
 {
@@ -366,107 +603,82 @@ void panel_supply_on_released(struct panel_supply *supply)
     link_on_delivered(&supply->network->link, supply->network->members->ep, now_of(supply));
 }
 
-/* NULL: it has ended. */
-static struct panel_transfer *find_transfer(const struct panel_supply *supply, uint64_t serial)
-{
-    struct panel_transfer *transfer = TAILQ_FIRST(&supply->transfers);
-
-    while (transfer && transfer->entry->place.serial != serial)
-        transfer = TAILQ_NEXT(transfer, link);
-    return transfer;
-}
-
 void panel_supply_on_read(struct panel_supply *supply, struct local_task *task)
 {
     struct panel_transfer *transfer = find_transfer(supply, task->entry_serial);
+    const struct cache_entry *copy;
 
     if (!transfer)
         return;
+    struct cached_panel *shared = transfer->entry->shared;
     transfer->is_reading = false;
     panel_supply_wake(supply);
     if (task->error)
         return;
     transfer->bytes = task->bytes;
     task->bytes = NULL;
+    if (!task->only_hashes)
+        return;
+    shared->hash = task->hash;
+    shared->has_hash = true;
+    LIST_FOREACH (copy, &shared->copies, copy) {
+        panel_supply_wake(panel_supply_of(copy));
+    }
 }
 
-/* ---------- from peers ---------- */
-
-static void avoid_source(struct panel_supply *supply, struct panel_transfer *transfer)
+static void on_disk_answer(struct panel_supply *supply, const struct panel_transfer *transfer,
+                           bool is_right, uint64_t taken_ns)
 {
-    supply->avoided |= panel_supply_bit(panel_supply_of(transfer->source));
-    supply->avoided_ns = now_of(supply);
-    fall_back(transfer);
+    supply->disk.read_ns[transfer->place] = now_of(supply);
+    if (supply->is_starved) {
+        node_disk_on_waited(&supply->disk, transfer->place, taken_ns,
+                            is_right ? panel_source_network_ns(supply, transfer) : 0);
+    }
+    if (is_right)
+        transfer->operation->usage.disk_bytes += transfer->entry->len;
+    else if (transfer->place == DISK_FILE) /* the node will not read that file again */
+        supply->disk.findings[operand_of(transfer)][DISK_FILE] = DISK_MISSING;
 }
 
-const struct member *panel_supply_on_pulled(struct panel_supply *supply, const struct message *head)
+static void on_peer_answer(struct panel_supply *supply, struct panel_transfer *transfer,
+                           bool is_right)
+{
+    struct panel_supply *peer = panel_supply_of(transfer->source);
+
+    if (is_right) {
+        transfer->operation->usage.peer_bytes += transfer->entry->len;
+        peer->delivered_ns = now_of(supply);
+    } else {
+        transfer->failures++;
+        peer_links_avoid(&supply->links, &peer->links);
+    }
+}
+
+void panel_supply_on_pulled(struct panel_supply *supply, const struct message *head)
 {
     struct panel_transfer *transfer = find_transfer(supply, head->step);
 
-    if (!transfer || !transfer->source)
-        return NULL;
-    struct panel_supply *peer = panel_supply_of(transfer->source);
-    if (head->count != peer->member->id) /* a later PULL replaces that copy */
-        return NULL;
-    if (head->hash == transfer->entry->shared->hash) {
-        transfer->operation->usage.peer_bytes += transfer->entry->len;
-        transfer->entry->available_ns = peer->delivered_ns = now_of(supply);
+    /* The copy from an earlier attempt is about to be replaced. */
+    if (!transfer || !transfer->awaits_answer || head->aux + 1 != transfer->attempts)
+        return;
+    const bool is_right = head->hash == transfer->entry->shared->hash;
+
+    if (transfer->route == ROUTE_DISK)
+        on_disk_answer(supply, transfer, is_right, head->busy_ns);
+    else
+        on_peer_answer(supply, transfer, is_right);
+    if (is_right)
         end_transfer(supply, transfer);
-    } else {
-        avoid_source(supply, transfer);
-    }
-    return peer->member;
-}
-
-static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
-{
-    return a_ns > b_ns ? a_ns : b_ns;
-}
-
-/*
- * A pull is judged from the time at which its source had parts to give, so that a stall is blamed
- * on the first node of a chain and not on all.  The panel shares this node's link with its other
- * pulls and, until the source has all of it, the coordinator's link with a panel for each node.
- */
-static bool is_overdue(const struct panel_supply *supply, const struct panel_transfer *transfer,
-                       bool is_starved)
-{
-    const struct panel_network *network = supply->network;
-    const struct cache_entry *source = transfer->source;
-    const bool is_rate_unknown = network->link.peak <= 0 && panel_supply_of(source)->in_flight > 0;
-    const size_t ahead_len = source->transfer
-                                 ? source->len
-                                 : (size_t)panel_supply_of(source)->in_flight * PANEL_PART_LEN;
-    const double shared_ns = link_transfer_ns(&network->link, ahead_len * network->receivers +
-                                                                  source->len * supply->pulls);
-    /* If the coordinator's busy link delays the panel, a second copy would not come sooner. */
-    const bool is_congested = source->transfer && network->receivers >= BUSY_RECEIVERS;
-    const double allowed_ns =
-        (is_congested ? BUSY_PATIENCE : 1) *
-        (PULL_SLACK_NS + PULL_ROUND_TRIPS * (double)supply->rtt_ns + PULL_LATE_FACTOR * shared_ns);
-    uint64_t since_ns = later_of(source->available_ns, transfer->begun_ns);
-
-    if (source->available_ns == 0 || is_rate_unknown)
-        return false;
-    /* A source that delivers other panels is only busy, which matters once this node is starved. */
-    if (!is_starved)
-        since_ns = later_of(since_ns, panel_supply_of(source)->delivered_ns);
-    return (double)(now_of(supply) - since_ns) > allowed_ns;
+    else
+        set_route(transfer, ROUTE_UNDECIDED);
+    panel_supply_wake(supply);
 }
 
 void panel_supply_watch(struct panel_supply *supply, bool is_starved)
 {
-    struct panel_transfer *transfer;
-
-    if (now_of(supply) - supply->avoided_ns > avoidance_ns)
-        supply->avoided = 0;
-    TAILQ_FOREACH (transfer, &supply->transfers, link) {
-        if (!transfer->source)
-            continue;
-        const struct panel_supply *peer = panel_supply_of(transfer->source);
-        if (!can_pull_from(supply, peer))
-            fall_back(transfer);
-        else if (is_overdue(supply, transfer, is_starved))
-            avoid_source(supply, transfer);
-    }
+    supply->is_starved = is_starved;
+    peer_links_on_tick(&supply->links);
+    review_receivers(supply->network);
+    if (member_is_able(supply->member))
+        review_transfers(supply, true);
 }

@@ -3,30 +3,47 @@
 #define COORDINATOR_DISPATCH_PANEL_SUPPLY_H
 
 /*
- * Gets panels to one node.
+ * Gets panels to one node: from its own disk, from a peer, and last from the coordinator.
+ * panel_source.h chooses the route, and this file follows it.
  *
- * DESIGN: the coordinator sends a panel to the first node that needs it.  Any other pulls it from a
- * peer that has it or is still receiving it, so the nodes that share a panel form a chain.  A
- * pulled panel counts only once its hash is the coordinator's.  A wrong tile is therefore the fault
- * of the node that computed it, and of no other.
+ * DESIGN: a panel from a disk or a peer counts only once its hash equals that of the bytes which
+ * the coordinator has read in this operation.  A wrong tile is therefore the fault of the node that
+ * computed it, and of no other.
  *
- * Every failure of a peer has the same remedy: the coordinator sends the panel itself.
+ * A pull that fails gets a different peer or else a *rescue*: the coordinator sends a second copy.
+ * Only a few nodes are rescued at a time, and the other late pulls continue meanwhile.  If the
+ * links between nodes are slow, rescues end quickly and fill the coordinator's link.  If everything
+ * is slow because the nodes are overloaded, so are the rescues, and they add little to the load.
  */
 
 #include <coordinator/dispatch/link_meter.h>
 #include <coordinator/dispatch/local_task.h>
+#include <coordinator/dispatch/node_disk.h>
 #include <coordinator/dispatch/operand_cache.h>
-#include <coordinator/membership/members.h>
+#include <coordinator/dispatch/peer_links.h>
+#include <coordinator/dispatch/send_turns.h>
+
+enum { PANEL_ROUTED_LEN_MIN = 32 << 10 }; /* a shorter panel is not worth further round trips */
+
+enum panel_route { ROUTE_UNDECIDED, ROUTE_DISK, ROUTE_PEER, ROUTE_COORDINATOR, ROUTES };
+enum turn_kind { TURN_SEND, TURN_RESCUE, TURN_KINDS };
 
 /* What the supplies of all nodes share. */
 struct panel_network {
     struct members *members;
+    struct panel_supply *supplies[MEMBERS_MAX];
+    TAILQ_HEAD(, panel_supply) woken; /* the nodes that the next step must advance */
     struct link_meter link;
     struct panel_directory directory;
-    struct local_queue *reads;        /* takes LOCAL_READ tasks */
-    uint64_t due_bytes;               /* of the tiles whose last slice is sent */
-    TAILQ_HEAD(, panel_supply) woken; /* the nodes that the next step must advance */
-    uint32_t receivers;               /* nodes with parts in flight from the coordinator */
+    struct peer_graph peers;
+    struct disk_index disks;
+    struct send_turns turns[TURN_KINDS];
+    struct local_queue *reads; /* takes LOCAL_READ tasks */
+    uint64_t due_bytes;        /* of the tiles whose last slice is sent */
+    uint32_t receivers;        /* nodes with parts in flight from the coordinator */
+    uint32_t disk_readers;     /* nodes with transfers from their disks */
+    bool has_probed_link;      /* a panel that was on a disk has been sent, to compare the two */
+    uint64_t widened_ns;       /* when the number of turns was last reviewed */
 };
 
 /* A panel on its way to the node. */
@@ -35,11 +52,24 @@ struct panel_transfer {
     struct cache_entry *entry;
     struct operation *operation; /* one that needs it, and from which it is read */
     enum block_side side;
-    uint64_t begun_ns;
-    struct cache_entry *source; /* on the peer; NULL: the coordinator sends it */
+    enum panel_route route;
+    uint64_t begun_ns;     /* on that route */
+    uint32_t attempts;     /* PULLs and READs that were sent */
+    bool awaits_answer;    /* to the latest of them */
+    uint32_t failures;     /* of pulls */
+    uint32_t tried_places; /* a bit for each enum disk_place */
+    bool is_reading;       /* the coordinator's file, to send the panel or to hash it */
 
-    bool is_reading;
-    uint8_t *bytes; /* of an operand that is not in memory, once they are read */
+    enum disk_place place; /* ROUTE_DISK */
+
+    /* ROUTE_PEER */
+    struct cache_entry *source; /* NULL on other routes */
+    LIST_ENTRY(panel_transfer) reader;
+    struct pair_end *pair;
+
+    /* ROUTE_COORDINATOR */
+    struct send_turn *turn; /* that covers it; NULL: none */
+    uint8_t *bytes;         /* of an operand that is not in memory, once they are read */
     size_t sent;
     uint64_t hash; /* of those */
 };
@@ -48,44 +78,57 @@ struct panel_supply {
     struct operand_cache cache; /* first, so that an entry leads to its supply */
     struct panel_network *network;
     struct member *member;
+    struct peer_links links;
+    struct node_disk disk;
+    struct send_turn turns[TURN_KINDS];
+
     TAILQ_HEAD(, panel_transfer) transfers;
-    uint64_t unsent_bytes; /* of those from the coordinator */
-    uint32_t pulls;        /* the others */
-    uint32_t in_flight;    /* parts that are at least half full */
+    uint32_t counts[ROUTES]; /* of those */
+    uint64_t unsent_bytes;   /* of those from the coordinator */
+    uint64_t parts_sent;     /* that were at least half full */
+    uint32_t in_flight;      /* of those */
     uint64_t rtt_ns;
 
-    /* Bits by rank: the peers that it is connected to, and those that have recently failed it. */
-    uint64_t linked, avoided;
-    uint64_t avoided_ns;
-    uint64_t uploads;      /* panels that peers have been told to pull from it */
-    uint64_t delivered_ns; /* when one of them last arrived */
-    bool is_late;          /* its tiles were offered to others, and nothing is pulled from it */
+    uint64_t lending_len_max; /* of all its panels, if it is to read one more for a peer */
+    uint32_t readers;         /* pulls from it now */
+    uint64_t uploads;         /* and ever */
+    uint64_t delivered_ns;    /* when one of them last arrived */
+    bool is_starved;          /* it had nothing to compute at the latest tick */
+    bool is_late;             /* its tiles were offered to others */
     bool is_absent;
     bool is_woken;
     TAILQ_ENTRY(panel_supply) woken;
 };
 
-/* On zeroed memory. */
+/* Both on zeroed memory.  The member's earlier supply must be closed. */
+void panel_network_init(struct panel_network *network, struct members *members,
+                        struct local_queue *reads);
 void panel_supply_init(struct panel_supply *supply, struct panel_network *network,
                        struct member *member);
 
-/* No slice may use its panels any more.  The nodes that pull them get them from the coordinator. */
+/* Sends nothing.  No slice may use its panels any more, and their readers get new sources. */
 void panel_supply_close(struct panel_supply *supply);
+
+/* Takes the figures of CAPACITY. */
+void panel_supply_set_memory(struct panel_supply *supply, uint64_t memory, uint64_t working_memory);
 
 /* The parts in flight to an absent node do not count as load on the coordinator's link. */
 void panel_supply_set_absent(struct panel_supply *supply, bool is_absent);
+
+/* Whether a new node has reported on its first peers and its disks, or has had the time to. */
+bool panel_supply_is_settled(const struct panel_supply *supply);
 
 /* A step advances only the nodes that were woken, so whatever changes a node must wake it. */
 void panel_supply_wake(struct panel_supply *supply);
 struct panel_supply *panel_network_next_woken(struct panel_network *network); /* NULL: none */
 
-struct panel_supply *panel_supply_of(const struct cache_entry *entry);
-
-/* The node's bit in its peers' `linked`. */
-uint64_t panel_supply_bit(const struct panel_supply *supply);
+static inline struct panel_supply *panel_supply_of(const struct cache_entry *entry)
+{
+    return (struct panel_supply *)entry->cache;
+}
 
 /* false: enough is on its way by the route that this missing panel would take. */
-bool panel_supply_can_start(const struct panel_supply *supply, const struct operation *operation,
+bool panel_supply_can_start(struct panel_supply *supply, const struct operation *operation,
                             enum block_side side, const struct panel *panel);
 
 /* Starts a transfer, unless the node has the panel.  Returns the entry with one more user, or NULL
@@ -96,17 +139,18 @@ struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct ope
 /* Frees the slot of a panel that no slice uses. */
 void panel_supply_discard(struct panel_supply *supply, struct cache_entry *entry);
 
-/* Sends what fits the window.  true: a panel has become complete. */
+/* Frees a panel of that class.  false: all are in use. */
+bool panel_supply_evict(struct panel_supply *supply, enum cache_class class);
+
+/* Advances the transfers, and sends what fits the window.  true: a panel has become complete. */
 bool panel_supply_send(struct panel_supply *supply);
 
 void panel_supply_on_released(struct panel_supply *supply);
 void panel_supply_on_read(struct panel_supply *supply, struct local_task *task);
+void panel_supply_on_pulled(struct panel_supply *supply, const struct message *head);
 
-/* Returns the peer whose copy is no longer needed for this, or NULL. */
-const struct member *panel_supply_on_pulled(struct panel_supply *supply,
-                                            const struct message *head);
-
-/* Takes over the pulls that have failed or are too slow.  A starved node has nothing to compute. */
+/* At every tick: replaces the routes that have failed or are too slow.  A starved node has nothing
+ * to compute. */
 void panel_supply_watch(struct panel_supply *supply, bool is_starved);
 
 #endif

@@ -57,8 +57,7 @@ static void init(void *state, const struct worker_config *config, struct uplink 
     struct matrix *matrix = state;
 
     tile_queue_init(&matrix->queue);
-    matrix->exchange.peering = peering;
-    matrix->exchange.store = &matrix->store;
+    panel_exchange_init(&matrix->exchange, peering, &matrix->store, node_config_of(config)->disk);
     matrix->uplink = uplink;
     matrix->config = node_config_of(config);
 }
@@ -84,6 +83,7 @@ static void close_job(void *state)
 
     matrix_engine_close(&matrix->engine);
     tile_queue_close(&matrix->queue);
+    panel_exchange_close(&matrix->exchange);
     panel_store_close(&matrix->store);
     free_results(matrix, true);
 }

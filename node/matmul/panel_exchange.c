@@ -8,12 +8,26 @@ enum { WINDOW_PARTS = 64 };
 
 static const uint64_t request_lifetime_ns = 30000000000;
 
+void panel_exchange_init(struct panel_exchange *exchange, struct peering *peering,
+                         struct panel_store *store, struct operand_disk *disk)
+{
+    exchange->peering = peering;
+    exchange->store = store;
+    exchange->disk = (struct panel_disk){.disk = disk, .uplink = peering->uplink, .store = store};
+    TAILQ_INIT(&exchange->pulls);
+}
+
+void panel_exchange_close(struct panel_exchange *exchange)
+{
+    panel_disk_close(&exchange->disk);
+}
+
 /* NULL: there is no direct connection. */
 static const struct peer *linked_peer(const struct panel_exchange *exchange, uint32_t id)
 {
     const struct peer *peer = peers_by_id(&exchange->peering->peers, id);
 
-    return peer && peer->link ? peer : NULL;
+    return peer && peer->link && peer->link->state == LINK_OPEN ? peer : NULL;
 }
 
 static void send_chunk(const struct panel_exchange *exchange, const struct peer *peer,
@@ -29,14 +43,20 @@ static void send_chunk(const struct panel_exchange *exchange, const struct peer 
         memcpy(body + PANEL_CHUNK_HEADER, part, len);
 }
 
-static void send_to_source(const struct panel_exchange *exchange, const struct stored_panel *panel,
-                           enum panel_chunk_kind kind)
+static void end_pull(struct panel_exchange *exchange, struct stored_panel *panel)
+{
+    TAILQ_REMOVE(&exchange->pulls, panel, pull);
+    panel->source_id = 0;
+}
+
+static void stop_pull(struct panel_exchange *exchange, struct stored_panel *panel)
 {
     const struct peer *peer = linked_peer(exchange, panel->source_id);
-    const struct panel_chunk chunk = {.kind = kind, .from = panel->source, .to = panel->place};
+    const struct panel_chunk stop = {.kind = PANEL_STOP, .from = panel->source, .to = panel->place};
 
     if (peer)
-        send_chunk(exchange, peer, chunk, NULL, 0);
+        send_chunk(exchange, peer, stop, NULL, 0);
+    end_pull(exchange, panel);
 }
 
 /* ---------- from the coordinator ---------- */
@@ -48,10 +68,12 @@ static struct panel_place place_of(const struct message *head)
 
 static const char *replace_panel(struct panel_exchange *exchange, const struct message *head)
 {
-    const struct stored_panel *old = panel_store_at(exchange->store, head->first);
+    struct stored_panel *old = panel_store_at(exchange->store, head->first);
 
     if (old && old->source_id != 0)
-        send_to_source(exchange, old, PANEL_STOP);
+        stop_pull(exchange, old);
+    if (old)
+        panel_disk_stop_read(&exchange->disk, old);
     return panel_store_replace(exchange->store, place_of(head), head->total_len);
 }
 
@@ -66,7 +88,7 @@ static const char *on_operand(struct panel_exchange *exchange, const struct inpu
             return error;
     }
     struct stored_panel *panel = panel_store_find(exchange->store, place_of(head));
-    if (!panel ||
+    if (!panel || panel->source_id != 0 ||
         !panel_store_add_part(exchange->store, panel, head->aux, input->body, input->body_len))
         return "received an unexpected part of an operand";
     return NULL;
@@ -82,8 +104,18 @@ static const char *on_pull(struct panel_exchange *exchange, const struct message
     struct stored_panel *panel = panel_store_at(exchange->store, head->first);
     panel->source_id = head->count;
     panel->source = (struct panel_place){(uint32_t)head->aux, head->hash};
-    send_to_source(exchange, panel, PANEL_REQUEST);
+    TAILQ_INSERT_TAIL(&exchange->pulls, panel, pull);
     return NULL;
+}
+
+static const char *on_read(struct panel_exchange *exchange, const struct input *input)
+{
+    const char *error = replace_panel(exchange, &input->head);
+
+    if (error)
+        return error;
+    return panel_disk_on_read(&exchange->disk, input,
+                              panel_store_at(exchange->store, input->head.first));
 }
 
 static const char *on_peers(struct panel_exchange *exchange, const struct input *input)
@@ -96,6 +128,7 @@ static const char *on_peers(struct panel_exchange *exchange, const struct input 
         return "received a malformed list of peers";
     uplink->view = input->head.step;
     exchange->has_view = true;
+    peering_close_unlisted(exchange->peering, peers.list, peers.count);
     peering_set_view(exchange->peering, peers.list, peers.count);
     return NULL;
 }
@@ -113,23 +146,13 @@ static void on_part(struct panel_exchange *exchange, const struct panel_chunk *c
     panel->hash += panel_hash_part(chunk->offset, panel->bytes + chunk->offset, len);
     if (panel->received < panel->len)
         return;
-    panel->source_id = 0;
+    end_pull(exchange, panel);
     uplink_send(exchange->peering->uplink, (struct message){.kind = MSG_PULLED,
                                                             .first = panel->place.slot,
                                                             .count = chunk->sender,
                                                             .step = panel->place.serial,
+                                                            .aux = panel->attempt,
                                                             .hash = panel->hash});
-}
-
-static void on_request(struct panel_exchange *exchange, const struct panel_chunk *chunk)
-{
-    if (exchange->uploads_count == PANEL_UPLOADS_MAX)
-        return;
-    exchange->uploads[exchange->uploads_count++] =
-        (struct panel_upload){.peer_id = chunk->sender,
-                              .from = chunk->from,
-                              .to = chunk->to,
-                              .expires_ns = exchange->peering->uplink->now + request_lifetime_ns};
 }
 
 static void on_stop(struct panel_exchange *exchange, const struct panel_chunk *chunk)
@@ -143,6 +166,20 @@ static void on_stop(struct panel_exchange *exchange, const struct panel_chunk *c
             exchange->uploads[count++] = *upload;
     }
     exchange->uploads_count = count;
+}
+
+/* A repeated request replaces the earlier one. */
+static void on_request(struct panel_exchange *exchange, const struct panel_chunk *chunk)
+{
+    on_stop(exchange, chunk);
+    if (exchange->uploads_count == PANEL_UPLOADS_MAX || chunk->offset % PANEL_PART_LEN != 0)
+        return;
+    exchange->uploads[exchange->uploads_count++] =
+        (struct panel_upload){.peer_id = chunk->sender,
+                              .from = chunk->from,
+                              .to = chunk->to,
+                              .sent = chunk->offset,
+                              .expires_ns = exchange->peering->uplink->now + request_lifetime_ns};
 }
 
 static void on_chunk(struct panel_exchange *exchange, const struct input *input)
@@ -171,6 +208,12 @@ const char *panel_exchange_on_message(struct panel_exchange *exchange, const str
         return on_operand(exchange, input);
     if (input->head.kind == MSG_PULL)
         return on_pull(exchange, &input->head);
+    if (input->head.kind == MSG_FIND)
+        return panel_disk_on_find(&exchange->disk, input);
+    if (input->head.kind == MSG_READ)
+        return on_read(exchange, input);
+    if (input->head.kind == MSG_KEEP)
+        return panel_disk_on_keep(&exchange->disk, input);
     if (input->head.kind == MSG_PEERS)
         return on_peers(exchange, input);
     if (input->head.kind == MSG_CHUNK)
@@ -180,16 +223,33 @@ const char *panel_exchange_on_message(struct panel_exchange *exchange, const str
 
 /* ---------- sending ---------- */
 
+/* Asks once the source is connected, and again on each new connection, as parts may be lost. */
+static void request_parts(const struct panel_exchange *exchange, struct stored_panel *panel)
+{
+    const struct peer *peer = linked_peer(exchange, panel->source_id);
+    struct panel_chunk request = {.kind = PANEL_REQUEST, .from = panel->source, .to = panel->place};
+
+    if (!peer || step_same_conn(peer->link->conn, panel->asked_on))
+        return;
+    while (panel->has_part[request.offset / PANEL_PART_LEN])
+        request.offset += PANEL_PART_LEN;
+    panel->asked_on = peer->link->conn;
+    send_chunk(exchange, peer, request, NULL, 0);
+}
+
 /* Sends the parts that are here and fit the window.  false: the upload has ended. */
 static bool continue_upload(const struct panel_exchange *exchange, struct panel_upload *upload)
 {
-    const struct stored_panel *panel = panel_store_find(exchange->store, upload->from);
+    const struct stored_panel *panel = panel_store_at(exchange->store, upload->from.slot);
     const struct peer *peer = linked_peer(exchange, upload->peer_id);
 
-    if (!panel || !peer)
-        return upload->sent == 0 && exchange->peering->uplink->now < upload->expires_ns;
+    if (!peer)
+        return exchange->peering->uplink->now < upload->expires_ns;
+    /* The panel may still be waiting for its turn at the coordinator. */
+    if (!panel || panel->place.serial != upload->from.serial)
+        return !panel || panel->place.serial < upload->from.serial;
     while (upload->sent < panel->len && panel->has_part[upload->sent / PANEL_PART_LEN] &&
-           peer->traffic.unacknowledged < WINDOW_PARTS) {
+           peer->link->unacknowledged < WINDOW_PARTS) {
         const size_t len = panel_part_len(panel->len, upload->sent);
         const struct panel_chunk chunk = {
             .kind = PANEL_PART, .from = upload->from, .to = upload->to, .offset = upload->sent};
@@ -204,14 +264,15 @@ static void report_links(struct panel_exchange *exchange)
 {
     const struct peers *peers = &exchange->peering->peers;
     const struct message *old = &exchange->reported;
-    struct message links = {.kind = MSG_LINKS,
-                            .step = exchange->peering->uplink->view,
-                            .first = peering_is_settled(exchange->peering)};
+    struct message links = {.kind = MSG_LINKS, .step = exchange->peering->uplink->view};
 
-    for (uint32_t i = 0; i < peers->count; i++)
-        if (peers->list[i].link)
-            links.aux |= UINT64_C(1) << peers->list[i].rank;
-    if (links.step == old->step && links.first == old->first && links.aux == old->aux)
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        if (peer->link)
+            links.aux |= UINT64_C(1) << peer->rank;
+        else if (peer->has_settled)
+            links.hash |= UINT64_C(1) << peer->rank;
+    }
+    if (links.step == old->step && links.aux == old->aux && links.hash == old->hash)
         return;
     exchange->reported = links;
     uplink_send(exchange->peering->uplink, links);
@@ -219,8 +280,13 @@ static void report_links(struct panel_exchange *exchange)
 
 void panel_exchange_advance(struct panel_exchange *exchange)
 {
+    struct stored_panel *panel;
     uint32_t count = 0;
 
+    panel_disk_advance(&exchange->disk);
+    TAILQ_FOREACH (panel, &exchange->pulls, pull) {
+        request_parts(exchange, panel);
+    }
     for (uint32_t i = 0; i < exchange->uploads_count; i++)
         if (continue_upload(exchange, &exchange->uploads[i]))
             exchange->uploads[count++] = exchange->uploads[i];

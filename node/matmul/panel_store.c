@@ -59,6 +59,7 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
 
     if (place.slot >= BLOCK_SLOTS || (old && old->users > 0))
         return "received an operand for a slot that is not free";
+    const uint32_t attempt = old && old->place.serial == place.serial ? old->attempt + 1 : 0;
     empty_slot(store, place.slot);
     if (len == 0)
         return NULL;
@@ -73,6 +74,7 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
         return "not enough memory for a tile";
     }
     panel->place = place;
+    panel->attempt = attempt;
     panel->bytes = bytes;
     panel->allocation = allocation;
     panel->len = len;
@@ -85,7 +87,7 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
 bool panel_store_add_part(struct panel_store *store, struct stored_panel *panel, size_t offset,
                           const uint8_t *bytes, size_t len)
 {
-    if (offset >= panel->len || offset % PANEL_PART_LEN != 0 ||
+    if (!panel->bytes || offset >= panel->len || offset % PANEL_PART_LEN != 0 ||
         len != panel_part_len(panel->len, offset) || panel->has_part[offset / PANEL_PART_LEN])
         return false;
     memcpy(panel->bytes + offset, bytes, len);
@@ -93,4 +95,15 @@ bool panel_store_add_part(struct panel_store *store, struct stored_panel *panel,
     panel->received += len;
     store->incomplete -= panel->received == panel->len;
     return true;
+}
+
+void panel_store_fill(struct panel_store *store, struct stored_panel *panel, uint8_t *bytes,
+                      void *allocation)
+{
+    assert(!panel->bytes);
+    panel->bytes = bytes;
+    panel->allocation = allocation;
+    memset(panel->has_part, true, panel->len / PANEL_PART_LEN + 1);
+    panel->received = panel->len;
+    store->incomplete--;
 }

@@ -7,16 +7,24 @@
 
 #include <cluster/proto/panels.h>
 
+#include <sys/queue.h>
+
 struct stored_panel {
     struct panel_place place;
-    uint8_t *bytes; /* within `allocation` */
+    uint8_t *bytes; /* within `allocation`; NULL from a READ on, until that has succeeded */
     void *allocation;
     size_t len, received;
     uint32_t users; /* slices that have not been computed */
 
-    uint32_t source_id; /* of the peer that is sending it; 0: none */
+    uint32_t attempt; /* the number of times that this serial number was started before */
+
+    TAILQ_ENTRY(stored_panel) pull; /* while it has a source */
+    struct rdt_conn asked_on;       /* the connection that has carried the request */
+    uint32_t source_id;             /* of the peer that is sending it; 0: none */
     struct panel_place source;
     uint64_t hash; /* of the parts that the peer has sent */
+
+    struct disk_task *read; /* that is filling it; NULL: none */
 
     bool has_part[];
 };
@@ -41,5 +49,9 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
 /* false: this is not a part that the panel lacks. */
 bool panel_store_add_part(struct panel_store *store, struct stored_panel *panel, size_t offset,
                           const uint8_t *bytes, size_t len);
+
+/* Gives a panel that has no memory all of its bytes. */
+void panel_store_fill(struct panel_store *store, struct stored_panel *panel, uint8_t *bytes,
+                      void *allocation);
 
 #endif

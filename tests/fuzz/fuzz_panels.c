@@ -105,9 +105,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     node.uplink.id = OWN_ID;
     node.uplink.out = &node.actions;
     node.store.limit = MEMORY;
-    node.exchange.peering = &node.peering;
-    node.exchange.store = &node.store;
     peering_init(&node.peering, &node.uplink);
+    panel_exchange_init(&node.exchange, &node.peering, &node.store, NULL);
     tile_queue_init(&node.queue);
     while (source.left > 0 && take_message(&source))
         check_invariants();

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # The simulator of `matmul` and the matrix service: seeded scenarios, and fixed ones as unit tests.
-add_library(matmul_world OBJECT match_table.c network.c oracle.c request.c require.c scenario.c world.c
+add_library(matmul_world OBJECT disk.c match_table.c network.c oracle.c request.c require.c scenario.c world.c
   ../sim/member.c ../sim/plan.c ../sim/watch.c)
 target_compile_definitions(matmul_world PUBLIC _GNU_SOURCE)
 target_link_libraries(matmul_world PUBLIC coordinator_core node_core m INTERFACE fingerprint_once PRIVATE gradwire_options)
@@ -14,6 +14,7 @@ target_link_options(test_search_tile PRIVATE LINKER:--wrap=nn_multiply)
 gradwire_test(NAME test_tile_compute SOURCES test_tile_compute.c LIBS blocks m LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_read_cache SOURCES test_read_cache.c LIBS coordinator_core LABELS coordinator)
 gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS coordinator TIMEOUT 300)
+gradwire_test(NAME test_panel_supply SOURCES test_panel_supply.c LIBS matmul_world LABELS sim heavy TIMEOUT 300)
 gradwire_test(NAME test_product_scaling SOURCES test_scaling.c LIBS matmul_world LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul COMMAND sim_matmul 1 50 LABELS sim quick TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_seeds COMMAND sim_matmul 51 1000 LABELS sim long TIMEOUT 600)

@@ -10,6 +10,8 @@
 
 const char request_io_error[] = "the simulated disk has failed";
 
+static const struct operand_file any_file = {.len = 1}; /* a simulated disk knows its request */
+
 /* An element that is never written stays a NaN. */
 static struct stored_matrix new_output(struct request *request, size_t len)
 {
@@ -182,6 +184,8 @@ struct operation *request_begin(struct request *request)
     memcpy(operation->keys, plan->contents, sizeof operation->keys);
     memcpy(operation->kept, plan->kept, sizeof operation->kept);
     lend_matrices(request, operation);
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B && plan->names_files; side++)
+        operation->files[side] = plan->is_external[side] && plan->contents[side] ? &any_file : NULL;
     if (!request->journal)
         return operation;
     memcpy(request->was_stored, request->journal, tiling_count(&plan->block, plan->tiling));

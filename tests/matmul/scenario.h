@@ -4,6 +4,7 @@
 
 /* Everything that decides a simulated run of `matmul` or the matrix service. */
 
+#include <cluster/proto/operand_file.h>
 #include <coordinator/dispatch/operation.h>
 #include <rdt/link.h>
 
@@ -19,6 +20,7 @@ struct request_plan {
     bool kept[2];
     uint64_t client;
     bool is_external[3];   /* behind a matrix_io.  For a C with a tiling, the run can resume. */
+    bool names_files;      /* nodes may have the external operands on their disks */
     uint32_t failing_call; /* of any matrix_io or of `stored`, counted from 1; 0: none */
     bool skips_arithmetic; /* nodes take their time, but return zeros; for all requests or none */
     uint64_t start_ns;     /* it is not submitted before this time */
@@ -35,6 +37,16 @@ enum flaw {
     FLAW_FINGERPRINT /* it claims to round differently */
 };
 
+/* What a node's disks have of the first request's operands. */
+struct disk_plan {
+    enum disk_finding file;
+    uint32_t cache_period; /* the panels of one tile in so many are cached; 0: it has no cache */
+    uint32_t first_cached; /* of those tiles */
+    double byte_ns;
+    uint32_t damage_period; /* one call in so many reads a wrong byte; 0: none */
+    uint32_t hanging_call;  /* counted from 1; 0: none */
+};
+
 struct node_plan {
     uint32_t threads;
     double cost_ns;  /* that a thread takes for one unit of block_cost */
@@ -44,6 +56,7 @@ struct node_plan {
     bool is_isolated;      /* it reaches only the coordinator */
     uint64_t peer_bps;     /* a further limit on what it sends to peers; 0: none */
     const char *variation; /* of its link in both directions; see tests/sim/variation.h */
+    struct disk_plan disk;
 };
 
 enum mishap {

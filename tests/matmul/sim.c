@@ -273,6 +273,23 @@ static void draw_faults(struct scenario *scenario)
     }
 }
 
+static void draw_disks(struct scenario *scenario)
+{
+    const bool has_files = one_in(2);
+
+    scenario->requests[0].names_files = true;
+    for (uint32_t i = 0; i < scenario->nodes_count; i++) {
+        struct disk_plan *disk = &scenario->nodes[i].disk;
+
+        disk->file = has_files ? between(DISK_MISSING, DISK_SHARED) : DISK_MISSING;
+        disk->cache_period = one_in(3) ? 0 : between(1, 20);
+        disk->first_cached = between(0, 5);
+        disk->byte_ns = magnitude(0.1, one_in(4) ? 1e5 : 10);
+        disk->damage_period = one_in(3) ? between(1, 10) : 0;
+        disk->hanging_call = one_in(5) ? between(1, 12) : 0;
+    }
+}
+
 /* ---------- runs ---------- */
 
 static void run_with_faults(struct scenario *scenario, struct outcome *outcome)
@@ -287,6 +304,8 @@ static void run_with_faults(struct scenario *scenario, struct outcome *outcome)
     }
     draw_handicaps(scenario, least_memory);
     draw_faults(scenario);
+    if (!scenario->is_service && !one_in(3))
+        draw_disks(scenario);
     world_run(scenario, outcome);
     const bool must_fail = !scenario->is_service && outcome->requests[0].error == request_io_error;
     require(outcome->code == (must_fail ? EXIT_OTHER : EXIT_DONE), "the exit code is %d: %s",
@@ -323,6 +342,7 @@ int main(int argc, char **argv)
 {
     static struct outcome outcome;
     uint32_t with_peers = 0, damaged = 0, repeated = 0, wrong = 0, resumed = 0, errors = 0;
+    uint32_t with_disks = 0;
 
     if (argc != 3) {
         fprintf(stderr, "usage: sim_matmul FIRST_SEED COUNT\n");
@@ -338,15 +358,16 @@ int main(int argc, char **argv)
         else
             run_with_faults(&scenario, &outcome);
         with_peers += outcome.requests[0].peer_bytes > 0;
+        with_disks += outcome.requests[0].disk_bytes > 0;
         damaged += outcome.damaged_chunks > 0;
         repeated += outcome.requests[0].repeated > 0;
         wrong += outcome.status.wrong > 0;
         resumed += outcome.coordinators > 1;
         errors += outcome.requests[0].error != NULL;
     }
-    printf("seeds=%" PRIu64 " with_peers=%" PRIu32 " damaged_panels=%" PRIu32
+    printf("seeds=%" PRIu64 " with_peers=%" PRIu32 " with_disks=%" PRIu32 " damaged_panels=%" PRIu32
            " repeated_tiles=%" PRIu32 " wrong_nodes=%" PRIu32 " resumed=%" PRIu32
            " planned_errors=%" PRIu32 "\n",
-           count, with_peers, damaged, repeated, wrong, resumed, errors);
+           count, with_peers, with_disks, damaged, repeated, wrong, resumed, errors);
     return EXIT_SUCCESS;
 }

@@ -158,7 +158,6 @@ START_TEST(scaling__a_search_keeps_sixteen_nodes_busy)
 }
 END_TEST
 
-/* The last six are not peers of the first 64. */
 START_TEST(scaling__seventy_nodes_share_a_product)
 {
     const struct block block = {.batch = 1, .m = 768, .n = 768, .k = 600};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "world.h"
 
+#include "disk.h"
 #include "network.h"
 #include "request.h"
 #include "require.h"
@@ -31,6 +32,8 @@ struct machine {
     const struct node_plan *plan; /* NULL: the coordinator */
     struct worker *worker;
     struct data_store store;
+    struct sim_disk disk;
+    uint64_t stepped_ns;
     uint64_t due_ns; /* of its process */
     uint64_t paused_until_ns;
     bool may_be_lost;
@@ -201,8 +204,9 @@ static void apply_flaw(enum flaw flaw, struct actions *out, struct action *send)
 
 static void node_step(void *state, const struct input *input, uint64_t now_ns, struct actions *out)
 {
-    const struct machine *node = state;
+    struct machine *node = state;
 
+    node->stepped_ns = now_ns;
     if (input->kind == IN_MESSAGE)
         observe_message(node, input);
     worker_step(node->worker, input, now_ns, out);
@@ -213,7 +217,11 @@ static void node_step(void *state, const struct input *input, uint64_t now_ns, s
 
 static uint64_t node_deadline(const void *state)
 {
-    return worker_deadline(((const struct machine *)state)->worker);
+    const struct machine *node = state;
+    const uint64_t worker_ns = worker_deadline(node->worker);
+    const uint64_t disk_ns = sim_disk_deadline(&node->disk, node->stepped_ns);
+
+    return node->member.exited ? worker_ns : MIN(worker_ns, disk_ns);
 }
 
 /* Of a probe, only the time matters. */
@@ -242,6 +250,7 @@ static void start_node(struct machine *node)
                                             .threads = node->plan->threads,
                                             .wait_ns = UINT64_MAX},
                                  .store = &node->store,
+                                 .disk = &node->disk.disk,
                                  .memory = node->plan->memory};
 
     node->may_be_lost |= node->member.running || computes_wrongly(node);
@@ -308,6 +317,7 @@ static void on_finished(const struct operation *operation)
     outcome->end_ns = world.now;
     outcome->tiles = operation->done;
     outcome->repeated = operation->repeated;
+    outcome->disk_bytes = operation->usage.disk_bytes;
     outcome->bytes_read = request->bytes_read;
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
         if (request->plan->forgets && operation->kept[side])
@@ -566,6 +576,8 @@ static void open_world(const struct scenario *scenario, struct outcome *outcome)
     }
     for (uint32_t i = 0; i < scenario->requests_count; i++)
         request_open(&world.requests[i], &scenario->requests[i]);
+    for (struct machine *node = world.machines; node < world.hub; node++)
+        sim_disk_open(&node->disk, &node->plan->disk, &world.requests[0], &world.now);
     network_open(&world.network, scenario);
     if (world.verbosity > 0)
         scenario_print(scenario);
@@ -600,8 +612,10 @@ void world_run(const struct scenario *scenario, struct outcome *outcome)
     require(outcome->code != EXIT_DONE || world.finished == scenario->requests_count,
             "the run has succeeded before its operations");
     outcome->link_bytes = world.network.hub_bytes;
-    for (struct machine *node = world.machines; node < world.hub; node++)
+    for (struct machine *node = world.machines; node < world.hub; node++) {
         end_node(node);
+        sim_disk_close(&node->disk);
+    }
     for (uint32_t i = 0; i < scenario->requests_count; i++)
         request_close(&world.requests[i]);
     network_close(&world.network);

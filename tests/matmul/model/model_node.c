@@ -21,6 +21,7 @@ struct model_panel {
     uint64_t serial;
     uint32_t source_id; /* of the node that it is pulled from; 0: the coordinator sends it */
     bool is_complete;
+    uint32_t attempt;
 };
 
 struct model_pull {
@@ -157,6 +158,14 @@ static uint64_t hash_of_zeros(size_t len)
     return known[idx].hash;
 }
 
+static void on_pull(struct model_node *node, const struct message *head)
+{
+    struct model_panel *panel = slot_at(node, head->first);
+    const uint32_t attempt = panel->serial == head->step ? panel->attempt + 1 : 0;
+
+    *panel = (struct model_panel){head->step, head->count, false, attempt};
+}
+
 static void on_pulled(struct model_node *node, const struct message *pull)
 {
     struct model_panel *panel = slot_at(node, pull->first);
@@ -168,6 +177,7 @@ static void on_pulled(struct model_node *node, const struct message *pull)
                                   .first = pull->first,
                                   .step = pull->step,
                                   .count = pull->count,
+                                  .aux = panel->attempt,
                                   .hash = hash_of_zeros(pull->total_len)});
     serve_pulls(node);
 }
@@ -176,7 +186,7 @@ static void on_operand(struct model_node *node, const struct message *head, size
 {
     const bool is_complete = len > 0 && head->aux + len == head->total_len;
 
-    *slot_at(node, head->first) = (struct model_panel){head->step, 0, is_complete};
+    *slot_at(node, head->first) = (struct model_panel){head->step, 0, is_complete, 0};
     if (is_complete)
         serve_pulls(node);
 }
@@ -316,12 +326,11 @@ static void on_message(struct model_node *node, const struct happening *message)
     if (head->kind == MSG_WELCOME)
         on_welcome(node, head);
     else if (head->kind == MSG_PEERS)
-        report(node, (struct message){
-                         .kind = MSG_LINKS, .step = head->step, .aux = UINT64_MAX, .first = 1});
+        report(node, (struct message){.kind = MSG_LINKS, .step = head->step, .aux = UINT64_MAX});
     else if (head->kind == MSG_OPERAND)
         on_operand(node, head, message->len);
     else if (head->kind == MSG_PULL)
-        *slot_at(node, head->first) = (struct model_panel){head->step, head->count, false};
+        on_pull(node, head);
     else if (head->kind == MSG_BLOCK)
         on_block(node, message);
     else if (head->kind == MSG_CANCEL)

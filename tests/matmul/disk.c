@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: MIT */
+#include "disk.h"
+
+#include "require.h"
+
+#include <string.h>
+
+enum { SEEK_NS = 100000 };
+
+static uint64_t end_ns(const struct sim_disk *disk, enum disk_place place)
+{
+    const struct disk_task *task = TAILQ_FIRST(&disk->tasks[place]);
+
+    if (!task || disk->calls + 1 == disk->plan->hanging_call)
+        return UINT64_MAX;
+    return disk->begun_ns[place] + SEEK_NS +
+           (uint64_t)((double)panel_len(&task->panel) * disk->plan->byte_ns);
+}
+
+static void find(const struct sim_disk *disk, struct disk_task *task)
+{
+    const struct panel_set *cached = &disk->cached[task->operand];
+
+    if (task->place == DISK_FILE) {
+        task->finding = disk->plan->file;
+        return;
+    }
+    task->finding = disk->plan->cache_period > 0 ? DISK_LOCAL : DISK_MISSING;
+    for (size_t i = 0; i < cached->count; i++)
+        panel_set_add(&task->cached, &cached->items[i].panel, 0);
+}
+
+static void read_panel(const struct sim_disk *disk, struct disk_task *task)
+{
+    const struct stored_matrix *matrix = &disk->request->matrices[task->operand];
+    const struct panel *panel = &task->panel;
+    const bool is_there = task->place == DISK_FILE
+                              ? disk->plan->file != DISK_MISSING
+                              : panel_set_find(&disk->cached[task->operand], panel) != NULL;
+
+    require(is_there, "a node is to read a panel that it does not have");
+    if (disk->request->is_finished)
+        return;
+    require(panel_end(panel) <= matrix->len, "a panel lies outside its file");
+    for (size_t row = 0; row < panel->rows; row++)
+        memcpy(task->bytes + row * panel->row_len,
+               matrix->bytes + panel->offset + row * panel->stride, panel->row_len);
+    if (disk->plan->damage_period > 0 && disk->calls % disk->plan->damage_period == 0)
+        task->bytes[panel_len(panel) - 1] ^= 0x40;
+    disk_task_verify(task);
+}
+
+static void keep(struct sim_disk *disk, enum block_side operand, const struct panel *panel)
+{
+    panel_set_add(&disk->cached[operand], panel, 0);
+    panel_set_sort(&disk->cached[operand]);
+}
+
+static void submit(struct operand_disk *base, struct disk_task *task)
+{
+    struct sim_disk *disk = (struct sim_disk *)base;
+
+    if (TAILQ_EMPTY(&disk->tasks[task->place]))
+        disk->begun_ns[task->place] = *disk->now_ns;
+    TAILQ_INSERT_TAIL(&disk->tasks[task->place], task, link);
+}
+
+static struct disk_task *next_done(struct operand_disk *base)
+{
+    struct sim_disk *disk = (struct sim_disk *)base;
+    const enum disk_place place = end_ns(disk, DISK_FILE) <= *disk->now_ns ? DISK_FILE : DISK_CACHE;
+    struct disk_task *task = TAILQ_FIRST(&disk->tasks[place]);
+
+    if (!task || end_ns(disk, place) > *disk->now_ns)
+        return NULL;
+    task->busy_ns = end_ns(disk, place) - disk->begun_ns[place];
+    TAILQ_REMOVE(&disk->tasks[place], task, link);
+    disk->begun_ns[place] = *disk->now_ns;
+    disk->calls++;
+    if (task->kind == DISK_FIND)
+        find(disk, task);
+    else if (task->kind == DISK_READ)
+        read_panel(disk, task);
+    else
+        keep(disk, task->operand, &task->panel);
+    return task;
+}
+
+static void abandon(struct operand_disk *base, struct disk_task *task)
+{
+    struct sim_disk *disk = (struct sim_disk *)base;
+
+    TAILQ_REMOVE(&disk->tasks[task->place], task, link);
+    disk_task_free(task);
+}
+
+/* As if an earlier job had sent the node the panels of some tiles. */
+static void fill_cache(struct sim_disk *disk)
+{
+    const struct request_plan *plan = disk->request->plan;
+    const enum block_side of_b =
+        plan->contents[BLOCK_A] == plan->contents[BLOCK_B] ? BLOCK_A : BLOCK_B;
+
+    for (uint64_t idx = disk->plan->first_cached; idx < tiling_count(&plan->block, plan->tiling);
+         idx += disk->plan->cache_period) {
+        const struct tile tile = tiling_at(&plan->block, plan->tiling, idx);
+
+        for (uint64_t i = 0; i < tile_slices(&tile, plan->tiling); i++) {
+            const struct tile slice = tile_slice(&tile, plan->tiling, i);
+
+            keep(disk, BLOCK_A, &slice.panels[BLOCK_A]);
+            keep(disk, of_b, &slice.panels[BLOCK_B]);
+        }
+    }
+}
+
+void sim_disk_open(struct sim_disk *disk, const struct disk_plan *plan,
+                   const struct request *request, const uint64_t *now_ns)
+{
+    disk->disk = (struct operand_disk){submit, next_done, abandon};
+    disk->plan = plan;
+    disk->request = request;
+    disk->now_ns = now_ns;
+    TAILQ_INIT(&disk->tasks[DISK_FILE]);
+    TAILQ_INIT(&disk->tasks[DISK_CACHE]);
+    if (plan->cache_period > 0)
+        fill_cache(disk);
+}
+
+void sim_disk_close(struct sim_disk *disk)
+{
+    require(TAILQ_EMPTY(&disk->tasks[DISK_FILE]) && TAILQ_EMPTY(&disk->tasks[DISK_CACHE]),
+            "a node has left a task with its disk");
+    panel_set_close(&disk->cached[BLOCK_A]);
+    panel_set_close(&disk->cached[BLOCK_B]);
+}
+
+uint64_t sim_disk_deadline(const struct sim_disk *disk, uint64_t after_ns)
+{
+    uint64_t due_ns = UINT64_MAX;
+
+    for (enum disk_place place = DISK_FILE; place < DISK_PLACES; place++)
+        if (end_ns(disk, place) > after_ns && end_ns(disk, place) < due_ns)
+            due_ns = end_ns(disk, place);
+    return due_ns;
+}

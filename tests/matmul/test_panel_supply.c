@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: MIT */
+/* Where panels come from, and what that costs in bytes and in virtual time. */
+#include "world.h"
+
+#include <check.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static struct scenario scenario;
+static struct outcome outcome;
+
+struct cost {
+    double sent, passed_on; /* by the coordinator and by the nodes, over the operands' length */
+    double seconds;         /* from the start of all processes */
+};
+
+static struct cost run(void)
+{
+    const struct block *block = &scenario.requests[0].block;
+    const double len = (double)(block_len(block, BLOCK_A) + block_len(block, BLOCK_B));
+
+    world_run(&scenario, &outcome);
+    ck_assert_msg(outcome.code == EXIT_DONE, "code %d: %s", outcome.code, outcome.text);
+    const struct cost cost = {(double)outcome.requests[0].coordinator_bytes / len,
+                              (double)outcome.requests[0].peer_bytes / len,
+                              (double)(outcome.status.end_ns - second) / 1e9};
+    fprintf(stderr, "%s: sent=%.2f passed_on=%.2f seconds=%.2f\n", tcase_name(), cost.sent,
+            cost.passed_on, cost.seconds);
+    return cost;
+}
+
+/* Each panel of B is used once, as in a search with a few queries.  Sending them takes 5 s. */
+static void set_thin_product(struct disk_plan disk)
+{
+    const struct block block = {
+        .batch = 1, .m = 16, .n = 12288, .k = 256, .transposed[BLOCK_B] = true};
+
+    scenario = scenario_plain(3, block, (struct tiling){1, 16, 128, 0, 0});
+    scenario.link.rate_bps = 20 * megabit;
+    scenario.requests[0].is_external[BLOCK_B] = scenario.requests[0].names_files = true;
+    for (uint32_t i = 0; i < scenario.nodes_count; i++) {
+        scenario.nodes[i].disk = disk;
+        scenario.nodes[i].disk.first_cached = i;
+    }
+}
+
+static void set_square_product(uint32_t nodes)
+{
+    const struct block block = {.batch = 1, .m = 512, .n = 512, .k = 1200};
+
+    scenario = scenario_plain(nodes, block, (struct tiling){1, 32, 32, 600, 0});
+    scenario.requests[0].skips_arithmetic = true;
+}
+
+START_TEST(supply__a_node_reads_its_own_file_or_a_share)
+{
+    for (enum disk_finding file = DISK_LOCAL; file <= DISK_SHARED; file++) {
+        set_thin_product((struct disk_plan){.file = file, .byte_ns = 2});
+        const struct cost cost = run();
+        ck_assert_double_le(cost.sent + cost.passed_on, 0.02);
+    }
+}
+END_TEST
+
+START_TEST(supply__caches_serve_whichever_node_gets_the_tile)
+{
+    set_thin_product((struct disk_plan){.cache_period = 2, .byte_ns = 2});
+    scenario.nodes[2].disk.cache_period = 0;
+    const struct cost cost = run();
+    ck_assert_double_le(cost.sent, 0.02);
+    ck_assert_double_gt(cost.passed_on, 0.1);
+}
+END_TEST
+
+START_TEST(supply__a_damaged_hanging_or_slow_copy_costs_little)
+{
+    const struct disk_plan faults[] = {{.damage_period = 1},
+                                       {.hanging_call = 1},
+                                       {.hanging_call = 5},
+                                       {.byte_ns = 3000},
+                                       {.byte_ns = 100000}};
+
+    set_thin_product((struct disk_plan){.file = DISK_MISSING});
+    const double plain_s = run().seconds;
+    for (size_t i = 0; i < 2 * (sizeof faults / sizeof *faults); i++) {
+        struct disk_plan disk = faults[i / 2];
+
+        disk.file = i % 2 == 0 ? DISK_LOCAL : DISK_MISSING;
+        disk.cache_period = i % 2 == 0 ? 0 : 3;
+        set_thin_product(disk);
+        const struct cost cost = run();
+        ck_assert_double_le(cost.sent, 1.1);
+        ck_assert_double_le(cost.seconds, plain_s + 1.2);
+    }
+}
+END_TEST
+
+START_TEST(supply__operands_leave_once_for_more_nodes_than_one_can_have_as_peers)
+{
+    set_square_product(72);
+    ck_assert_double_le(run().sent, 1.05);
+}
+END_TEST
+
+/* They learn that within a second of joining, and no panel waits for it again. */
+START_TEST(supply__isolated_nodes_do_not_wait_for_each_other)
+{
+    set_square_product(24);
+    for (uint32_t i = 0; i < scenario.nodes_count; i++)
+        scenario.nodes[i].is_isolated = true;
+    const struct cost cost = run();
+    const double link_s = 8 * (double)outcome.link_bytes / (double)scenario.link.rate_bps;
+    ck_assert_double_le(cost.seconds, 1.5 + link_s);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("supply");
+    TCase *tcase = tcase_create("supply");
+    SRunner *runner = srunner_create(suite);
+
+    tcase_add_test(tcase, supply__a_node_reads_its_own_file_or_a_share);
+    tcase_add_test(tcase, supply__caches_serve_whichever_node_gets_the_tile);
+    tcase_add_test(tcase, supply__a_damaged_hanging_or_slow_copy_costs_little);
+    tcase_add_test(tcase, supply__operands_leave_once_for_more_nodes_than_one_can_have_as_peers);
+    tcase_add_test(tcase, supply__isolated_nodes_do_not_wait_for_each_other);
+    tcase_set_timeout(tcase, 3000);
+    suite_add_tcase(suite, tcase);
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
