@@ -54,19 +54,8 @@ const char *call_operands_write(void *result, const struct panel *panel, const v
 
 /* ---------- on the client's thread ---------- */
 
-/* What the steps of opening share.  Each does nothing once the reply has a failure. */
-struct opening {
-    struct call_operands *operands;
-    struct regions *regions;
-    const struct service_request *request;
-    const struct service_layout *layouts;
-    const struct block *block;
-    struct service_reply *reply;
-};
-
-/* `count` elements of the request's type.  `operand` is its `out`, or one of its operands. */
-static struct part_request part_for(const struct opening *opening,
-                                    const struct service_operand *operand, uint64_t count)
+struct part_request call_part(const struct call_opening *opening,
+                              const struct service_operand *operand, uint64_t count)
 {
     const struct service_request *request = opening->request;
     const ptrdiff_t idx = operand == &request->out ? 0 : 1 + (operand - request->operands);
@@ -75,11 +64,11 @@ static struct part_request part_for(const struct opening *opening,
                                  .layout = opening->layouts ? &opening->layouts[idx] : NULL,
                                  .count = count,
                                  .kind = 'f',
-                                 .item = (uint8_t)block_item(opening->block)};
+                                 .item = (uint8_t)block_item(&opening->operation->block)};
 }
 
 /* true: the operand holds its region, even if it is refused. */
-static bool locate(const struct opening *opening, const struct part_request *wanted,
+static bool locate(const struct call_opening *opening, const struct part_request *wanted,
                    struct call_operand *operand)
 {
     const struct call_operands *operands = opening->operands;
@@ -116,13 +105,11 @@ static void check_space(const struct region_part *out, struct service_reply *rep
                    needed * 1e-6, available * 1e-6);
 }
 
-static void add_result(const struct opening *opening, struct part_request wanted)
+void call_add_result(const struct call_opening *opening, struct part_request wanted, bool is_filled)
 {
     struct call_operand *result = &opening->operands->results[opening->operands->result_count];
     const struct matrix_file *array = &result->part.array;
     struct service_reply *reply = opening->reply;
-    /* A threshold search may fill only a small part of its capacity. */
-    const bool is_filled = opening->block->op != BLOCK_SEARCH || opening->block->search.top > 0;
 
     if (!locate(opening, &wanted, result))
         return;
@@ -141,71 +128,43 @@ static void add_result(const struct opening *opening, struct part_request wanted
     }
 }
 
-static void add_search_result(const struct opening *opening, const struct service_operand *operand,
-                              char kind, uint64_t count)
+void call_add_matrix_result(const struct call_opening *opening)
 {
-    struct part_request wanted = part_for(opening, operand, count);
+    struct operation *operation = opening->operation;
+    struct call_operand *result = &opening->operands->results[CALL_OUT];
+    const uint64_t count = operation->block.batch * operation->block.m * operation->block.n;
 
-    wanted.kind = kind;
-    wanted.item = sizeof(int64_t);
-    add_result(opening, wanted);
-}
-
-static void add_results(const struct opening *opening)
-{
-    const struct service_request *request = opening->request;
-    const struct block *block = opening->block;
-
-    if (block->op != BLOCK_SEARCH) {
-        add_result(opening, part_for(opening, &request->out, block->batch * block->m * block->n));
+    call_add_result(opening, call_part(opening, &opening->request->out, count), true);
+    if (opening->reply->status != SERVICE_OK)
         return;
-    }
-    add_search_result(opening, &request->out, 'i', request->search.capacity);
-    add_search_result(opening, &request->operands[SERVICE_SCORES], 'f', request->search.capacity);
-    if (block->search.top == 0)
-        add_search_result(opening, &request->operands[SERVICE_ROW_STARTS], 'i', block->m + 1);
+    operation->data.c = region_part_memory(&result->part);
+    if (!operation->data.c)
+        operation->io[BLOCK_C] =
+            (struct matrix_io){.write = call_operands_write, .context = result};
 }
 
-static void add_operands(const struct opening *opening)
+static void add_operand(const struct call_opening *opening, size_t idx, enum block_side side,
+                        uint64_t count)
 {
     struct call_operands *operands = opening->operands;
-    const struct block *block = opening->block;
-    const bool is_sum = block->op == BLOCK_COMBINE;
-    const bool has_only_a = block->op == BLOCK_SEARCH && block->symmetric;
+    struct call_operand *operand = &operands->in[operands->count];
+    const struct service_operand *given = &opening->request->operands[idx];
+    const struct part_request wanted = call_part(opening, given, count);
 
-    for (size_t i = 0; i < (is_sum ? block->k : 2); i++) {
-        const struct service_operand *given = &opening->request->operands[has_only_a ? 0 : i];
-        const enum block_side side = is_sum ? BLOCK_B : (enum block_side)i;
-        const uint64_t count = is_sum ? block->n : block_len(block, side) / block_item(block);
-        const struct part_request wanted = part_for(opening, given, count);
-
-        if (!locate(opening, &wanted, &operands->in[i]))
-            return;
-        operands->count++;
-        operands->in[i].block = block;
-        operands->in[i].side = side;
-        operands->weights[i] = given->weight;
-    }
+    if (!locate(opening, &wanted, operand))
+        return;
+    operand->block = &opening->operation->block;
+    operand->side = side;
+    operands->weights[operands->count++] = given->weight;
 }
 
-static bool fits_float(const struct matrix_file *array)
+bool call_add_factors(const struct call_opening *opening, size_t b_idx)
 {
-    return array->item < sizeof(float) || (array->kind == 'f' && array->item == sizeof(float));
-}
+    const struct block *block = &opening->operation->block;
 
-/* A search never rounds its operands, so they decide its type. */
-static void describe_factors(const struct call_operands *operands, struct block *block)
-{
-    const struct region_part *a = &operands->in[BLOCK_A].part, *b = &operands->in[BLOCK_B].part;
-    const bool are_mirrored =
-        block->m == block->n && block->transposed[BLOCK_A] != block->transposed[BLOCK_B];
-
-    if (block->op == BLOCK_SEARCH)
-        block->f64 = !fits_float(&a->array) || !fits_float(&b->array);
-    else
-        block->symmetric = are_mirrored && region_parts_are_same(a, b);
-    block->stored[BLOCK_A] = block_type_for(a->array.kind, a->array.item, block->f64);
-    block->stored[BLOCK_B] = block_type_for(b->array.kind, b->array.item, block->f64);
+    add_operand(opening, SERVICE_A, BLOCK_A, block_len(block, BLOCK_A) / block_item(block));
+    add_operand(opening, b_idx, BLOCK_B, block_len(block, BLOCK_B) / block_item(block));
+    return opening->reply->status == SERVICE_OK;
 }
 
 /* The check works on private copies.  Otherwise a client that writes to its memory or its file
@@ -288,32 +247,38 @@ static void present_terms(struct call_operands *operands, struct operation *oper
         operation->io[BLOCK_B] = (struct matrix_io){.read = read_terms, .context = operands};
 }
 
-void call_operands_open(struct call_operands *operands, struct regions *regions,
-                        const struct service_request *request, const struct service_layout *layouts,
-                        struct operation *operation, struct service_reply *reply)
+/* false: the reply has a failure. */
+static bool isolate_if_checked(const struct call_opening *opening)
 {
-    const bool is_checked = regions->service->check && operation->where != OPERATION_LOCAL;
-    struct block *block = &operation->block;
-    const struct opening opening = {operands, regions, request, layouts, block, reply};
+    const struct operation *operation = opening->operation;
+    const bool is_checked = opening->regions->service->check && operation->where != OPERATION_LOCAL;
 
-    add_results(&opening);
-    add_operands(&opening);
-    if (reply->status == SERVICE_OK && block->op != BLOCK_COMBINE)
-        describe_factors(operands, block);
-    if (reply->status == SERVICE_OK && is_checked)
-        isolate(operands, regions, block->f64, reply);
-    if (reply->status != SERVICE_OK)
-        return;
-    if (operation->block.op == BLOCK_COMBINE)
-        present_terms(operands, operation);
-    else
-        present_factors(operands, regions, operation);
-    if (block->op == BLOCK_SEARCH)
-        return;
-    operation->data.c = region_part_memory(&operands->results[CALL_OUT].part);
-    if (!operation->data.c)
-        operation->io[BLOCK_C] = (struct matrix_io){.write = call_operands_write,
-                                                    .context = &operands->results[CALL_OUT]};
+    if (opening->reply->status == SERVICE_OK && is_checked)
+        isolate(opening->operands, opening->regions, operation->block.f64, opening->reply);
+    return opening->reply->status == SERVICE_OK;
+}
+
+void call_present_factors(const struct call_opening *opening)
+{
+    struct block *block = &opening->operation->block;
+
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
+        const struct matrix_file *array = &opening->operands->in[side].part.array;
+
+        block->stored[side] = block_type_for(array->kind, array->item, block->f64);
+    }
+    if (isolate_if_checked(opening))
+        present_factors(opening->operands, opening->regions, opening->operation);
+}
+
+void call_add_terms(const struct call_opening *opening)
+{
+    const struct block *block = &opening->operation->block;
+
+    for (size_t i = 0; i < block->k; i++)
+        add_operand(opening, i, BLOCK_B, block->n);
+    if (isolate_if_checked(opening))
+        present_terms(opening->operands, opening->operation);
 }
 
 void call_operands_explain(const struct call_operands *operands, struct service_reply *reply)

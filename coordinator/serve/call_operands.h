@@ -25,11 +25,36 @@ struct call_operands {
     double weights[SERVICE_TERMS_MAX];
 };
 
-/* Fills in the types, symmetry, data, io and keys of an operation that has its shape and placement,
- * or explains a failure in the reply.  Close it either way.  `layouts` may be NULL. */
-void call_operands_open(struct call_operands *operands, struct regions *regions,
-                        const struct service_request *request, const struct service_layout *layouts,
-                        struct operation *operation, struct service_reply *reply);
+/* What the steps of opening a request share.  Each does nothing once the reply has a failure. Close
+ * the operands either way. */
+struct call_opening {
+    struct call_operands *operands;
+    struct regions *regions;
+    const struct service_request *request;
+    const struct service_layout *layouts; /* NULL: none */
+    struct operation *operation;          /* it has its shape and placement */
+    struct service_reply *reply;
+};
+
+/* `count` elements of the request's type.  `operand` is its `out`, or one of its operands. */
+struct part_request call_part(const struct call_opening *opening,
+                              const struct service_operand *operand, uint64_t count);
+
+/* Results come first.  The file of one that `is_filled` needs disk space for all of it. */
+void call_add_result(const struct call_opening *opening, struct part_request wanted,
+                     bool is_filled);
+
+/* Takes the request's `out` as the matrix C. */
+void call_add_matrix_result(const struct call_opening *opening);
+
+/* Takes A, and B from the request's operand `b_idx`.  false: the reply has a failure. */
+bool call_add_factors(const struct call_opening *opening, size_t b_idx);
+
+/* Gives them to the operation, once its type of arithmetic is final. */
+void call_present_factors(const struct call_opening *opening);
+
+/* Takes the k weighted terms of a sum, and gives them to the operation. */
+void call_add_terms(const struct call_opening *opening);
 
 /* The `write` of a matrix_io whose context is one of the results. */
 const char *call_operands_write(void *result, const struct panel *panel, const void *bytes);

@@ -51,58 +51,6 @@ struct call_search {
     struct service_found found;
 };
 
-static void check_threshold(const struct service_search *request, struct service_reply *reply)
-{
-    const char *expected = NULL;
-
-    if (!isfinite(request->within))
-        expected = "a finite number";
-    else if (request->metric == SEARCH_COSINE && fabs(request->within) > 1)
-        expected = "a cosine similarity from -1 to 1";
-    else if (request->metric == SEARCH_EUCLIDEAN && request->within < 0)
-        expected = "a distance of 0 or more";
-    if (expected)
-        reply_fail(reply, SERVICE_INVALID, "within is %g; expected %s", request->within, expected);
-}
-
-bool call_search_describe(struct block *block, const struct service_search *request,
-                          struct service_reply *reply)
-{
-    const uint64_t candidates = request->has_b || block->n == 0 ? block->n : block->n - 1;
-    const uint64_t top_max = candidates < MATCH_STORE_TOP_MAX ? candidates : MATCH_STORE_TOP_MAX;
-    const bool is_distance = request->metric == SEARCH_EUCLIDEAN;
-
-    if (request->metric > SEARCH_EUCLIDEAN)
-        reply_fail(reply, SERVICE_INVALID, "unknown metric (allowed: cosine, dot or euclidean)");
-    else if (request->top > top_max)
-        reply_fail(reply, SERVICE_INVALID, "top is %" PRIu64 "; the maximum is %" PRIu64,
-                   request->top, top_max);
-    else if (request->top > 0 && request->capacity != block->m * request->top)
-        reply_fail(reply, SERVICE_INVALID, "the result needs top elements for each row");
-    else if (block->k > BLOCK_SEARCH_K_MAX)
-        reply_fail(reply, SERVICE_INVALID, "a row has %" PRIu64 " values; the maximum is %d",
-                   block->k, BLOCK_SEARCH_K_MAX);
-    else if (request->top == 0)
-        check_threshold(request, reply);
-    if (reply->status != SERVICE_OK)
-        return false;
-    const double threshold = is_distance ? -request->within : request->within;
-    *block =
-        (struct block){.op = BLOCK_SEARCH,
-                       .f64 = block->f64,
-                       .transposed = {false, true},
-                       .exact = true,
-                       .symmetric = !request->has_b,
-                       .batch = block->batch,
-                       .m = block->m,
-                       .n = block->n,
-                       .k = block->k,
-                       .search = {.metric = (enum search_metric)request->metric,
-                                  .top = (uint32_t)request->top,
-                                  .threshold = request->top > 0 ? -(double)INFINITY : threshold}};
-    return true;
-}
-
 /* ---------- on the dispatcher's threads ---------- */
 
 static const char *add_matches(void *context, const struct match *matches, size_t count)

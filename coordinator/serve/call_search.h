@@ -9,13 +9,8 @@
 
 struct call_search;
 
-/* Turns a block that has the request's shape into its search.  false: the reply explains why not.
- */
-bool call_search_describe(struct block *block, const struct service_search *request,
-                          struct service_reply *reply);
-
-/* Follows call_operands_open, and sets operation->matches.  The arguments are borrowed until it is
- * closed.  NULL: the reply explains the failure. */
+/* Follows call_present_factors, and sets operation->matches.  The arguments are borrowed until it
+ * is closed.  NULL: the reply explains the failure. */
 struct call_search *call_search_open(struct call_operands *operands, struct regions *regions,
                                      struct operation *operation, struct service_reply *reply);
 

@@ -2,7 +2,7 @@
 #include <coordinator/serve/matrix_client.h>
 
 #include <coordinator/listen/unix_listener.h>
-#include <coordinator/serve/call_search.h>
+#include <coordinator/serve/ops/op.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +17,8 @@ struct call {
     struct operation operation;
     bool is_pending;
     uint32_t id;
-    struct call_search *search; /* NULL: it is a product or a sum */
+    const struct call_op *op;
+    void *state; /* from op->open */
     struct call_operands operands;
 };
 
@@ -69,8 +70,8 @@ static void on_finished(struct operation *operation)
 
 static void end_call(struct client *client, struct call *call)
 {
-    call_search_close(call->search);
-    call->search = NULL;
+    if (call->state)
+        call->op->close(call->state);
     call_operands_close(&call->operands, &client->regions, &call->operation);
     call->is_pending = false;
     client->pending--;
@@ -96,8 +97,8 @@ static void answer_finished(struct client *client)
         reply_fail(&reply, SERVICE_FAILED, "%s", operation->error);
         call_operands_explain(&call->operands, &reply);
     }
-    if (call->search)
-        call_search_explain(call->search, &reply);
+    if (call->state)
+        call->op->explain(call->state, &reply);
     end_call(client, call);
     answer(client, &reply);
 }
@@ -107,7 +108,7 @@ static struct block block_of(const struct service_request *request)
     const struct service_operand *a = &request->operands[0];
     const struct service_operand *b = service_operand_count(request) > 1 ? a + 1 : a;
 
-    return (struct block){.op = request->kind == SERVICE_COMBINE ? BLOCK_COMBINE : BLOCK_MULTIPLY,
+    return (struct block){.op = call_op_of(request->kind)->op,
                           .f64 = request->f64 != 0,
                           .transposed = {a->transposed != 0, b->transposed != 0},
                           .broadcast = {a->broadcast != 0, b->broadcast != 0},
@@ -121,11 +122,11 @@ static void start_call(struct client *client, const struct service_request *requ
                        const struct service_layout *layouts, struct service_reply *reply)
 {
     struct matrix_service *service = client->regions.service;
-    const bool is_search = request->kind == SERVICE_SEARCH;
+    const struct call_op *op = call_op_of(request->kind);
     struct block block = block_of(request);
     struct call *call = client->calls;
 
-    if (is_search && !call_search_describe(&block, &request->search, reply))
+    if (op->describe && !op->describe(&block, request, reply))
         return;
     if (!block_ok(&block) || request->where > OPERATION_NODES) {
         reply_fail(reply, SERVICE_INVALID, "invalid placement or shape (allowed: sizes of 1 to %d)",
@@ -151,10 +152,9 @@ static void start_call(struct client *client, const struct service_request *requ
     call->is_pending = true;
     client->pending++;
     service->pending++;
-    call_operands_open(&call->operands, &client->regions, request, layouts, &call->operation,
-                       reply);
-    if (reply->status == SERVICE_OK && is_search)
-        call->search = call_search_open(&call->operands, &client->regions, &call->operation, reply);
+    call->op = op;
+    call->state = op->open(&(struct call_opening){&call->operands, &client->regions, request,
+                                                  layouts, &call->operation, reply});
     if (reply->status == SERVICE_OK)
         dispatch_loop_submit(service->loop, &call->operation);
     else
@@ -179,8 +179,7 @@ static void on_request(struct client *client, const struct service_request *requ
                        int fd)
 {
     struct service_reply reply = {.id = request->id};
-    const bool is_call = request->kind == SERVICE_MULTIPLY || request->kind == SERVICE_COMBINE ||
-                         request->kind == SERVICE_SEARCH;
+    const bool is_call = call_op_of(request->kind) != NULL;
     const struct service_layout *layouts = layouts_of(client, request, len);
 
     if (!layouts && len != service_request_len(request))

@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/serve/ops/op.h>
+
+static void *open_product(const struct call_opening *opening)
+{
+    struct block *block = &opening->operation->block;
+    const struct call_operand *in = opening->operands->in;
+    const bool are_mirrored =
+        block->m == block->n && block->transposed[BLOCK_A] != block->transposed[BLOCK_B];
+
+    call_add_matrix_result(opening);
+    if (call_add_factors(opening, SERVICE_B)) {
+        block->symmetric =
+            are_mirrored && region_parts_are_same(&in[BLOCK_A].part, &in[BLOCK_B].part);
+        call_present_factors(opening);
+    }
+    return NULL;
+}
+
+const struct call_op call_op_product = {.op = BLOCK_MULTIPLY, .open = open_product};
