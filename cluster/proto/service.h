@@ -22,7 +22,8 @@ enum {
 /* Released clients accept only their own SERVICE_VERSION, so additions count as revisions. */
 enum service_revision {
     SERVICE_REVISION_FIRST,
-    SERVICE_REVISION_LAYOUTS /* layouts and searches, since 0.6.0 */
+    SERVICE_REVISION_LAYOUTS, /* layouts and searches, since 0.6.0 */
+    SERVICE_REVISION_CANCEL   /* since 0.7.0 */
 };
 
 enum service_kind {
@@ -33,7 +34,8 @@ enum service_kind {
     SERVICE_COMBINE,     /* k operands of n elements */
     SERVICE_ATTACH_FILE, /* the array in the regular file sent along becomes out.region */
     SERVICE_CACHE_TYPED, /* as CACHE, with the type f64; requests of the other type convert it */
-    SERVICE_SEARCH /* the rows of B (n, k) that match those of A (m, k); out gets their indices */
+    SERVICE_SEARCH, /* the rows of B (n, k) that match those of A (m, k); out gets their indices */
+    SERVICE_CANCEL  /* the request with this id, if it is pending; only that request gets a reply */
 };
 
 /* Requests use such an array whole, at offset 0, as if it were row-major and of their type. */
@@ -116,6 +118,7 @@ static inline size_t service_request_len(const struct service_request *request)
     switch (request->kind) {
     case SERVICE_ATTACH:
     case SERVICE_RELEASE:
+    case SERVICE_CANCEL:
         return head;
     case SERVICE_ATTACH_FILE:
         return head + sizeof request->file;

@@ -161,6 +161,13 @@ static void start_call(struct client *client, const struct service_request *requ
         end_call(client, call);
 }
 
+static void cancel_call(struct client *client, uint32_t id)
+{
+    for (struct call *call = client->calls; call < client->calls + SERVICE_PENDING_MAX; call++)
+        if (call->is_pending && call->id == id)
+            call->operation.cancelled = true;
+}
+
 /* ---------- messages ---------- */
 
 /* The layouts that follow the request in a message of this length, or NULL. */
@@ -180,6 +187,7 @@ static void on_request(struct client *client, const struct service_request *requ
 {
     struct service_reply reply = {.id = request->id};
     const bool is_call = call_op_of(request->kind) != NULL;
+    const bool has_reply = request->kind != SERVICE_RELEASE && request->kind != SERVICE_CANCEL;
     const struct service_layout *layouts = layouts_of(client, request, len);
 
     if (!layouts && len != service_request_len(request))
@@ -192,9 +200,11 @@ static void on_request(struct client *client, const struct service_request *requ
         regions_cache(&client->regions, request, layouts, &reply);
     else if (request->kind == SERVICE_RELEASE)
         regions_release(&client->regions, request->out.region);
+    else if (request->kind == SERVICE_CANCEL)
+        cancel_call(client, request->id);
     else
         start_call(client, request, layouts, &reply);
-    if (reply.status != SERVICE_OK || (!is_call && request->kind != SERVICE_RELEASE))
+    if (reply.status != SERVICE_OK || (!is_call && has_reply))
         answer(client, &reply);
 }
 
@@ -239,7 +249,7 @@ void matrix_client_serve(void *service, int fd)
     client->fd = fd;
     client->has_input = true;
     answer(client,
-           &(struct service_reply){.id = SERVICE_VERSION, .revision = SERVICE_REVISION_LAYOUTS});
+           &(struct service_reply){.id = SERVICE_VERSION, .revision = SERVICE_REVISION_CANCEL});
     while (client->has_input || client->pending > 0) {
         struct pollfd fds[] = {{client->finished[0], POLLIN, 0},
                                {client->fd, client->has_input ? POLLIN : 0, 0}};

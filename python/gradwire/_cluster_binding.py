@@ -57,6 +57,7 @@ def api() -> ctypes.CDLL:
         "uncache": (None, c_void_p, c_uint32),
         "nearest": (c_int, c_void_p, POINTER(NearestArgs), result),
         "future_wait": (c_int, c_void_p, c_int64),
+        "future_cancel": (c_int, c_void_p),
         "future_free": (None, c_void_p),
     }
     signatures.update(dict.fromkeys(("matmul", "add", "sub", "average"), (c_int, c_void_p, POINTER(Args), result)))

@@ -16,6 +16,7 @@ from ._binding import check
 from ._cluster_binding import api
 from ._matrices import _arithmetic, _memory, _nearest, _values
 from ._matrices._call import Call, Pending, cache
+from ._matrices._future import CallFuture
 from ._matrices._nearest import Neighbours
 from .errors import InputError
 
@@ -187,7 +188,10 @@ class Cluster:
 
     def matmul_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
                      distribute: bool | None = None) -> Future[NDArray[Any]]:
-        """`matmul` as a future. Do not change the operands of any future until it is done."""
+        """`matmul` as a future. Do not change the operands of any future until it is done.
+
+        Its `cancel()`, or Ctrl-C in its `result()`, stops the request on the nodes too.
+        """
         return self._future(self._matmul(a, b, out, distribute))
 
     def add_async(self, a: ArrayLike | Cached, b: ArrayLike | Cached, *, out: NDArray[Any] | None = None,
@@ -248,8 +252,10 @@ class Cluster:
 
     def _wait(self, pending: Pending[_Result]) -> _Result:
         result = pending.wait()
-        self.last_report = Report(*pending.counters)
+        self.last_report = Report(*pending.call.counters)
         return result
 
     def _future(self, pending: Pending[_Result]) -> Future[_Result]:
-        return self._waiters.submit(self._wait, pending)
+        future: CallFuture[_Result] = CallFuture(pending.call)
+        self._waiters.submit(future.settle, lambda: self._wait(pending))
+        return future

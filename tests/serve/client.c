@@ -214,6 +214,34 @@ static void nearest(void)
     gradwire_uncache(cluster, a.cached);
 }
 
+/* Its rows all tie, so this search would take many minutes. */
+static void cancelled_search(enum gradwire_where where)
+{
+    enum { ROWS = 1 << 19, VALUES = 4 };
+    static float rows[ROWS * VALUES];
+    static int64_t indices[ROWS];
+    static double scores[ROWS];
+    const struct gradwire_nearest_args args = {.size = sizeof args,
+                                               .operands = &(struct gradwire_operand){.data = rows},
+                                               .count = 1,
+                                               .m = ROWS,
+                                               .k = VALUES,
+                                               .top = 1,
+                                               .indices = indices,
+                                               .scores = scores,
+                                               .where = where};
+    struct gradwire_future *future;
+
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
+        rows[i] = 1;
+    expect(gradwire_nearest(cluster, &args, &future), 0);
+    expect(gradwire_future_wait(future, 200), GRADWIRE_PENDING);
+    expect(gradwire_future_cancel(future), 0);
+    expect(gradwire_future_wait(future, GRADWIRE_FOREVER), GRADWIRE_EPEER);
+    expect(gradwire_future_cancel(future), 0);
+    gradwire_future_free(future);
+}
+
 int main(int argc, char **argv)
 {
     enum gradwire_where local = GRADWIRE_LOCAL, nodes = GRADWIRE_NODES;
@@ -227,6 +255,8 @@ int main(int argc, char **argv)
     product();
     files();
     layouts();
+    cancelled_search(local);
+    cancelled_search(nodes);
     nearest();
     pthread_join(thread, NULL);
     gradwire_cluster_disconnect(cluster);

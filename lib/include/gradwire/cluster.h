@@ -190,6 +190,12 @@ GRADWIRE_API int gradwire_nearest(struct gradwire_cluster *cluster,
 /* The call's result, or GRADWIRE_PENDING after wait_ms (0 polls, GRADWIRE_FOREVER). */
 GRADWIRE_API int gradwire_future_wait(struct gradwire_future *future, int64_t wait_ms);
 
+/* Asks the service to stop the call, on the nodes too, and does not wait.  gradwire_future_wait
+ * then returns GRADWIRE_EPEER once nothing writes the result any more, or the call's own status if
+ * it had already ended.  Accepts NULL, and is not safe in a signal handler.  GRADWIRE_EPEER: the
+ * service is older than 0.7.0. */
+GRADWIRE_API int gradwire_future_cancel(struct gradwire_future *future);
+
 /* After this, a call that is still pending writes only to shared memory or attached files. */
 GRADWIRE_API void gradwire_future_free(struct gradwire_future *future);
 

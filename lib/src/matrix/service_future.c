@@ -209,6 +209,17 @@ int gradwire_future_wait(struct gradwire_future *future, int64_t wait_ms)
     return status;
 }
 
+int gradwire_future_cancel(struct gradwire_future *future)
+{
+    if (!future)
+        return GRADWIRE_OK;
+    struct service_link *link = &future->cluster->link;
+    pthread_mutex_lock(&link->mutex);
+    const int status = service_cancel(link, &future->call);
+    pthread_mutex_unlock(&link->mutex);
+    return status;
+}
+
 void gradwire_future_free(struct gradwire_future *future)
 {
     if (!future)

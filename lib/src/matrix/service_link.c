@@ -221,12 +221,35 @@ int service_ask(struct service_link *link, struct service_request *request,
     return err != 0 ? err : service_wait(link, &call, GRADWIRE_FOREVER);
 }
 
-void service_release(struct service_link *link, uint32_t region)
+/* For a request without a reply.  If the connection has failed, the next wait reports that. */
+static void notify(const struct service_link *link, const struct service_request *request)
 {
-    const struct service_request request = {.kind = SERVICE_RELEASE, .out.region = region};
-    const size_t len = service_request_len(&request);
+    const size_t len = service_request_len(request);
 
-    while (link->pid == getpid() && send(link->fd, &request, len, MSG_NOSIGNAL) < 0 &&
+    while (link->pid == getpid() && send(link->fd, request, len, MSG_NOSIGNAL) < 0 &&
            errno == EINTR)
         continue;
+}
+
+void service_release(struct service_link *link, uint32_t region)
+{
+    notify(link, &(struct service_request){.kind = SERVICE_RELEASE, .out.region = region});
+}
+
+/* The id is not reused before its reply is read, so this cannot reach a later request. */
+int service_cancel(struct service_link *link, const struct service_call *call)
+{
+    if (call->done)
+        return 0;
+    if (service_check_process(link) != 0)
+        return GRADWIRE_EINVAL;
+    if (link->revision < SERVICE_REVISION_CANCEL) {
+        return error_set(GRADWIRE_EPEER,
+                         "the matrix service is older than this client and cannot cancel a call; "
+                         "restart gradwire-coordinator serve with version 0.7.0 or later");
+    }
+    for (uint32_t id = 0; id < SERVICE_PENDING_MAX; id++)
+        if (link->pending[id] == call)
+            notify(link, &(struct service_request){.kind = SERVICE_CANCEL, .id = id});
+    return 0;
 }

@@ -52,6 +52,9 @@ int service_ask(struct service_link *link, struct service_request *request,
 
 void service_release(struct service_link *link, uint32_t region);
 
+/* Asks the service to stop the call, which stays pending until its reply. */
+int service_cancel(struct service_link *link, const struct service_call *call);
+
 /* GRADWIRE_EINVAL in a child process. */
 int service_check_process(const struct service_link *link);
 

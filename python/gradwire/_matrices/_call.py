@@ -4,6 +4,7 @@
 import ctypes
 import functools
 import math
+import sys
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -23,16 +24,17 @@ RANK_MAX = 8  # of a file or a layout
 _EXPANDED_BYTES_MAX = 1 << 20  # up to this size, copying the repeats costs less than describing them
 _SHARED_COPY_BYTES_MAX = 1 << 26  # shared memory is kept for later calls
 _SIGNAL_CHECK_MS = 100
+_STOP_WAIT_MS = 2000  # so that Ctrl-C also works if the service is stalled
 
 _Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
 class Pending(Generic[_Result]):
-    """A request that has been sent. The counters are valid once `wait` has returned the result."""
+    """A request that has been sent. The call's counters are valid once `wait` has returned the result."""
 
     wait: Callable[[], _Result]
-    counters: Any
+    call: "Call"
 
 
 # Where the service finds an array: its address or else its handle's number, and its layout.
@@ -60,7 +62,15 @@ def _layout(value: Value) -> Layout:
 
 
 def _free_future(_in_use: object, pointer: ctypes.c_void_p) -> None:
+    api().gradwire_future_cancel(pointer)
     api().gradwire_future_free(pointer)
+
+
+def _fatal_interrupt() -> KeyboardInterrupt | None:
+    """Returns the Ctrl-C that has ended the script. Python then still waits for the threads of its futures."""
+    error = getattr(sys, "last_value", None)
+    is_interactive = hasattr(sys, "ps1") or sys.flags.inspect
+    return error if isinstance(error, KeyboardInterrupt) and not is_interactive else None
 
 
 class Call:
@@ -77,6 +87,7 @@ class Call:
         self._until_done: list[object] = [connection, self.counters]
         self._copies: list[tuple[NDArray[Any], NDArray[Any]]] = []  # destination and source, after the reply
         self._future: Handle | None = None  # None: the result needs no computing
+        self._earlier_interrupt = _fatal_interrupt()
 
     def attach(self, stored: _memmaps.Stored, dtype: np.dtype[Any], shape: tuple[int, ...]) -> Place:
         """Passes an array in a file to the service."""
@@ -189,9 +200,23 @@ class Call:
         finally:
             self._until_sent.clear()
 
+    def cancel(self) -> bool:
+        """Asks the service to stop the request. Returns False if none was sent, or if the service is too old."""
+        return self._future is not None and api().gradwire_future_cancel(self._future) == 0
+
+    def stop(self) -> None:
+        """Cancels the request, and waits until it no longer writes its result."""
+        if self.cancel():
+            api().gradwire_future_wait(self._future, _STOP_WAIT_MS)
+
     def wait(self) -> None:
-        while self._future and check(api().gradwire_future_wait(self._future, _SIGNAL_CHECK_MS)) == PENDING:
-            pass
+        try:
+            while self._future and check(api().gradwire_future_wait(self._future, _SIGNAL_CHECK_MS)) == PENDING:
+                if _fatal_interrupt() not in (None, self._earlier_interrupt):
+                    raise KeyboardInterrupt
+        except BaseException:  # A signal handler may raise anything.
+            self.stop()
+            raise
         for destination, staged in reversed(self._copies):
             destination[...] = staged
 
@@ -200,7 +225,7 @@ class Call:
             self.wait()
             return result
 
-        return Pending(wait, self.counters)
+        return Pending(wait, self)
 
     def fetch(self, value: Value) -> NDArray[Any]:
         """Returns the value's elements. Those of a cached copy come back as a sum of one term."""

@@ -123,7 +123,7 @@ def _search_top(call: Call, args: NearestArgs, matrices: list[Value], options: O
         _wait(call, args.found.contents)
         return result
 
-    return Pending(wait, call.counters)
+    return Pending(wait, call)
 
 
 def _capacity(pairs: int) -> int:
@@ -181,7 +181,7 @@ def _search_within(call: Call, args: NearestArgs, matrices: list[Value], options
             scores = _move_out(scores_file, count, FLOAT64, FLOAT64)
         return sparse.csr_matrix((scores, indices, row_starts.astype(index_dtype)), shape=(args.m, args.n))
 
-    return Pending(wait, call.counters)
+    return Pending(wait, call)
 
 
 def search(call: Call, a: Value, b: Value | None, options: Options) -> Pending[Any]:
