@@ -15,6 +15,7 @@ import re
 import sys
 
 import engine_interface
+import operation_tables
 import python_layers
 
 PURE = {"assert.h", "errno.h", "float.h", "inttypes.h", "limits.h", "math.h", "stdalign.h",
@@ -257,6 +258,7 @@ def main():
         faults += faults_of(path, known, graph)
         faults += order_faults(path, graph.get(path, ()))
     faults += cycles(graph)
+    faults += operation_tables.faults(files)
     faults += python_layers.faults()
     faults += engine_interface.faults()
     print("\n".join(faults) or f"layers: {len(files)} files, no fault")

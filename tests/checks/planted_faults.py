@@ -124,6 +124,8 @@ def layers(root):
             ("coordinator/cmd/main.c", "#include <xxhash.h>", "<xxhash.h> may only be included by"),
             ("coordinator/cmd/main.c", "#include <jansson.h>", "<jansson.h> may only be included by"),
             ("coordinator/cmd/main.c", '#include "node/node.h"', "must not depend on node/"),
+            ("coordinator/dispatch/region.c", "if (block->op ==\n BLOCK_SEARCH)", "branches on the kind"),
+            ("node/matmul/matrix.c", "case BLOCK_INFER:", "branches on the kind"),
             ("cluster/member/worker.c", "#include <unistd.h>", "is not allowed <unistd.h>"),
             ("cluster/member/worker.c", "#include <stdio.h>", "is not allowed <stdio.h>"),
             ("node/main.c", '#include "rdt/core/wire/frame.h"', "must not depend on rdt/core/")):
