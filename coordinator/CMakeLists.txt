@@ -66,7 +66,7 @@ target_link_libraries(coordinator_search PUBLIC coordinator_store coordinator_co
 set_source_files_properties(search/survey.c PROPERTIES COMPILE_OPTIONS -O3)
 
 add_library(coordinator_status STATIC status/board.c status/bottleneck.c status/control_socket.c
-  status/finetune_status.c
+  status/finetune_status.c status/product_limit.c
   status/curve.c status/document.c status/history.c status/load.c status/model.c status/view.c)
 target_compile_definitions(coordinator_status PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_status PUBLIC coordinator_store coordinator_listen PkgConfig::JANSSON

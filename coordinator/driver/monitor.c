@@ -310,8 +310,8 @@ void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_
         raise(SIGTERM);
 }
 
-void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t operations,
-                          const struct rdt_endpoint *ep, uint64_t now_ns)
+void monitor_service_turn(struct monitor *monitor, struct meter *meter, double file_share,
+                          uint64_t operations, const struct rdt_endpoint *ep, uint64_t now_ns)
 {
     struct metrics metrics = {.links_count = 0};
 
@@ -321,6 +321,8 @@ void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t
     if (is_due) {
         usage_read(&monitor->usage, "");
         meter_read(meter, &monitor->usage, ep, now_ns, &metrics);
+        /* The threads spend this share of their busy time on files, which counts as waiting. */
+        metrics.values[METRIC_WAIT_SHARE] += file_share * (1 - metrics.values[METRIC_WAIT_SHARE]);
     }
     if (monitor->started_ns == 0)
         monitor->started_ns = now_ns;

@@ -37,8 +37,8 @@ void monitor_input(struct monitor *monitor, struct lifecycle *life, const struct
 
 /* A few times a second.  A dispatcher calls both, with its own work and finished operations. */
 void monitor_turn(struct monitor *monitor, struct lifecycle *life, uint64_t now_ns);
-void monitor_service_turn(struct monitor *monitor, struct meter *meter, uint64_t operations,
-                          const struct rdt_endpoint *ep, uint64_t now_ns);
+void monitor_service_turn(struct monitor *monitor, struct meter *meter, double file_share,
+                          uint64_t operations, const struct rdt_endpoint *ep, uint64_t now_ns);
 
 /* Whether the status shows this member as connected. */
 bool monitor_lists(const struct member *member);

@@ -2,7 +2,7 @@
 #ifndef COORDINATOR_MATMUL_ADVICE_H
 #define COORDINATOR_MATMUL_ADVICE_H
 
-/* Names what limits a product, from the time that each resource was busy.  Pure arithmetic. */
+/* The share of a product's time for which each resource was busy.  Pure arithmetic. */
 
 #include <coordinator/dispatch/operation.h>
 #include <coordinator/status/model.h>
@@ -20,6 +20,8 @@ struct product_load {
     bool link_is_cpu;              /* nothing but those cores limits the transfers */
 };
 
+/* Both cover the whole time. */
+struct product_shares advice_shares(const struct product_load *load);
 struct product_limit advice_find_limit(const struct product_load *load);
 
 /* The time that the files took, which they would also take without nodes. */

@@ -252,6 +252,7 @@ bool matmul_prepare(struct matmul *matmul)
     report_kernel(matmul);
     tracker_init(&matmul->tracker, &product->operation, product->resumed, matmul->args);
     matmul->tracker.load.threads = matmul->budget.tiles;
+    matmul->tracker.status.command = matmul->request.kind->result->command;
     return open_monitor(matmul);
 }
 

@@ -7,6 +7,7 @@
 #include <math.h>
 
 static const double window_s = 30; /* over which the speed is averaged */
+static const double busy_window_s = 4;
 
 void tracker_init(struct tracker *tracker, const struct operation *operation, uint64_t resumed,
                   const struct args *args)
@@ -22,11 +23,7 @@ void tracker_init(struct tracker *tracker, const struct operation *operation, ui
     *tracker = (struct tracker){
         .operation = operation,
         .flops = flops * (1 - share),
-        .status = {.is_search = operation->matches.add != NULL,
-                   .done = resumed,
-                   .blocks = tiles,
-                   .progress = share,
-                   .left_s = (double)NAN},
+        .status = {.done = resumed, .blocks = tiles, .progress = share, .left_s = (double)NAN},
         .load = {.tiles = tiles - resumed,
                  .threads = args_threads(args),
                  .link_is_cpu = is_standalone && !args->impair},
@@ -57,13 +54,35 @@ static bool fill_this_machine(const struct members *members, uint32_t cpus)
     return threads >= cpus;
 }
 
+void tracker_on_load(struct tracker *tracker, double step_s)
+{
+    struct product_status *status = &tracker->status;
+    struct product_shares shares = advice_shares(&tracker->load);
+
+    status->limit = product_limit_find(&shares);
+    if (step_s <= 0 || shares.total_s <= 0)
+        return;
+    /* An exponential average, which gives no weight to the time before the start. */
+    const double weight = expm1(-step_s / busy_window_s) / expm1(-shares.total_s / busy_window_s);
+    for (size_t i = 0; i < PRODUCT_RESOURCES; i++) {
+        const double busy_s = shares.busy[i] * shares.total_s;
+        const double latest = (busy_s - tracker->busy_s[i]) / step_s;
+
+        tracker->busy_s[i] = busy_s;
+        shares.busy[i] = fmax((1 - weight) * status->recent.busy[i] + weight * latest, 0);
+    }
+    shares.closing_s = 0;
+    status->recent = shares;
+}
+
 static void measure(struct tracker *tracker, const struct dispatcher_status *status,
                     uint64_t now_ns)
 {
     struct product_load *load = &tracker->load;
     const double seconds = (double)(now_ns - status->begun_ns) * 1e-9;
+    const double step_s = seconds - load->seconds;
 
-    tracker->node_s += tracker->status.nodes * (seconds - load->seconds);
+    tracker->node_s += tracker->status.nodes * step_s;
     load->seconds = seconds;
     load->nodes = tracker->node_s > 0 ? tracker->node_s / seconds : status->helped;
     load->usage = tracker->operation->usage;
@@ -72,7 +91,7 @@ static void measure(struct tracker *tracker, const struct dispatcher_status *sta
     load->link_rate = status->link_rate * 1e9;
     tracker->status.done = tracker->operation->done;
     tracker->status.seconds = seconds;
-    tracker->status.limit = advice_find_limit(load);
+    tracker_on_load(tracker, step_s + load->closing_s);
 }
 
 void tracker_on_progress(struct tracker *tracker, double share, double step_s)

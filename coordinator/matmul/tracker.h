@@ -15,8 +15,9 @@ struct tracker {
     struct product_load load;
 
     double resumed_share;
-    double recent_share, recent_s; /* of progress and of time; both decay */
-    double node_s;                 /* the number of nodes, integrated over the time */
+    double recent_share, recent_s;    /* of progress and of time; both decay */
+    double busy_s[PRODUCT_RESOURCES]; /* since the start */
+    double node_s;                    /* the number of nodes, integrated over the time */
     uint32_t cpus;
 };
 
@@ -28,6 +29,9 @@ void tracker_init(struct tracker *tracker, const struct operation *operation, ui
  * stored, and when one is moved or lost.  Progress then stands still, so that no work counts twice.
  */
 void tracker_on_progress(struct tracker *tracker, double share, double step_s);
+
+/* Updates the bottleneck from `load`, which has advanced by `step_s`. */
+void tracker_on_load(struct tracker *tracker, double step_s);
 
 /* Returns whether the operation is running. */
 bool tracker_on_turn(struct tracker *tracker, struct dispatcher *dispatcher, uint64_t now_ns);

@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 
 #include <errno.h>
+#include <math.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +20,7 @@ enum {
         32 << 20, /* stays between operations, so that small ones need no new pages */
     DEFAULT_WAIT_S = 60,
     STUCK_S = 60,
+    FILE_SHARE_WINDOW_NS = 2000000000,
     NS_PER_S = 1000000000
 };
 
@@ -45,9 +47,10 @@ struct dispatch_loop {
     char logs[LOGS_MAX]; /* directory of the local nodes' logs; "": none */
     pthread_t threads[THREADS_MAX];
     uint32_t threads_count, tasks_out;
-    struct meter meter;           /* of the local tasks */
-    uint64_t busy_ns;             /* with any running, since the last one finished */
-    uint64_t operations;          /* finished */
+    struct meter meter;      /* of the local tasks */
+    uint64_t busy_ns;        /* with any running, since the last one finished */
+    double task_ns, file_ns; /* of recent tiles: their time, and its part in reads and writes */
+    uint64_t operations;     /* finished */
     struct in_process_waker wake; /* of the loop without a network */
     _Atomic uint64_t keys;
     _Atomic uint32_t nodes;
@@ -139,6 +142,9 @@ static void measure_task(struct dispatch_loop *loop, const struct local_task *ta
     const struct tile tile = operation_tile(task->operation, task->idx);
     meter_add_work(&loop->meter, block_flops(&tile.block), loop->busy_ns);
     meter_add_step(&loop->meter, task->busy_ns);
+    const double kept = exp(-(double)loop->busy_ns / FILE_SHARE_WINDOW_NS);
+    loop->task_ns = kept * loop->task_ns + (double)task->busy_ns;
+    loop->file_ns = kept * loop->file_ns + (double)(task->read_ns + task->write_ns);
     loop->busy_ns = 0;
 }
 
@@ -308,8 +314,10 @@ static void on_record(void *context, const struct record *record, uint64_t now)
 static void on_turn(void *context, uint64_t now)
 {
     struct dispatch_loop *loop = context;
+    /* A service that is busy with its files must not be reported as idle. */
+    const double file_share = loop->config.is_service ? 0 : loop->file_ns / (loop->task_ns + 1);
 
-    monitor_service_turn(loop->config.monitor, &loop->meter, loop->operations,
+    monitor_service_turn(loop->config.monitor, &loop->meter, file_share, loop->operations,
                          loop->driver.life->members.ep, now);
     loop->config.on_turn(loop->config.context, loop->dispatcher, now);
 }

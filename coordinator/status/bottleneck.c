@@ -294,6 +294,8 @@ static void explain_network(const struct status_model *model, double share, stru
     const double rtt_limit_s = fmax(far_s, slow_link_factor * far.typical);
     const struct bad_links lossy = links_that(model, is_lossy, (double)lossy_share);
     const struct bad_links distant = links_that(model, is_long, rtt_limit_s);
+    const bool is_of_one = !has_peers(model) && !isnan(narrow.typical);
+    const char *where = is_of_one ? " on the node that waits most" : "";
     const size_t cap = sizeof out->text;
 
     if (lossy.count > 0) {
@@ -312,12 +314,13 @@ static void explain_network(const struct status_model *model, double share, stru
                     1e3 * distant.rtt_s);
     } else {
         text_format(blame(out, "network", NULL), cap,
-                    "The network takes %.0f %% of the time; use faster links, or %s.", 100 * share,
-                    send_less(model));
+                    "The network takes %.0f %% of the time%s; use faster links, or %s.",
+                    100 * share, where, send_less(model));
         return;
     }
-    text_append(out->text, cap, ", and transfers take %.0f %% of the time; %s%s, or %s.",
-                100 * share, lossy.count > 0 ? "check cables and Wi-Fi" : "use a faster link",
+    text_append(out->text, cap, ", and transfers take %.0f %% of the time%s; %s%s, or %s.",
+                100 * share, where,
+                lossy.count > 0 ? "check cables and Wi-Fi" : "use a faster link",
                 out->node ? ", drain the node" : "", send_less(model));
 }
 
@@ -535,7 +538,7 @@ static void explain_load(const struct status_model *model, struct outlier busies
     } else if (model->is_service) {
         text_format(blame(out, "idle", NULL), cap,
                     "The service is idle %.0f %% of the time; it can take more requests.",
-                    100 * idle);
+                    100 * split_of_run(model).waiting);
     } else if (model->is_group) {
         text_format(blame(out, "coordinator", NULL), cap,
                     "The members have been without work %.0f %% of the time, as during a change of "
@@ -549,6 +552,23 @@ static void explain_load(const struct status_model *model, struct outlier busies
     }
 }
 
+/* The views show the split beside the sentence, so its share of arithmetic is the one that counts.
+ */
+static void explain_product(const struct status_model *model, struct bottleneck *out)
+{
+    const double compute = split_of_run(model).compute;
+    struct product_limit limit = model->product.limit;
+    struct product_shares shares = model->product.recent;
+
+    if (!isnan(compute)) {
+        shares.busy[PRODUCT_COMPUTE] = compute;
+        if (!shares.has_nodes)
+            shares.busy[PRODUCT_DISK] = 1 - compute;
+        limit = product_limit_find(&shares);
+    }
+    text_format(blame(out, limit.kind, NULL), sizeof out->text, "%s", limit.text);
+}
+
 void bottleneck_find(const struct status_model *model, struct bottleneck *out)
 {
     const struct outlier busiest = worst_by(model, compute_share);
@@ -560,9 +580,7 @@ void bottleneck_find(const struct status_model *model, struct bottleneck *out)
     if (explain_health(model, out) || explain_lag(model, LAG_BACKING_OFF, out))
         return;
     if (model->is_product) {
-        const struct product_limit *limit = &model->product.limit;
-
-        text_format(blame(out, limit->kind, NULL), sizeof out->text, "%s", limit->text);
+        explain_product(model, out);
     } else if (!busiest.node) {
         text_format(blame(out, "none", NULL), sizeof out->text, "%s",
                     model->state < RUN_DONE ? "No work has been measured yet."

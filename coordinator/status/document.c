@@ -164,11 +164,10 @@ json_t *status_document(const struct status_model *model, unsigned parts)
         json_t *value;
     } fields[] = {
         {"version", number(STATUS_VERSION)},
-        {"job", string(model->is_service          ? "serve"
-                       : model->product.is_search ? "nearest"
-                       : model->is_product        ? "matmul"
-                       : model->is_group          ? "group"
-                                                  : "train")},
+        {"job", string(model->is_service   ? "serve"
+                       : model->is_product ? model->product.command
+                       : model->is_group   ? "group"
+                                           : "train")},
         {"name", string(model->name)},
         {"state", string(states[model->state])},
         {"live", json_boolean(model->state < RUN_DONE)},

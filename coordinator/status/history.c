@@ -228,7 +228,7 @@ static void read_group(struct status_model *model, int dir)
 static bool read_product(struct status_model *model, int dir)
 {
     struct product_status product = {
-        .is_search = product_dir_has_search(dir),
+        .command = product_dir_has_search(dir) ? "nearest" : "matmul",
         .seconds = (double)NAN,
         .gflops = (double)NAN,
         .limit = {"coordinator", "The coordinator was killed; run the same command to resume."}};

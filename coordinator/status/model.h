@@ -7,6 +7,7 @@
 #include <coordinator/job/record.h>
 #include <coordinator/membership/members.h>
 #include <coordinator/status/curve.h>
+#include <coordinator/status/product_limit.h>
 
 enum {
     STATUS_NAME_MAX = 1024,
@@ -49,19 +50,14 @@ struct status_node {
     struct metrics metrics;
 };
 
-/* The bottleneck of `matmul`. */
-struct product_limit {
-    const char *kind; /* static */
-    char text[2 * ACTION_TEXT_MAX];
-};
-
 struct product_status {
-    bool is_search;
+    const char *command; /* static */
     uint64_t done, blocks;
     uint32_t nodes;
     double progress; /* from 0 to 1, with the finished parts of blocks */
     double seconds, left_s, gflops;
-    struct product_limit limit;
+    struct product_shares recent; /* over the last seconds, like the nodes' metrics */
+    struct product_limit limit;   /* over the whole time */
 };
 
 /* Whether train.strategy=auto would speed up a run of the built-in trainer. */

@@ -38,6 +38,7 @@ gradwire_test(NAME test_status SOURCES test_status.c LIBS coordinator_status LAB
 gradwire_test(NAME test_launcher SOURCES test_launcher.c LIBS coordinator_run LABELS coordinator)
 set_source_files_properties(test_records.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_records SOURCES test_records.c LIBS coordinator_run LABELS coordinator)
+gradwire_test(NAME test_matrix_bottleneck SOURCES test_matrix_bottleneck.c LIBS coordinator_run m LABELS coordinator)
 gradwire_test(NAME test_matmul_command SOURCES test_matmul_command.c LIBS coordinator_run LABELS coordinator)
 target_compile_definitions(test_matmul_command PRIVATE _GNU_SOURCE)
 gradwire_test(NAME test_command SOURCES test_command.c LIBS coordinator_cmd LABELS coordinator)

@@ -162,6 +162,7 @@ static void print_json(const struct stored_product *product, struct json_writer 
 }
 
 const struct result_op result_op_matches = {
+    .command = "nearest",
     .noun = "search",
     .changed_options = "--top, --within, --metric, the number of inputs, a header option or a "
                        "transposition has changed",

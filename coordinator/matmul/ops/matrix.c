@@ -144,6 +144,7 @@ static void print_arithmetic(const struct stored_product *product, const char *o
 }
 
 const struct result_op result_op_matrix = {
+    .command = "matmul",
     .noun = "matmul",
     .changed_options = "--op, --weights, --dtype, a header option or a transposition has changed",
     .suffix = ".npy",

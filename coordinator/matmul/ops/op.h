@@ -13,6 +13,7 @@ struct stored_product;
 
 /* The form of a result: a matrix, or matches. */
 struct result_op {
+    const char *command;         /* the `job` of a status */
     const char *noun;            /* for the job, in messages */
     const char *changed_options; /* names those that the tiles depend on */
     const char *suffix;          /* of the binary format */
