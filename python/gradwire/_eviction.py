@@ -8,7 +8,6 @@ files that it needs in a *lease*: a file that counts while it is locked, and so 
 import argparse
 import collections
 import contextlib
-import fcntl
 import functools
 import os
 import re
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from ._cache import cache_directory, cache_path
+from ._shares import lock_file
 from ._terminal import counted, log, parse_size, size_text
 from .errors import InputError
 
@@ -47,17 +47,13 @@ def exclusively() -> Iterator[None]:
     """Nothing may come into use between the moment when an eviction finds it unused and its removal."""
     cache_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
     with (cache_directory() / "leases.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        lock_file(lock, waits=True)
         yield
 
 
 def is_locked(path: Path) -> bool:
     with path.open() as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-    return False
+        return not lock_file(file, is_shared=True)
 
 
 def _digests_in_use() -> set[str]:
@@ -144,7 +140,7 @@ class Lease:
         with exclusively():
             if not self._file:
                 self._file = (cache_directory() / f"{secrets.token_hex(8)}.lease").open("x")
-                fcntl.flock(self._file, fcntl.LOCK_EX)
+                lock_file(self._file, waits=True)
             self._file.writelines(f"{digest}\n" for digest in added)
             self._file.flush()
             self._digests |= added

@@ -7,6 +7,8 @@ import contextlib
 import os
 from pathlib import Path
 
+from ._shares import hard_link, replace_record
+
 VARIABLE = "GRADWIRE_FINISHED_FILE"
 MAIN, OTHER = "main", "other"  # the contents of that file
 
@@ -25,10 +27,14 @@ def prepare(marker: Path) -> None:
 def _write(marker: Path, role: str) -> None:
     try:
         marker.unlink(missing_ok=True)
-        os.link(_role_file(marker, role), marker)
+        hard_link(_role_file(marker, role), marker)
     except OSError:  # Some file systems have no hard links.
         with contextlib.suppress(OSError):
-            marker.write_text(role)
+            partial = marker.with_name(f"{os.getpid()}.partial")
+            try:
+                partial.write_text(role)
+            finally:  # On a full disk, an empty marker still says that the member has finished.
+                replace_record(partial, marker)
 
 
 def note_finish(is_main: bool) -> None:

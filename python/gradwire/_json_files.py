@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+from ._shares import replace_record
 from .errors import InputError
 
 
@@ -21,4 +22,4 @@ def write_object(path: Path, value: dict[str, Any]) -> None:
     """An interruption leaves the previous file in place."""
     partial = path.with_name(f"{path.name}.partial")
     partial.write_text(json.dumps(value, indent=2) + "\n")
-    partial.replace(path)
+    replace_record(partial, path)

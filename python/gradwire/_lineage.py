@@ -17,6 +17,7 @@ from typing import NamedTuple
 from ._finished import is_supervised
 from ._json_files import read_object
 from ._safetensors import file_metadata
+from ._shares import replace_record
 from .errors import InputError
 
 VARIABLE = "GRADWIRE_LINEAGE"
@@ -66,7 +67,7 @@ def note_checkpoints(directory: Path) -> None:
         partial = Path(f"{note}.{os.getpid()}.partial")
         with contextlib.suppress(OSError):  # An earlier note still holds, since a later checkpoint is no change.
             partial.write_text(json.dumps({"directory": str(directory), **_newest(directory)._asdict()}))
-            partial.replace(note)
+            replace_record(partial, Path(note))
 
 
 def changed_directory(note: Path, lineage: str) -> Path | None:

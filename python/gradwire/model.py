@@ -18,6 +18,7 @@ from . import _data, _labels, _predictions, _safetensors, _tables
 from ._coordinator import SCRATCH, FilePath, Json, call, sets, to_json, write_config
 from ._data import Data
 from ._frames import FILE, LAYOUT, Frame, is_frame, was_frame
+from ._shares import replace_file
 from .errors import InputError
 from .layers import Layer
 from .run import Nodes, Progress, Run
@@ -312,7 +313,7 @@ class Model:
                 file.write(content)
                 file.flush()
                 os.fsync(file)
-            os.replace(file.name, path)
+            replace_file(Path(file.name), Path(path))
 
     def _take(self, path: FilePath) -> Self:
         """Replaces the layers, preprocessing and weights with those of a saved model."""

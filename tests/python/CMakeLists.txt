@@ -40,6 +40,18 @@ endif()
 
 set(with_torch ${with_package} tests/python/with-torch)
 
+gradwire_script_test(NAME python_shares_imitated LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_shares.py Files Script)
+foreach(mount smb nfs)
+  gradwire_script_test(NAME python_shares_${mount} LABELS python integration TIMEOUT 600
+    COMMAND ${with_torch} tests/e2e/guest.py env TMPDIR=/mnt/${mount} tests/python/with-torch
+      tests/python/test_shares.py)
+  gradwire_script_test(NAME python_shares_${mount}_checkpoints LABELS python integration TIMEOUT 600
+    COMMAND ${with_torch} tests/e2e/guest.py env -C tests/python TMPDIR=/mnt/${mount} ./with-torch -m unittest
+      test_elastic.Alone.test_the_same_command_resumes_after_sigterm
+      test_split.Failures.test_sigterm_stops_all_ranks_and_one_resumes)
+endforeach()
+
 # torch_test(NAME [FILE file] [ARGS a...] LABELS l...) registers test_NAME.py as python_NAME.
 function(torch_test name)
   cmake_parse_arguments(PARSE_ARGV 1 T "" "FILE" "ARGS;LABELS")

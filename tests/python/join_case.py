@@ -28,7 +28,8 @@ def wait_until(condition, explain=lambda: ""):
 class Command:
     def __init__(self, case, home, *words, prefix=(), answer="", environment=()):
         home.mkdir(exist_ok=True)
-        self._log = Path(tempfile.mkstemp(dir=case.root)[1])
+        with tempfile.NamedTemporaryFile(dir=case.root, delete=False) as log:
+            self._log = Path(log.name)
         inherited = {name: value for name, value in os.environ.items()
                      if name not in ("GRADWIRE_CACHE", "XDG_CACHE_HOME", "XDG_STATE_HOME")}
         if not inherited.get("HF_ENDPOINT", "").startswith("http://127."):  # a joiner may try only a mock of the hub

@@ -2,6 +2,7 @@
 """What a project has besides its files' contents: their modes and times, directories without files, and links."""
 
 import contextlib
+import errno
 import os
 import secrets
 import shutil
@@ -86,9 +87,12 @@ class Layout(NamedTuple):
         linked = set()
         for name, target in self.links.items():
             link = _make_way(root, name)
-            with contextlib.suppress(PermissionError):  # A file system without links gets copies instead.
+            try:
                 link.symlink_to(os.path.relpath(root / target, link.parent))
                 linked.add(name)
+            except OSError as error:  # A file system without links gets copies instead.
+                if error.errno not in (errno.EPERM, errno.EACCES, errno.EOPNOTSUPP):
+                    raise
         for index, name in enumerate(sorted(files)):
             if is_covered(name, linked):
                 continue

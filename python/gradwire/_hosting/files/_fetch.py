@@ -2,7 +2,6 @@
 """Brings a manifest's files into a directory under their hashes. A partial file is continued, from any source."""
 import contextlib
 import errno
-import fcntl
 import hashlib
 import math
 import os
@@ -12,6 +11,7 @@ from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from ..._shares import lock_file, replace_file
 from ..._terminal import Meter, log, size_text
 from ...errors import Error, PeerError
 from ..net._link import Link, Range, Unusable
@@ -99,15 +99,12 @@ class Fetch:
 
     def _wait_for_lock(self) -> None:
         has_logged = False
-        while True:
-            try:
-                return fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                if not has_logged:
-                    log(f"waiting for a different process that receives files into {self._directory}")
-                has_logged = True
-                self._on_progress()
-                time.sleep(_LOCK_POLL_S)
+        while not lock_file(self._lock):
+            if not has_logged:
+                log(f"waiting for a different process that receives files into {self._directory}")
+            has_logged = True
+            self._on_progress()
+            time.sleep(_LOCK_POLL_S)
 
     def _partial(self, digest: str) -> Path:
         return _partial_path(self._directory, digest)
@@ -157,7 +154,7 @@ class Fetch:
             cause = "" if isinstance(link, HubLink) else ", so it has changed since the run began"
             raise Unusable(f"its hash is wrong{cause}")
         path.chmod(0o400)
-        path.replace(self._directory / digest)
+        replace_file(path, self._directory / digest)
         del self._lacking[digest]
         return True
 

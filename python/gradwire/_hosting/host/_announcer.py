@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ..._json_files import read_object
+from ..._shares import posix_path
 from ...errors import Error
 from ..local._processes import write_private
 from ..net._link import dial, own_hosts
@@ -36,7 +37,7 @@ class Announcer:
 
     def __init__(self, directory: Path) -> None:
         """`directory` is the host's private one, which holds the key."""
-        self._path, self._key_file = directory / "contacts.json", directory / "key"
+        self._path, self._key_file = directory / "contacts.json", posix_path(directory / "key")
         self._contacts = read_object(self._path) if self._path.exists() else {}  # by instance, the latest last
         self._lock = threading.Lock()
         self._closed = threading.Event()

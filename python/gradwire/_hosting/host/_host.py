@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from ..._shares import posix_path, remove_stand_ins
 from ..._terminal import counted, log
 from ...errors import InputError, PeerError
 from .._kind import Files, Job, JobKind, Offer, Service, Settings
@@ -64,7 +65,7 @@ class Host:
         self._packages = {name: version for name in packages if (version := installed_version(name))}
         self._stored, self._upgrade = StoredRun(self.out), upgrade
         self.directory, self.scratch = self._stored.job, self._stored.scratch
-        self._offered = self._stored.private / "offered"
+        self._offered = posix_path(self._stored.private / "offered")
         self._children: Children | None = None
         self._machines: list[Machine] = []
         self._senders: set[str] = set()  # This command has stored files of these machines.
@@ -74,6 +75,8 @@ class Host:
     def __enter__(self) -> Self:
         with self._stack as stack:
             lock = stack.enter_context(self._stored.lock())
+            stack.callback(remove_stand_ins, self._stored.private)
+            stack.callback(remove_stand_ins, self.directory)
             record = self._stored.record = self._read_record()
             self.earlier_settings: Settings | None = record["settings"] if record["phase"].is_binding else None
             shutil.rmtree(self._offered, ignore_errors=True)

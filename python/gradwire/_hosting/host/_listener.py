@@ -6,6 +6,7 @@ import socket
 from collections.abc import Callable
 
 from ..._native import library
+from ..._shares import is_on_smb, posix_path
 from ..._terminal import log
 from ...errors import Error, PeerError
 from ..local._processes import write_private
@@ -14,7 +15,7 @@ from ..net._link import Link, Server
 from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
 from ._announcer import host_addresses
 from ._options import FIRST_PORT, HostOptions
-from ._pool import Pool, ports_of_pools
+from ._pool import Pool, ports_of_pools, state_directory
 from ._stored_run import StoredRun
 
 _PORTS_TRIED = 64
@@ -42,8 +43,11 @@ class Listener:
         self.ticket = Ticket.parse(stored.record["ticket"]) if "ticket" in stored.record else fresh
         if options.wants_new_ticket:
             self.ticket = self.ticket._replace(key=fresh.key)
-        self.key_file = stored.private / "key"
+        self.key_file = posix_path(stored.private / "key")
         write_private(self.key_file, self.ticket.key.hex())
+        for directory in [stored.private, *([state_directory()] if self._pool else [])]:
+            if is_on_smb(directory):
+                log(f"warning: the ticket is stored in {directory}, so whoever can read that share can use it")
 
     def _candidates(self) -> list[Address]:
         """Machines that wait for a pool's next run keep dialling its port, so no other run takes that unasked."""

@@ -5,13 +5,14 @@ import os
 import shutil
 from pathlib import Path
 
+from ..._shares import hard_link, remove_file
 from ...errors import InputError
 from .._kind import Files
 
 
 def _link_or_copy(source: Path, target: Path) -> None:
     try:
-        os.link(source, target)
+        hard_link(source, target)
     except OSError:  # Some file systems have no hard links.
         shutil.copyfile(source, target)
 
@@ -28,7 +29,7 @@ def place_files(out: Path, root: Path, files: Files) -> None:
     for name, source in files.items():
         target = root / name
         target.parent.mkdir(parents=True, exist_ok=True)
-        target.unlink(missing_ok=True)
+        remove_file(target)
         if last_uses[source] == name:
             _link_or_copy(source, target)
         else:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from ..._shares import posix_path
 from ..._terminal import counted, log, plain, size_text
 from ...errors import Error, InputError
 from .._events import Activity, Report
@@ -90,7 +91,7 @@ class Roster:
         self._attempt = secrets.token_hex(8)  # It tells this command from one that resumes its run.
         self._names = MachineNames(directory / "joiners.json")
         self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
-        self.service = welcome.kind.open_service(directory / "job", directory / "offered")
+        self.service = welcome.kind.open_service(directory / "job", posix_path(directory / "offered"))
         self.announcer = Announcer(directory)
 
         self.waiting_text = "the host is preparing the job"
@@ -122,7 +123,7 @@ class Roster:
             case "hello":
                 self._greet(link, first)
             case "fetch":
-                link.serve(self._directory / "offered")
+                link.serve(posix_path(self._directory / "offered"))
             case "deliver":
                 self._take_result(link, first["instance"])
             case "inspect":

@@ -11,6 +11,7 @@ from typing import IO
 
 from ..._cache import cache_directory
 from ..._eviction import exclusively
+from ..._shares import posix_path, remove_stand_ins
 from ...errors import InputError
 from .. import _migration
 from .._phase import JoinerPhase
@@ -48,8 +49,8 @@ def lock_slot(run: str) -> tuple[Path, IO[str]]:
 class Slot:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.key_file = directory / "key"
-        self.offered = directory / "offered"  # It serves files to other machines by their hashes.
+        self.key_file = posix_path(directory / "key")
+        self.offered = posix_path(directory / "offered")  # It serves files to other machines by their hashes.
         instance_file = directory / "instance"
         if not instance_file.exists():
             write_private(instance_file, secrets.token_hex(8))
@@ -65,6 +66,7 @@ class Slot:
             yield
         finally:
             self.key_file.unlink(missing_ok=True)
+            remove_stand_ins(self.directory)
 
     def enter(self, phase: JoinerPhase) -> None:
         if phase is not self.phase:

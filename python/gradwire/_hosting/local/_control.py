@@ -17,6 +17,7 @@ from typing import Any
 
 from ..._cache import cache_directory
 from ..._json_files import read_object, write_object
+from ..._shares import posix_path
 from ..._terminal import log
 from ...errors import InputError
 
@@ -28,7 +29,7 @@ Description = dict[str, Any]
 
 
 def _directory() -> Path:
-    return cache_directory() / "commands"
+    return posix_path(cache_directory() / "commands")
 
 
 @contextlib.contextmanager

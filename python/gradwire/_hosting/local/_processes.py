@@ -2,7 +2,6 @@
 """Starts a machine's members and the coordinator, and makes sure that they end with the command."""
 import contextlib
 import errno
-import fcntl
 import os
 import signal
 import subprocess
@@ -11,6 +10,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, NamedTuple
+
+from ..._shares import hard_link, lock_file, replace_record
 
 POLL_S = 0.1
 _HANDOVER_S = 150  # a member that stops may take 120 s to hand over its state
@@ -32,9 +33,7 @@ def try_lock(directory: Path) -> IO[str] | None:
     """Makes the directory private, and this process its only user while the file is open."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     file = (directory / "lock").open("w")
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
+    if not lock_file(file):
         file.close()
         return None
     return file
@@ -46,7 +45,7 @@ def write_private(path: Path, text: str) -> None:
         file.write(text)
         file.flush()
         os.fsync(file.fileno())
-    partial.replace(path)
+    replace_record(partial, path)
 
 
 def write_record(path: Path, text: str) -> None:
@@ -66,8 +65,8 @@ def write_record(path: Path, text: str) -> None:
             os.fsync(file.fileno())
         with contextlib.suppress(OSError):
             previous.unlink(missing_ok=True)
-            os.link(path, previous)
-        spare.replace(path)
+            hard_link(path, previous)
+        replace_record(spare, path)
         with contextlib.suppress(OSError):
             previous.replace(spare)
         return

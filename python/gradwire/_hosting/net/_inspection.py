@@ -6,6 +6,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from ..._shares import posix_path
 from ...errors import Error, InputError
 from ..local._processes import write_private
 from ._link import Link
@@ -16,13 +17,16 @@ from ._ticket import Ticket
 @contextlib.contextmanager
 def temporary_key_file(ticket: Ticket) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="gradwire-") as directory:
-        path = Path(directory, "key")
+        path = posix_path(Path(directory, "key"))
         try:
             write_private(path, ticket.key.hex())
         except OSError as error:
             raise Error(f"cannot write to {tempfile.gettempdir()}: {error.strerror}; TMPDIR chooses a different "
                         "directory") from None
-        yield path
+        try:
+            yield path
+        finally:
+            path.unlink(missing_ok=True)
 
 
 def checked_description(message: Message) -> Message:

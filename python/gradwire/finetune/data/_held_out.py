@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ..._shares import replace_file
 from ._values import Conversation
 
 HELD_OUT = "held-out.jsonl"
@@ -42,4 +43,4 @@ def copy_held_out(source: Path, target: Path) -> None:
     if (source / HELD_OUT).exists():
         partial = target / f"{HELD_OUT}.partial"
         shutil.copyfile(source / HELD_OUT, partial)
-        partial.replace(target / HELD_OUT)
+        replace_file(partial, target / HELD_OUT)

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: MIT
 """Writes the token files of a job from the command's arguments, with a report from which a run resumes."""
 
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..._json_files import read_object, write_object
+from ..._shares import remove_file
 from .._options import FinetuneOptions
 from ._chat import add_plain_template
 from ._prepare import Reading, prepare_files
@@ -41,7 +41,8 @@ def _write(options: FinetuneOptions, tokenizer: Any, context_max: int | None, di
     changes = adapt(tokenizer)
     files = find_data(options)
     (directory / _REPORT).unlink(missing_ok=True)
-    shutil.rmtree(directory, ignore_errors=True)  # earlier token files may still be mapped
+    for earlier in filter(Path.is_file, list(directory.glob("[!.]*"))):  # They may still be mapped.
+        remove_file(earlier)
     reading = Reading(
         options.context, context_max, options.validation, options.fields, options.encoding, options.system
     )

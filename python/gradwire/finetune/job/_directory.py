@@ -13,6 +13,7 @@ from typing import Any
 
 from ..._host_memory import allocator_variables
 from ..._hosting.local._processes import Launch
+from ..._shares import posix_path
 from ...errors import InputError
 
 QUANTIZER = "bitsandbytes"  # Only a base model in 4 bits needs it.
@@ -49,7 +50,7 @@ def check_model(files: Mapping[str, Path]) -> None:
 def fill_directory(directory: Path, settings: dict[str, Any], files: Mapping[str, Path]) -> Launch:
     """The checkpoints of an earlier attempt stay. Its result goes, since a different machine may save this time."""
     check_model(files)
-    root = directory / "files"
+    root = posix_path(directory / "files")
     for folder in (root, directory / "result"):
         shutil.rmtree(folder, ignore_errors=True)
     for folder in (root, directory / "state", directory / "result"):

@@ -13,6 +13,7 @@ from ..._hosting.local._machine import Machine
 from ..._hosting.local._processes import Launch, Process
 from ..._hosting.net._link import Link
 from ..._hosting.net._messages import Message
+from ..._shares import posix_path
 from ...errors import InputError
 from .. import PACKAGES
 from .._settings import checked, why_unusable
@@ -34,7 +35,7 @@ class FinetuneService(Service):
     requests = ("locate", "validate", "watch")
 
     def __init__(self, job_directory: Path, offered: Path) -> None:
-        self.model_offer = ModelOffer(job_directory / "files", offered)
+        self.model_offer = ModelOffer(posix_path(job_directory / "files"), offered)
         self.live_figures = LiveFigures()
         self._validations = Validations()
 
@@ -92,7 +93,7 @@ class _Workspace(Workspace):
         return regular_files(self.path / "result")
 
     def clean(self, delivered: Manifest, *, is_run_finished: bool) -> None:
-        shutil.rmtree(self.path / "files", ignore_errors=True)
+        shutil.rmtree(posix_path(self.path / "files"), ignore_errors=True)
         if is_run_finished:
             shutil.rmtree(self.path / "state", ignore_errors=True)
         for path in (self.path / "settings.json", *(self.path / "result" / name for name in delivered)):

@@ -30,6 +30,7 @@ from ..._hosting.local._processes import POLL_S, inherited_environment
 from ..._hosting.local._worker import Worker
 from ..._hosting.net._link import Link
 from ..._json_files import read_object, write_object
+from ..._shares import replace_file
 from ..._terminal import log, size_text
 from ...errors import Error
 from ._directory import OFFLINE
@@ -116,7 +117,7 @@ class _Conversions:
             entry = converter.write(name, original, partial)
             self._lease.keep([entry.digest])
             partial.chmod(0o400)
-            partial.replace(cache_path(entry.digest))
+            replace_file(partial, cache_path(entry.digest))
         finally:
             partial.unlink(missing_ok=True)
         return entry

@@ -15,6 +15,7 @@ from typing import Any
 import torch
 
 from ..._json_files import read_object, write_object
+from ..._shares import posix_path
 from ..._terminal import log, printable
 from ...errors import Error, InputError
 from ...torch._lm._export import drop_tensors, weights_dtype
@@ -175,7 +176,7 @@ class GgufWriter:
             except InputError as error:  # The converter also takes models that cannot run here.
                 log(f"warning: the model's range is not measured: {error}")
             kind, unquantized = _choose_types(self._kind, measured, weights_dtype(files.find_all()))
-            view = stage / "model"
+            view = posix_path(stage / "model")
             _link_without_code(files.find_side_files() | files.find_all(), view)
             drop_tensors(view, _MASKS)
             _prepare_tokenizer(tokenizer, origin.system, view, adds_start=adds_start)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..._json_files import read_object
+from ..._shares import remove_file, replace_file
 from ..._terminal import log
 from ...errors import InputError
 from ._chart import loss_chart
@@ -81,7 +82,7 @@ def _complete_best(out: Path, is_last: bool) -> None:
         if source.is_dir():
             target.mkdir(exist_ok=True)
         elif (is_last or source.name != ADAPTER_WEIGHTS) and target.resolve() != source.resolve():
-            target.unlink(missing_ok=True)
+            remove_file(target)
             shutil.copyfile(source, target)
 
 
@@ -94,7 +95,7 @@ def _update(path: Path, text: str) -> None:
     else:
         partial = path.with_name(f".{path.name}.partial")
         partial.write_text(text)
-        partial.replace(path)
+        replace_file(partial, path)
 
 
 def _write_curves(table: Path, picture: Path, metrics: Metrics, *, is_growing: bool) -> None:
@@ -120,7 +121,7 @@ def write_metrics(out: Path, *, has_adapter: bool) -> None:
         return
     _write_curves(out / _METRICS, out / _PICTURE, metrics, is_growing=False)
     for name in NEW_CURVES:
-        (out / name).unlink(missing_ok=True)
+        remove_file(out / name)
     if has_adapter:
         _complete_best(out, metrics.best_step == metrics.last_step)
 

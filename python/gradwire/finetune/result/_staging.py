@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from ..._shares import remove_file, remove_stand_ins, replace_file
 from ...errors import Error, InputError
 from ._edits import keep_edits
 from ._origin import ORIGIN
@@ -66,13 +67,15 @@ def staged(out: Path, obsolete: Collection[str] = ()) -> Iterator[Path]:
         undo.enter_context(_locked(out))
         undo.callback(shutil.rmtree, stage, ignore_errors=True)
         shutil.rmtree(stage, ignore_errors=True)
+        undo.callback(remove_stand_ins, stage)
+        remove_stand_ins(stage)
         stage.mkdir()
         yield stage
         keep_edits(out, stage, obsolete)
         for name in obsolete:
-            (out / name).unlink(missing_ok=True)
+            remove_file(out / name)
         # The record goes first, since it allows the next command to replace the other files.
         for path in sorted(stage.iterdir(), key=lambda path: path.name != ORIGIN):
             if path.is_dir():
                 shutil.rmtree(out / path.name, ignore_errors=True)
-            path.replace(out / path.name)
+            replace_file(path, out / path.name)

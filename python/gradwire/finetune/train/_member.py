@@ -19,6 +19,7 @@ from transformers.utils import logging
 
 from ... import _devices
 from ..._host_memory import free_host_bytes
+from ..._shares import posix_path
 from ..._terminal import log, size_text
 from ...errors import Error, InputError
 from ...torch._lm._adapter import load_adapter, save_adapter
@@ -48,14 +49,15 @@ class _Member:
     def __init__(self, directory: Path, share: Share) -> None:
         self._share = share
         self.settings: Settings = checked(read_object(directory / "settings.json"))
-        self._directory, self._model = directory, str(directory / "files/model")
+        linked = posix_path(directory / "files")
+        self._directory, self._model = directory, str(linked / "model")
         self._state, self._result = directory / "state", directory / "result"
         if not os.path.isdir(self._model):
             raise InputError("the run has no model")
         self._config = read_config(self._model)
         size, self._ends = vocabulary(self._config), end_tokens(Path(self._model), self._config)
         self._files = find_files(self._model)  # refuses an index that names other files
-        self._training, self._validation = (TokenSamples(directory / "files/data", part, size)
+        self._training, self._validation = (TokenSamples(linked / "data", part, size)
                                             for part in (TRAINING, VALIDATION))
         self._device = _devices.current()
         _devices.limit_memory(self._device)
@@ -65,7 +67,7 @@ class _Member:
             require_4_bits(self._device)
         self._is_first_here = os.environ.get("GRADWIRE_LOCAL_MEMBER", "0") == "0"
         self._progress = Bar(self._is_first_here, self._closing_steps())
-        self._earlier_adapter = directory / "files" / ADAPTER_WEIGHTS if self.settings.continues_adapter else None
+        self._earlier_adapter = linked / ADAPTER_WEIGHTS if self.settings.continues_adapter else None
         self._tracking = plan_tracking(self.settings, self._training, self._validation)
         self._history = History(self.settings.steps, self._tracking.steps, self._is_first_here)
 

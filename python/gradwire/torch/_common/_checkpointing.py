@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from ..._shares import replace_file
 from ...errors import InputError
 from ._console import log
 from ._hashing import checksum
@@ -101,7 +102,7 @@ def replacing(path: Path) -> Iterator[BinaryIO]:
             yield file
             file.flush()
             os.fsync(file.fileno())
-        partial.replace(path)
+        replace_file(partial, path)
         directory = os.open(path.parent, os.O_RDONLY)
         try:
             os.fsync(directory)

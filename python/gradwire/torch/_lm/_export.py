@@ -14,6 +14,7 @@ from peft import LoraConfig
 from peft.tuners.lora import LoraLayer
 from torch import Tensor
 
+from ..._shares import remove_file, replace_file
 from ...errors import InputError
 from .._common._console import log
 from .._common._pieces import Deferred, tensor_pieces
@@ -294,7 +295,7 @@ def remove_weights(directory: Path, kept: Container[str] = ()) -> None:
     """Those of an earlier result could be loaded in place of the new ones."""
     for path in (directory / WEIGHTS, directory / INDEX, *directory.glob("model*-of-*.safetensors")):
         if path.name not in kept:
-            path.unlink(missing_ok=True)
+            remove_file(path)
 
 
 def _rename_partials(files: dict[str, Path], out: Path) -> None:
@@ -302,7 +303,7 @@ def _rename_partials(files: dict[str, Path], out: Path) -> None:
     remove_weights(out, kept=files)
     for name in files:
         if (partial := out / f"{name}.partial").exists():
-            partial.replace(out / name)
+            replace_file(partial, out / name)
 
 
 def drop_tensors(directory: Path, endings: tuple[str, ...]) -> None:
@@ -319,7 +320,7 @@ def drop_tensors(directory: Path, endings: tuple[str, ...]) -> None:
         else:
             with partial.open("wb") as file:
                 write_from_start(file.fileno(), contents(_replaced_tensors({}, None, kept))[1])
-        partial.replace(directory / name)
+        replace_file(partial, directory / name)
 
 
 def restore_layout(files: dict[str, Path], out: Path, marker: Path, dtype: torch.dtype | None) -> None:

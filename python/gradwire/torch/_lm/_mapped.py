@@ -10,6 +10,7 @@ from pathlib import Path
 import torch
 from torch import Tensor
 
+from ..._shares import is_on_smb
 from ...errors import InputError
 from .._common._pieces import is_dense
 from .._common._safetensors import write_from_start
@@ -17,8 +18,9 @@ from .._common._safetensors import write_from_start
 
 def mapped_tensor(pieces: Iterable[Tensor], like: Tensor, directory: Path | None) -> Tensor:
     """Writes the pieces of bytes to a file without a name, which lasts as long as the result."""
+    needs_name = is_on_smb(directory or Path(tempfile.gettempdir()))  # It cannot open a deleted file again.
     try:
-        with tempfile.TemporaryFile(dir=directory) as file:
+        with (tempfile.NamedTemporaryFile if needs_name else tempfile.TemporaryFile)(dir=directory) as file:
             write_from_start(file.fileno(), pieces)
             flat = torch.from_file(f"/proc/self/fd/{file.fileno()}", shared=True, size=like.numel(), dtype=like.dtype)
     except OSError as error:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ..._json_files import read_object, write_object
+from ..._shares import replace_file
 from .._common._safetensors import assemble, contents, read_header, write_from_start
 from ._architecture import build_outer, find_blocks, non_text_parts
 from ._files import ADAPTER_CONFIG, ADAPTER_WEIGHTS
@@ -42,4 +43,4 @@ def add_outer_names(base: Any, directory: Path) -> None:
     tensors = {name: assemble(stored.pieces(), stored.spec) for name, stored in read_header(path).items()}
     with partial.open("wb") as file:
         write_from_start(file.fileno(), contents(_with_both(tensors, _PEFT_PREFIX + inner, _PEFT_PREFIX + outer))[1])
-    partial.replace(path)
+    replace_file(partial, path)

@@ -20,6 +20,7 @@ import torch
 
 from ... import _lineage
 from ..._finished import resume_advice
+from ..._shares import hard_link
 from ...errors import InputError
 from .._common._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
 from .._common._console import log
@@ -254,7 +255,7 @@ class Checkpoints:
         final, path = self.directory / _FINAL, self.directory / f"step-{step}{PICKLED}"
         with contextlib.suppress(OSError):
             try:
-                os.link(final, path)
+                hard_link(final, path)
             except OSError:  # some file systems have no links
                 final.rename(path)
             _lineage.note_checkpoints(self.directory)

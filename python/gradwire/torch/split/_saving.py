@@ -6,6 +6,7 @@ from pathlib import Path
 
 from torch import Tensor
 
+from ..._shares import remove_file
 from ...errors import InputError
 from .._common._checkpointing import replacing
 from .._common._pieces import tensor_pieces
@@ -86,4 +87,4 @@ class Saver:
         total = sum(self._specs[name].nbytes for name in files)
         with replacing(directory / INDEX) as file:
             file.write(json.dumps({"metadata": {"total_size": total}, "weight_map": files}, indent=2).encode())
-        (directory / WEIGHTS).unlink(missing_ok=True)
+        remove_file(directory / WEIGHTS)
