@@ -274,10 +274,20 @@ target_compile_options(imitated_share PRIVATE -fno-sanitize=all)
 target_link_options(imitated_share PRIVATE -fno-sanitize=all)
 target_link_libraries(imitated_share PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(imitated_share PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-foreach(case damaged_products damaged_searches)
+foreach(case damaged_products damaged_searches damaged_packed_tiles read_errors mismatches)
   gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py ${case})
 endforeach()
+set(shares /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shares.py)
+gradwire_script_test(NAME e2e_shares_imitated TIMEOUT 180 LABELS e2e COMMAND ${shares})
+if(NOT GRADWIRE_SANITIZE)
+  foreach(mount smb nfs)
+    set(on_mount python3 ${CMAKE_CURRENT_SOURCE_DIR}/guest.py env TMPDIR=/mnt/${mount})
+    gradwire_script_test(NAME e2e_shares_${mount} TIMEOUT 400 LABELS e2e integration COMMAND ${on_mount} ${shares})
+    gradwire_script_test(NAME e2e_shares_${mount}_federated TIMEOUT 400 LABELS e2e integration
+      COMMAND ${on_mount} /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/federated.py approval)
+  endforeach()
+endif()
 
 gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * With this library preloaded, every file system behaves as Linux 6.1 does on a Samba share, in the
- * calls that the coordinator makes.  Reads of the file named $UNREADABLE fail with EIO, and the
+ * calls that Gradwire makes.  Reads of the file named $UNREADABLE fail with EIO, and the
  * length of each write to a file of tiles is appended to $WRITE_LOG.
  */
 #include <dlfcn.h>
@@ -93,18 +93,28 @@ int share_fcntl(int fd, int command, ...)
     return status < 0 && command == F_OFD_SETLK && errno == EAGAIN ? fail(EACCES) : status;
 }
 
+/* The Python package keeps its links and sockets in a local folder of this name. */
+static bool is_stand_in(const char *path)
+{
+    char parent[PATH_MAX], resolved[PATH_MAX], folder[32];
+
+    snprintf(parent, sizeof parent, "%.*s", (int)(basename(path) - path), path);
+    snprintf(folder, sizeof folder, "/tmp/gradwire-%u/", geteuid());
+    return realpath(parent, resolved) && strstr(resolved, folder);
+}
+
 int share_bind(int fd, const struct sockaddr *name, socklen_t len)
 {
-    if (name->sa_family == AF_UNIX && name->sa_data[0])
+    const char *path = ((const struct sockaddr_un *)name)->sun_path;
+
+    if (name->sa_family == AF_UNIX && path[0] && !is_stand_in(path))
         return fail(EPERM);
     return REAL(bind)(fd, name, len);
 }
 
 int share_symlink(const char *target, const char *path)
 {
-    (void)target;
-    (void)path;
-    return fail(EOPNOTSUPP);
+    return is_stand_in(path) ? REAL(symlink)(target, path) : fail(EOPNOTSUPP);
 }
 
 /* A deleted file keeps its name until it is closed. */

@@ -96,6 +96,8 @@ def check_damage(kinds: str, *, is_packed: bool = False) -> None:
         with Job(kind) as job:
             tiles = job.store_all_tiles()
             assert tiles > 2 and (not is_packed or job.tiles_file().name == "tiles"), (kind, tiles)
+            if is_packed:
+                (job.partial / "result").unlink()  # It is a complete copy, which would replace missing tiles.
             kept = shutil.copytree(job.partial, job.path / "kept")
             for number, (damage, survivors) in enumerate(damages(job, tiles)):
                 shutil.copytree(kept, job.partial, dirs_exist_ok=True)
