@@ -10,8 +10,6 @@
 
 static_assert(sizeof(struct match) == 16, "a match has no padding");
 static_assert(sizeof(struct match_list) == 16, "nor has the head of a list");
-static_assert(BLOCK_ENCODED_LEN + MATCH_BOUNDS_MAX * sizeof(float) <= BODY_MAX,
-              "a BLOCK is one message");
 
 size_t matches_rows(const struct block *block)
 {
@@ -22,7 +20,7 @@ size_t matches_bounds_count(const struct block *block)
 {
     const bool has_bounds = shape_op_of(block)->has_bounds && block->search.top > 0;
 
-    return has_bounds && matches_rows(block) <= MATCH_BOUNDS_MAX ? matches_rows(block) : 0;
+    return has_bounds ? matches_rows(block) : 0;
 }
 
 size_t matches_top_len(const struct block *block)

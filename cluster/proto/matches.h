@@ -7,8 +7,11 @@
 #include <cluster/proto/blocks.h>
 
 enum {
-    MATCHES_MAX = 1 << 20,   /* in one result */
-    MATCH_BOUNDS_MAX = 16000 /* floats after a BLOCK; a tile with more lists has no bounds */
+    MATCHES_MAX = 1 << 20,                        /* in one result */
+    MATCH_BOUNDS_PART = BODY_MAX / sizeof(float), /* in one BOUNDS */
+    MATCH_BOUNDS_SLOTS = 64,    /* of a node; a region has about half as many rows and columns */
+    MATCH_BOUNDS_NAMES_LEN = 2, /* a BLOCK ends with the slots for the rows of A and of B */
+    MATCH_BOUNDS_NONE = 255     /* in place of a slot */
 };
 
 /* A higher score is better, so that of a distance d is -d.  Among equal scores, a lower column is.
@@ -39,7 +42,7 @@ static inline bool match_is_better(struct match a, struct match b)
     return a.score > b.score || (a.score >= b.score && a.column < b.column);
 }
 
-/* The rows for which a tile finds matches, and the number of bounds that its BLOCK carries. */
+/* The rows for which a tile finds matches, and the number of bounds that it starts from. */
 size_t matches_rows(const struct block *block);
 size_t matches_bounds_count(const struct block *block);
 

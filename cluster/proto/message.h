@@ -69,6 +69,7 @@ enum message_kind {
     MSG_TIME_LINK = 47,  /* coordinator: rate the path to node `first` */
     MSG_LINK_TIMED = 48, /* node: `aux` bytes a second (0: no direct path); step: the round trip */
 
+    MSG_BOUNDS = 49,   /* coordinator: a search's bounds from `aux` on, for slot `first` */
     MSG_PEERS = 50,    /* coordinator: the nodes with which this one exchanges panels */
     MSG_LINKS = 51,    /* node: to which of them it is connected (aux: a bit for each rank) */
     MSG_PULL = 52,     /* coordinator: fill slot `first` from slot `aux` of node `count` */

@@ -14,11 +14,13 @@ enum {
 
 static const double gain_min = 1.25; /* and twice that for a second move */
 static const double memory_ns = 3e9; /* of the throughput */
+static const double alarm_memory_ns = 10e9;
 
-void balance_on_time(const struct scheduler *scheduler, uint64_t elapsed_ns)
+void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns)
 {
     const double decay = exp(-(double)elapsed_ns / memory_ns);
 
+    scheduler->alarms *= exp(-(double)elapsed_ns / alarm_memory_ns);
     for (uint32_t i = 0; i < scheduler->end; i++) {
         struct node_queue *node = scheduler->nodes[i];
 
@@ -66,7 +68,7 @@ static struct assignment *movable_tile(const struct node_queue *node,
     struct assignment *one, *best = NULL;
 
     TAILQ_FOREACH (one, &node->assignments, link) {
-        if (one->operation == operation &&
+        if (one->operation == operation && !one->bounded.awaited &&
             operation_is_held_by(operation, one->idx, node->member->id) &&
             (!best || one->done <= best->done))
             best = one;
@@ -88,8 +90,12 @@ static double takeover_ns(const struct node_queue *node, const struct assignment
                                      forecast_block_ns(node, &tile->block));
     if (left_ns > BACKLOG_TILES * computing_ns)
         return (double)INFINITY;
+    /* Its result would share the coordinator's link with all that are due. */
+    const struct panel_network *network = node->supply.network;
+    const size_t results_len =
+        network->due_bytes - assignment->due_len + block_len(&tile->block, BLOCK_C);
     return fmax(left_ns + computing_ns, forecast_transfer_ns(node, operation, tile)) +
-           link_transfer_ns(&node->supply.network->link, block_len(&tile->block, BLOCK_C));
+           link_transfer_ns(&network->link, results_len);
 }
 
 /* A tile in its last slice also stays where it is, and the first result counts. */
@@ -108,10 +114,13 @@ static void move(struct node_queue *from, struct node_queue *to,
         queue_cancel(from, operation, moved->idx);
 }
 
-/* 0: too little is known of the node. */
+/* 0: too little is known of the node, or any other would wait for the coordinator as it does. */
 static double known_time_left_ns(const struct node_queue *node, const struct operation *operation)
 {
-    return node && node->throughput.ns >= GAIN_MIN_NS ? time_left_ns(node, operation) : 0;
+    if (!node || node->throughput.ns < GAIN_MIN_NS ||
+        (awaits_panels(node) && forecast_is_link_full(node->supply.network)))
+        return 0;
+    return time_left_ns(node, operation);
 }
 
 static uint32_t index_of_greatest(const double *values, uint32_t count)

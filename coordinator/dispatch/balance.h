@@ -7,8 +7,9 @@
 
 #include <coordinator/dispatch/scheduler.h>
 
-/* Adds the time since the last call to the throughput of the nodes that have tiles. */
-void balance_on_time(const struct scheduler *scheduler, uint64_t elapsed_ns);
+/* Adds the time since the last call to the throughput of the nodes that have tiles, and lets the
+ * alarms fade. */
+void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns);
 
 /* Moves tiles for as long as that pays. */
 void balance_move_tiles(const struct scheduler *scheduler, struct operation *operation);

@@ -164,6 +164,7 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
         d->local_tiles[task->kind]--;
         operation->usage.local_ns += computing_ns;
         tasks_complete(&operation->tasks, task->idx);
+        row_bounds_on_merged(operation->bounds, task->idx, 0);
         if (!task->error)
             speed_sample(&d->scheduler.local, &tile.block, computing_ns);
         count_done(d, operation);
@@ -177,6 +178,7 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
         break;
     case LOCAL_STORE:
         d->unstored_bytes -= task->len;
+        row_bounds_on_merged(operation->bounds, task->idx, task->len);
         operation->usage.check_ns += task->checks ? computing_ns : 0;
         on_stored(d, task, &tile);
         break;
@@ -255,7 +257,8 @@ static bool open_tiles(struct operation *operation)
     if (block->search.is_checked)
         operation->origins = calloc(operation->blocks, sizeof *operation->origins);
     operation->copies = calloc(operation->blocks, sizeof *operation->copies);
-    if (!operation->copies || (block->search.is_checked && !operation->origins) ||
+    if (!operation->copies || !row_bounds_open(operation) ||
+        (block->search.is_checked && !operation->origins) ||
         (needs_partials && !operation->partials) || (needs_hashes && !operation->hashes) ||
         !tasks_open(&operation->tasks, operation->blocks))
         return false;
@@ -334,6 +337,7 @@ static void hand_back(struct dispatcher *d, struct operation *operation)
     free(operation->affinity);
     free(operation->ranking);
     free(operation->copies);
+    row_bounds_free(operation->bounds);
     operation->next = d->finished;
     d->finished = operation;
 }
@@ -367,6 +371,11 @@ static bool wind_up(struct dispatcher *d, struct operation *operation)
 /* Offers a node's tiles to others.  Samples go to the coordinator, which cannot be lost too. */
 static void reissue(struct dispatcher *d, struct node_queue *node)
 {
+    const struct assignment *assignment;
+
+    TAILQ_FOREACH (assignment, &node->assignments, link) {
+        bounded_tile_abandon(&assignment->bounded);
+    }
     node->supply.is_late = true;
     panel_supply_wake(&node->supply);
     for (struct operation *operation = d->first; operation; operation = operation->next) {
@@ -409,14 +418,16 @@ static void wake_nodes(struct dispatcher *d)
 
 static void watch_node(struct dispatcher *d, struct node_queue *node)
 {
-    const uint64_t deadline = forecast_deadline(node);
+    const uint64_t deadline = forecast_deadline(node, d->scheduler.alarms);
 
-    if (node->supply.is_late && node->count + node->supply.in_flight == 0)
+    if (node->supply.is_late && node->count + node->supply.in_flight == 0) {
         reinstate(d, node);
-    else if (deadline <= d->life.members.now)
+    } else if (deadline <= d->life.members.now) {
+        d->scheduler.alarms++;
         reissue(d, node);
-    else if (deadline < d->late_ns)
+    } else if (deadline < d->late_ns) {
         d->late_ns = deadline;
+    }
 }
 
 static void rank_node(struct dispatcher *d, uint32_t idx)

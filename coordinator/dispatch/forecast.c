@@ -8,6 +8,7 @@
 /* The slack is longer where a false alarm would repeat more work. */
 enum {
     LATE_FACTOR = 3,
+    ALARMS_PER_EXTENSION = 2,
     LATE_INFERENCE_NS = 10000000,
     LATE_TILE_NS = 250000000,
     LATE_SLICES_NS = 750000000
@@ -57,8 +58,13 @@ double forecast_transfer_ns(const struct node_queue *node, const struct operatio
     return link_transfer_ns(&node->supply.network->link, len);
 }
 
+bool forecast_is_link_full(const struct panel_network *network)
+{
+    return !TAILQ_EMPTY(&network->turns[TURN_SEND].waiting);
+}
+
 /* A node that only waits for a peer or for the coordinator's disk owes nothing. */
-uint64_t forecast_deadline(const struct node_queue *node)
+uint64_t forecast_deadline(const struct node_queue *node, double alarms)
 {
     const struct panel_network *network = node->supply.network;
     const struct tile_load *load;
@@ -77,10 +83,17 @@ uint64_t forecast_deadline(const struct node_queue *node)
     const double resend_ns = link_transfer_ns(&network->link, node->supply.cache.kept_bytes);
     const uint64_t matrix_slack_ns =
         (has_long_tiles ? LATE_SLICES_NS : LATE_TILE_NS) + (uint64_t)fmin(resend_ns, resend_max_ns);
-    const uint64_t slack_ns = has_samples && !has_long_tiles
-                                  ? LATE_INFERENCE_NS
-                                  : matrix_slack_ns * (1 + node->false_alarms);
-    const double part_ns = fmax(1, network->receivers) * BODY_MAX / network->link.rate.now;
+    const bool is_urgent = has_samples && !has_long_tiles;
+    const uint64_t slack_ns =
+        is_urgent ? LATE_INFERENCE_NS : matrix_slack_ns * (1 + node->false_alarms);
+    /* The next part, in either direction, shares the coordinator's link with those of other nodes.
+     */
+    const double senders = fmin(node->members->able, (double)network->due_bytes / BODY_MAX);
+    const double part_ns =
+        fmax(1, fmax(senders, network->receivers)) * BODY_MAX / network->link.rate.now;
     const double expected_ns = slice_ns + (double)node->supply.rtt_ns + part_ns;
-    return node->progress_ns + slack_ns + (uint64_t)fmin(LATE_FACTOR * expected_ns, late_max_ns);
+    /* If many are late, the cluster is overloaded, and repeating their tiles would add to that. */
+    const double extension = is_urgent ? 1 : fmax(1, alarms / ALARMS_PER_EXTENSION);
+    const double allowed_ns = extension * ((double)slack_ns + LATE_FACTOR * expected_ns);
+    return node->progress_ns + (uint64_t)fmin(allowed_ns, late_max_ns);
 }

@@ -17,7 +17,11 @@ double forecast_backlog_cost(const struct node_queue *node);
 double forecast_transfer_ns(const struct node_queue *node, const struct operation *operation,
                             const struct tile *tile);
 
-/* When the node is late, unless it makes progress; UINT64_MAX: never. */
-uint64_t forecast_deadline(const struct node_queue *node);
+/* Whether nodes are queueing for panels from the coordinator. */
+bool forecast_is_link_full(const struct panel_network *network);
+
+/* When the node is late, unless it makes progress; UINT64_MAX: never.  `alarms` counts the nodes
+ * that have recently been late. */
+uint64_t forecast_deadline(const struct node_queue *node, double alarms);
 
 #endif

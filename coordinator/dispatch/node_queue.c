@@ -167,6 +167,7 @@ struct assignment *queue_assign(struct node_queue *queue, struct operation *oper
                                       .tiling = operation->tiling,
                                       .slice_cost = tile_slice_cost(&tile, operation->tiling)};
     assignment->slices = tile_slices(&assignment->tile, assignment->tiling);
+    assignment->bounded = bounded_tile_of(operation->bounds, idx, &queue->supply);
     STAILQ_INIT(&assignment->pending);
     TAILQ_INSERT_TAIL(&queue->assignments, assignment, link);
     LIST_INSERT_HEAD(&operation->copies[idx], assignment, copy);
@@ -298,14 +299,12 @@ static void send_slice(struct node_queue *queue, struct assignment *assignment)
                                  .hash =
                                      assignment->load->is_quick ? 0 : assignment->operation->serial,
                                  .slices = assignment->slices};
-    const size_t bounds_len = matches_bounds_count(&slice.block) * sizeof(float);
-    uint8_t body[BODY_MAX];
-    float bounds[MATCH_BOUNDS_MAX];
+    uint8_t body[BLOCK_BODY_MAX];
+    size_t len = block_encode(&slice.block, body);
 
-    operation_bounds(assignment->operation, &slice, bounds);
-    memcpy(body + block_encode(&slice.block, body), bounds, bounds_len);
+    len += bounded_tile_start(&assignment->bounded, &queue->bounds, body + len);
     actions_copy_body(queue->members->out, member_send(queue->members, queue->member, head), body,
-                      BLOCK_ENCODED_LEN + bounds_len);
+                      len);
     queue->sent_searches += dispatch_op_of(&slice.block)->is_adaptive;
     assignment->unsent = STAILQ_NEXT(assignment->unsent, link);
     queue->sent_slices++;
@@ -322,7 +321,7 @@ static void send_slices(struct node_queue *queue)
     struct assignment *assignment;
 
     TAILQ_FOREACH (assignment, &queue->assignments, link) {
-        while (can_send_slice(queue, assignment))
+        while (can_send_slice(queue, assignment) && bounded_tile_may_start(&assignment->bounded))
             send_slice(queue, assignment);
     }
 }
@@ -445,6 +444,7 @@ static void leave_operation(struct assignment *assignment)
     load->unreserved -= assignment->reserved < assignment->slices;
     load->cost_left -= (assignment->slices - assignment->done) * assignment->slice_cost;
     LIST_REMOVE(assignment, copy);
+    bounded_tile_close(&assignment->bounded);
     assignment->operation = NULL;
 }
 
@@ -480,6 +480,7 @@ static void cancel(struct node_queue *queue, struct assignment *assignment)
         queue_remove(queue, assignment);
         return;
     }
+    bounded_tile_abandon(&assignment->bounded);
     leave_operation(assignment);
     panel_supply_wake(&queue->supply);
     while (assignment->unsent) {

@@ -16,6 +16,7 @@
  */
 
 #include <coordinator/dispatch/panel_supply.h>
+#include <coordinator/dispatch/row_bounds.h>
 #include <coordinator/dispatch/tile_load.h>
 
 struct reserved_slice {
@@ -34,6 +35,7 @@ struct assignment {
     struct tile tile;
     struct tiling tiling;
     uint64_t slice_cost;
+    struct bounded_tile bounded;
     uint32_t moves; /* from one node to another, before this one */
 
     uint64_t slices, reserved, sent, done;
@@ -75,6 +77,7 @@ struct node_queue {
     uint64_t progress_ns;
     uint32_t false_alarms; /* times that it was late and caught up; each adds to its time */
     struct throughput throughput;
+    struct held_bounds bounds;
 };
 
 /* Whether only the last slice is left, and the node has it. */

@@ -118,6 +118,7 @@ struct operation {
     struct tile_origin *origins; /* (blocks), in a checked search */
     struct affinity *affinity;   /* NULL: its tiles may run anywhere */
     struct ranking *ranking;     /* NULL: no tile is waiting for a node */
+    struct row_bounds *bounds;   /* NULL: its tiles have none */
     struct region_survey survey;
     LIST_HEAD(tile_copies, assignment) * copies; /* (blocks): on nodes, and not cancelled */
     uint32_t local_tasks;

@@ -11,6 +11,7 @@ struct scheduler {
     struct node_queue *nodes[MEMBERS_MAX]; /* by member index; NULL: none */
     uint32_t end;
     struct panel_network network;
+    double alarms; /* nodes that have recently been late; it fades */
     struct speed local;
     uint32_t threads, cpus; /* the coordinator's compute threads, and its machine's CPUs */
 };

@@ -10,7 +10,7 @@ struct local_search {
     struct tile tile;
     struct block_data data;
     const char *error;
-    float bounds[MATCH_BOUNDS_MAX];
+    float *bounds; /* owned, once it is loaded */
 };
 
 /* The columns of a mirrored tile come after its rows, so the matches stay in order. */
@@ -31,6 +31,11 @@ static bool pass_on(void *context, struct match_list *list)
 
 static void load(struct local_search *search)
 {
+    search->bounds = malloc((matches_bounds_count(&search->tile.block) + 1) * sizeof(float));
+    if (!search->bounds) {
+        search->error = operation_no_memory;
+        return;
+    }
     operation_bounds(search->io->operation, &search->tile, search->bounds);
     search->error = tile_io_load(search->io, &search->tile, &search->data);
 }
@@ -58,7 +63,9 @@ const char *search_io_compute(struct tile_io *io, uint64_t idx)
     struct local_search search = {.io = io, .tile = operation_tile(io->operation, idx)};
 
     load(&search);
-    return compute(&search, false) ? tile_io_report_stored(io, idx) : search.error;
+    const bool is_complete = compute(&search, false);
+    free(search.bounds);
+    return is_complete ? tile_io_report_stored(io, idx) : search.error;
 }
 
 static enum search_verdict check(const struct local_search *search, const struct match_list *list,
@@ -88,14 +95,12 @@ const char *search_io_store(struct tile_io *io, uint64_t idx, struct match_list 
     if (list->status == MATCHES_COMPLETE && !search.tile.block.search.is_checked)
         return pass_on(&search, list) ? tile_io_report_stored(io, idx) : search.error;
     load(&search);
-    if (search.error)
-        return search.error;
     if (list->status == MATCHES_FAILED_CHECK) {
         /* If the test fails here too, the data has caused a false alarm. */
         *wrong = compute(&search, true);
         if (!*wrong)
             compute(&search, false);
-    } else {
+    } else if (!search.error) {
         const enum search_verdict verdict = check(&search, list, seed);
 
         *wrong = verdict == SEARCH_WRONG;
@@ -104,5 +109,6 @@ const char *search_io_store(struct tile_io *io, uint64_t idx, struct match_list 
         else
             compute(&search, false);
     }
+    free(search.bounds);
     return search.error ? search.error : tile_io_report_stored(io, idx);
 }

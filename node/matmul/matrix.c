@@ -153,6 +153,8 @@ static const char *on_message(void *state, const struct input *input)
 {
     struct matrix *matrix = state;
 
+    if (input->head.kind == MSG_BOUNDS)
+        return bounds_store_add(&matrix->queue.bounds, input);
     if (input->head.kind == MSG_BLOCK)
         return tile_queue_add(&matrix->queue, &matrix->store, input);
     if (input->head.kind != MSG_CANCEL)

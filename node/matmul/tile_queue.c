@@ -19,6 +19,7 @@ void tile_queue_close(struct tile_queue *queue)
         next = TAILQ_NEXT(tile, link);
         tile_queue_remove(queue, tile);
     }
+    bounds_store_close(&queue->bounds);
 }
 
 struct queued_tile *tile_queue_find(const struct tile_queue *queue, uint64_t serial)
@@ -46,7 +47,7 @@ static struct queued_tile *add_tile(struct tile_queue *queue, const struct input
 {
     const struct message *head = &input->head;
     const size_t c_len = block_len(block, BLOCK_C),
-                 bounds_len = input->body_len - BLOCK_ENCODED_LEN;
+                 bounds_len = matches_bounds_count(block) * sizeof(float);
     const struct tile_op *op = tile_op_of(block);
     struct queued_tile *tile = malloc(sizeof *tile + bounds_len),
                        *next = TAILQ_FIRST(&queue->tiles);
@@ -65,7 +66,7 @@ static struct queued_tile *add_tile(struct tile_queue *queue, const struct input
                                  .c_len = c_len,
                                  .operation = head->hash,
                                  .turn = turn_of(queue, head->hash)};
-    memcpy(tile->bounds, input->body + BLOCK_ENCODED_LEN, bounds_len);
+    bounds_store_copy(&queue->bounds, block, input->body + BLOCK_ENCODED_LEN, tile->bounds);
     STAILQ_INIT(&tile->waiting);
     while (next && next->serial < tile->serial)
         next = TAILQ_NEXT(next, link);
@@ -92,12 +93,13 @@ static bool is_expected(const struct tile_queue *queue, const struct queued_tile
     return head->aux == 0 && queue->count < BLOCK_DEPTH_MAX && c_len <= memory - queue->c_len;
 }
 
-/* A search's bounds follow its block. */
-static bool decode(struct block *block, const struct input *input)
+/* The slots of a search's bounds follow its block. */
+static bool decode(const struct tile_queue *queue, struct block *block, const struct input *input)
 {
     return input->body_len >= BLOCK_ENCODED_LEN &&
            block_decode(block, input->body, BLOCK_ENCODED_LEN) &&
-           input->body_len == BLOCK_ENCODED_LEN + matches_bounds_count(block) * sizeof(float);
+           bounds_store_has(&queue->bounds, block, input->body + BLOCK_ENCODED_LEN,
+                            input->body_len - BLOCK_ENCODED_LEN);
 }
 
 const char *tile_queue_add(struct tile_queue *queue, const struct panel_store *store,
@@ -108,7 +110,8 @@ const char *tile_queue_add(struct tile_queue *queue, const struct panel_store *s
     struct queued_slice slice = {
         .operands = {panel_store_at(store, head->first), panel_store_at(store, head->count)}};
 
-    if (!decode(&slice.block, input) || !is_expected(queue, tile, head, &slice.block, store->limit))
+    if (!decode(queue, &slice.block, input) ||
+        !is_expected(queue, tile, head, &slice.block, store->limit))
         return "received an unexpected slice";
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
         const struct stored_panel *panel = slice.operands[side];

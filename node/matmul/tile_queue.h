@@ -12,6 +12,7 @@
 
 #include <blocks/ops/op.h>
 #include <cluster/runtime/step.h>
+#include <node/matmul/bounds_store.h>
 #include <node/matmul/panel_store.h>
 
 #include <sys/queue.h>
@@ -38,6 +39,7 @@ struct queued_tile {
 struct tile_queue {
     TAILQ_HEAD(, queued_tile) tiles;
     uint32_t count, slices_count;
+    struct bounds_store bounds;
     uint64_t c_len; /* of all tiles */
     uint64_t turns;
 };

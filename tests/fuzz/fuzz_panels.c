@@ -61,6 +61,8 @@ static const char *deliver(const struct input *input)
 {
     struct queued_tile *tile = tile_queue_find(&node.queue, input->head.step);
 
+    if (input->head.kind == MSG_BOUNDS)
+        return bounds_store_add(&node.queue.bounds, input);
     if (input->head.kind == MSG_BLOCK)
         return tile_queue_add(&node.queue, &node.store, input);
     if (tile && input->head.kind == MSG_CANCEL)
@@ -73,8 +75,8 @@ static const char *deliver(const struct input *input)
 /* Returns false if the node would drop its connection. */
 static bool take_message(struct fuzz_input *source)
 {
-    static const enum message_kind kinds[] = {MSG_OPERAND, MSG_PULL,   MSG_CHUNK,   MSG_PEERS,
-                                              MSG_BLOCK,   MSG_CANCEL, MSG_PROGRESS};
+    static const enum message_kind kinds[] = {MSG_OPERAND, MSG_PULL,   MSG_CHUNK,    MSG_PEERS,
+                                              MSG_BLOCK,   MSG_CANCEL, MSG_PROGRESS, MSG_BOUNDS};
     struct input input = {.kind = IN_MESSAGE};
 
     input.head.kind = kinds[fuzz_u8(source) % (sizeof kinds / sizeof *kinds)];

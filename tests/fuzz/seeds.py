@@ -662,7 +662,7 @@ def service():
 
 
 def panels() -> None:
-    operand, pull, chunk, peers, block, cancel, progress = range(7)
+    operand, pull, chunk, peers, block, cancel, progress, bounds = range(8)
 
     def record(kind: int, body: bytes = b"", slots: tuple[int, int] = (0, 0), aux: int = 0, length: int = 16) -> bytes:
         return struct.pack("<5BQQB", kind, 1, *slots, 0, aux, length, len(body)) + body
@@ -674,7 +674,8 @@ def panels() -> None:
     put("matches", {"both_sides": SEARCH + struct.pack("<QQIIdIId", 0, 2, 0, 1, 0.5, 3, 0, 0.5)})
     put("panels", {
         "tile": operands + slice_of_two(0) + slice_of_two(1) + 2 * record(progress) + record(operand, length=0),
-        "search": operands + record(block, SEARCH + bytes(16), (0, 1), 0, 1) + record(progress),
+        "search": operands + record(bounds, bytes(8), (0, 2)) + record(block, SEARCH + b"\0\xff", (0, 1), 0, 1)
+        + record(progress),
         "cancel": operands + slice_of_two(0) + record(cancel) + operands,
         "pull": record(peers, PEERS) + record(pull, slots=(0, 2)) + 2 * record(chunk, panel_chunk(1) + bytes(16)),
         "upload": operands + record(chunk, panel_chunk(0)) + record(chunk, panel_chunk(2))})

@@ -30,3 +30,4 @@ target_link_options(matmul_model INTERFACE
 add_executable(sim_matmul_model model/main.c)
 target_link_libraries(sim_matmul_model PRIVATE matmul_model gradwire_options)
 set_target_properties(sim_matmul_model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+gradwire_test(NAME test_many_nodes SOURCES test_many_nodes.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)

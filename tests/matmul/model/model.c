@@ -158,9 +158,6 @@ static void perform(const struct action *action)
 
     if (message.len > 0)
         memcpy(message.body, action->body, MIN(message.len, sizeof message.body));
-    if (message.head.kind == MSG_BLOCK && message.len > 100)
-        memcpy(message.body + BLOCK_ENCODED_LEN + 4, (const char *)action->body + message.len - 4,
-               4); // OLD
     free(action->owned);
     spend_on_message(message.len);
     fabric_send(&model.fabric, &message);

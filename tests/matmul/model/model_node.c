@@ -233,7 +233,8 @@ static void on_block(struct model_node *node, const struct happening *message)
 {
     const struct message *head = &message->head;
     struct model_tile *next = tile_from(node, head->step);
-    float seen[2];
+    const uint8_t *names = message->body + BLOCK_ENCODED_LEN;
+    const float seen[] = {node->seen[names[BLOCK_A]], node->seen[names[BLOCK_B]]};
 
     require(slot_at(node, head->first)->is_complete && slot_at(node, head->count)->is_complete,
             "a slice has come before its panels");
@@ -244,7 +245,6 @@ static void on_block(struct model_node *node, const struct happening *message)
     struct model_tile *tile = require_memory(sizeof *tile);
     *tile = (struct model_tile){.serial = head->step, .slices = head->slices, .received = 1};
     require(block_decode(&tile->block, message->body, BLOCK_ENCODED_LEN), "a BLOCK is malformed");
-    memcpy(seen, message->body + BLOCK_ENCODED_LEN, sizeof seen);
     tile->matches = count_matches(&tile->block, seen);
     if (next)
         TAILQ_INSERT_BEFORE(next, tile, link);
@@ -331,6 +331,8 @@ static void on_message(struct model_node *node, const struct happening *message)
         on_operand(node, head, message->len);
     else if (head->kind == MSG_PULL)
         on_pull(node, head);
+    else if (head->kind == MSG_BOUNDS)
+        memcpy(&node->seen[head->first], message->body, sizeof(float));
     else if (head->kind == MSG_BLOCK)
         on_block(node, message);
     else if (head->kind == MSG_CANCEL)

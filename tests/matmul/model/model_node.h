@@ -25,8 +25,9 @@ struct model_node {
     uint64_t run_id;
     struct model_panel *slots;
     uint32_t slots_count;
-    TAILQ_HEAD(, model_tile) tiles; /* oldest first */
-    TAILQ_HEAD(, model_pull) pulls; /* of other nodes, for panels that are not complete here */
+    TAILQ_HEAD(, model_tile) tiles;    /* oldest first */
+    TAILQ_HEAD(, model_pull) pulls;    /* of other nodes, for panels that are not complete here */
+    float seen[MATCH_BOUNDS_NONE + 1]; /* the first bound in each slot */
     bool is_computing;
 };
 
