@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 bool output_file_has_suffix(const char *path, const char *suffix)
@@ -24,7 +25,13 @@ bool output_file_is_csv(const struct product_dir *dir)
 int output_file_move(const struct product_dir *dir, const char *name)
 {
     char path[PATH_MAX];
+    struct stat own, named;
 
+    /* If the directory was deleted, a different command may have an unfinished file at its path. */
+    if (fstat(dir->fd, &own) < 0 || stat(dir->path, &named) < 0)
+        return errno;
+    if (own.st_ino != named.st_ino)
+        return ENOENT;
     snprintf(path, sizeof path, "%s/%s", dir->path, name);
     return nn_file_move(path, dir->output) < 0 || !product_dir_sync(dir) ? errno : 0;
 }
