@@ -38,7 +38,7 @@ struct search {
     struct panel_supply *supply;
     const struct cache_entry *own;
     uint32_t failures;
-    bool is_quick; /* it does not wait for a new connection */
+    bool is_quick;
     struct source_choice choice;
     uint32_t best_cost;
 };
@@ -52,6 +52,15 @@ static bool find_depth(const struct cache_entry *copy, const struct cache_entry 
     return copy != own;
 }
 
+/* A quick operation does not wait for a connection that may never open. */
+static enum peer_prospect prospect_of(struct panel_supply *supply, struct panel_supply *peer,
+                                      bool is_quick)
+{
+    if (is_quick && !peer_links_has_reached(&supply->links, &peer->links))
+        return PEER_UNLIKELY;
+    return peer_links_prospect(&supply->links, &peer->links);
+}
+
 /* true: the copy can be pulled without doubt. */
 static bool consider(struct search *search, struct cache_entry *copy)
 {
@@ -61,8 +70,8 @@ static bool consider(struct search *search, struct cache_entry *copy)
 
     if (!find_depth(copy, search->own, &depth))
         return false;
-    const enum peer_prospect prospect = peer_links_prospect(&search->supply->links, &peer->links);
-    if (prospect == PEER_UNLIKELY || (search->is_quick && prospect != PEER_LINKED)) {
+    const enum peer_prospect prospect = prospect_of(search->supply, peer, search->is_quick);
+    if (prospect == PEER_UNLIKELY) {
         choice->unlikely = peer;
         return false;
     }
@@ -157,11 +166,11 @@ static struct route_plan plan_first_copy(const struct panel_need *need,
         &network->disks, node_disk_operand(need->operation, need->side), need->panel);
     struct panel_supply *lender = holder ? network->supplies[holder->idx] : NULL;
 
-    if (!lender || lender == need->supply || operation_is_quick(need->operation) ||
-        panel_source_is_doubtful(need->supply, lender) ||
+    if (!lender || lender == need->supply || panel_source_is_doubtful(need->supply, lender) ||
         (shared && cache_find_copy(&lender->cache, shared)))
         return direct;
-    const enum peer_prospect prospect = peer_links_prospect(&need->supply->links, &lender->links);
+    const enum peer_prospect prospect =
+        prospect_of(need->supply, lender, operation_is_quick(need->operation));
     if (prospect == PEER_UNLIKELY)
         return direct;
     if (prospect != PEER_BUSY && lender->counts[ROUTE_DISK] < LENDER_READS_MAX)

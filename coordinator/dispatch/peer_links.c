@@ -196,10 +196,14 @@ enum peer_prospect peer_links_prospect(struct peer_links *links, struct peer_lin
         return PEER_UNLIKELY;
     if (!set_has(&links->reached, peer) && !(usually_connects(links) && usually_connects(peer)))
         return PEER_UNLIKELY;
-    const struct pair_end *end = find_end(links, peer);
-    if (end)
-        return end->report == PAIR_LINKED ? PEER_LINKED : PEER_PAIRED;
+    if (find_end(links, peer))
+        return PEER_PAIRED;
     return spare_end(links) && spare_end(peer) ? PEER_PAIRABLE : PEER_BUSY;
+}
+
+bool peer_links_has_reached(const struct peer_links *links, const struct peer_links *peer)
+{
+    return set_has(&links->reached, peer);
 }
 
 struct pair_end *peer_links_use(struct peer_links *links, struct peer_links *peer)
@@ -273,7 +277,9 @@ static void take_report(struct peer_links *links, struct pair_end *end, enum pai
         end->unlinked_ns = now_of(links);
     end->report = report;
     if (report == PAIR_LINKED) {
-        const double taken_ns = (double)(now_of(links) - end->unlinked_ns);
+        /* One node that was paused says little about the others. */
+        const double taken_ns = fmin((double)(now_of(links) - end->unlinked_ns),
+                                     2 * graph->handshake_ns + (double)connecting_ns);
 
         graph->handshake_ns += (taken_ns - graph->handshake_ns) / HANDSHAKE_SAMPLES;
         record_outcome(links, end->peer, true);

@@ -72,14 +72,16 @@ void peer_graph_pair_newcomers(struct peer_graph *graph);
 bool peer_links_are_settled(const struct peer_links *links);
 
 enum peer_prospect {
-    PEER_LINKED,
-    PEER_PAIRED,   /* they are connecting */
+    PEER_PAIRED,   /* they are connected, or connecting */
     PEER_PAIRABLE, /* they can probably connect */
     PEER_BUSY,     /* likewise, but all pairs of one of them are in use */
     PEER_UNLIKELY  /* they have failed to connect, or one of them usually does */
 };
 
 enum peer_prospect peer_links_prospect(struct peer_links *links, struct peer_links *peer);
+
+/* Whether their latest attempt to connect has succeeded. */
+bool peer_links_has_reached(const struct peer_links *links, const struct peer_links *peer);
 
 /* These bracket a pull from a peer whose prospect is PEER_PAIRABLE or better. */
 struct pair_end *peer_links_use(struct peer_links *links, struct peer_links *peer);

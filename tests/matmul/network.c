@@ -64,6 +64,10 @@ void network_send(struct network *network, uint32_t from, struct rdt_endpoint *e
         const bool is_between_nodes = from != network->hub && to != network->hub;
 
         assert(to <= network->hub);
+        if (is_between_nodes) {
+            network->peers_pause_ns = MAX(network->peers_pause_ns, now_ns - network->peers_sent_ns);
+            network->peers_sent_ns = now_ns;
+        }
         if (!is_between_nodes)
             network->hub_bytes += batch.len;
         else if (now_ns < port->cut_until_ns || now_ns < network->ports[to].cut_until_ns)

@@ -13,7 +13,9 @@ struct port {
 };
 
 struct network {
-    uint32_t hub;       /* the coordinator's port */
+    uint32_t hub; /* the coordinator's port */
+    uint64_t peers_sent_ns,
+        peers_pause_ns; /* of datagrams between nodes: the latest, and the longest gap */
     uint64_t hub_bytes; /* UDP payload from and to the coordinator */
     struct port ports[SCENARIO_NODES_MAX + 1];
 };

@@ -114,6 +114,16 @@ START_TEST(supply__isolated_nodes_do_not_wait_for_each_other)
 }
 END_TEST
 
+START_TEST(supply__idle_nodes_disconnect_until_they_need_each_other)
+{
+    set_square_product(8);
+    scenario.is_service = true;
+    scenario.requests[0].start_ns = 20 * second;
+    ck_assert_double_le(run().sent, 1.05);
+    ck_assert_uint_ge(outcome.peers_pause_ns, 15 * second);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("supply");
@@ -125,6 +135,7 @@ int main(void)
     tcase_add_test(tcase, supply__a_damaged_hanging_or_slow_copy_costs_little);
     tcase_add_test(tcase, supply__operands_leave_once_for_more_nodes_than_one_can_have_as_peers);
     tcase_add_test(tcase, supply__isolated_nodes_do_not_wait_for_each_other);
+    tcase_add_test(tcase, supply__idle_nodes_disconnect_until_they_need_each_other);
     tcase_set_timeout(tcase, 3000);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);

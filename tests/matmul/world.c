@@ -611,6 +611,7 @@ void world_run(const struct scenario *scenario, struct outcome *outcome)
     }
     require(outcome->code != EXIT_DONE || world.finished == scenario->requests_count,
             "the run has succeeded before its operations");
+    outcome->peers_pause_ns = world.network.peers_pause_ns;
     outcome->link_bytes = world.network.hub_bytes;
     for (struct machine *node = world.machines; node < world.hub; node++) {
         end_node(node);

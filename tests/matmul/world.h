@@ -27,8 +27,9 @@ struct outcome {
     char text[ACTION_TEXT_MAX];
     struct dispatcher_status status;
     uint32_t coordinators;
-    char events[16 * 1024]; /* of all coordinators */
-    uint64_t link_bytes;    /* UDP payload from and to the coordinator */
+    char events[16 * 1024];  /* of all coordinators */
+    uint64_t link_bytes;     /* UDP payload from and to the coordinator */
+    uint64_t peers_pause_ns; /* the longest time before a datagram between nodes */
     uint64_t damaged_chunks;
     struct request_outcome requests[SCENARIO_REQUESTS_MAX];
 };
