@@ -47,7 +47,7 @@ add_library(cluster STATIC
   config/config_source.c
   config/config_strategy.c
   config/config_value.c
-  util/cgroup.c util/cpu_wait.c
+  util/cache_directory.c util/cgroup.c util/cpu_wait.c
   util/budget.c util/cpus.c util/machine.c
   proto/strategy.c
   proto/training.c
@@ -74,6 +74,7 @@ add_library(cluster STATIC
   runtime/lookup.c
   member/config.c member/dialer.c
   member/peering.c member/reporter.c member/sampler.c member/uplink.c member/worker.c)
+set_source_files_properties(util/cache_directory.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 set_target_properties(secagg cluster PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PUBLIC collective peer_group secagg PRIVATE gradwire_options Threads::Threads

@@ -48,8 +48,8 @@ pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
 add_library(coordinator_store STATIC store/npz_writer.c store/product_dir.c store/tile_journal.c
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c
   store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
-  store/cache_directory.c store/run_index.c store/stored_run.c store/file_system.c store/tile_file.c
-  store/group_files.c store/group_work.c store/matrix_file.c store/summary.c)
+  store/run_index.c store/stored_run.c store/file_system.c store/tile_file.c
+  store/group_files.c store/group_work.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options PkgConfig::ZIP m)
 

@@ -11,6 +11,7 @@
 #include <cluster/util/text.h>
 #include <nn/mapping.h>
 #include <nn/parallel.h>
+#include <node/disk/disk_threads.h>
 #include <node/doctor/doctor.h>
 #include <node/federated/state_dir.h>
 #include <node/node.h>
@@ -47,7 +48,7 @@ static const char help_text[] =
     "                     the machine's for serve, all of it for matmul)\n"
     "  --device DEVICE    cpu (default), or opencl to multiply on a device too\n"
     "  --data DIR         look for the data files here first; if there is no local\n"
-    "                     copy, the coordinator sends the samples\n"
+    "                     copy, the coordinator sends the samples or matrices\n"
     "  --offer [NAME=]PATH[,LABELS]\n"
     "                     train on this private table, array or image folder, and\n"
     "                     join only federated runs; repeat it for several data sets\n"
@@ -345,10 +346,29 @@ static int configure(const struct node_args *args, struct node_config *node,
     return 0;
 }
 
-static int run(const struct node_config *node, struct host_config *host_config, char why[WHY_MAX])
+/* The host's callbacks get only the worker. */
+static struct operand_disk *disk;
+
+static void step(void *worker, const struct input *input, uint64_t now_ns, struct actions *out)
 {
-    struct host_client client = {.step = worker_step,
-                                 .deadline = worker_deadline,
+    disk_threads_clear_news(disk);
+    worker_step(worker, input, now_ns, out);
+}
+
+static uint64_t deadline(const void *worker)
+{
+    return disk_threads_have_news(disk) ? 0 : worker_deadline(worker);
+}
+
+static void wake(void *host)
+{
+    host_wake(host);
+}
+
+static int run(struct node_config *node, struct host_config *host_config, char why[WHY_MAX])
+{
+    struct host_client client = {.step = step,
+                                 .deadline = deadline,
                                  .run = worker_run,
                                  .on_event = on_event,
                                  .on_record = on_record,
@@ -357,7 +377,9 @@ static int run(const struct node_config *node, struct host_config *host_config, 
     struct host *host;
     int code = WORKER_FAILED;
 
+    node->disk = disk = disk_threads_open(node->data_dir);
     if (node_open(&worker, node) < 0) {
+        disk_threads_close(disk);
         text_format(why, WHY_MAX, "not enough memory");
         return code;
     }
@@ -375,10 +397,13 @@ static int run(const struct node_config *node, struct host_config *host_config, 
         code = WORKER_NOT_STARTED;
     } else {
         sampler_start(worker, host_local(host));
+        disk_threads_set_wake(disk, wake, host);
         code = host_run(host, why);
+        disk_threads_set_wake(disk, NULL, NULL);
         host_free(host);
     }
     worker_free(worker);
+    disk_threads_close(disk);
     return code;
 }
 

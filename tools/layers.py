@@ -89,6 +89,8 @@ LAYERS = {
     "train/compute.c":      ({"train/"},                     ANY),
     "blocks/":              ({"cluster/", "nn/include/"},    PURE | {"fenv.h"}),
     "blocks/kernel.c":      ({"blocks/", "cluster/", "nn/include/"}, PURE | {"semaphore.h"}),
+    "blocks/file_fingerprint.c": ({"blocks/", "nn/include/"}, PURE | {"unistd.h"}),
+    "blocks/matrix_file.c": ({"blocks/", "cluster/"},        PURE | {"fenv.h", "unistd.h"}),
     "node/":                ({"cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "blocks/", "node/", "lib/", "tools/"}, ANY),
@@ -102,7 +104,7 @@ for folder in ("membership", "job", "strategy", "train", "federated", "elastic",
     LAYERS[f"coordinator/{folder}/"] = ({"coordinator/", "cluster/"} | PUBLIC, PURE)
 LAYERS["coordinator/dispatch/"] = ({"coordinator/", "cluster/", "blocks/"} | PUBLIC, PURE | {"sys/queue.h"})
 for stem in ("node", "matmul/matrix", "matmul/panel_exchange", "matmul/panel_store", "matmul/tile_queue",
-             "train/constants", "train/executor", "train/supply",
+             "matmul/panel_disk", "train/constants", "train/executor", "train/supply",
              "train/trainer", "train/transfer", "train/link_timer", "train/peer_load",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
@@ -158,7 +160,7 @@ DOORS = {
                     "lib/src/port.c", "lib/src/stripes.c",
                     "coordinator/status/board.c", "coordinator/matmul/failure.c", "coordinator/matmul/journal_writer.c",
                     "coordinator/matmul/input_hasher.c",
-                    "cluster/runtime/lookup.c", "coordinator/search/match_log.c", "coordinator/search/top_table.c",
+                    "cluster/runtime/lookup.c", "node/disk/disk_threads.c", "coordinator/search/match_log.c", "coordinator/search/top_table.c",
                     "rdt/blocking/", "rdt/uring/generation.c", "rdt/examples/threaded_echo.c",
                     "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
     "threads.h":   (),

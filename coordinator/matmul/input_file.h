@@ -5,8 +5,8 @@
 /* One input of `matmul`.  A .npy file is read in place.  A table has no random access, so it is
  * first converted into a temporary file.  Functions that return false have set the failure. */
 
+#include <blocks/matrix_file.h>
 #include <coordinator/matmul/failure.h>
-#include <coordinator/store/matrix_file.h>
 #include <coordinator/store/product_dir.h>
 #include <coordinator/store/tile_journal.h>
 #include <nn/matrix_files.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/journal_writer.h>
 
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 #include <assert.h>
 #include <errno.h>

@@ -234,6 +234,23 @@ static void report_kernel(struct matmul *matmul)
     progress_say(&matmul->progress, text);
 }
 
+/* Nodes on this machine need no cache, and with --impair they stand for remote ones. */
+static void describe_files(struct matmul *matmul)
+{
+    const struct args *args = matmul->args;
+    struct operation *operation = &matmul->product.operation;
+
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
+        const bool is_table = matmul->operands.views[side].file->is_table;
+
+        if (args->where == WHERE_STANDALONE && (args->standalone == 0 || args->impair || is_table))
+            continue;
+        if (operation->keys[side] != 0 &&
+            operands_describe(&matmul->operands, side, &matmul->files[side]))
+            operation->files[side] = &matmul->files[side];
+    }
+}
+
 bool matmul_prepare(struct matmul *matmul)
 {
     struct stored_product *product = &matmul->product;
@@ -248,6 +265,7 @@ bool matmul_prepare(struct matmul *matmul)
         return false;
     if (!set_budget(matmul, matmul->args, &product->operation.block, product->operation.tiling))
         return false;
+    describe_files(matmul);
     warn_of_suffix(matmul);
     report_kernel(matmul);
     tracker_init(&matmul->tracker, &product->operation, product->resumed, matmul->args);

@@ -18,6 +18,7 @@ struct matmul {
     struct failure failure;
     struct matmul_request request;
     struct operands operands;
+    struct operand_file files[2];
     struct product_dir dir;
     struct stored_product product;
     struct progress progress;

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/operands.h>
 
+#include <blocks/file_fingerprint.h>
 #include <cluster/util/text.h>
 #include <coordinator/matmul/ops/op.h>
 #include <coordinator/store/room.h>
+#include <stdio.h>
+#include <unistd.h>
 
 enum { ROWS, COLS };
 enum { SHAPE_TEXT_MAX = 80 };
@@ -186,12 +189,50 @@ bool operands_share_panels(const struct operands *operands)
     return a->file == b->file && (operands->kind->blas_transposes || has_same_order);
 }
 
-bool operands_read(const struct operands *operands, enum block_side side, const struct panel *panel,
-                   void *out)
+/* The matrix that the side's panels address. */
+static struct input_view stored_view(const struct operands *operands, enum block_side side)
 {
     struct input_view stored = operands->views[side];
 
     if (operands->kind->blas_transposes && operands->block.transposed[side])
         input_view_transpose(&stored);
+    return stored;
+}
+
+bool operands_read(const struct operands *operands, enum block_side side, const struct panel *panel,
+                   void *out)
+{
+    const struct input_view stored = stored_view(operands, side);
+
     return input_view_read(&stored, &operands->block, side, panel, out);
+}
+
+/* Links are not resolved, since a node's copy has the name that the user knows. */
+static bool absolute_path(const char *path, char out[OPERAND_PATH_MAX])
+{
+    const bool is_relative = path[0] != '/';
+    char directory[OPERAND_PATH_MAX] = "";
+
+    if (is_relative && !getcwd(directory, sizeof directory))
+        return false;
+    return snprintf(out, OPERAND_PATH_MAX, "%s%s%s", directory, is_relative ? "/" : "", path) <
+           OPERAND_PATH_MAX;
+}
+
+/* A table is described by its converted values, which also depend on the options. */
+bool operands_describe(const struct operands *operands, enum block_side side,
+                       struct operand_file *out)
+{
+    const struct input_view stored = stored_view(operands, side);
+    const struct input_file *file = stored.file;
+
+    *out = (struct operand_file){.len = file->is_table ? input_file_converted_len(file)
+                                                       : (uint64_t)file->opened.st_size,
+                                 .is_transposed = stored.steps[0] != input_view_of(file).steps[0],
+                                 .f64 = operands->block.f64,
+                                 .stored = operands->block.stored[side]};
+    if (file->is_table || !absolute_path(file->path, out->path))
+        out->path[0] = '\0';
+    return file_fingerprint(&out->fingerprint, file->is_table ? file->converted_fd : file->fd,
+                            out->len);
 }

@@ -5,6 +5,7 @@
 /* Turns the two inputs of `matmul`, vectors or matrices, into one block by NumPy's rules, and gives
  * the result NumPy's shape.  For `nearest`, the rows of the two views are what it compares. */
 
+#include <cluster/proto/operand_file.h>
 #include <coordinator/matmul/input_file.h>
 #include <coordinator/matmul/options.h>
 
@@ -36,5 +37,9 @@ bool operands_share_panels(const struct operands *operands);
 /* Reads a panel of A or B as the block stores it.  For any thread. */
 bool operands_read(const struct operands *operands, enum block_side side, const struct panel *panel,
                    void *out);
+
+/* Describes A or B for nodes that may have a copy.  false: it is too small, or cannot be read. */
+bool operands_describe(const struct operands *operands, enum block_side side,
+                       struct operand_file *out);
 
 #endif

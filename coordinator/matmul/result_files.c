@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/result_files.h>
 
+#include <blocks/matrix_file.h>
 #include <cluster/runtime/process.h>
 #include <coordinator/matmul/output_file.h>
-#include <coordinator/store/matrix_file.h>
 
 #include <errno.h>
 #include <fcntl.h>

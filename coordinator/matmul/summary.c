@@ -36,6 +36,7 @@ static void print_json(const struct matmul *matmul)
                     operands->result.item == sizeof(double) ? "float64" : "float32");
     json_write_uint(&json, "blocks_resumed", matmul->product.resumed);
     json_write_uint(&json, "bytes_between_nodes", operation->usage.peer_bytes);
+    json_write_uint(&json, "bytes_from_node_disks", operation->usage.disk_bytes);
     json_write_text(&json, "bottleneck", status->limit.kind);
     if (matmul->request.kind->result->print_json)
         matmul->request.kind->result->print_json(&matmul->product, &json);

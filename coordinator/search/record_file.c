@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/search/record_file.h>
 
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 #include <errno.h>
 #include <sys/stat.h>

@@ -5,10 +5,10 @@
 /* The matrices of one client: buffers and files that it shares, and the service's copies of them.
  * Only the client's thread changes them. */
 
+#include <blocks/matrix_file.h>
 #include <cluster/proto/service.h>
 #include <coordinator/search/survey.h>
 #include <coordinator/serve/dispatch_loop.h>
-#include <coordinator/store/matrix_file.h>
 
 #include <sys/types.h>
 

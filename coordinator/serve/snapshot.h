@@ -4,7 +4,7 @@
 
 /* A private copy of a client's array, in a temporary file without a name. */
 
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 /* $TMPDIR, or else /var/tmp, because /tmp is often in memory. */
 const char *snapshot_directory(void);

@@ -4,7 +4,7 @@
 
 /* The layouts of a client's arrays.  Every array here must pass matrix_file_measure. */
 
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 /* Is it row-major without gaps? */
 bool strided_is_dense(const struct matrix_file *array);

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/setup/image_loading.h>
 
+#include <cluster/util/cache_directory.h>
 #include <cluster/util/text.h>
 #include <coordinator/driver/progress.h>
-#include <coordinator/store/cache_directory.h>
 #include <train/loading.h>
 
 #include <inttypes.h>
@@ -13,13 +13,7 @@
 #include <string.h>
 #include <time.h>
 
-enum {
-    CACHE_MIB = 4096,
-    CACHE_MIB_DIGITS = 9,
-    TERMINAL_PAUSE_MS = 100,
-    FIRST_LINE_MS = 1000,
-    LINE_PAUSE_MS = 5000
-};
+enum { TERMINAL_PAUSE_MS = 100, FIRST_LINE_MS = 1000, LINE_PAUSE_MS = 5000 };
 
 static struct {
     struct progress output;
@@ -29,24 +23,11 @@ static struct {
 
 static _Thread_local uint64_t next_line_ms;
 
-static const char *variable(const char *name)
-{
-    const char *value = getenv(name);
-
-    return value && value[0] ? value : NULL;
-}
-
 int image_loading_init(bool json, char why[CONFIG_WHY_MAX])
 {
-    const char *mib = variable("GRADWIRE_CACHE_MIB");
-
     progress_init(&process.output, json, 0, 0);
-    if (mib && (strspn(mib, "0123456789") != strlen(mib) || strlen(mib) > CACHE_MIB_DIGITS)) {
-        text_format(why, CONFIG_WHY_MAX,
-                    "GRADWIRE_CACHE_MIB is '%.40s' (allowed: an integer from 0 to 999999999)", mib);
+    if (!cache_limit(&process.cache_bytes_max, why, CONFIG_WHY_MAX))
         return -1;
-    }
-    process.cache_bytes_max = (uint64_t)(mib ? strtoull(mib, NULL, 10) : CACHE_MIB) << 20;
     if (process.cache_bytes_max > 0)
         cache_directory("images", process.cache);
     return 0;

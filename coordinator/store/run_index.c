@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/run_index.h>
 
+#include <cluster/util/cache_directory.h>
 #include <cluster/util/text.h>
-#include <coordinator/store/cache_directory.h>
 #include <coordinator/store/rundir.h>
 #include <coordinator/store/summary.h>
 #include <coordinator/store/text_file.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/tile_file.h>
 
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 #include <assert.h>
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 #include <nn/nn.h>
 

@@ -303,6 +303,17 @@ gradwire_script_test(NAME e2e_warns_of_a_shared_key LABELS e2e
 gradwire_script_test(NAME e2e_warns_beyond_loopback LABELS e2e netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/encryption.py warns_beyond_loopback)
 
+add_executable(hanging_disk_node hanging_disk_node.c ${PROJECT_SOURCE_DIR}/node/main.c)
+target_compile_definitions(hanging_disk_node PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
+target_link_libraries(hanging_disk_node PRIVATE node_doctor node_core gradwire_options)
+target_link_options(hanging_disk_node PRIVATE LINKER:--wrap=file_copies_read)
+set_target_properties(hanging_disk_node PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+foreach(case files caches cache_settings layouts hanging_file)
+  gradwire_script_test(NAME e2e_local_operands_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/local_operands.py ${case})
+endforeach()
+gradwire_label(long e2e_local_operands_cache_settings e2e_local_operands_layouts e2e_local_operands_hanging_file)
+
 # The longest cases of the built-in trainer and the matrix service.  Shorter ones of each stay in the gate.
 set_property(TEST one_curve e2e_targets_one_curve e2e_tuning_pytorch e2e_b04_any_order e2e_frozen_node_comes_back
     e2e_no_node_left e2e_exit_6_is_resumed e2e_early_signals e2e_user_files_limits e2e_user_files_spellings

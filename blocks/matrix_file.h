@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef COORDINATOR_STORE_MATRIX_FILE_H
-#define COORDINATOR_STORE_MATRIX_FILE_H
+#ifndef BLOCKS_MATRIX_FILE_H
+#define BLOCKS_MATRIX_FILE_H
 
 /*
  * Reads and writes panels of a strided array in a file.  A panel addresses the array as if it were

@@ -4,7 +4,7 @@
  * rectangle is walked in the file's order, whatever the panel's is, and in pieces that each take
  * one system call.  A line is a piece's elements along the axis with the shorter stride.
  */
-#include <coordinator/store/matrix_file.h>
+#include <blocks/matrix_file.h>
 
 #include <blocks/elements.h>
 #include <cluster/collective/half.h>

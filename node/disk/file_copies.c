@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: MIT */
+#include <node/disk/file_copies.h>
+
+#include <blocks/file_fingerprint.h>
+#include <cluster/util/text.h>
+#include <nn/matrix_files.h>
+
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+static uint64_t version_of(const struct stat *info)
+{
+    const uint64_t facts[] = {info->st_dev, info->st_ino, (uint64_t)info->st_size,
+                              (uint64_t)info->st_mtim.tv_sec, (uint64_t)info->st_mtim.tv_nsec};
+
+    return nn_hash64(facts, sizeof facts);
+}
+
+static bool is_barred(const struct file_copies *files, uint64_t version)
+{
+    for (uint32_t i = 0; i < files->barred_count; i++)
+        if (files->barred[i] == version)
+            return true;
+    return files->barred_count == BARRED_FILES_MAX;
+}
+
+/* Negative: the copy is gone, changed or barred. */
+static int open_copy(const struct file_copies *files, const struct file_copy *copy)
+{
+    struct stat info;
+
+    if (!copy->file.path[0] || is_barred(files, copy->version))
+        return -1;
+    const int fd = open(copy->file.path, O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    if (fd < 0 || (fstat(fd, &info) == 0 && version_of(&info) == copy->version))
+        return fd;
+    close(fd);
+    return -1;
+}
+
+/* The layout comes from the copy's own header.  false: it is not a matrix of the stated type. */
+static bool read_layout(struct file_copy *copy)
+{
+    const struct operand_file *file = &copy->file;
+    const size_t row_axis = file->is_transposed, column_axis = !file->is_transposed;
+    struct matrix_file *array = &copy->array;
+    struct nn_npy_layout layout;
+    struct matrix_extent extent;
+    struct nn_error error;
+
+    if (nn_npy_read_layout(&layout, file->path, &error) < 0)
+        return false;
+    *array = (struct matrix_file){.fd = -1,
+                                  .kind = layout.kind,
+                                  .item = (uint8_t)layout.item,
+                                  .swapped = layout.big_endian,
+                                  .offset = layout.offset,
+                                  .rank = 2};
+    array->shape[row_axis] = layout.rows;
+    array->shape[column_axis] = layout.cols;
+    array->strides[row_axis] = (int64_t)((layout.fortran ? 1 : layout.cols) * layout.item);
+    array->strides[column_axis] = (int64_t)((layout.fortran ? layout.rows : 1) * layout.item);
+    return matrix_file_measure(array, &extent) &&
+           (file->stored == BLOCK_WIDE ||
+            file->stored == block_type_for(layout.kind, layout.item, file->f64));
+}
+
+/* Opening a device may have an effect, so only a regular file of the right length is opened. */
+static enum disk_finding examine(const struct file_copies *files, struct file_copy *copy)
+{
+    enum disk_finding finding = DISK_MISSING;
+    uint64_t fingerprint;
+    struct stat info;
+
+    if (stat(copy->file.path, &info) < 0 || !S_ISREG(info.st_mode) ||
+        (uint64_t)info.st_size != copy->file.len || info.st_size < FINGERPRINT_FILE_LEN_MIN)
+        return finding;
+    copy->version = version_of(&info);
+    const int fd = open_copy(files, copy);
+    if (fd < 0)
+        return finding;
+    if (read_layout(copy) && file_fingerprint(&fingerprint, fd, copy->file.len) &&
+        fingerprint == copy->file.fingerprint)
+        finding = file_is_remote(fd) ? DISK_SHARED : DISK_LOCAL;
+    close(fd);
+    return finding;
+}
+
+void file_copies_find(struct file_copies *files, struct disk_task *task)
+{
+    struct file_copy *copy = &files->copies[task->operand];
+    const char *slash = strrchr(task->file.path, '/');
+
+    copy->file = task->file;
+    if (slash && files->data_dir) {
+        text_format(copy->file.path, sizeof copy->file.path, "%s%s", files->data_dir, slash);
+        task->finding = examine(files, copy);
+    }
+    if (slash && task->finding == DISK_MISSING) {
+        copy->file = task->file;
+        task->finding = examine(files, copy);
+    }
+    if (task->finding == DISK_MISSING)
+        copy->file.path[0] = '\0';
+    task->file = copy->file;
+}
+
+static bool lies_within(const struct panel *panel, const struct matrix_file *array, size_t item)
+{
+    const bool has_whole_elements =
+        panel->offset % item == 0 && panel->row_len % item == 0 && panel->stride % item == 0;
+
+    return has_whole_elements && panel_end(panel) / item <= array->shape[0] * array->shape[1];
+}
+
+void file_copies_read(struct file_copies *files, struct disk_task *task)
+{
+    const struct file_copy *copy = &files->copies[task->operand];
+    const struct block block = {.f64 = copy->file.f64, .stored = {copy->file.stored}};
+    struct matrix_file array = copy->array;
+
+    if (!lies_within(&task->panel, &array, block_stored_item(&block, BLOCK_A)))
+        return;
+    array.fd = open_copy(files, copy);
+    if (array.fd < 0)
+        return;
+    if (matrix_file_read_operand(&array, &block, BLOCK_A, &task->panel, task->bytes) != 0 ||
+        !disk_task_verify(task))
+        files->barred[files->barred_count++] = copy->version;
+    close(array.fd);
+}
+
+bool file_is_remote(int fd)
+{
+    static const uint32_t types[] = {
+        0x6969,     /* NFS */
+        0xff534d42, /* CIFS */
+        0xfe534d42, /* SMB 2 and 3 */
+        0x65735546, /* FUSE, as for sshfs and object stores */
+        0x01021997, /* 9P */
+        0x00c36400, /* Ceph */
+        0x5346414f, /* AFS */
+        0x0bd00bd0, /* Lustre */
+        0x47504653, /* GPFS */
+        0x19830326, /* BeeGFS */
+    };
+    struct statfs info;
+
+    if (fstatfs(fd, &info) < 0)
+        return true;
+    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
+        if ((uint32_t)info.f_type == types[i])
+            return true;
+    return false;
+}
