@@ -67,6 +67,11 @@ static bool resize_list(struct search_task *task, size_t capacity)
     return list != NULL;
 }
 
+static bool is_cancelled(const struct search *search)
+{
+    return search->task->is_cancelled && *search->task->is_cancelled;
+}
+
 static bool give_up(const struct search *search, enum matches_status status)
 {
     *search->task->list = (struct match_list){.status = status};
@@ -98,6 +103,8 @@ static bool add_best(struct search *search, enum block_side side)
     for (size_t position = 0; position < rows; position++)
         search->positions[candidates->own->indices[position]] = (uint32_t)position;
     for (size_t row = 0; row < rows; row++) {
+        if (is_cancelled(search))
+            return false;
         const size_t count = candidates_rank(candidates, search->positions[row]);
 
         for (size_t i = 0; i < count; i++) {
@@ -176,8 +183,8 @@ static bool scan_bands(struct search *search, struct filter_band a, struct filte
         const size_t skipped = is_diagonal ? row + 1 : 0;
         const struct filter_band rest = {b.first + skipped, b.count - skipped};
 
-        if (!scan_row(search, a.first + row, rest,
-                      search->filter.products + row * b.count + skipped))
+        if (is_cancelled(search) || !scan_row(search, a.first + row, rest,
+                                              search->filter.products + row * b.count + skipped))
             return false;
     }
     return true;
@@ -234,5 +241,5 @@ bool search_tile(struct scratch *scratch, const struct block *block, const void 
         find_best(&search);
     else
         scan(&search);
-    return !search.lacks_memory;
+    return !search.lacks_memory && !is_cancelled(&search);
 }

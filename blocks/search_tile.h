@@ -16,6 +16,7 @@ struct search_task {
      * false ends the search as if there were no such function, with MATCHES_TOO_MANY. */
     bool (*flush)(void *context, struct match_list *list);
     void *context;
+    const _Atomic bool *is_cancelled; /* optional; it is read for each row */
 
     struct match_list *list;
     size_t capacity;
@@ -25,7 +26,7 @@ struct search_task {
 size_t search_thread_len(const struct block *block);
 
 /* `operands` are A and B in the type of the arithmetic, without gaps.  The thread must keep
- * denormals, which tile_compute sees to.  false: there is no memory. */
+ * denormals, which tile_compute sees to.  false: there is no memory, or it was cancelled. */
 bool search_tile(struct scratch *scratch, const struct block *block, const void *const operands[2],
                  struct search_task *task);
 

@@ -9,13 +9,15 @@ static bool search(struct tile_context *context, const struct tile *tile,
 {
     const void *const operands[] = {tile_row(tile, data, BLOCK_A, 0),
                                     tile_row(tile, data, BLOCK_B, 0)};
+    struct search_task *task = data->c;
     fenv_t environment;
 
+    task->is_cancelled = context->is_cancelled;
     fegetenv(&environment);
     fesetenv(FE_DFL_ENV);
-    const bool has_memory = search_tile(&context->search, &tile->block, operands, data->c);
+    const bool is_done = search_tile(&context->search, &tile->block, operands, task);
     fesetenv(&environment);
-    return has_memory;
+    return is_done;
 }
 
 static void *open_result(const float *bounds)

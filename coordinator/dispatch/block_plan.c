@@ -57,6 +57,17 @@ struct tiling plan_streamed(const struct block *whole, uint32_t threads)
     return spread(whole, plan_released(whole), service_spread(threads));
 }
 
+/* A thread notices between two slices that its request is cancelled. */
+static struct tiling with_slices(const struct block *whole, struct tiling tiling)
+{
+    const struct block tile = tiling_at(whole, tiling, 0).block;
+    const double slices = floor(block_cost(&tile) / slice_cost_max);
+
+    if (shape_op_of(whole)->has_slices && tiling.batch == 1 && slices > 1)
+        tiling.slice = CUT_EDGE * (uint64_t)ceil((double)whole->k / slices / CUT_EDGE);
+    return tiling;
+}
+
 struct tiling plan_local(const struct block *whole, uint32_t threads)
 {
     const double cost = block_cost(whole);
@@ -66,7 +77,7 @@ struct tiling plan_local(const struct block *whole, uint32_t threads)
 
     if (dispatch_op_of(whole)->has_limited_tiles || widens_much || cuts_triangle)
         return plan_streamed(whole, threads);
-    return tiling_even(whole, parts);
+    return with_slices(whole, tiling_even(whole, parts));
 }
 
 static double estimate(const struct block *whole, const bool kept[2],

@@ -35,6 +35,7 @@ void local_task_run(struct local_task *task, struct local_context *context)
                          .now_ns = context->now_ns};
     const struct dispatch_op *op = dispatch_op_of(&task->operation->block);
 
+    context->compute.is_cancelled = &task->operation->cancelled;
     switch (task->kind) {
     case LOCAL_QUICK:
     case LOCAL_LARGE:
@@ -57,6 +58,7 @@ void local_task_run(struct local_task *task, struct local_context *context)
     }
     task->read_ns = io.read_ns;
     task->write_ns = io.write_ns;
+    context->compute.is_cancelled = NULL;
     tile_io_close(&io);
 }
 

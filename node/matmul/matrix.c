@@ -212,8 +212,8 @@ static void choose_slices(struct matrix *matrix)
         tile->is_computing = true;
         matrix->cost += block_cost(&slice->block);
         matrix->tiles[matrix->computing] = tile;
-        matrix->tasks[matrix->computing++] =
-            (struct matrix_task){slice->block, data, tile->done > 0, tile->done + 1 < tile->slices};
+        matrix->tasks[matrix->computing++] = (struct matrix_task){
+            slice->block, data, tile->done > 0, tile->done + 1 < tile->slices, &tile->is_cancelled};
     }
 }
 
@@ -232,6 +232,16 @@ static const char *advance(void *state)
     matrix->job = (struct job){run_blocks, JOB_BLOCKS, cost / busy_threads(matrix)};
     uplink_compute(matrix->uplink, &matrix->job);
     return NULL;
+}
+
+static void halt(void *state)
+{
+    struct matrix *matrix = state;
+    struct queued_tile *tile;
+
+    TAILQ_FOREACH (tile, &matrix->queue.tiles, link) {
+        tile->is_cancelled = true;
+    }
 }
 
 static bool is_blocked(const void *state)
@@ -324,12 +334,13 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     if (done == 0)
         on_probed(matrix, busy_ns);
     else
-        tile_queue_end_turn(&matrix->queue, matrix->tiles[0]->operation);
+        tile_queue_end_turn(&matrix->queue, matrix->tiles[0]->operation, busy_ns);
     for (uint32_t i = 0; i < done; i++) {
         const struct block *block = &matrix->tasks[i].block;
         const uint64_t share_ns = (uint64_t)((double)busy_ns * block_cost(block) / matrix->cost);
 
-        meter_add_work(&matrix->uplink->meter, block_flops(block), share_ns);
+        if (!matrix->tiles[i]->is_cancelled)
+            meter_add_work(&matrix->uplink->meter, block_flops(block), share_ns);
         meter_add_step(&matrix->uplink->meter, busy_ns);
         if (!report_slice(matrix, matrix->tiles[i], share_ns * threads))
             return (struct node_job_error){.text = no_memory};
@@ -349,5 +360,6 @@ const struct node_job_type matrix_job_type = {
     .computed = on_computed,
     .released = on_released,
     .advance = advance,
+    .halt = halt,
     .is_blocked = is_blocked,
 };

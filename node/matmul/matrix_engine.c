@@ -257,15 +257,23 @@ static void divide_round(struct round *round, double device_share)
     round->costs[SHARE_CPU] = total - taken;
 }
 
+static bool is_cancelled(const struct matrix_task *task)
+{
+    return task->is_cancelled && *task->is_cancelled;
+}
+
 static void compute_part(struct round *round, uint32_t thread, const struct matrix_task *task,
                          struct tiling tiling, uint64_t idx)
 {
     struct tile tile = tiling_at(&task->block, tiling, idx);
+    struct tile_context *context = &round->engine->contexts[thread];
 
     tile.adds = task->adds;
     tile.continues = task->continues;
-    if (!tile_compute(&round->engine->contexts[thread], &tile, &task->data))
+    context->is_cancelled = task->is_cancelled;
+    if (!is_cancelled(task) && !tile_compute(context, &tile, &task->data) && !is_cancelled(task))
         round->failed = true;
+    context->is_cancelled = NULL;
 }
 
 static void work_on_device(struct round *round, uint32_t thread)

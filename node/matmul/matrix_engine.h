@@ -13,8 +13,9 @@
 struct matrix_task {
     struct block block;
     struct block_data data;
-    bool adds;      /* to what C holds */
-    bool continues; /* a further slice will */
+    bool adds;                        /* to what C holds */
+    bool continues;                   /* a further slice will */
+    const _Atomic bool *is_cancelled; /* once true, C is not needed; NULL: never */
 };
 
 struct matrix_engine {

@@ -39,7 +39,7 @@ static uint64_t turn_of(struct tile_queue *queue, uint64_t operation)
         if (tile->operation == operation)
             return tile->turn;
     }
-    return queue->turns++;
+    return queue->turns;
 }
 
 static struct queued_tile *add_tile(struct tile_queue *queue, const struct input *input,
@@ -145,14 +145,17 @@ uint64_t tile_queue_next_operation(const struct tile_queue *queue)
     return next->operation;
 }
 
-void tile_queue_end_turn(struct tile_queue *queue, uint64_t operation)
+void tile_queue_end_turn(struct tile_queue *queue, uint64_t operation, uint64_t taken_ns)
 {
-    const uint64_t turn = queue->turns++;
+    const uint64_t start = turn_of(queue, operation);
     struct queued_tile *tile;
 
+    queue->turns = start + taken_ns + 1;
     TAILQ_FOREACH (tile, &queue->tiles, link) {
         if (tile->operation == operation)
-            tile->turn = turn;
+            tile->turn = queue->turns;
+        else if (tile->turn < start) /* waiting for panels earns no credit */
+            tile->turn = start;
     }
 }
 

@@ -5,9 +5,10 @@
 /*
  * The tiles that a node works on, and the slices of each that it can compute.
  *
- * Operations take turns, and within one the oldest tile comes first.  So when panels arrive faster
- * than the node computes, its tiles finish one after the other, and return while it works on the
- * rest.
+ * Operations get equal time, by start-time fair queueing: a turn postpones the next one of its
+ * operation by its own duration.  Within an operation, the oldest tile comes first.  So when panels
+ * arrive faster than the node computes, its tiles finish one after the other, and return while it
+ * works on the rest.
  */
 
 #include <blocks/ops/op.h>
@@ -32,7 +33,8 @@ struct queued_tile {
     const struct tile_op *op;
     void *c; /* owned: the matrix, or what op->open_result returned */
     size_t c_len;
-    bool is_computing, is_cancelled;
+    bool is_computing;
+    _Atomic bool is_cancelled; /* the computing threads read it */
     float bounds[];
 };
 
@@ -41,7 +43,7 @@ struct tile_queue {
     uint32_t count, slices_count;
     struct bounds_store bounds;
     uint64_t c_len; /* of all tiles */
-    uint64_t turns;
+    uint64_t turns; /* where the latest turn ended, and a new operation starts */
 };
 
 /* On zeroed memory. */
@@ -59,7 +61,7 @@ const char *tile_queue_add(struct tile_queue *queue, const struct panel_store *s
 
 /* The operation whose turn it is.  Some slice must be waiting. */
 uint64_t tile_queue_next_operation(const struct tile_queue *queue);
-void tile_queue_end_turn(struct tile_queue *queue, uint64_t operation);
+void tile_queue_end_turn(struct tile_queue *queue, uint64_t operation, uint64_t taken_ns);
 
 /* Counts the tile's first waiting slice as done, and releases its panels. */
 void tile_queue_pop_slice(struct tile_queue *queue, struct queued_tile *tile);

@@ -6,6 +6,7 @@
 enum { KEPT_USES = 64 }; /* over which the transfer of a kept operand is spread */
 
 const double tile_cost_max = 0x1p37; /* a second or two, for others' turn to come */
+const double slice_cost_max = 0x1p33;
 const double tile_cost_min = 0x1p25;
 
 uint64_t plan_memory(const struct block *whole, struct tiling tiling)

@@ -14,6 +14,9 @@ enum {
 
 extern const double tile_cost_min, tile_cost_max;
 
+/* Of work that cannot be interrupted, where the shape leaves a choice: a fraction of a second. */
+extern const double slice_cost_max;
+
 /* The nodes that can take work.  Speeds are in block_cost per ns. */
 struct capacity {
     uint32_t nodes;

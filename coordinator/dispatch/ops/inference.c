@@ -21,13 +21,14 @@ static struct tiling cut_samples(const struct block *whole, uint64_t edge)
 static uint64_t waves_for(const struct capacity *capacity, double cost, double bytes)
 {
     const double each = cost / capacity->nodes;
+    const double threads = capacity->fastest / capacity->thread_speed;
     double waves = WAVES;
 
     if (bytes / capacity->link > network_share * cost / capacity->speed)
         waves *= 2;
     if (capacity->fastest > unequal * capacity->slowest)
         waves = WAVES_MAX;
-    return (uint64_t)ceil(fmax(fmin(waves, each / tile_cost_min), each / tile_cost_max));
+    return (uint64_t)ceil(fmax(fmin(waves, each / tile_cost_min), each / threads / slice_cost_max));
 }
 
 /* Tiles shrink until two fit the smallest node. */
