@@ -7,6 +7,7 @@
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/balance.h>
 #include <coordinator/dispatch/forecast.h>
+#include <coordinator/dispatch/local_share.h>
 #include <coordinator/dispatch/ops/op.h>
 #include <coordinator/dispatch/partial_sums.h>
 
@@ -35,7 +36,6 @@ struct dispatcher {
     uint64_t submitted;
     struct local_queue waiting[LOCAL_KINDS], returned;
     uint32_t running[LOCAL_KINDS];
-    uint32_t local_tiles[LOCAL_LARGE + 1]; /* waiting or running */
     uint64_t unstored_bytes, ticked_ns;
     bool changed;          /* there may be work to hand out */
     bool has_held_results; /* some nodes may be waiting for unstored_bytes to fall */
@@ -161,7 +161,7 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
     switch (task->kind) {
     case LOCAL_QUICK:
     case LOCAL_LARGE:
-        d->local_tiles[task->kind]--;
+        operation->local_tiles--;
         operation->usage.local_ns += computing_ns;
         tasks_complete(&operation->tasks, task->idx);
         row_bounds_on_merged(operation->bounds, task->idx, 0);
@@ -225,6 +225,16 @@ static bool expects_reports(const struct dispatcher *d, const struct operation *
     return false;
 }
 
+/* Beside a much longer operation it gets half of the time, as if it waited for one of its own size.
+ */
+static double cost_before(const struct operation *operation, const struct operation *other)
+{
+    const double left = operation_cost_left(other);
+    const bool overtakes = operation_cost_overtakes(operation->cost, other->cost);
+
+    return overtakes && left > operation->cost ? operation->cost : left;
+}
+
 static void plan(struct dispatcher *d, struct operation *operation)
 {
     const bool is_quick = operation_is_quick(operation);
@@ -232,7 +242,7 @@ static void plan(struct dispatcher *d, struct operation *operation)
 
     for (const struct operation *other = d->first; other; other = other->next) {
         if (other->state != OPERATION_NEW && operation_is_quick(other) == is_quick)
-            *(other->is_local ? &local : &remote) += operation_cost_left(other);
+            *(other->is_local ? &local : &remote) += cost_before(operation, other);
     }
     scheduler_plan(&d->scheduler, operation, local, remote);
 }
@@ -291,7 +301,7 @@ static void begin(struct dispatcher *d, struct operation *operation)
     }
     for (enum block_side side = BLOCK_A; side <= BLOCK_B && !operation->is_local; side++)
         unknown += operation_needs_hash(operation, side) ? block_len(&operation->block, side) : 0;
-    if (unknown > INLINE_HASH_MAX) {
+    if (operation->prepare || unknown > INLINE_HASH_MAX) {
         operation->state = OPERATION_HASHING;
         add_task(d, operation, LOCAL_HASH, 0);
         return;
@@ -318,10 +328,10 @@ static bool assign(struct dispatcher *d, struct operation *operation)
             (result == SCHEDULER_ALL_LATE && is_patient) || !d->config.lifecycle.needs_no_nodes)
             return result == SCHEDULER_ASSIGNED;
     }
-    if (d->local_tiles[kind] >= d->config.threads ||
+    if (operation->local_tiles >= d->config.threads ||
         !tasks_take(&operation->tasks, local_holder, &idx) || !add_task(d, operation, kind, idx))
         return false;
-    d->local_tiles[kind]++;
+    operation->local_tiles++;
     /* The thread writes to C as it goes, so a late node's result must not. */
     cancel_copies(operation, idx, false);
     return true;
@@ -349,6 +359,23 @@ static void finish(struct dispatcher *d, struct operation *operation)
     if (!d->config.is_service)
         lifecycle_finish(&d->life, operation->error ? EXIT_OTHER : EXIT_DONE,
                          operation->error ? operation->error : "done");
+}
+
+/* Its waiting tasks fail at once, since they might otherwise wait long for a thread. */
+static void on_cancelled(struct dispatcher *d, struct operation *operation)
+{
+    operation->error = "the request was cancelled";
+    for (struct local_queue *queue = d->waiting; queue < d->waiting + LOCAL_KINDS; queue++) {
+        for (struct local_task *task = queue->first, *next; task; task = next) {
+            next = task->next;
+            if (task->operation != operation)
+                continue;
+            task->error = operation->error;
+            local_queue_remove(queue, task);
+            local_queue_push(&d->returned, task);
+            d->changed = true;
+        }
+    }
 }
 
 /* Ends the work on an operation that has failed or has all its tiles.  true: it can be returned. */
@@ -477,7 +504,7 @@ static void on_advance(void *job)
         struct operation *operation = *at;
 
         if (operation->cancelled)
-            operation->error = "the request was cancelled";
+            on_cancelled(d, operation);
         else if (operation->state == OPERATION_NEW)
             begin(d, operation);
         advance_nodes(d);
@@ -867,6 +894,8 @@ uint64_t dispatcher_deadline(const struct dispatcher *d)
 void dispatcher_submit(struct dispatcher *d, struct operation *operation)
 {
     operation->serial = ++d->submitted;
+    operation->cost = block_cost(&operation->block);
+    operation->expects_others = d->config.is_service;
     append(d, operation);
     d->changed = true;
 }
@@ -889,12 +918,29 @@ static uint32_t threads_for(const struct dispatcher *d, const struct local_task 
                                  tile_thread_len(&tile) + operation->needed);
 }
 
+static struct local_task *choose_task(const struct dispatcher *d, enum local_kind kind)
+{
+    const struct local_queue *waiting = &d->waiting[kind];
+
+    if (!waiting->first)
+        return NULL;
+    struct local_task *task = local_share_next(waiting, d->first);
+    if (d->running[kind] < threads_for(d, task))
+        return task;
+    task = local_share_overtaker(waiting, d->first);
+    return task && d->running[kind] < threads_for(d, task) + LOCAL_OVERTAKERS_MAX ? task : NULL;
+}
+
 struct local_task *dispatcher_next_task(struct dispatcher *d)
 {
-    for (size_t kind = 0; kind < LOCAL_KINDS; kind++) {
-        if (d->waiting[kind].first && d->running[kind] < threads_for(d, d->waiting[kind].first)) {
+    for (enum local_kind kind = 0; kind < LOCAL_KINDS; kind++) {
+        struct local_task *task = choose_task(d, kind);
+
+        if (task) {
+            local_queue_remove(&d->waiting[kind], task);
             d->running[kind]++;
-            return local_queue_pop(&d->waiting[kind]);
+            task->operation->threads[kind]++;
+            return task;
         }
     }
     return NULL;
@@ -912,6 +958,7 @@ struct operation *dispatcher_next_finished(struct dispatcher *d)
 void dispatcher_task_done(struct dispatcher *d, struct local_task *task)
 {
     d->running[task->kind]--;
+    task->operation->threads[task->kind]--;
     local_queue_push(&d->returned, task);
     d->changed = true;
 }

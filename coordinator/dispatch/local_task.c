@@ -27,6 +27,15 @@ static const char *read_panel(struct tile_io *io, struct local_task *task)
     return NULL;
 }
 
+static const char *prepare(struct operation *operation)
+{
+    const char *error = operation->prepare ? operation->prepare(operation) : NULL;
+
+    if (!error && !operation->is_local)
+        operation_set_keys(operation);
+    return error;
+}
+
 void local_task_run(struct local_task *task, struct local_context *context)
 {
     struct tile_io io = {.operation = task->operation,
@@ -42,7 +51,7 @@ void local_task_run(struct local_task *task, struct local_context *context)
         task->error = op->compute(&io, &context->result, task->idx);
         break;
     case LOCAL_HASH:
-        operation_set_keys(task->operation);
+        task->error = prepare(task->operation);
         break;
     case LOCAL_READ:
         task->error = read_panel(&io, task);
@@ -82,6 +91,17 @@ struct local_task *local_queue_pop(struct local_queue *queue)
     if (task)
         queue->first = task->next;
     return task;
+}
+
+void local_queue_remove(struct local_queue *queue, const struct local_task *task)
+{
+    struct local_task **at = &queue->first, *previous = NULL;
+
+    for (; *at != task; at = &previous->next)
+        previous = *at;
+    *at = task->next;
+    if (queue->last == task)
+        queue->last = previous;
 }
 
 void local_queue_free(struct local_queue *queue)

@@ -11,7 +11,7 @@
 enum local_kind {
     LOCAL_QUICK, /* this and the next compute a tile and store it */
     LOCAL_LARGE,
-    LOCAL_HASH,
+    LOCAL_HASH,   /* before the first tile: calls `prepare`, and hashes the operands */
     LOCAL_READ,   /* a panel of an operand that is not in memory */
     LOCAL_STORE,  /* a node's result, after checking it if asked to */
     LOCAL_FINISH, /* adds the partial sums, or calls a search's `finish` */
@@ -67,6 +67,7 @@ struct local_queue {
 
 void local_queue_push(struct local_queue *queue, struct local_task *task);
 struct local_task *local_queue_pop(struct local_queue *queue); /* NULL: empty */
+void local_queue_remove(struct local_queue *queue, const struct local_task *task);
 void local_queue_free(struct local_queue *queue);
 
 /* Queues a new task, for the caller to complete.  NULL: the operation has failed instead. */

@@ -13,7 +13,7 @@ enum {
     DUE_LEN_PER_THREAD = 16 << 20,
     DUE_LEN_MAX = 384 << 20, /* of all nodes */
     SEARCHES_PER_THREAD = 2, /* that are sent at one time, so that their bounds are recent */
-    LIKE_FACTOR = 4,
+    SPARE_PARTS = 8, /* in a service, one such part of the working memory is for short requests */
     TURNS = 8
 };
 
@@ -34,21 +34,28 @@ static bool shrink_working_set(struct node_queue *queue, uint64_t limit)
 }
 
 /* The part of the working memory that panels and tiles may fill.  The rest is for the threads'
- * scratch memory and matches, but that never takes over half. */
-static uint64_t working_limit(const struct node_queue *queue, const struct block *block)
+ * scratch memory and matches, but that never takes over half.  A long operation fills its part, so
+ * only one that overtakes it may use the rest. */
+static uint64_t working_limit(const struct node_queue *queue, const struct operation *operation,
+                              const struct block *block)
 {
     const uint64_t half = queue->working_memory / 2;
     const uint64_t scratch = tile_thread_len(block) * queue->threads;
+    const uint64_t spare = operation->expects_others ? queue->working_memory / SPARE_PARTS : 0;
 
-    return queue->working_memory - (scratch < half ? scratch : half);
+    if (tile_loads_have_longer(&queue->loads, operation->cost))
+        return queue->working_memory;
+    return queue->working_memory - spare - (scratch < half ? scratch : half);
 }
 
 /* false: earlier slices must finish first.  Working ahead never costs a kept panel, and only a
  * slice that the node is waiting for may exceed the working memory. */
-static bool make_space(struct node_queue *queue, const struct block *block, uint64_t len)
+static bool make_space(struct node_queue *queue, const struct operation *operation,
+                       const struct block *block, uint64_t len)
 {
     const struct operand_cache *cache = &queue->supply.cache;
-    const uint64_t needed = queue->result_bytes + len, working = working_limit(queue, block);
+    const uint64_t needed = queue->result_bytes + len,
+                   working = working_limit(queue, operation, block);
     const bool is_ahead = queue->pending_slices > queue->threads;
 
     if (!shrink_working_set(queue, needed < working ? working - needed : 0) && is_ahead)
@@ -69,6 +76,7 @@ static void free_slice(struct node_queue *queue, struct assignment *assignment,
             cache_release(slice->operands[side]);
     free(slice);
     queue->pending_slices--;
+    assignment->load->pending_slices--;
 }
 
 /* ---------- assigning ---------- */
@@ -80,8 +88,8 @@ bool assignment_is_ending(const struct assignment *assignment)
 
 bool tile_load_is_like(const struct tile_load *load, double operation_cost)
 {
-    return load->operation_cost < LIKE_FACTOR * operation_cost &&
-           operation_cost < LIKE_FACTOR * load->operation_cost;
+    return !operation_cost_overtakes(operation_cost, load->operation_cost) &&
+           !operation_cost_overtakes(load->operation_cost, operation_cost);
 }
 
 struct node_queue *queue_open(struct panel_network *network, struct member *member)
@@ -189,18 +197,26 @@ static bool is_running(const struct assignment *assignment)
     return assignment->operation && !assignment->operation->error;
 }
 
-/* Small operations go first, but the oldest region gets a turn however many of them arrive. */
+/* Small operations go first, but the oldest region gets a turn when it runs out of slices, however
+ * many of them arrive. */
+static bool goes_before(const struct node_queue *queue, const struct tile_load *load,
+                        const struct tile_load *older)
+{
+    const bool is_turn_of_older =
+        queue->reservations % TURNS == 0 && older->pending_slices <= queue->threads;
+
+    return !is_turn_of_older &&
+           operation_cost_overtakes(load->operation_cost, older->operation_cost);
+}
+
 static struct assignment *next_to_reserve(const struct node_queue *queue)
 {
-    const bool prefers_small = queue->reservations % TURNS != 0;
     struct assignment *one, *best = NULL;
 
     TAILQ_FOREACH (one, &queue->assignments, link) {
         if (!is_running(one) || one->reserved == one->slices)
             continue;
-        if (!best ||
-            (prefers_small &&
-             LIKE_FACTOR * one->load->operation_cost <= best->load->operation_cost) ||
+        if (!best || goes_before(queue, one->load, best->load) ||
             (one->region == best->region && one->reserved < best->reserved))
             best = one;
     }
@@ -225,7 +241,7 @@ static bool prepare_panels(struct node_queue *queue, const struct operation *ope
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
         if (held[side])
             cache_use(held[side]);
-    const bool fits = make_space(queue, &slice->block, missing);
+    const bool fits = make_space(queue, operation, &slice->block, missing);
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
         if (held[side])
             cache_release(held[side]);
@@ -258,6 +274,7 @@ static bool reserve_slice(struct node_queue *queue, struct assignment *assignmen
         assignment->unsent = reserved;
     assignment->load->unreserved -= ++assignment->reserved == assignment->slices;
     queue->pending_slices++;
+    assignment->load->pending_slices++;
     queue->reservations++;
     return true;
 }
@@ -270,6 +287,17 @@ static double searches_max(const struct node_queue *queue, const struct assignme
     return queue->threads * (SEARCHES_PER_THREAD + floor((double)queue->supply.rtt_ns / tile_ns));
 }
 
+/* A long operation can use up the limits on results.  A much shorter one still gets a tile for each
+ * thread and one more, as long as its own results are being stored. */
+static bool may_overtake(const struct node_queue *queue, const struct assignment *assignment)
+{
+    const struct operation *operation = assignment->operation;
+    const bool is_behind = queue->holds_results && operation->local_tasks > queue->threads;
+
+    return assignment->load->due <= queue->threads && !is_behind &&
+           tile_loads_have_longer(&queue->loads, operation->cost);
+}
+
 static bool can_send_slice(const struct node_queue *queue, const struct assignment *assignment)
 {
     const struct reserved_slice *slice = assignment->unsent;
@@ -277,12 +305,13 @@ static bool can_send_slice(const struct node_queue *queue, const struct assignme
     if (!slice || !is_running(assignment) || slice->operands[BLOCK_A]->transfer ||
         slice->operands[BLOCK_B]->transfer)
         return false;
-    if (assignment->sent + 1 < assignment->slices || assignment->load->is_quick)
+    if (assignment->sent + 1 < assignment->slices || assignment->load->is_quick ||
+        may_overtake(queue, assignment))
         return true;
     if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= DUE_LEN_MAX)
         return false;
     if (dispatch_op_of(&assignment->tile.block)->is_adaptive &&
-        queue->sent_searches >= searches_max(queue, assignment))
+        assignment->load->due >= searches_max(queue, assignment))
         return false;
     return !queue->holds_results &&
            queue->due_bytes < (uint64_t)queue->threads * DUE_LEN_PER_THREAD;
@@ -305,12 +334,12 @@ static void send_slice(struct node_queue *queue, struct assignment *assignment)
     len += bounded_tile_start(&assignment->bounded, &queue->bounds, body + len);
     actions_copy_body(queue->members->out, member_send(queue->members, queue->member, head), body,
                       len);
-    queue->sent_searches += dispatch_op_of(&slice.block)->is_adaptive;
     assignment->unsent = STAILQ_NEXT(assignment->unsent, link);
     queue->sent_slices++;
     if (++assignment->sent == assignment->slices) {
         assignment->due_len =
             dispatch_op_of(&slice.block)->due_len(assignment->operation, &slice.block);
+        assignment->load->due++;
         queue->due_bytes += assignment->due_len;
         queue->supply.network->due_bytes += assignment->due_len;
     }
@@ -454,16 +483,16 @@ void queue_remove(struct node_queue *queue, struct assignment *assignment)
 
     if (assignment->operation)
         leave_operation(assignment);
-    tile_load_remove(assignment->load);
     panel_supply_wake(&queue->supply);
     while (!STAILQ_EMPTY(&assignment->pending))
         free_slice(queue, assignment, STAILQ_FIRST(&assignment->pending));
     queue->sent_slices -= (uint32_t)(assignment->sent - assignment->done);
     if (assignment->sent == assignment->slices) {
-        queue->sent_searches -= dispatch_op_of(&assignment->tile.block)->is_adaptive;
+        assignment->load->due--;
         queue->due_bytes -= assignment->due_len;
         queue->supply.network->due_bytes -= assignment->due_len;
     }
+    tile_load_remove(assignment->load);
     queue->result_bytes -= len;
     queue->count--;
     TAILQ_REMOVE(&queue->assignments, assignment, link);

@@ -69,7 +69,6 @@ struct node_queue {
     uint64_t serial, regions, reservations, finished;
     uint32_t pending_slices; /* reserved, and not done */
     uint32_t sent_slices;    /* sent, and not done */
-    uint32_t sent_searches;  /* of those */
     uint64_t result_bytes;   /* of all the tiles */
     uint64_t due_bytes;      /* of those whose last slice is sent */
     bool holds_results;      /* no last slice is sent, as the coordinator is behind with storing */

@@ -13,6 +13,8 @@
 struct operation;
 struct operand_file;
 
+enum { OPERATION_TASK_KINDS_MAX = 8 };
+
 enum operation_where { OPERATION_AUTO, OPERATION_LOCAL, OPERATION_NODES };
 
 /*
@@ -90,6 +92,8 @@ struct operation {
      * keys by hashing, and might change at any time. */
     uint64_t client;
     _Atomic bool cancelled; /* any thread may set it */
+    /* Optional.  Runs on a thread before the first tile, and fails like a matrix_io. */
+    const char *(*prepare)(struct operation *operation);
     void (*finished)(struct operation *operation);
     void *context;
 
@@ -121,7 +125,10 @@ struct operation {
     struct row_bounds *bounds;   /* NULL: its tiles have none */
     struct region_survey survey;
     LIST_HEAD(tile_copies, assignment) * copies; /* (blocks): on nodes, and not cancelled */
-    uint32_t local_tasks;
+    uint32_t local_tasks, local_tiles; /* waiting or running: all, and those that compute a tile */
+    uint32_t threads[OPERATION_TASK_KINDS_MAX]; /* that run its tasks, by enum local_kind */
+    double cost;                                /* of its block */
+    bool expects_others;                        /* further operations may arrive while it runs */
 };
 
 extern const char operation_no_memory[];
@@ -147,6 +154,15 @@ double operation_cost_left(const struct operation *operation);
 
 /* Fills in the matches_bounds_count bounds of a search's tile.  For any thread. */
 void operation_bounds(const struct operation *operation, const struct tile *tile, float *out);
+
+/* Whether an operation of this cost is so much shorter than the other that it must not wait for it.
+ */
+static inline bool operation_cost_overtakes(double cost, double other_cost)
+{
+    const double factor = 4;
+
+    return factor * cost <= other_cost;
+}
 
 /* Is it short enough that it should not queue behind large products? */
 bool operation_is_quick(const struct operation *operation);

@@ -17,6 +17,17 @@ uint64_t tile_slice_panels_len(const struct tile *tile, struct tiling tiling)
     return panel_len(&slice.panels[BLOCK_A]) + panel_len(&slice.panels[BLOCK_B]);
 }
 
+bool tile_loads_have_longer(const struct tile_loads *loads, double operation_cost)
+{
+    const struct tile_load *load;
+
+    LIST_FOREACH (load, loads, link) {
+        if (operation_cost_overtakes(operation_cost, load->operation_cost))
+            return true;
+    }
+    return false;
+}
+
 static struct tile_load *find_or_open(struct tile_loads *loads, const struct operation *operation)
 {
     struct tile_load *load;

@@ -20,9 +20,11 @@ struct tile_load {
     uint64_t slices, slice_cost, slice_panels_len;
 
     uint32_t count;
-    uint32_t running;    /* those that are not cancelled */
-    uint32_t unreserved; /* those of them with a slice that is not yet reserved */
-    uint64_t cost_left;  /* of their unfinished slices */
+    uint32_t running;        /* those that are not cancelled */
+    uint32_t unreserved;     /* those of them with a slice that is not yet reserved */
+    uint32_t due;            /* tiles whose last slice is sent */
+    uint32_t pending_slices; /* reserved, and not done */
+    uint64_t cost_left;      /* of the unfinished slices of those that are running */
 };
 
 LIST_HEAD(tile_loads, tile_load);
@@ -30,6 +32,9 @@ LIST_HEAD(tile_loads, tile_load);
 /* The mean block_cost of the tile's slices, and the bytes of the first one's panels. */
 uint64_t tile_slice_cost(const struct tile *tile, struct tiling tiling);
 uint64_t tile_slice_panels_len(const struct tile *tile, struct tiling tiling);
+
+/* Whether the node has tiles of an operation that one of this cost overtakes. */
+bool tile_loads_have_longer(const struct tile_loads *loads, double operation_cost);
 
 /* Counts a new tile.  NULL: there is no memory. */
 struct tile_load *tile_load_add(struct tile_loads *loads, const struct operation *operation,

@@ -10,7 +10,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -20,6 +19,7 @@ enum {
     MEMORY_STORE_LEN_MAX = 256 << 10, /* a query with a result this small needs no disk */
     TILES_MAX = 1 << 23,              /* the dispatcher keeps a record of each */
     UNWATCHED_LEN_MAX = 256 << 20,    /* this much memory is surveyed in a moment */
+    INLINE_SURVEY_LEN_MAX = 4 << 20,
     CHUNK_MATCHES = 1 << 15,
     /* A search of no more pairs is over soon.  An estimate of no more matches may rest on only a
      * few in the sample, and so is no reason to refuse. */
@@ -33,14 +33,17 @@ static const char too_many[] = "the matches do not fit the result";
 struct watched_operand {
     struct operation *operation;
     enum block_side side;
-    int client_fd;
 };
 
 struct call_search {
     struct call_operands *operands;
     struct operation *operation;
-    struct operation surveyed; /* the same, but its reads fail once the client has hung up */
+    struct operation surveyed; /* the same, but its reads fail once it is cancelled */
     struct watched_operand watched[2];
+    /* Copies for the kept operands, since only the client's thread may use the regions. */
+    struct region_view views[2];
+    struct regions *regions;
+    struct service_reply refusal; /* by `prepare` */
     struct matrix_service *service;
     int files[STORE_FILES]; /* -1: none */
     struct match_store *store;
@@ -163,7 +166,7 @@ static bool is_cancelled(void *operation)
     return ((const struct operation *)operation)->cancelled;
 }
 
-/* ---------- on the client's thread ---------- */
+/* ---------- examining the operands, on either thread ---------- */
 
 static bool check_size(const struct block *block, struct service_reply *reply)
 {
@@ -182,14 +185,11 @@ static const char *read_watched(void *context, const struct panel *panel, void *
 {
     const struct watched_operand *operand = context;
     struct tile_io io = {.operation = operand->operation};
-    const bool has_hung_up = poll(&(struct pollfd){.fd = operand->client_fd}, 1, 0) > 0;
 
-    return has_hung_up ? "the client has hung up"
-                       : tile_io_read_operand(&io, operand->side, panel, out);
+    return tile_io_read_operand(&io, operand->side, panel, out);
 }
 
-/* A survey occupies the thread that would notice a hang-up, so its reads have to look for one. */
-static void watch_client(struct call_search *search, int client_fd)
+static void watch_operands(struct call_search *search)
 {
     struct operation *operation = search->operation;
 
@@ -198,7 +198,7 @@ static void watch_client(struct call_search *search, int client_fd)
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
         if (!operation->io[side].context && block_len(&operation->block, side) <= UNWATCHED_LEN_MAX)
             continue;
-        search->watched[side] = (struct watched_operand){operation, side, client_fd};
+        search->watched[side] = (struct watched_operand){operation, side};
         search->surveyed.io[side] =
             (struct matrix_io){.read = read_watched, .context = &search->watched[side]};
     }
@@ -232,12 +232,11 @@ static const char *survey_view(struct operation *operation, enum block_side side
     return error;
 }
 
-static bool check_values(struct call_search *search, struct regions *regions, enum block_side side,
+static bool check_values(struct call_search *search, enum block_side side,
                          struct service_reply *reply)
 {
     struct operation *operation = &search->surveyed;
-    struct region_view *view = regions_view(regions, &search->operands->in[side].part,
-                                            block_stored_item(&operation->block, side));
+    struct region_view *view = search->operation->kept[side] ? &search->views[side] : NULL;
     struct survey survey;
     const char *error = view ? survey_view(operation, side, view, &survey)
                              : survey_operand(operation, side, &survey);
@@ -259,13 +258,18 @@ static bool check_values(struct call_search *search, struct regions *regions, en
     return true;
 }
 
+static bool needs_estimate(const struct block *block)
+{
+    return block->search.top == 0 && block->m * block->n > FEW_MATCHES;
+}
+
 /* Leaves `expected` as it is if the search needs no estimate. */
 static bool check_estimate(struct call_search *search, double *expected,
                            struct service_reply *reply)
 {
     const struct block *block = &search->operation->block;
 
-    if (block->search.top > 0 || block->m * block->n <= FEW_MATCHES)
+    if (!needs_estimate(block))
         return true;
     if (!has_read(search, survey_estimate_matches(&search->surveyed, expected), reply))
         return false;
@@ -316,11 +320,55 @@ static bool open_store(struct call_search *search, double expected, struct servi
     return err == 0;
 }
 
+static bool examine(struct call_search *search, struct service_reply *reply)
+{
+    const bool is_valid =
+        check_values(search, BLOCK_A, reply) &&
+        (search->operation->block.symmetric || check_values(search, BLOCK_B, reply));
+    double expected = 0;
+
+    if (!is_valid || !check_estimate(search, &expected, reply) ||
+        !open_store(search, expected, reply))
+        return false;
+    search->store_io = match_store_io(search->store);
+    return true;
+}
+
+static const char *prepare(struct operation *operation)
+{
+    struct call_search *search = operation->matches.context;
+
+    return examine(search, &search->refusal) ? NULL : "the search was refused";
+}
+
+/* ---------- on the client's thread ---------- */
+
+/* Only for a kept operand, which has a view already. */
+static struct region_view *view_of(const struct call_search *search, enum block_side side)
+{
+    struct region_view *view = regions_view(search->regions, &search->operands->in[side].part,
+                                            block_stored_item(&search->operation->block, side));
+
+    assert(view);
+    return view;
+}
+
+/* The client's further requests, and its cancelling, must not wait for a long survey. */
+static bool takes_long_to_examine(const struct call_search *search)
+{
+    const struct block *block = &search->operation->block;
+
+    for (enum block_side side = BLOCK_A; side <= (block->symmetric ? BLOCK_A : BLOCK_B); side++)
+        if (search->views[side].surveyed_k != block->k &&
+            block_len(block, side) > INLINE_SURVEY_LEN_MAX)
+            return true;
+    return needs_estimate(block);
+}
+
 struct call_search *call_search_open(struct call_operands *operands, struct regions *regions,
                                      struct operation *operation, struct service_reply *reply)
 {
     struct call_search *search = malloc(sizeof *search);
-    double expected = 0;
 
     if (!search) {
         reply_fail_io(reply, "start a search", ENOMEM);
@@ -328,26 +376,31 @@ struct call_search *call_search_open(struct call_operands *operands, struct regi
     }
     *search = (struct call_search){.operands = operands,
                                    .operation = operation,
+                                   .regions = regions,
                                    .service = regions->service,
                                    .files = {-1, -1},
                                    .capacity = operands->results[CALL_OUT].part.extent.count};
-    watch_client(search, regions->client_fd);
-    const bool is_valid =
-        check_size(&operation->block, reply) && check_values(search, regions, BLOCK_A, reply) &&
-        (operation->block.symmetric || check_values(search, regions, BLOCK_B, reply));
-    if (!is_valid || !check_estimate(search, &expected, reply) ||
-        !open_store(search, expected, reply)) {
+    watch_operands(search);
+    operation->matches = (struct match_io){
+        .add = add_matches, .bounds = get_bounds, .finish = finish, .context = search};
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
+        if (operation->kept[side])
+            search->views[side] = *view_of(search, side);
+    const bool is_deferred = takes_long_to_examine(search);
+    if (!check_size(&operation->block, reply) || (!is_deferred && !examine(search, reply))) {
         call_search_close(search);
         return NULL;
     }
-    search->store_io = match_store_io(search->store);
-    operation->matches = (struct match_io){
-        .add = add_matches, .bounds = get_bounds, .finish = finish, .context = search};
+    operation->prepare = is_deferred ? prepare : NULL;
     return search;
 }
 
 void call_search_explain(const struct call_search *search, struct service_reply *reply)
 {
+    if (search->refusal.status != SERVICE_OK)
+        reply_fail(reply, search->refusal.status, "%s", search->refusal.text);
+    if (search->refusal.status != SERVICE_OK || !search->store)
+        return;
     const int err = search->err != 0 ? search->err : match_store_error(search->store);
 
     if (!search->operation->error)
@@ -366,6 +419,9 @@ void call_search_close(struct call_search *search)
 {
     if (!search)
         return;
+    for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++)
+        if (search->views[side].surveyed_k != 0)
+            *view_of(search, side) = search->views[side];
     match_store_close(search->store);
     for (size_t i = 0; i < STORE_FILES && search->files[i] >= 0; i++) {
         close(search->files[i]);

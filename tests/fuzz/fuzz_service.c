@@ -100,10 +100,12 @@ void dispatch_loop_submit(struct dispatch_loop *loop, struct operation *operatio
     assert(block_ok(&operation->block));
     touch(operation, BLOCK_A);
     touch(operation, BLOCK_B);
-    if (operation->block.op == BLOCK_SEARCH)
-        operation->error = search(operation);
-    else
+    if (operation->prepare)
+        operation->error = operation->prepare(operation);
+    if (operation->block.op != BLOCK_SEARCH)
         touch(operation, BLOCK_C);
+    else if (!operation->error)
+        operation->error = search(operation);
     operation->finished(operation);
 }
 
