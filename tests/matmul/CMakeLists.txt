@@ -15,6 +15,7 @@ gradwire_test(NAME test_tile_compute SOURCES test_tile_compute.c LIBS blocks m L
 gradwire_test(NAME test_read_cache SOURCES test_read_cache.c LIBS coordinator_core LABELS coordinator)
 gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_panel_supply SOURCES test_panel_supply.c LIBS matmul_world LABELS sim heavy TIMEOUT 300)
+gradwire_test(NAME test_request_sharing SOURCES test_sharing.c LIBS matmul_world LABELS sim long TIMEOUT 300)
 gradwire_test(NAME test_product_scaling SOURCES test_scaling.c LIBS matmul_world LABELS sim long TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul COMMAND sim_matmul 1 50 LABELS sim quick TIMEOUT 300)
 gradwire_script_test(NAME sim_matmul_seeds COMMAND sim_matmul 51 1000 LABELS sim long TIMEOUT 600)
