@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { COORDINATES_MAX = 3 }; /* rows this short are more likely points than directions */
 
@@ -359,7 +360,13 @@ int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX])
 
 void matmul_close(struct matmul *matmul)
 {
+    const bool has_monitor = matmul->monitor != NULL;
+
     operands_close(&matmul->operands);
     product_dir_close(&matmul->dir);
     monitor_close(matmul->monitor); /* last, because `stop` then returns and reads the directory */
+    /* NFS keeps a name for the socket until it is closed, so the directory may be empty only now.
+     */
+    if (has_monitor)
+        rmdir(matmul->dir.path);
 }

@@ -10,11 +10,12 @@ static bool set_aside(struct earlier_work *work, struct product_dir *dir, uint32
 {
     char text[2 * MATMUL_WHY_MAX];
 
-    if (!product_dir_set_aside(dir, number))
+    if (!product_dir_set_aside(dir, number)) {
         return failure_set(
             work->failure, EXIT_NOT_STARTED,
             "%.200s: cannot be resumed, because %s, nor moved to %.200s: %s; move or delete it",
             dir->path, work->obstacle, dir->earlier, strerror(errno));
+    }
     text_format(text, sizeof text,
                 "moving the unfinished work to %.400s/%u, because %s; its own command will resume "
                 "it, or you can delete it",
