@@ -49,15 +49,28 @@ static bool awaits_panels(const struct node_queue *node)
     return !TAILQ_EMPTY(&node->supply.transfers);
 }
 
-/* A node that has long finished nothing is expected to take at least as long again. */
-static double time_left_ns(const struct node_queue *node, const struct operation *operation)
+/* A result that has begun to arrive is expected to continue at its pace.  Otherwise, a node that
+ * has long finished nothing is expected to take at least as long again. */
+static double stall_ns(const struct node_queue *node)
 {
+    const struct assignment *oldest = TAILQ_FIRST(&node->assignments);
     const double waited_ns = (double)(node->members->now - node->throughput.finished_ns);
 
+    if (oldest->received == 0)
+        return waited_ns;
+    const double left = (double)node->due_bytes - (double)oldest->due_len +
+                        (double)(oldest->result_len - oldest->received);
+    return waited_ns * fmin(1, left / (double)oldest->received);
+}
+
+static double time_left_ns(const struct node_queue *node, const struct operation *operation)
+{
     if (node->count == 0)
         return 0;
+    const double waited_ns = stall_ns(node);
+
     if (!awaits_panels(node))
-        return fmax(forecast_backlog_ns(node), waited_ns);
+        return fmax(forecast_backlog_ns(node, operation), waited_ns);
     return fmax(forecast_backlog_cost(node) / throughput_of(node, operation), waited_ns);
 }
 
@@ -115,12 +128,14 @@ static void move(struct node_queue *from, struct node_queue *to,
 }
 
 /* 0: too little is known of the node, or any other would wait for the coordinator as it does. */
-static double known_time_left_ns(const struct node_queue *node, const struct operation *operation)
+static double known_time_left_ns(const struct node_queue *node, const struct operation *operation,
+                                 double alarms)
 {
     if (!node || node->throughput.ns < GAIN_MIN_NS ||
         (awaits_panels(node) && forecast_is_link_full(node->supply.network)))
         return 0;
-    return time_left_ns(node, operation);
+    return fmax(forecast_backlog_ns(node, operation),
+                time_left_ns(node, operation) / forecast_extension(alarms));
 }
 
 static uint32_t index_of_greatest(const double *values, uint32_t count)
@@ -134,7 +149,7 @@ static uint32_t index_of_greatest(const double *values, uint32_t count)
 
 /* A move changes two nodes.  The estimates of the others serve for several moves, although they
  * were made for a different tile. */
-void balance_move_tiles(const struct scheduler *scheduler, struct operation *operation)
+void balance_move_tiles(struct scheduler *scheduler, struct operation *operation)
 {
     struct node_queue *const *nodes = scheduler->nodes;
     const uint32_t end = scheduler->end, moves_per_survey = 1 + end / SURVEYS_PER_ROUND;
@@ -144,7 +159,7 @@ void balance_move_tiles(const struct scheduler *scheduler, struct operation *ope
         operation->tasks.taken < operation->blocks)
         return;
     for (uint32_t i = 0; i < end; i++)
-        left_ns[i] = known_time_left_ns(nodes[i], operation);
+        left_ns[i] = known_time_left_ns(nodes[i], operation, scheduler->alarms);
     for (uint32_t moves = 0; !operation->error;) {
         const uint32_t slowest = index_of_greatest(left_ns, end);
 
@@ -160,13 +175,17 @@ void balance_move_tiles(const struct scheduler *scheduler, struct operation *ope
         takeover_rates[slowest] = 0;
         const uint32_t helper = index_of_greatest(takeover_rates, end);
         const double helper_ns = takeover_ns(nodes[helper], assignment);
+        left_ns[slowest] = known_time_left_ns(nodes[slowest], operation, scheduler->alarms);
         if (helper == slowest ||
             left_ns[slowest] < gain_min * (1 + assignment->moves) * helper_ns + GAIN_MIN_NS)
             return;
+        /* A node that is waiting rather than computing counts as late. */
+        if (left_ns[slowest] > gain_min * forecast_backlog_ns(nodes[slowest], operation))
+            scheduler->alarms += 1.0 / nodes[slowest]->count;
         move(nodes[slowest], nodes[helper], assignment);
         moves++;
         takeover_rates[helper] = 0;
-        left_ns[slowest] = known_time_left_ns(nodes[slowest], operation);
-        left_ns[helper] = known_time_left_ns(nodes[helper], operation);
+        left_ns[slowest] = known_time_left_ns(nodes[slowest], operation, scheduler->alarms);
+        left_ns[helper] = known_time_left_ns(nodes[helper], operation, scheduler->alarms);
     }
 }

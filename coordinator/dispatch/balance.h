@@ -12,6 +12,6 @@
 void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns);
 
 /* Moves tiles for as long as that pays. */
-void balance_move_tiles(const struct scheduler *scheduler, struct operation *operation);
+void balance_move_tiles(struct scheduler *scheduler, struct operation *operation);
 
 #endif

@@ -19,6 +19,7 @@ enum {
     CAPACITY_WAIT_NS = 1000000000,
     LARGE_WAIT_FACTOR = 5, /* the regions of a large product are costly to correct */
     FALSE_ALARMS_MAX = 7,
+    DUE_LEN_MAX = 384 << 20,        /* of results that all nodes together have been asked for */
     UNSTORED_LEN_MAX = 64 << 20,    /* of results that wait for the disk or the check */
     THRESHOLD_RESULT_LEN = 4 << 20, /* assumed until some have arrived */
     THREADS_MAX = 4096
@@ -463,10 +464,17 @@ static void rank_node(struct dispatcher *d, uint32_t idx)
         scheduler_on_change(&d->scheduler, operation, idx);
 }
 
+static uint64_t within_budget(const struct dispatcher *d, uint64_t len)
+{
+    return d->config.results_len > 0 && d->config.results_len < len ? d->config.results_len : len;
+}
+
 /* Only the nodes that have changed are visited, so a step costs the same in any cluster. */
 static void advance_nodes(struct dispatcher *d)
 {
-    if (d->has_held_results && d->unstored_bytes <= UNSTORED_LEN_MAX / 2) {
+    const uint64_t unstored_len_max = within_budget(d, UNSTORED_LEN_MAX);
+
+    if (d->has_held_results && d->unstored_bytes <= unstored_len_max / 2) {
         d->has_held_results = false;
         wake_nodes(d);
     }
@@ -474,7 +482,7 @@ static void advance_nodes(struct dispatcher *d)
          (woken = panel_network_next_woken(&d->scheduler.network));) {
         struct node_queue *node = d->scheduler.nodes[woken->member->idx];
 
-        node->holds_results = d->unstored_bytes > UNSTORED_LEN_MAX;
+        node->holds_results = d->unstored_bytes > unstored_len_max;
         d->has_held_results |= node->holds_results;
         queue_advance(node);
         watch_node(d, node);
@@ -663,6 +671,7 @@ static bool on_capacity(struct dispatcher *d, struct node_queue *node, const str
     warn_of_kernel(d, node->member, head->step);
     node->threads = head->count;
     node->memory = head->aux;
+    node->due_len_max = within_budget(d, DUE_LEN_MAX);
     node->working_memory = head->hash > 0 && head->hash < head->aux ? head->hash : head->aux;
     panel_supply_set_memory(&node->supply, node->memory, node->working_memory);
     node->speed = speed_from_probe(head->busy_ns);

@@ -8,7 +8,6 @@
 /* The slack is longer where a false alarm would repeat more work. */
 enum {
     LATE_FACTOR = 3,
-    ALARMS_PER_EXTENSION = 2,
     LATE_INFERENCE_NS = 10000000,
     LATE_TILE_NS = 250000000,
     LATE_SLICES_NS = 750000000
@@ -24,13 +23,18 @@ double forecast_block_ns(const struct node_queue *node, const struct block *bloc
     return block_cost(block) / speed_for(&node->speed, block) / threads;
 }
 
-double forecast_backlog_ns(const struct node_queue *node)
+/* Of a much longer operation, only the running slices are in the way. */
+double forecast_backlog_ns(const struct node_queue *node, const struct operation *operation)
 {
     const struct tile_load *load;
     double ns = 0;
 
     LIST_FOREACH (load, &node->loads, link) {
-        ns += (double)load->cost_left / speed_for(&node->speed, &load->block);
+        const double left = (double)load->cost_left;
+        const double running = fmin(left, (double)load->slice_cost * node->threads);
+        const bool overtakes = operation_cost_overtakes(operation->cost, load->operation_cost);
+
+        ns += (overtakes ? running : left) / speed_for(&node->speed, &load->block);
     }
     return ns / node->threads;
 }
@@ -63,6 +67,11 @@ bool forecast_is_link_full(const struct panel_network *network)
     return !TAILQ_EMPTY(&network->turns[TURN_SEND].waiting);
 }
 
+double forecast_extension(double alarms)
+{
+    return fmax(1, alarms);
+}
+
 /* A node that only waits for a peer or for the coordinator's disk owes nothing. */
 uint64_t forecast_deadline(const struct node_queue *node, double alarms)
 {
@@ -92,8 +101,7 @@ uint64_t forecast_deadline(const struct node_queue *node, double alarms)
     const double part_ns =
         fmax(1, fmax(senders, network->receivers)) * BODY_MAX / network->link.rate.now;
     const double expected_ns = slice_ns + (double)node->supply.rtt_ns + part_ns;
-    /* If many are late, the cluster is overloaded, and repeating their tiles would add to that. */
-    const double extension = is_urgent ? 1 : fmax(1, alarms / ALARMS_PER_EXTENSION);
+    const double extension = is_urgent ? 1 : forecast_extension(alarms);
     const double allowed_ns = extension * ((double)slack_ns + LATE_FACTOR * expected_ns);
     return node->progress_ns + (uint64_t)fmin(allowed_ns, late_max_ns);
 }

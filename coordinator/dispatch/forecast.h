@@ -8,7 +8,7 @@
 
 /* The arithmetic of one block alone, and of all that is left of the node's tiles. */
 double forecast_block_ns(const struct node_queue *node, const struct block *block);
-double forecast_backlog_ns(const struct node_queue *node);
+double forecast_backlog_ns(const struct node_queue *node, const struct operation *operation);
 
 /* The block_cost that is left of the node's tiles. */
 double forecast_backlog_cost(const struct node_queue *node);
@@ -19,6 +19,10 @@ double forecast_transfer_ns(const struct node_queue *node, const struct operatio
 
 /* Whether nodes are queueing for panels from the coordinator. */
 bool forecast_is_link_full(const struct panel_network *network);
+
+/* If many nodes are late, the cluster is overloaded, and repeating their tiles would add to that.
+ * So all waits are allowed to be this many times as long. */
+double forecast_extension(double alarms);
 
 /* When the node is late, unless it makes progress; UINT64_MAX: never.  `alarms` counts the nodes
  * that have recently been late. */

@@ -11,7 +11,6 @@
 enum {
     IDLE_CACHE_MAX = 256 << 20, /* bytes that stay only because a client might repeat an operand */
     DUE_LEN_PER_THREAD = 16 << 20,
-    DUE_LEN_MAX = 384 << 20, /* of all nodes */
     SEARCHES_PER_THREAD = 2, /* that are sent at one time, so that their bounds are recent */
     SPARE_PARTS = 8, /* in a service, one such part of the working memory is for short requests */
     TURNS = 8
@@ -209,11 +208,29 @@ static bool goes_before(const struct node_queue *queue, const struct tile_load *
            operation_cost_overtakes(load->operation_cost, older->operation_cost);
 }
 
+static bool has_unreserved(const struct node_queue *queue)
+{
+    const struct tile_load *load = LIST_FIRST(&queue->loads);
+
+    while (load && load->unreserved == 0)
+        load = LIST_NEXT(load, link);
+    return load != NULL;
+}
+
+static bool is_only_operation(const struct assignment *assignment)
+{
+    return assignment->load->count == assignment->queue->count;
+}
+
 static struct assignment *next_to_reserve(const struct node_queue *queue)
 {
     struct assignment *one, *best = NULL;
 
+    if (!has_unreserved(queue))
+        return NULL;
     TAILQ_FOREACH (one, &queue->assignments, link) {
+        if (best && is_only_operation(best) && (best->reserved == 0 || one->region != best->region))
+            break;
         if (!is_running(one) || one->reserved == one->slices)
             continue;
         if (!best || goes_before(queue, one->load, best->load) ||
@@ -280,11 +297,14 @@ static bool reserve_slice(struct node_queue *queue, struct assignment *assignmen
 }
 
 /* Short tiles, as of a few queries, must also cover the round trip. */
-static double searches_max(const struct node_queue *queue, const struct assignment *assignment)
+static bool has_enough_searches(const struct node_queue *queue, const struct tile_load *load)
 {
-    const double tile_ns = block_cost(&assignment->tile.block) / queue->speed.blas.now;
+    if (!dispatch_op_of(&load->block)->is_adaptive || load->is_quick)
+        return false;
+    const double tile_ns = (double)load->slice_cost / queue->speed.blas.now;
+    const double per_thread = SEARCHES_PER_THREAD + floor((double)queue->supply.rtt_ns / tile_ns);
 
-    return queue->threads * (SEARCHES_PER_THREAD + floor((double)queue->supply.rtt_ns / tile_ns));
+    return load->due >= queue->threads * per_thread;
 }
 
 /* A long operation can use up the limits on results.  A much shorter one still gets a tile for each
@@ -308,10 +328,9 @@ static bool can_send_slice(const struct node_queue *queue, const struct assignme
     if (assignment->sent + 1 < assignment->slices || assignment->load->is_quick ||
         may_overtake(queue, assignment))
         return true;
-    if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= DUE_LEN_MAX)
+    if (queue->due_bytes > 0 && queue->supply.network->due_bytes >= queue->due_len_max)
         return false;
-    if (dispatch_op_of(&assignment->tile.block)->is_adaptive &&
-        assignment->load->due >= searches_max(queue, assignment))
+    if (has_enough_searches(queue, assignment->load))
         return false;
     return !queue->holds_results &&
            queue->due_bytes < (uint64_t)queue->threads * DUE_LEN_PER_THREAD;
@@ -350,6 +369,9 @@ static void send_slices(struct node_queue *queue)
     struct assignment *assignment;
 
     TAILQ_FOREACH (assignment, &queue->assignments, link) {
+        if (queue->sent_slices == queue->pending_slices ||
+            (is_only_operation(assignment) && has_enough_searches(queue, assignment->load)))
+            return;
         while (can_send_slice(queue, assignment) && bounded_tile_may_start(&assignment->bounded))
             send_slice(queue, assignment);
     }

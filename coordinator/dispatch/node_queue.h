@@ -71,6 +71,7 @@ struct node_queue {
     uint32_t sent_slices;    /* sent, and not done */
     uint64_t result_bytes;   /* of all the tiles */
     uint64_t due_bytes;      /* of those whose last slice is sent */
+    uint64_t due_len_max;    /* of all nodes together, beyond one tile each */
     bool holds_results;      /* no last slice is sent, as the coordinator is behind with storing */
 
     uint64_t progress_ns;

@@ -84,8 +84,8 @@ static double tiles_by(const struct outlook *outlook, double horizon_ns)
     return ns < outlook->first_ns ? 0 : floor(ns / outlook->each_ns);
 }
 
-static struct outlook outlook_of(const struct node_queue *node, const struct block *block,
-                                 double typical_speed)
+static struct outlook outlook_of(const struct node_queue *node, const struct operation *operation,
+                                 const struct block *block, double typical_speed)
 {
     const double noise = node->speed.only_probed ? probe_noise : measured_noise;
     const double ratio = node->speed.blas.now / typical_speed;
@@ -93,7 +93,7 @@ static struct outlook outlook_of(const struct node_queue *node, const struct blo
     const double scale =
         (ratio < noise && ratio * noise > 1 ? ratio : 1) * (1 + 1e-6 * node->member->idx);
 
-    return (struct outlook){.start_ns = scale * forecast_backlog_ns(node),
+    return (struct outlook){.start_ns = scale * forecast_backlog_ns(node, operation),
                             .first_ns = scale * forecast_block_ns(node, block),
                             .each_ns =
                                 scale * block_cost(block) / node->speed.blas.now / node->threads};
@@ -138,7 +138,7 @@ static struct region_survey survey_nodes(const struct scheduler *scheduler,
     const struct block block = operation_typical_tile(operation).block;
     const double typical_speed = typical_speed_of(scheduler, operation);
     const double tiles = (double)(operation->blocks - operation->tasks.taken);
-    const struct outlook own = outlook_of(node, &block, typical_speed);
+    const struct outlook own = outlook_of(node, operation, &block, typical_speed);
     struct outlook outlooks[MEMBERS_MAX];
     double longest_region_ns = 0, fastest_ns = (double)INFINITY;
     uint32_t count = 0;
@@ -146,7 +146,8 @@ static struct region_survey survey_nodes(const struct scheduler *scheduler,
     for (uint32_t i = 0; i < scheduler->end; i++) {
         if (!queue_can_work_on(scheduler->nodes[i], operation))
             continue;
-        const struct outlook outlook = outlook_of(scheduler->nodes[i], &block, typical_speed);
+        const struct outlook outlook =
+            outlook_of(scheduler->nodes[i], operation, &block, typical_speed);
         outlooks[count++] = outlook;
         if (outlook.each_ns < fastest_ns) {
             fastest_ns = outlook.each_ns;
@@ -172,7 +173,7 @@ uint64_t region_size(const struct scheduler *scheduler, const struct node_queue 
         *survey = survey_nodes(scheduler, node, operation);
     survey->uses_left--;
     const struct block block = operation_typical_tile(operation).block;
-    const struct outlook own = outlook_of(node, &block, survey->typical_speed);
+    const struct outlook own = outlook_of(node, operation, &block, survey->typical_speed);
     const double whole_share = tiles_by(&own, survey->horizon_ns);
     /* The time of a search's tile depends on the data, and its panels are cheap in comparison.  So
      * its regions shrink toward the end, and a node gets the next only when it is nearly done. */

@@ -10,7 +10,7 @@ enum {
      * carries while a thread of 30 GFLOP/s computes one tile, and at least a few results. */
     COST_PER_FREE_BYTE = 256,
     FREE_LEN_MIN = 4 << 20,
-    MATCH_BYTES_PER_BOUND_BYTE = 2
+    MATCH_BYTES_PER_BOUND_BYTE = 4
 };
 
 struct band {

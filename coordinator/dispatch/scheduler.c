@@ -4,6 +4,7 @@
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
+#include <coordinator/dispatch/overlap.h>
 #include <coordinator/dispatch/ranking.h>
 #include <coordinator/dispatch/region.h>
 
@@ -55,7 +56,8 @@ static struct capacity capacity_for(const struct scheduler *scheduler,
         capacity.fastest = fmax(capacity.fastest, speed);
         capacity.thread_speed = fmax(capacity.thread_speed, speed / node->threads);
         capacity.latency_ns = fmax(capacity.latency_ns, (double)node->supply.rtt_ns + OVERHEAD_NS);
-        capacity.backlog_ns += (forecast_backlog_ns(node) - capacity.backlog_ns) / capacity.nodes;
+        capacity.backlog_ns +=
+            (forecast_backlog_ns(node, operation) - capacity.backlog_ns) / capacity.nodes;
         capacity.memory = node->memory < capacity.memory ? node->memory : capacity.memory;
     }
     if (capacity.speed <= 0) { /* local work and both ends of the transfers take the nodes' cores */
@@ -101,7 +103,7 @@ static double finish_ns(const struct node_queue *node, const struct operation *o
     const bool is_only =
         operation->blocks == 1 && !dispatch_op_of(&operation->block)->is_interactive;
 
-    return forecast_backlog_ns(node) + forecast_block_ns(node, &tile->block) +
+    return forecast_backlog_ns(node, operation) + forecast_block_ns(node, &tile->block) +
            (is_only ? forecast_transfer_ns(node, operation, tile) : 0);
 }
 
@@ -132,6 +134,7 @@ static bool open_ranking(const struct scheduler *scheduler, struct operation *op
     }
     for (uint32_t i = 0; i < scheduler->end; i++)
         ranking_set(operation->ranking, i, standing_of(scheduler->nodes[i], operation));
+    overlap_order_tiles(scheduler, operation, ranking_total(operation->ranking).speed);
     return true;
 }
 
@@ -182,6 +185,9 @@ enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct opera
         struct node_queue *node = scheduler->nodes[all.best];
         struct standing own = standing_of(node, operation);
         const bool is_due = own.fitness == all.fitness && !isinf(own.best_ns);
+
+        if (is_due && overlap_delays_region(scheduler, node, operation, all.speed))
+            return SCHEDULER_WAIT;
         const uint64_t count = is_due ? region_size(scheduler, node, operation) : 0;
 
         if (is_due && (count > 0 || node->count == 0)) {

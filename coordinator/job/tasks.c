@@ -14,7 +14,25 @@ bool tasks_open(struct tasks *tasks, uint64_t count)
 void tasks_close(struct tasks *tasks)
 {
     free(tasks->all);
+    free(tasks->runs);
     *tasks = (struct tasks){.all = NULL};
+}
+
+static int compare_runs(const void *a, const void *b)
+{
+    const struct task_run *left = a, *right = b;
+    const int by_rank = (left->rank > right->rank) - (left->rank < right->rank);
+
+    return by_rank != 0 ? by_rank : (left->first > right->first) - (left->first < right->first);
+}
+
+void tasks_set_order(struct tasks *tasks, struct task_run *runs, uint64_t count)
+{
+    qsort(runs, count, sizeof *runs, compare_runs);
+    free(tasks->runs);
+    tasks->runs = runs;
+    tasks->runs_count = count;
+    tasks->first_run = 0;
 }
 
 bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx)
@@ -27,6 +45,16 @@ bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx)
 
 bool tasks_peek(struct tasks *tasks, uint64_t *idx)
 {
+    for (; tasks->first_run < tasks->runs_count; tasks->first_run++) {
+        const struct task_run *run = &tasks->runs[tasks->first_run];
+
+        for (uint64_t i = run->first; i < run->end; i++) {
+            if (tasks_is_free(tasks, i)) {
+                *idx = i;
+                return true;
+            }
+        }
+    }
     for (; tasks->first_free < tasks->count; tasks->first_free++) {
         if (tasks_is_free(tasks, tasks->first_free)) {
             *idx = tasks->first_free;
@@ -67,6 +95,7 @@ void tasks_reopen(struct tasks *tasks, uint64_t idx)
     if (idx < tasks->first_open)
         tasks->first_open = idx;
     tasks->first_free = tasks->first_open;
+    tasks->first_run = 0;
 }
 
 bool tasks_take_copy(struct tasks *tasks, uint32_t holder, uint64_t *idx)
@@ -114,4 +143,5 @@ void tasks_requeue(struct tasks *tasks, uint32_t holder)
     for (uint64_t i = tasks->first_open; i < tasks->held_end; i++)
         tasks->repeated += release(tasks, i, holder) && tasks_is_free(tasks, i);
     tasks->first_free = tasks->first_open;
+    tasks->first_run = 0;
 }

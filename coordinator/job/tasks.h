@@ -13,6 +13,12 @@
 
 enum { TASK_COPIES = 2 };
 
+/* The tasks from `first` to `end` - 1. */
+struct task_run {
+    uint64_t first, end;
+    double rank;
+};
+
 struct tasks {
     struct task {
         bool done;
@@ -24,11 +30,18 @@ struct tasks {
     uint64_t first_free; /* all before it are done or held */
     uint64_t held_end;   /* none from here on has ever been held */
     uint64_t repeated;   /* tasks requeued or copied */
+
+    struct task_run *runs; /* NULL: tasks are handed out by their numbers */
+    uint64_t runs_count;
+    uint64_t first_run; /* those before it have no free task */
 };
 
 /* Replaces the tasks, if any, by `count` new ones.  false: out of memory. */
 bool tasks_open(struct tasks *tasks, uint64_t count);
 void tasks_close(struct tasks *tasks);
+
+/* Hands out these runs first, by rising rank.  It takes over the array. */
+void tasks_set_order(struct tasks *tasks, struct task_run *runs, uint64_t count);
 
 /* A task that no member holds; false: there is none. */
 bool tasks_take(struct tasks *tasks, uint32_t holder, uint64_t *idx);

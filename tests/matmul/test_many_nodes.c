@@ -73,7 +73,7 @@ END_TEST
 START_TEST(many_nodes__are_not_slower_when_the_link_is_the_limit)
 {
     const struct block blocks[] = {search_of(60000, 64),
-                                   {.batch = 1, .m = 4096, .n = 4096, .k = 2048}};
+                                   {.batch = 1, .m = 8192, .n = 8192, .k = 2048}};
     double best_s = (double)INFINITY;
 
     for (uint32_t nodes = 1; nodes <= 256; nodes *= 4) {
