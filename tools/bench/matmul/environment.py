@@ -10,6 +10,7 @@ ROOT = Path(__file__).resolve().parents[3]
 sys.dont_write_bytecode = True
 sys.path[1:1] = [str(ROOT / part) for part in ("tools/bench/common", "tools/netem", "python")]
 os.environ.update(OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1")
+os.environ.setdefault("GRADWIRE_LOCAL_OPERANDS", "off")  # the emulated machines share one file system
 import links  # noqa: E402
 from machines import RunFailed  # noqa: E402
 
