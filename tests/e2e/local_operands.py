@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from brute_force import BruteForce
 from matrix_files import Files
 
 from gradwire import BIN, NODE, finish, free_port, main, wait_for
@@ -23,8 +22,10 @@ class Cluster(Files):
         self.save(x=CORPUS)
         (self.path / "data").mkdir()
 
-    def run_job(self, words: str, *, nodes: int = 1, hides: bool = False, program: Path = NODE, **variables: str) -> None:
-        """With `hides`, x.npy leaves its path once the coordinator has opened it, as if it were on a different machine."""
+    def run_job(
+        self, words: str, *, nodes: int = 1, hides: bool = False, program: Path = NODE, **variables: str
+    ) -> None:
+        """With `hides`, x.npy leaves its path once the coordinator has opened it, so the nodes cannot find it."""
         address = f"127.0.0.1:{free_port()}"
         run = self.coordinator(*words.split(), "--json", "--nodes", nodes, "--listen", address)
         if hides:
@@ -32,7 +33,8 @@ class Cluster(Files):
             (self.path / "x.npy").rename(self.path / "hidden")
         options = ("--join", address, "--bind", "127.0.0.1", "--threads", 1, "--data", "data")
         started = [
-            self.start(program, *options, env=os.environ | {"GRADWIRE_CACHE": f"cache{i}"} | variables) for i in range(nodes)
+            self.start(program, *options, env=os.environ | {"GRADWIRE_CACHE": f"cache{i}"} | variables)
+            for i in range(nodes)
         ]
         self.report = json.loads(finish(run)[0])
         self.node_log = "".join(finish(node)[1] for node in started)
@@ -44,8 +46,9 @@ class Cluster(Files):
         queries = RANDOM.standard_normal((count, CORPUS.shape[1]), dtype=np.float32)
         self.save(q=queries)
         self.run_job("nearest q.npy x.npy --top 3 --metric dot -o out.npz", **keys)
+        scores = queries.astype(np.float64) @ np.load(self.path / "x.npy").T
         with np.load(self.path / "out.npz") as result:
-            BruteForce("dot", queries, np.load(self.path / "x.npy"), step=1).check_top(dict(result), 3, False)
+            assert (result["indices"] == np.argsort(-scores)[:, :3]).all()
         return self.report["bytes_moved"] / CORPUS.nbytes
 
     def cached(self) -> list[Path]:
@@ -99,7 +102,12 @@ def cache_settings() -> None:
 def layouts() -> None:
     with Cluster() as place:
         values = RANDOM.integers(-9, 9, (1500, 1100))
-        for dtype, order, is_transposed in (("i1", "C", True), (">f4", "F", False), ("f8", "F", True), ("f2", "C", False)):
+        for dtype, order, is_transposed in (
+            ("i1", "C", True),
+            (">f4", "F", False),
+            ("f8", "F", True),
+            ("f2", "C", False),
+        ):
             a = values.T if is_transposed else values
             vector = RANDOM.integers(-9, 9, a.shape[1])
             place.save(x=values.astype(dtype, order=order), v=vector.astype("f4"))

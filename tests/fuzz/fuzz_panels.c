@@ -18,7 +18,27 @@ static struct {
     struct panel_store store;
     struct panel_exchange exchange;
     struct tile_queue queue;
+    bool is_disk_ready;
 } node;
+
+static void submit(struct operand_disk *disk, struct disk_task *task)
+{
+    (void)disk;
+    task->is_right = task->hash == 0;
+}
+
+/* The node's own list serves as the disk's queue. */
+static struct disk_task *next_done(struct operand_disk *disk)
+{
+    (void)disk;
+    return node.is_disk_ready ? LIST_FIRST(&node.exchange.disk.tasks) : NULL;
+}
+
+static void abandon(struct operand_disk *disk, struct disk_task *task)
+{
+    (void)disk;
+    disk_task_free(task);
+}
 
 static void check_invariants(void)
 {
@@ -31,6 +51,7 @@ static void check_invariants(void)
             continue;
         assert(panel->received <= panel->len);
         assert(panel->users == 0 || panel->received == panel->len);
+        assert(panel->bytes || panel->received == 0);
         held += panel->len;
         incomplete += panel->received < panel->len;
         users += panel->users;
@@ -56,11 +77,12 @@ static void finish_slice(struct queued_tile *tile)
         tile_queue_remove(&node.queue, tile);
 }
 
-/* PROGRESS stands for the end of a slice on the compute thread. */
+/* PROGRESS stands for the end of a slice on the compute thread, and of the disk's tasks. */
 static const char *deliver(const struct input *input)
 {
     struct queued_tile *tile = tile_queue_find(&node.queue, input->head.step);
 
+    node.is_disk_ready = input->head.kind == MSG_PROGRESS;
     if (input->head.kind == MSG_BOUNDS)
         return bounds_store_add(&node.queue.bounds, input);
     if (input->head.kind == MSG_BLOCK)
@@ -76,7 +98,8 @@ static const char *deliver(const struct input *input)
 static bool take_message(struct fuzz_input *source)
 {
     static const enum message_kind kinds[] = {MSG_OPERAND, MSG_PULL,   MSG_CHUNK,    MSG_PEERS,
-                                              MSG_BLOCK,   MSG_CANCEL, MSG_PROGRESS, MSG_BOUNDS};
+                                              MSG_BLOCK,   MSG_CANCEL, MSG_PROGRESS, MSG_BOUNDS,
+                                              MSG_FIND,    MSG_READ,   MSG_KEEP};
     struct input input = {.kind = IN_MESSAGE};
 
     input.head.kind = kinds[fuzz_u8(source) % (sizeof kinds / sizeof *kinds)];
@@ -101,6 +124,7 @@ static bool take_message(struct fuzz_input *source)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
+    static struct operand_disk disk = {submit, next_done, abandon};
     struct fuzz_input source = {bytes, len};
 
     memset(&node, 0, sizeof node);
@@ -108,11 +132,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     node.uplink.out = &node.actions;
     node.store.limit = MEMORY;
     peering_init(&node.peering, &node.uplink);
-    panel_exchange_init(&node.exchange, &node.peering, &node.store, NULL);
+    panel_exchange_init(&node.exchange, &node.peering, &node.store, &disk);
     tile_queue_init(&node.queue);
     while (source.left > 0 && take_message(&source))
         check_invariants();
     tile_queue_close(&node.queue);
+    panel_exchange_close(&node.exchange);
     panel_store_close(&node.store);
     return 0;
 }

@@ -662,7 +662,8 @@ def service():
 
 
 def panels() -> None:
-    operand, pull, chunk, peers, block, cancel, progress, bounds = range(8)
+    operand, pull, chunk, peers, block, cancel, progress, bounds, find, read, keep = range(11)
+    position = struct.pack("<4Q", 0, 1, 16, 0)
 
     def record(kind: int, body: bytes = b"", slots: tuple[int, int] = (0, 0), aux: int = 0, length: int = 16) -> bytes:
         return struct.pack("<5BQQB", kind, 1, *slots, 0, aux, length, len(body)) + body
@@ -678,6 +679,8 @@ def panels() -> None:
         "tile": operands + slice_of_two(0) + slice_of_two(1) + 2 * record(progress) + record(operand, length=0),
         "search": operands + record(bounds, bytes(8), (0, 2)) + record(block, SEARCH + b"\0\xff", (0, 1), 0, 1)
         + record(progress),
+        "disk": record(find, struct.pack("<QQBB", 1, 2, 0, 0)) + 2 * record(read, position) + record(progress)
+        + record(keep, position),
         "cancel": operands + slice_of_two(0) + record(cancel) + operands,
         "pull": record(peers, PEERS) + record(pull, slots=(0, 2)) + 2 * record(chunk, panel_chunk(1) + bytes(16)),
         "upload": operands + record(chunk, panel_chunk(0)) + record(chunk, panel_chunk(2))})
