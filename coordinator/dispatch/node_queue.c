@@ -42,7 +42,7 @@ static uint64_t working_limit(const struct node_queue *queue, const struct opera
     const uint64_t scratch = tile_thread_len(block) * queue->threads;
     const uint64_t spare = operation->expects_others ? queue->working_memory / SPARE_PARTS : 0;
 
-    if (tile_loads_have_longer(&queue->loads, operation->cost))
+    if (tile_loads_overtaken_cost(&queue->loads, operation->cost) > 0)
         return queue->working_memory;
     return queue->working_memory - spare - (scratch < half ? scratch : half);
 }
@@ -307,15 +307,21 @@ static bool has_enough_searches(const struct node_queue *queue, const struct til
     return load->due >= queue->threads * per_thread;
 }
 
-/* A long operation can use up the limits on results.  A much shorter one still gets a tile for each
- * thread and one more, as long as its own results are being stored. */
+/* A long operation can use up the limits on results.  A much shorter one has an allowance beyond
+ * them, as long as its own results are being stored. */
 static bool may_overtake(const struct node_queue *queue, const struct assignment *assignment)
 {
     const struct operation *operation = assignment->operation;
-    const bool is_behind = queue->holds_results && operation->local_tasks > queue->threads;
+    const struct block *tile = &assignment->tile.block;
+    const double overtaken_cost = tile_loads_overtaken_cost(&queue->loads, operation->cost);
 
-    return assignment->load->due <= queue->threads && !is_behind &&
-           tile_loads_have_longer(&queue->loads, operation->cost);
+    if (overtaken_cost <= 0 || (queue->holds_results && operation->local_tasks > queue->threads))
+        return false;
+    if (queue->supply.network->due_bytes / 2 >= queue->due_len_max)
+        return assignment->load->due == 0;
+    const double due_len = (double)dispatch_op_of(tile)->due_len(operation, tile);
+    const double each = fmin(overtaken_cost / block_cost(tile), DUE_LEN_PER_THREAD / (due_len + 1));
+    return assignment->load->due <= queue->threads * fmax(each, 1);
 }
 
 static bool can_send_slice(const struct node_queue *queue, const struct assignment *assignment)

@@ -55,15 +55,19 @@ bool region_is_due(const struct node_queue *node, const struct operation *operat
     const double cost = block_cost(&operation->block);
     const struct tile_load *load;
     uint32_t count = 0, unreserved = 0;
+    double cost_left = 0;
 
     LIST_FOREACH (load, &node->loads, link) {
         if (is_quick ? load->is_quick : tile_load_is_like(load, cost)) {
             count += load->running;
             unreserved += load->unreserved;
+            cost_left += (double)load->cost_left;
         }
     }
     if (unreserved >= node->threads)
         return false;
+    if (cost_left < node->threads * tile_loads_overtaken_cost(&node->loads, cost))
+        return queue_capacity(node, operation) > 0;
     if (needs_regions(node, operation) && !dispatch_op_of(&operation->block)->is_adaptive)
         return count <= tiles_max(node, operation) && queue_capacity(node, operation) > 0;
     const uint32_t rounds = is_quick ? 1 : 2;

@@ -17,15 +17,17 @@ uint64_t tile_slice_panels_len(const struct tile *tile, struct tiling tiling)
     return panel_len(&slice.panels[BLOCK_A]) + panel_len(&slice.panels[BLOCK_B]);
 }
 
-bool tile_loads_have_longer(const struct tile_loads *loads, double operation_cost)
+double tile_loads_overtaken_cost(const struct tile_loads *loads, double operation_cost)
 {
     const struct tile_load *load;
+    uint64_t cost = 0;
 
     LIST_FOREACH (load, loads, link) {
-        if (operation_cost_overtakes(operation_cost, load->operation_cost))
-            return true;
+        if (operation_cost_overtakes(operation_cost, load->operation_cost) &&
+            load->slice_cost > cost)
+            cost = load->slice_cost;
     }
-    return false;
+    return (double)cost;
 }
 
 static struct tile_load *find_or_open(struct tile_loads *loads, const struct operation *operation)

@@ -33,8 +33,10 @@ LIST_HEAD(tile_loads, tile_load);
 uint64_t tile_slice_cost(const struct tile *tile, struct tiling tiling);
 uint64_t tile_slice_panels_len(const struct tile *tile, struct tiling tiling);
 
-/* Whether the node has tiles of an operation that one of this cost overtakes. */
-bool tile_loads_have_longer(const struct tile_loads *loads, double operation_cost);
+/* The cost of the largest slice among the operations that one of this cost overtakes, or 0 if there
+ * is none.  A thread that runs out of the shorter one's tiles starts such a slice, so it should be
+ * sent that much of them at a time. */
+double tile_loads_overtaken_cost(const struct tile_loads *loads, double operation_cost);
 
 /* Counts a new tile.  NULL: there is no memory. */
 struct tile_load *tile_load_add(struct tile_loads *loads, const struct operation *operation,
