@@ -10,6 +10,7 @@
 
 enum {
     IDLE_CACHE_MAX = 256 << 20, /* bytes that stay only because a client might repeat an operand */
+    PANELS_PART = 4, /* of the working memory, which results leave free for many threads */
     DUE_LEN_PER_THREAD = 16 << 20,
     SEARCHES_PER_THREAD = 2, /* that are sent at one time, so that their bounds are recent */
     SPARE_PARTS = 8, /* in a service, one such part of the working memory is for short requests */
@@ -148,7 +149,12 @@ uint64_t queue_capacity(const struct node_queue *queue, const struct operation *
     /* Only a model for inference, which is kept, can be larger than the working memory. */
     const bool has_large_panels = panels_len + tile_len > queue->working_memory;
     const uint64_t limit = has_large_panels ? queue->memory : queue->working_memory;
-    const uint64_t fitting = taken < limit ? (limit - taken) / tile_len : 0;
+    /* With space for the panels of only one slice, the other threads would stay idle. */
+    const double spare_slices =
+        fmin(queue->threads - 1, (double)limit / PANELS_PART / (double)panels_len);
+    const uint64_t reserved =
+        taken + (tile_len <= limit / PANELS_PART ? (uint64_t)spare_slices * panels_len : 0);
+    const uint64_t fitting = reserved < limit ? (limit - reserved) / tile_len : 0;
     return fitting < depth_left ? fitting : depth_left;
 }
 
