@@ -21,6 +21,15 @@ static void flag_unprepared(struct finding *job, int err, const struct nn_error 
                      : "install the coordinator's release of Gradwire with its dependencies");
 }
 
+/* The result of such a job, a search for example, is the same with every kernel. */
+static bool leaves_kernel_free(const struct inspector *in)
+{
+    struct block_welcome welcome;
+
+    return block_welcome_decode(&welcome, in->welcome_body, in->welcome.body_len) &&
+           welcome.needed > 0 && welcome.kernel[0] == '\0';
+}
+
 static void check_matrices(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
     struct matrix_engine engine = {.crew = NULL};
@@ -33,7 +42,7 @@ static void check_matrices(struct finding list[CHECK_COUNT], const struct inspec
                 engine.budget.matrix_len >> 20);
     if (err < 0)
         flag_unprepared(&list[CHECK_JOB], err, &error);
-    else if (engine.fingerprint != in->welcome.hash)
+    else if (engine.fingerprint != in->welcome.hash && !leaves_kernel_free(in))
         finding_flag(&list[CHECK_JOB], VERDICT_WARN,
                      "products may differ in rounding; for identical bits, use the coordinator's "
                      "type of CPU and version of OpenBLAS");
