@@ -298,6 +298,25 @@ START_TEST(gemm__bits_do_not_depend_on_place_or_company)
 }
 END_TEST
 
+/* The second reservation leaves the first copy one caller, so a few threads reach the next. */
+START_TEST(gemm__further_copies_take_more_callers_and_give_the_same_bits)
+{
+    struct job alone = {.form = 0}, jobs[16] = {{.form = 0}};
+    pthread_t threads[16];
+
+    open_here();
+    work(&alone);
+    ck_assert_uint_eq(nn_blas_reserve(272, false), 272);
+    ck_assert_uint_eq(nn_blas_reserve(1, false), 1);
+    for (int i = 0; i < 16; i++)
+        ck_assert_int_eq(pthread_create(&threads[i], NULL, work, &jobs[i]), 0);
+    for (int i = 0; i < 16; i++) {
+        ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+        ck_assert_uint_eq(jobs[i].hash, alone.hash);
+    }
+}
+END_TEST
+
 static size_t count_threads(void)
 {
     size_t count = 0;
@@ -407,6 +426,7 @@ int main(void)
 #endif
         gemm__every_form_and_odd_shape,
         gemm__bits_do_not_depend_on_place_or_company,
+        gemm__further_copies_take_more_callers_and_give_the_same_bits,
         gemm__starts_no_thread,
         thread__flushes_denormals,
         matmul__is_the_plain_product,

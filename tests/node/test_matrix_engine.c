@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include <blocks/kernel.h>
 #include <cluster/util/text.h>
 #include <node/matmul/matrix_engine.h>
 
@@ -136,11 +137,18 @@ START_TEST(engine__each_job_chooses_its_kernel_anew)
     matrix_engine_close(&engine);
     engine = open_engine(oldest, false);
     ck_assert_str_eq(nn_blas_kernel(), oldest);
+    const uint64_t of_oldest = engine.fingerprint;
     matrix_engine_close(&engine);
     engine = open_engine(_i ? "NoSuchKernel" : "", false);
     ck_assert_str_eq(nn_blas_kernel(), own);
     ck_assert_uint_eq(engine.fingerprint, fingerprint);
     matrix_engine_close(&engine);
+
+    /* A journal of 0.6.0 has a fingerprint, but not the kernel's name. */
+    uint64_t restored;
+    ck_assert_int_eq(kernel_restore("", _i ? ~of_oldest : of_oldest, false), !_i);
+    ck_assert_int_eq(tile_fingerprint(&restored), 0);
+    ck_assert_uint_eq(restored, _i ? fingerprint : of_oldest);
 }
 END_TEST
 
