@@ -211,6 +211,17 @@ static void check_memory(const struct machine *machine)
         seen.overtaken += p->donor.list[i].overtaken > 0 && p->donor.list[i].is_snapshot;
 }
 
+/* All other members of its view wait for a snapshot from its script, so none could take over. */
+static bool is_sole_holder(const struct machine *machine)
+{
+    const struct participant *p = &machine->script.participant;
+    uint32_t waiting = 0;
+
+    for (const struct outgoing *out = p->donor.list; out < p->donor.list + p->donor.count; out++)
+        waiting += out->rank < p->view.size && out->state == OUTGOING_NEEDS_SNAPSHOT;
+    return waiting + 1 == p->view.size;
+}
+
 /* In some runs, one script hangs after it has handed in a part of its gradient. */
 static void hang_in_gradient(struct machine *machine)
 {
@@ -225,8 +236,7 @@ static void hang_in_gradient(struct machine *machine)
     if (setup.hanging != machine || world.now >= machine->hung_until_ns)
         return;
     require(!script->participant.exchange.is_started || script->participant.reported.is_stalled ||
-                script->participant.view.size == 1 ||
-                world.now < script->trainer.task_ns + 15 * second,
+                is_sole_holder(machine) || world.now < script->trainer.task_ns + 15 * second,
             "a hung member holds up the group");
 }
 
