@@ -8,15 +8,18 @@
 
 enum {
     SLICE_DATAGRAMS = 16,
-    SLICE_NS = 10000000, /* on a LAN, a receiver that waits for a CPU drops for many round trips */
-    LOSSY_SLICES = 5,    /* bursts of random loss rarely hit so many in a row */
-    LOSSY = 80,          /* this and the next three are in thousandths */
+    SLICE_NS = 10000000,  /* on a LAN, a receiver that waits for a CPU drops for many round trips */
+    LOSSY_SLICES = 5,     /* bursts of random loss rarely hit so many in a row */
+    LOSSY_DATAGRAMS = 24, /* a slow path's slices are so short that fewer are lost by chance */
+    LOSSY = 80,           /* this and the next four are in thousandths */
+    VERY_LOSSY = 200,
     FLOODED = 600,
     TRIAL_GAIN = 930,
     RAISE_STEP = 10,
     FLOODED_DATAGRAMS = 32,
     TRIAL_EXPECTED = 48, /* a trial lasts until random loss would have taken so many datagrams, */
     TRIAL_ALLOWED = 18,  /* and fails with more than these: four standard deviations fewer */
+    PAUSE_SLICES = 2,    /* after a pause, these report what its full queue has dropped */
     FAILURES_MAX = 4,    /* each one quadruples the wait */
 };
 
@@ -77,7 +80,10 @@ static void end_slice(struct cc_policer *p, const struct cc_model *m, const stru
         p->lossy = (struct cc_tally){.lost_bytes = 0};
     } else {
         cc_tally_add(&p->lossy, &p->slice);
-        if (++p->lossy_count >= LOSSY_SLICES || is_flooded) {
+        const bool has_lost_many = p->lossy.lost_bytes >= LOSSY_DATAGRAMS * datagram_bytes ||
+                                   cc_tally_share(&p->lossy) >= VERY_LOSSY;
+
+        if ((++p->lossy_count >= LOSSY_SLICES && has_lost_many) || is_flooded) {
             begin_trial(p, ack->now_ns);
             return;
         }
@@ -158,6 +164,8 @@ void cc_policer_on_spurious(struct cc_policer *p, uint64_t bytes)
 void cc_policer_on_pause(struct cc_policer *p)
 {
     p->lossy_count = 0;
+    if (p->wait_count < PAUSE_SLICES)
+        p->wait_count = PAUSE_SLICES;
 }
 
 uint64_t cc_policer_pacing(const struct cc_policer *p, uint64_t rate)
