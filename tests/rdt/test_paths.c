@@ -67,21 +67,21 @@ START_TEST(paths__a_gigabit_is_used_whatever_gets_lost)
 }
 END_TEST
 
-/* Single seeds scatter: the median of five counts, and none collapses. */
+/* Single seeds scatter: the median of twenty counts, and none collapses. */
 START_TEST(paths__loss_beside_jitter_is_no_congestion)
 {
     const struct path path = {
         "rate=1gbit,delay=500us,queue=625k,loss=5%,jitter=2ms", 1e9, 0.05, 0.97, 0, 0.01};
     unsigned good = 0;
 
-    for (unsigned i = 0; i < 5; i++) {
+    for (unsigned i = 0; i < 20; i++) {
         double share;
 
         measure(&path, suite_seed(i), &share);
         ck_assert_msg(share >= 0.5, "seed %u: %.1f %%", i, 100 * share);
         good += share >= path.least;
     }
-    ck_assert_uint_ge(good, 3);
+    ck_assert_uint_ge(good, 10);
 }
 END_TEST
 
