@@ -18,6 +18,7 @@ enum {
     INLINE_HASH_MAX = 1 << 20, /* bytes; quicker than waking a thread */
     CAPACITY_WAIT_NS = 1000000000,
     LARGE_WAIT_FACTOR = 5, /* the regions of a large product are costly to correct */
+    WOKEN_PER_TICK = 128,  /* nodes, in turn, to catch what only time has changed */
     FALSE_ALARMS_MAX = 7,
     DUE_LEN_MAX = 384 << 20,        /* of results that all nodes together have been asked for */
     UNSTORED_LEN_MAX = 64 << 20,    /* of results that wait for the disk or the check */
@@ -37,7 +38,7 @@ struct dispatcher {
     uint64_t submitted;
     struct local_queue waiting[LOCAL_KINDS], returned;
     uint32_t running[LOCAL_KINDS];
-    uint64_t unstored_bytes, ticked_ns;
+    uint64_t unstored_bytes, ticked_ns, ticks;
     bool changed;          /* there may be work to hand out */
     bool has_held_results; /* some nodes may be waiting for unstored_bytes to fall */
     bool has_warned_of_kernel;
@@ -438,7 +439,6 @@ static void reinstate(struct dispatcher *d, struct node_queue *node)
 
 static void wake_nodes(struct dispatcher *d)
 {
-    d->late_ns = UINT64_MAX; /* each of them lowers it again */
     for (uint32_t i = 0; i < d->scheduler.end; i++)
         if (d->scheduler.nodes[i])
             panel_supply_wake(&d->scheduler.nodes[i]->supply);
@@ -456,6 +456,14 @@ static void watch_node(struct dispatcher *d, struct node_queue *node)
     } else if (deadline < d->late_ns) {
         d->late_ns = deadline;
     }
+}
+
+static void watch_nodes(struct dispatcher *d)
+{
+    d->late_ns = UINT64_MAX;
+    for (uint32_t i = 0; i < d->scheduler.end; i++)
+        if (d->scheduler.nodes[i])
+            watch_node(d, d->scheduler.nodes[i]);
 }
 
 static void rank_node(struct dispatcher *d, uint32_t idx)
@@ -500,7 +508,7 @@ static void on_advance(void *job)
     struct dispatcher *d = job;
 
     if (d->life.members.now >= d->late_ns)
-        wake_nodes(d);
+        watch_nodes(d);
     if (!has_news(d))
         return;
     d->changed = false;
@@ -540,6 +548,9 @@ static void tick_node(struct dispatcher *d, struct node_queue *node)
     panel_supply_watch(&node->supply, node->sent_slices == 0);
     if (node->count == 0 && !d->first)
         queue_trim(node);
+    const uint32_t period = (d->scheduler.end + WOKEN_PER_TICK - 1) / WOKEN_PER_TICK;
+    if ((d->ticks + node->member->idx) % period == 0)
+        panel_supply_wake(&node->supply);
 }
 
 static void on_tick(void *job)
@@ -554,7 +565,7 @@ static void on_tick(void *job)
     d->ticked_ns = d->life.members.now;
     for (struct operation *operation = d->first; operation; operation = operation->next)
         balance_move_tiles(&d->scheduler, operation);
-    wake_nodes(d);
+    d->ticks++;
     speed_recover(&d->scheduler.local);
     rate_recover(&d->scheduler.network.link.rate);
     d->changed = true;

@@ -7,7 +7,6 @@
 
 #include <math.h>
 #include <stdlib.h>
-#include <sys/param.h>
 
 enum {
     RUN_TILES = 64,      /* that stay together, so that regions remain compact */
@@ -40,7 +39,7 @@ void overlap_order_tiles(const struct scheduler *scheduler, struct operation *op
 {
     const struct block *block = &operation->block;
     const double sending_ns = link_transfer_ns(&scheduler->network.link, operands_len(block));
-    const uint64_t count = howmany(operation->blocks, RUN_TILES);
+    const uint64_t count = (operation->blocks + RUN_TILES - 1) / RUN_TILES;
 
     if (operation->tasks.runs || !block->symmetric || !dispatch_op_of(block)->is_adaptive ||
         sending_ns * speed < sending_share_min * block_cost(block))

@@ -3,7 +3,6 @@
 
 #include <math.h>
 #include <stdlib.h>
-#include <sys/param.h>
 
 enum {
     /* The expected bytes that may be in flight whatever the windows are: what a gigabit link
@@ -31,7 +30,7 @@ bool row_bounds_open(struct operation *operation)
 {
     const struct block first = operation_tile(operation, 0).block;
     const struct block typical = operation_typical_tile(operation).block;
-    const uint64_t count = howmany(operation->block.m, operation->tiling.m);
+    const uint64_t count = (operation->block.m + operation->tiling.m - 1) / operation->tiling.m;
 
     if (matches_bounds_count(&first) == 0)
         return true;
@@ -76,12 +75,12 @@ struct bounded_tile bounded_tile_of(struct row_bounds *bounds, uint64_t idx,
 /* The part of K matches for each row that the band's next tile is expected to return. */
 static double yield_of(const struct band *band)
 {
-    return band ? 1 / (double)MAX(band->merged, 1) : 0;
+    return band ? 1 / fmax(band->merged, 1) : 0;
 }
 
 static uint32_t window_of(const struct band *band)
 {
-    return MAX(band->merged, 1);
+    return band->merged > 0 ? band->merged : 1;
 }
 
 /* The band for which the tile must wait, or NULL. */
@@ -202,7 +201,8 @@ static void send_bounds(const struct bounded_tile *tile, struct message head, ui
     struct members *members = tile->node->network->members;
 
     for (; head.aux < head.count; head.aux += MATCH_BOUNDS_PART) {
-        const size_t count = MIN(head.count - head.aux, MATCH_BOUNDS_PART);
+        const size_t left = head.count - head.aux;
+        const size_t count = left < MATCH_BOUNDS_PART ? left : MATCH_BOUNDS_PART;
         struct action *action = member_send(members, tile->node->member, head);
         void *body = actions_new_body(members->out, action, count * sizeof(float));
 
@@ -217,7 +217,8 @@ static uint8_t supply_band(const struct bounded_tile *tile, const struct band *b
 {
     const struct operation *operation = tile->bounds->operation;
     const uint64_t first_row = (uint64_t)(band - tile->bounds->bands) * operation->tiling.m;
-    const uint32_t rows = (uint32_t)MIN(operation->tiling.m, operation->block.m - first_row);
+    const uint32_t rows =
+        (uint32_t)fmin((double)operation->tiling.m, (double)(operation->block.m - first_row));
     struct held_band *slot = slot_for(held, operation->serial, first_row);
     const uint8_t number = (uint8_t)(slot - held->slots);
 

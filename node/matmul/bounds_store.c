@@ -4,7 +4,6 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 
 void bounds_store_close(struct bounds_store *store)
 {
@@ -16,10 +15,11 @@ const char *bounds_store_add(struct bounds_store *store, const struct input *inp
 {
     static const char unexpected[] = "received unexpected bounds";
     const struct message *head = &input->head;
+    const uint64_t left = head->count - head->aux;
 
     if (head->first >= MATCH_BOUNDS_SLOTS || head->count > MATCHES_MAX ||
         head->aux >= head->count ||
-        input->body_len != MIN(head->count - head->aux, MATCH_BOUNDS_PART) * sizeof(float))
+        input->body_len != (left < MATCH_BOUNDS_PART ? left : MATCH_BOUNDS_PART) * sizeof(float))
         return unexpected;
     struct stored_bounds *slot = &store->slots[head->first];
     if (head->aux == 0) {
