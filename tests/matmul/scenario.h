@@ -83,13 +83,14 @@ struct fault_plan {
 struct scenario {
     uint64_t seed;
     bool is_service, check;
-    bool resumes;                /* a new coordinator follows one that was stopped or killed */
-    uint32_t missing_nodes;      /* the coordinator waits for this many more than start */
-    uint64_t wait_ns;            /* for nodes */
-    uint32_t threads;            /* of the coordinator */
-    double cost_ns;              /* likewise */
-    uint64_t io_ns;              /* the longest that a task waits for a matrix_io */
-    double jitter;               /* a node's job takes up to this fraction longer */
+    bool resumes;           /* a new coordinator follows one that was stopped or killed */
+    uint32_t missing_nodes; /* the coordinator waits for this many more than start */
+    uint64_t wait_ns;       /* for nodes */
+    uint32_t threads;       /* of the coordinator */
+    double cost_ns;         /* likewise */
+    uint64_t io_ns;         /* the longest that a task waits for a matrix_io */
+    uint64_t starved_ns;    /* once the work has begun, a process waits up to this for each turn */
+    double jitter;          /* a node's job takes up to this fraction longer */
     struct rdt_link_config link; /* from each machine to the switch, and back */
     uint32_t nodes_count, requests_count, faults_count;
     struct node_plan nodes[SCENARIO_NODES_MAX];

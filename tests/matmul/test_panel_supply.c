@@ -124,6 +124,15 @@ START_TEST(supply__idle_nodes_disconnect_until_they_need_each_other)
 }
 END_TEST
 
+/* The nodes need the operands twelve times in all. */
+START_TEST(supply__starved_nodes_keep_passing_panels_on)
+{
+    set_square_product(48);
+    scenario.starved_ns = 600 * millisecond;
+    ck_assert_double_le(run().sent, 2);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("supply");
@@ -136,6 +145,7 @@ int main(void)
     tcase_add_test(tcase, supply__operands_leave_once_for_more_nodes_than_one_can_have_as_peers);
     tcase_add_test(tcase, supply__isolated_nodes_do_not_wait_for_each_other);
     tcase_add_test(tcase, supply__idle_nodes_disconnect_until_they_need_each_other);
+    tcase_add_test(tcase, supply__starved_nodes_keep_passing_panels_on);
     tcase_set_timeout(tcase, 3000);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);

@@ -505,6 +505,17 @@ static uint64_t turn_ns(const struct machine *machine)
     return MAX(MIN(arrival_ns, machine->due_ns), machine->paused_until_ns);
 }
 
+static void wait_for_cpu(struct machine *machine)
+{
+    if (world.scenario->starved_ns == 0 || dispatcher_status(world.dispatcher).begun_ns == 0)
+        return;
+    const uint64_t wait_ns = random_below(&world.random, world.scenario->starved_ns);
+
+    machine->paused_until_ns = world.now + wait_ns;
+    machine->member.watch.stalled_ns += wait_ns;
+    machine->may_be_lost = true;
+}
+
 static void take_turn(struct machine *machine)
 {
     struct sim_member *member = &machine->member;
@@ -519,6 +530,7 @@ static void take_turn(struct machine *machine)
     member_turn(member, world.now);
     require(!member->watch.fault, "%s: %s", machine->name, member->watch.fault);
     network_send(&world.network, port_of(machine), member->ep, world.now);
+    wait_for_cpu(machine);
     if (member_is_done(member, world.now))
         member_end(member);
     else
