@@ -3,7 +3,11 @@
 
 #include <assert.h>
 #include <stdlib.h>
-#include <sys/param.h>
+
+static uint64_t max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
 
 uint64_t tile_slice_cost(const struct tile *tile, struct tiling tiling)
 {
@@ -59,9 +63,9 @@ struct tile_load *tile_load_add(struct tile_loads *loads, const struct operation
 
     if (!load)
         return NULL;
-    load->slices = MAX(load->slices, slices);
-    load->slice_cost = MAX(load->slice_cost, slice_cost);
-    load->slice_panels_len = MAX(load->slice_panels_len, panels_len);
+    load->slices = max(load->slices, slices);
+    load->slice_cost = max(load->slice_cost, slice_cost);
+    load->slice_panels_len = max(load->slice_panels_len, panels_len);
     load->count++;
     load->running++;
     load->unreserved++;
