@@ -114,6 +114,18 @@ START_TEST(many_nodes__wait_for_an_overloaded_coordinator)
 }
 END_TEST
 
+/* A tile for each thread would fill the memory, and leave panels for only one slice at a time. */
+START_TEST(many_nodes__many_threads_share_little_memory)
+{
+    const struct block block = {.exact = true, .batch = 1, .m = 10240, .n = 10240, .k = 4096};
+    struct scenario scenario = model_scenario(1, 64, block);
+
+    scenario.nodes[0].memory = 192 << 20;
+    const struct model_outcome outcome = run(scenario);
+    ck_assert_double_ge(64 * outcome.alone_s / outcome.seconds, 16); /* busy threads */
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("many_nodes");
@@ -127,6 +139,7 @@ int main(void)
     tcase_add_loop_test(tcase, many_nodes__are_not_slower_when_the_link_is_the_limit, 0, 2);
     tcase_add_test(tcase, many_nodes__repeat_few_tiles_when_all_slow_down);
     tcase_add_test(tcase, many_nodes__wait_for_an_overloaded_coordinator);
+    tcase_add_test(tcase, many_nodes__many_threads_share_little_memory);
     tcase_set_timeout(tcase, 3000);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
