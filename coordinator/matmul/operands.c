@@ -11,6 +11,8 @@
 enum { ROWS, COLS };
 enum { SHAPE_TEXT_MAX = 80 };
 
+const char *const matmul_header_options[2] = {"--header-a", "--header-b"};
+
 /* As numpy.result_type(file, float32) == float64. */
 static bool needs_f64(const struct input_file *file)
 {

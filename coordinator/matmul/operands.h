@@ -21,6 +21,9 @@ struct operands {
     bool kept_first_row[2];      /* it looks like a header, but the shapes need it */
 };
 
+/* The flags that set a request's `headers`. */
+extern const char *const matmul_header_options[2];
+
 /* Reads no element of a .npy file.  A search without B has the path of A twice. */
 bool operands_open(struct operands *operands, const char *const paths[2],
                    const struct matmul_request *request, struct failure *failure);

@@ -9,8 +9,6 @@
 
 enum { OP_MUL, OP_ADD, OP_SUB, OP_AVG };
 
-const char *const matmul_header_options[2] = {"--header-a", "--header-b"};
-
 /* "X,Y": numbers whose sum is not 0. */
 static int read_weights(const char *text, double *x, double *y)
 {

@@ -32,9 +32,6 @@ struct matmul_request {
     bool transposed[2];
 };
 
-/* The flags that set `headers`. */
-extern const char *const matmul_header_options[2];
-
 bool matmul_options_read(const struct matmul_options *given, struct matmul_request *out,
                          struct failure *failure);
 

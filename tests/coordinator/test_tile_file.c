@@ -37,6 +37,7 @@ static void write_tiles(const struct tile_file *file)
 {
     size_t place = 0;
 
+    ck_assert_uint_gt(file->rows, 0);
     for (size_t row = 0, rows; row < file->matrices * file->rows; row += rows) {
         rows = smaller(file->tile_rows, file->rows - row % file->rows);
         for (size_t at = 0; at < file->row_len; at += file->tile_row_len) {
