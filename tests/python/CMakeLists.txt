@@ -43,14 +43,17 @@ set(with_torch ${with_package} tests/python/with-torch)
 gradwire_script_test(NAME python_shares_imitated LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_shares.py Files Script)
 foreach(mount smb nfs)
-  gradwire_script_test(NAME python_shares_${mount} LABELS python integration TIMEOUT 600
-    COMMAND ${with_torch} tests/e2e/guest.py env TMPDIR=/mnt/${mount} tests/python/with-torch
-      tests/python/test_shares.py)
-  gradwire_script_test(NAME python_shares_${mount}_checkpoints LABELS python integration TIMEOUT 600
-    COMMAND ${with_torch} tests/e2e/guest.py env -C tests/python TMPDIR=/mnt/${mount} ./with-torch -m unittest
-      test_elastic.Alone.test_the_same_command_resumes_after_sigterm
-      test_split.Failures.test_sigterm_stops_all_ranks_and_one_resumes)
+  gradwire_script_test(NAME python_shares_${mount} LABELS python integration TIMEOUT 400
+    COMMAND ${with_package} python3 tests/e2e/guest.py env TMPDIR=/mnt/${mount}
+      python3 tests/python/test_shares.py Files Script)
 endforeach()
+# In the guest, a process with PyTorch needs more mappings than the host allows by default.
+gradwire_script_test(NAME python_shares_finetune LABELS python integration TIMEOUT 400
+  COMMAND ${with_torch} tests/python/test_shares.py Finetune)
+gradwire_script_test(NAME python_shares_checkpoints LABELS python integration TIMEOUT 400
+  COMMAND ${with_package} env -C tests/python LD_PRELOAD=${PROJECT_BINARY_DIR}/bin-tests/imitated_share.so
+    ./with-torch -m unittest test_elastic.Alone.test_the_same_command_resumes_after_sigterm
+    test_split.Failures.test_sigterm_stops_all_ranks_and_one_resumes)
 
 # torch_test(NAME [FILE file] [ARGS a...] LABELS l...) registers test_NAME.py as python_NAME.
 function(torch_test name)
