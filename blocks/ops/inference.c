@@ -14,4 +14,5 @@ const struct tile_op tile_op_inference = {
     .compute = infer,
     .failure = "cannot build the coordinator's model",
     .answers_singly = true,
+    .quick_rows = INFERENCE_BATCH,
 };

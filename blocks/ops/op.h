@@ -18,6 +18,8 @@ struct tile_op {
 
     /* A thread takes one tile at a time, however small, so that no answer waits for a later one. */
     bool answers_singly;
+    uint64_t quick_rows; /* one pass takes this many, so they count as quick whatever they cost */
+    bool depends_on_kernel; /* the bits vary with the BLAS kernel and with the strides */
 
     /* The bytes that a thread needs beside the panels and C.  NULL: too few to plan for. */
     size_t (*thread_len)(const struct block *block);

@@ -126,4 +126,4 @@ static bool multiply(struct tile_context *context, const struct tile *tile,
 }
 
 const struct tile_op tile_op_product = {
-    .compute = multiply, .calls_blas = true, .can_use_device = true};
+    .compute = multiply, .depends_on_kernel = true, .calls_blas = true, .can_use_device = true};

@@ -764,7 +764,7 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     d->scheduler.end = members->end;
     if (!d->config.is_service && d->first)
         node_disk_open(&node->supply.disk, &d->scheduler.network.disks, member, d->first);
-    if (differs && (d->config.is_service || dispatch_op_of(&d->first->block)->depends_on_kernel)) {
+    if (differs && (d->config.is_service || tile_op_of(&d->first->block)->depends_on_kernel)) {
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"its BLAS kernel rounds differently; the "
                       "low-order bits of the result may differ between runs\"",

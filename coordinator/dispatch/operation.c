@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/operation.h>
 
-#include <coordinator/dispatch/ops/op.h>
+#include <blocks/ops/op.h>
 #include <nn/nn.h>
 
 enum { QUICK_COST = 1 << 26 };
@@ -104,5 +104,5 @@ bool operation_is_quick(const struct operation *operation)
 {
     const struct block *block = &operation->block;
 
-    return block->m <= dispatch_op_of(block)->quick_rows || block_cost(block) < QUICK_COST;
+    return block->m <= tile_op_of(block)->quick_rows || block_cost(block) < QUICK_COST;
 }

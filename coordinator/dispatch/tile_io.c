@@ -2,7 +2,7 @@
 #include <coordinator/dispatch/tile_io.h>
 
 #include <blocks/elements.h>
-#include <coordinator/dispatch/ops/op.h>
+#include <blocks/ops/op.h>
 
 #include <stdlib.h>
 #include <string.h>
@@ -89,8 +89,7 @@ static bool needs_buffer(const struct matrix_io *matrix, const struct tile *tile
                          enum block_side side)
 {
     const bool has_gaps = tile->panels[side].stride != tile->panels[side].row_len;
-    const bool strides_matter =
-        tile->block.exact && dispatch_op_of(&tile->block)->depends_on_kernel;
+    const bool strides_matter = tile->block.exact && tile_op_of(&tile->block)->depends_on_kernel;
 
     return matrix->context || (strides_matter && has_gaps);
 }

@@ -2,11 +2,11 @@
 #include <coordinator/matmul/earlier_work.h>
 
 #include <blocks/kernel.h>
+#include <blocks/ops/op.h>
 #include <blocks/tile_compute.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
-#include <coordinator/dispatch/ops/op.h>
 #include <coordinator/matmul/ops/op.h>
 #include <coordinator/store/text_file.h>
 
@@ -29,7 +29,7 @@ struct description {
 /* Sums, and products with only_gemm, have the hash that release 0.5.0 gave them. */
 static uint64_t hash_options(const struct matmul_request *request, const struct block *block)
 {
-    const double options[] = {dispatch_op_of(block)->depends_on_kernel,
+    const double options[] = {tile_op_of(block)->depends_on_kernel,
                               request->weights[0],
                               request->weights[1],
                               request->transposed[0],
@@ -82,7 +82,7 @@ static bool plan(struct earlier_work *work, const struct block *block, struct ti
         head->inputs[i] = input_file_identity(file);
         work->digests.inputs[i] = (struct input_digest){.file_len = (uint64_t)file->opened.st_size};
     }
-    if (dispatch_op_of(block)->depends_on_kernel) {
+    if (tile_op_of(block)->depends_on_kernel) {
         err =
             block->only_gemm ? nn_product_fingerprint(&head->blas) : tile_fingerprint(&head->blas);
         text_format(work->plan.kernel, sizeof work->plan.kernel, "%s", nn_blas_kernel());
@@ -105,7 +105,7 @@ static struct block block_for(const struct earlier_work *work, const struct tile
 
     released.only_gemm = true;
     released.symmetric = false;
-    if (dispatch_op_of(&released)->depends_on_kernel &&
+    if (tile_op_of(&released)->depends_on_kernel &&
         old->options == hash_options(work->request, &released))
         return released;
     return work->operands->block;

@@ -2,9 +2,9 @@
 #include <coordinator/matmul/matmul.h>
 
 #include <blocks/kernel.h>
+#include <blocks/ops/op.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/block_plan.h>
-#include <coordinator/dispatch/ops/op.h>
 #include <coordinator/matmul/ops/op.h>
 #include <coordinator/matmul/output_file.h>
 #include <coordinator/serve/dispatch_budget.h>
@@ -293,7 +293,7 @@ bool matmul_run(struct matmul *matmul, struct standalone *nodes)
         .progress = &matmul->progress,
         .monitor = matmul->monitor,
         .budget = matmul->budget,
-        .shares_kernel = dispatch_op_of(&operation->block)->depends_on_kernel,
+        .shares_kernel = tile_op_of(&operation->block)->depends_on_kernel,
         .needed = plan_memory(&operation->block, operation->tiling),
         .context = matmul,
         .on_turn = on_turn};

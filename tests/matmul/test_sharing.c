@@ -91,12 +91,13 @@ START_TEST(sharing__shorter_requests_overtake_on_the_coordinator)
     scenario = scenario_plain(1, short_blocks[0], (struct tiling){0});
     scenario.is_service = true;
     scenario.requests_count = 3;
-    for (uint32_t i = 0; i < scenario.requests_count; i++)
+    for (uint32_t i = 0; i < scenario.requests_count; i++) {
         scenario.requests[i] = (struct request_plan){
             .block = {.batch = 1, .m = orders[i], .n = orders[i], .k = orders[i]},
             .where = OPERATION_LOCAL,
             .skips_arithmetic = true,
             .start_ns = second + 200 * millisecond * i};
+    }
     time_of_last_request();
     ck_assert_uint_lt(outcome.requests[2].end_ns, outcome.requests[1].end_ns);
     ck_assert_uint_lt(outcome.requests[1].end_ns, outcome.requests[0].end_ns);

@@ -52,7 +52,6 @@ const struct dispatch_op dispatch_op_inference = {
     .due_len = dense_due_len,
     .region_tiles = dense_region_tiles,
     .runs_model = true,
-    .quick_rows = INFERENCE_BATCH,
     .is_interactive = true,
     .merges_by_copy = true,
     .compute = dense_compute,

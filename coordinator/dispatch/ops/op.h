@@ -31,8 +31,7 @@ struct dispatch_op {
     size_t (*due_len)(const struct operation *operation, const struct block *tile);
     /* How many tiles like this one form a region that takes `len` bytes of a node. */
     double (*region_tiles)(const struct operation *operation, const struct block *tile, double len);
-    bool runs_model;     /* its speed is measured apart from that of BLAS */
-    uint64_t quick_rows; /* up to this many rows count as quick, whatever they cost */
+    bool runs_model; /* its speed is measured apart from that of BLAS */
 
     /* ---------- scheduling and transfer ---------- */
 
@@ -42,7 +41,6 @@ struct dispatch_op {
     /* Latency matters more than repeated work.  So it waits for neither a late node nor a peer's
      * panel, and does not prefer a node for having its operands. */
     bool is_interactive;
-    bool depends_on_kernel; /* the bits vary with the BLAS kernel and with the strides */
 
     /* ---------- computing, checking and merging ---------- */
 

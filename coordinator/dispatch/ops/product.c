@@ -197,7 +197,6 @@ const struct dispatch_op dispatch_op_product = {
     .returned_len = dense_returned_len,
     .due_len = dense_due_len,
     .region_tiles = dense_region_tiles,
-    .depends_on_kernel = true,
     .can_check = true,
     .merges_by_copy = true,
     .compute = dense_compute,
