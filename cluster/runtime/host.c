@@ -365,13 +365,14 @@ int host_open(struct host **out, const struct host_config *config, const struct 
     if (err) {
         int saved = errno;
 
-        if (config->why && err == RDT_ENOMEM && !host->ep && host->ep_len > 0)
+        if (config->why && err == RDT_ENOMEM && !host->ep && host->ep_len > 0) {
             snprintf(config->why, config->why_cap,
                      "out of memory: the transport needs %zu MiB of address space (see ulimit -v)",
                      (host->ep_len >> 20) + 1);
-        else if (config->why && host->uring) /* else the driver has said it */
+        } else if (config->why && host->uring) { /* else the driver has said it */
             snprintf(config->why, config->why_cap, "%s",
                      err == RDT_ESYS ? strerror(saved) : rdt_strerror(err));
+        }
         host_free(host);
         errno = saved;
         return err;

@@ -81,11 +81,12 @@ START_TEST(engine__device_and_threads_compute_each_row_once_with_any_share)
         for (int slice = 0; slice < 2; slice++) {
             const double share = (slice ? 10 - tenths : tenths) / 10.0;
 
-            for (size_t i = 0; i < TASKS; i++)
+            for (size_t i = 0; i < TASKS; i++) {
                 tasks[i] = (struct matrix_task){.block = block,
                                                 .data = {.operands = {a, a}, .c = c[i]},
                                                 .adds = slice == 1,
                                                 .continues = slice == 0};
+            }
             engine.shares[0] = (struct device_share){{1 - share, share}};
             device_rows = 0;
             ck_assert(matrix_engine_run(&engine, tasks, TASKS));

@@ -409,6 +409,7 @@ static bool add_copy(void)
 
     if (load_kernel(&lib, blas->kernel, &error) < 0)
         return false;
+    assert(lib.handle != NULL);
     if (strcmp(config_of(lib.handle), config_of(blas->handle)) != 0) {
         dlclose(lib.handle);
         close(lib.fd);
