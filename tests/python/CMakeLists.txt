@@ -47,13 +47,11 @@ foreach(mount smb nfs)
     COMMAND ${with_package} python3 tests/e2e/guest.py env TMPDIR=/mnt/${mount}
       python3 tests/python/test_shares.py Files Script)
 endforeach()
-# In the guest, a process with PyTorch needs more mappings than the host allows by default.
+# In the guest, a process with transformers exceeds what the host can map.
 gradwire_script_test(NAME python_shares_finetune LABELS python integration TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_shares.py Finetune)
 gradwire_script_test(NAME python_shares_checkpoints LABELS python integration TIMEOUT 400
-  COMMAND ${with_package} env -C tests/python LD_PRELOAD=${PROJECT_BINARY_DIR}/bin-tests/imitated_share.so
-    ./with-torch -m unittest test_elastic.Alone.test_the_same_command_resumes_after_sigterm
-    test_split.Failures.test_sigterm_stops_all_ranks_and_one_resumes)
+  COMMAND ${with_torch} tests/python/test_shares.py Checkpoints)
 
 # torch_test(NAME [FILE file] [ARGS a...] LABELS l...) registers test_NAME.py as python_NAME.
 function(torch_test name)

@@ -6,6 +6,7 @@ In the guest of tests/e2e/guest.py, $TMPDIR is a real mount. Anywhere else, a pr
 
 import os
 import signal
+import subprocess
 import sys
 import tempfile
 import threading
@@ -13,7 +14,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from join_case import LOOPBACK, JoinCase
+from join_case import LIMIT_S, LOOPBACK, JoinCase
 
 from gradwire import _eviction, _finished, _shares
 from gradwire._check._job import ARGUMENTS, OUT, write_job
@@ -28,6 +29,30 @@ print("member runs", flush=True)
 while not os.path.exists(os.path.expanduser("~/end")):
     time.sleep(0.2)
 pathlib.Path("saved.txt").write_text(pathlib.Path("data.txt").read_text())
+"""
+# It takes 8 steps, or stops itself after the second.
+TRAINING = """
+import os, signal, sys, torch
+from gradwire.torch import Elastic, Split
+torch.manual_seed(0)
+model, loss = torch.nn.Sequential(torch.nn.Linear(3, 1)), torch.nn.MSELoss()
+data = torch.utils.data.TensorDataset(torch.randn(16, 3), torch.randn(16, 1))
+def on_step(count):
+    print("step", flush=True)
+    if count == 1 and sys.argv[2] == "stop":
+        os.kill(os.getpid(), signal.SIGTERM)
+if sys.argv[1] == "Elastic":
+    with Elastic(model, torch.optim.SGD(model.parameters(), 0.1), checkpoint="saved") as run:
+        for count, (x, y) in enumerate(run.batches(data, batch=4, micro_batch=4, epochs=2)):
+            (value := loss(model(x), y)).backward()
+            run.step(value)
+            on_step(count)
+else:
+    with Split(model, loss=loss, checkpoint="saved") as run:
+        steps = run.train(data, optimizer=lambda each: torch.optim.SGD(each, 0.1), batch=4, micro_batch=4, epochs=2)
+        for count, _ in enumerate(steps):
+            on_step(count)
+        run.save("out")
 """
 
 
@@ -103,6 +128,20 @@ class Script(Case):
         self.assertEqual(len(tickets), 1)
         self.assertEqual("whoever can read that share" in host.log(), _shares.is_on_smb(self.root))
         self.assertEqual([path.read_text() for path in self.root.glob("host/out/from-*/saved.txt")], ["shipped"])
+
+
+class Checkpoints(Case):
+    def test_elastic_and_split_stop_and_resume(self) -> None:
+        for kind, result in (("Elastic", "saved/final.pt"), ("Split", "out/model.safetensors")):
+            self.write({"t.py": TRAINING}, kind)
+            home = self.root / kind
+            environment = {**os.environ, "HOME": str(home), "GRADWIRE_BIND": "127.0.0.1:0"}
+            for goal, code in (("stop", 4), ("finish", 0)):
+                words = [sys.executable, "t.py", kind, goal]
+                done = subprocess.run(words, cwd=home, env=environment, capture_output=True, timeout=LIMIT_S)
+                self.assertEqual(done.returncode, code, done.stderr)
+            self.assertIn(done.stdout.count(b"step\n"), (5, 6))  # The step after the signal may still complete.
+            self.assertTrue((home / result).exists())
 
 
 class Finetune(Case):
