@@ -14,8 +14,8 @@ from service import ROOT, Service, e2e, main
 # isort: split
 import gradwire
 
-# Equal rows tie, so every pair is scored exactly, and each tile takes several seconds.
-TIES = (96000, 512)
+# Equal rows tie, so every pair is scored exactly. With the large tiles of top=256, each takes seconds.
+TIES = (16384, 2048)
 STOP_CPU_S = 0.7
 CLIENT = f"""
 import sys, time, gradwire, numpy as np
@@ -65,7 +65,7 @@ def cancelled_futures():
         with gradwire.Cluster(service.socket) as cluster:
             kept = cluster.cache(ties)
             for process, distribute in ((node, True), (service.process, False)):
-                future = cluster.nearest_async(kept, top=3, distribute=distribute)
+                future = cluster.nearest_async(kept, kept, top=256, distribute=distribute)
                 await_work(process)
                 expect_stop(process, cancel, future)
             # Surveying these repeated rows would take many minutes, but the connection stays usable.
@@ -80,10 +80,10 @@ def cancelled_futures():
 
 def interrupted_clients():
     cases = (
-        (SURVIVES.format("cluster.nearest(ties, top=3)"), signal.SIGINT),
-        (SURVIVES.format("cluster.nearest_async(ties, top=3).result()"), signal.SIGINT),
-        ("cluster.nearest_async(ties, top=3); time.sleep(200)", signal.SIGINT),
-        ("cluster.nearest(ties, top=3)", signal.SIGKILL),
+        (SURVIVES.format("cluster.nearest(ties, ties, top=256)"), signal.SIGINT),
+        (SURVIVES.format("cluster.nearest_async(ties, ties, top=256).result()"), signal.SIGINT),
+        ("cluster.nearest_async(ties, ties, top=256); time.sleep(200)", signal.SIGINT),
+        ("cluster.nearest(ties, ties, top=256)", signal.SIGKILL),
     )
     # A test that runs in the background inherits an ignored SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -111,7 +111,7 @@ def interrupted_clients():
 def interrupted_command():
     with e2e.Place(1, 1) as place:
         np.save(place.path / "ties.npy", np.ones(TIES, "i1"))
-        search = "nearest", "ties.npy", "--top", 3, "-o", "top.npz"
+        search = "nearest", "ties.npy", "ties.npy", "--top", 256, "-o", "top.npz"
         command = place.coordinator(*search, "--listen", "127.0.0.1:0")
         node = place.node(e2e.wait_for(command, r"listening at 127.0.0.1:(\d+)")[1], "--stay")
         await_work(node, 0.8)
