@@ -46,7 +46,8 @@ bool block_ok(const struct block *block)
         return false;
     const struct shape_op *op = shape_op_of(block);
     const bool has_valid_operands = op->has_factors ? factors_ok(block) : is_plain;
-    return has_valid_operands && (!op->is_valid || op->is_valid(block));
+    const bool has_valid_top = op->has_bounds || block->search.top == 0;
+    return has_valid_operands && has_valid_top && (!op->is_valid || op->is_valid(block));
 }
 
 bool block_has_factors(const struct block *block)

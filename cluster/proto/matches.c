@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/proto/matches.h>
 
-#include <cluster/proto/ops/op.h>
-
 #include <assert.h>
 #include <float.h>
 #include <math.h>
@@ -18,7 +16,7 @@ size_t matches_rows(const struct block *block)
 
 size_t matches_bounds_count(const struct block *block)
 {
-    const bool has_bounds = shape_op_of(block)->has_bounds && block->search.top > 0;
+    const bool has_bounds = block->search.top > 0;
 
     return has_bounds ? matches_rows(block) : 0;
 }

@@ -44,6 +44,7 @@ START_TEST(product__senseless_or_unsendable_shapes_are_garbage)
         {BLOCK_COMBINE, .batch = 1, .m = 2, .n = 4, .k = 2},
         {BLOCK_COMBINE, .batch = 1, .m = 1, .n = 4, .k = BLOCK_TERMS_MAX + 1},
         {BLOCK_INFER, .batch = 1, .m = 1, .n = 4, .k = 2},
+        {BLOCK_MULTIPLY, .batch = 1, .m = 1, .n = 4, .k = 2, .search.top = 1},
     };
 
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
