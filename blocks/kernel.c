@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/kernel.h>
 
+#include <blocks/fingerprint.h>
 #include <blocks/tile_compute.h>
 #include <cluster/util/text.h>
 

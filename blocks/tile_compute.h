@@ -29,10 +29,6 @@ enum {
     TILE_PROBES = 11 /* the first few run on cold caches */
 };
 
-/* A hash that is equal on machines that compute products to the same bits.  It extends
- * nn_product_fingerprint, which covers blocks with only_gemm.  NN_ENOMEM. */
-int tile_fingerprint(uint64_t *out);
-
 /* Converts narrow operands to the type of the arithmetic, and changes the tile and the data to
  * address the copies, which last until the context widens again.  false: there is no memory. */
 bool tile_widen(struct tile_context *context, struct tile *tile, struct block_data *data);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/earlier_work.h>
 
+#include <blocks/fingerprint.h>
 #include <blocks/kernel.h>
 #include <blocks/ops/op.h>
 #include <blocks/tile_compute.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/dispatch_loop.h>
 
+#include <blocks/fingerprint.h>
 #include <cluster/util/text.h>
 
 #include <errno.h>

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/matmul/matrix_engine.h>
 
+#include <blocks/fingerprint.h>
 #include <blocks/kernel.h>
 #include <blocks/ops/op.h>
 #include <cluster/util/text.h>

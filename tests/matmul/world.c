@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "world.h"
 
+#include <blocks/fingerprint.h>
+
 #include "disk.h"
 #include "network.h"
 #include "request.h"

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include <blocks/fingerprint.h>
 #include <blocks/kernel.h>
 #include <cluster/util/text.h>
 #include <node/matmul/matrix_engine.h>

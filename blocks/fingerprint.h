@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef BLOCKS_FINGERPRINT_H
+#define BLOCKS_FINGERPRINT_H
+
+#include <stdint.h>
+
+/* A hash that is equal on machines that compute products to the same bits.  It extends
+ * nn_product_fingerprint, which covers blocks with only_gemm.  NN_ENOMEM. */
+int tile_fingerprint(uint64_t *out);
+
+#endif
