@@ -24,15 +24,13 @@ void panel_disk_close(struct panel_disk *disk)
         abandon(disk, LIST_FIRST(&disk->tasks));
 }
 
-/* Submits a copy of the task.  NULL: there is no memory, and its bytes are freed. */
+/* Submits a copy of the task, which then owns the bytes.  NULL: there is no memory. */
 static struct disk_task *submit(struct panel_disk *disk, const struct disk_task *draft)
 {
     struct disk_task *task = malloc(sizeof *task);
 
-    if (!task) {
-        free(draft->allocation);
+    if (!task)
         return NULL;
-    }
     *task = *draft;
     memcpy(task->keys, disk->keys, sizeof task->keys);
     LIST_INSERT_HEAD(&disk->tasks, task, pending);
@@ -100,9 +98,11 @@ const char *panel_disk_on_read(struct panel_disk *disk, const struct input *inpu
     task.place = (enum disk_place)input->head.aux;
     task.bytes = panel->bytes;
     task.allocation = panel->allocation;
-    panel->allocation = panel->bytes = NULL;
     panel->read = submit(disk, &task);
-    return panel->read ? NULL : no_memory;
+    if (!panel->read)
+        return no_memory;
+    panel->allocation = panel->bytes = NULL;
+    return NULL;
 }
 
 const char *panel_disk_on_keep(struct panel_disk *disk, const struct input *input)
@@ -122,6 +122,8 @@ const char *panel_disk_on_keep(struct panel_disk *disk, const struct input *inpu
     memcpy(task.bytes, panel->bytes, panel->len);
     if (submit(disk, &task))
         disk->unkept_len += panel->len;
+    else
+        free(task.allocation);
     return NULL;
 }
 
