@@ -37,7 +37,7 @@ static struct {
 
 /* ---------- the transport's statistics, in place of librdt's ---------- */
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 __typeof__(rdt_endpoint_stats) __wrap_rdt_endpoint_stats;
 __typeof__(rdt_conn_stats) __wrap_rdt_conn_stats;
 __typeof__(rdt_silence_ns) __wrap_rdt_silence_ns;
@@ -74,7 +74,7 @@ size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr
     (void)cap;
     return 0;
 }
-/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 
 /* ---------- the coordinator's files and threads ---------- */
 

@@ -311,11 +311,12 @@ static void on_computed(struct model_node *node, uint64_t busy_ns)
         tile->is_computing = false;
         if (++tile->done == tile->slices || tile->is_cancelled)
             end_tile(node, tile, busy_ns);
-        else
+        else {
             report(node, (struct message){.kind = MSG_PROGRESS,
                                           .step = tile->serial,
                                           .aux = tile->done,
                                           .busy_ns = busy_ns});
+        }
     }
 }
 
