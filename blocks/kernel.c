@@ -36,7 +36,7 @@ bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm)
     return false;
 }
 
-struct budget kernel_budget(struct machine machine, struct demand demand)
+struct budget kernel_budget(struct machine_limits machine, struct demand demand)
 {
     const bool is_limited = machine.address_space > 0;
 

@@ -19,7 +19,7 @@ bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm);
 
 /* Returns budget_for a job that calls the BLAS, and prepares the BLAS for that many callers.  A
  * change of the kernel undoes the preparation. */
-struct budget kernel_budget(struct machine machine, struct demand demand);
+struct budget kernel_budget(struct machine_limits machine, struct demand demand);
 
 /* These enclose arithmetic that calls the BLAS.  A thread beyond the budget's callers waits. */
 void kernel_enter(void);

@@ -292,7 +292,7 @@ static int configure_join(const struct node_args *args, struct worker_config *wo
 
 /* Under `ulimit -v`, half must remain for the job.  A peer without a connection counts as
  * unreachable. */
-static uint32_t connections_max(const struct machine *machine)
+static uint32_t connections_max(const struct machine_limits *machine)
 {
     uint32_t count = PEERING_CONNECTIONS_MAX;
 
@@ -307,7 +307,7 @@ static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
 {
     char reason[IMPAIR_WHY_MAX];
-    const struct machine machine = machine_here();
+    const struct machine_limits machine = machine_here();
     const char *impair = args->impair ? args->impair : args->impair_peers;
     const struct option cpu_limit = {"--cpu-limit", .number = &host->cpu_percent, .min = 1,
                                      .max = 100};

@@ -152,7 +152,7 @@ static void catch_lost_data(void)
 static void limit_heap_arenas(void)
 {
 #ifdef M_ARENA_MAX
-    const struct machine machine = machine_here();
+    const struct machine_limits machine = machine_here();
     const uint32_t arenas = budget_for(&machine, &(struct demand){.threads = 0}).heap_arenas;
 
     if (arenas > 0)

@@ -34,7 +34,7 @@ static const double read_cache_share = 0.125, results_share = 0.125;
 /* ---------- what a number of threads needs ---------- */
 
 /* The part of the machine's spare memory that this process may plan with. */
-static double share_of(const struct machine *machine, const struct demand *demand)
+static double share_of(const struct machine_limits *machine, const struct demand *demand)
 {
     if (machine->local_nodes == 0)
         return heap_share;
@@ -44,7 +44,7 @@ static double share_of(const struct machine *machine, const struct demand *deman
 }
 
 /* The memory that is not spare.  Local nodes all run the same job. */
-static double memory_taken(const struct machine *machine, const struct demand *demand)
+static double memory_taken(const struct machine_limits *machine, const struct demand *demand)
 {
     const double copies = demand->is_coordinator ? 1 : fmax(1, machine->local_nodes);
 
@@ -52,7 +52,7 @@ static double memory_taken(const struct machine *machine, const struct demand *d
 }
 
 /* The same for the address space.  A coordinator has further threads that read and store. */
-static double space_taken(const struct machine *machine, const struct demand *demand,
+static double space_taken(const struct machine_limits *machine, const struct demand *demand,
                           uint32_t threads)
 {
     const double stacks = HELPER_THREADS + (demand->is_coordinator ? 2.0 : 1.0) * threads;
@@ -75,7 +75,7 @@ static double heap_needed(const struct demand *demand, uint32_t threads)
     return demand->is_coordinator ? len / (1 - read_cache_share - results_share) : len;
 }
 
-static double memory_needed(const struct machine *machine, const struct demand *demand,
+static double memory_needed(const struct machine_limits *machine, const struct demand *demand,
                             uint32_t threads)
 {
     const double own_len = heap_needed(demand, threads) + blas_touched_len(demand, threads);
@@ -83,7 +83,7 @@ static double memory_needed(const struct machine *machine, const struct demand *
     return memory_taken(machine, demand) + own_len / share_of(machine, demand);
 }
 
-static double space_needed(const struct machine *machine, const struct demand *demand,
+static double space_needed(const struct machine_limits *machine, const struct demand *demand,
                            uint32_t threads)
 {
     const double heap_len = heap_needed(demand, threads) / heap_share;
@@ -92,7 +92,7 @@ static double space_needed(const struct machine *machine, const struct demand *d
 }
 
 /* The inverse of the last two: the heap that both limits leave for this many threads. */
-static double heap_allowed(const struct machine *machine, const struct demand *demand,
+static double heap_allowed(const struct machine_limits *machine, const struct demand *demand,
                            uint32_t threads)
 {
     const double spare_memory = machine->memory - memory_taken(machine, demand);
@@ -116,7 +116,7 @@ static bool exceeds(struct budget *budget, enum budget_limit limit, double neede
     return true;
 }
 
-static bool is_refused(struct budget *budget, const struct machine *machine,
+static bool is_refused(struct budget *budget, const struct machine_limits *machine,
                        const struct demand *demand)
 {
     const double least_space = machine->mapped_len + demand->least_len + demand->unused_len +
@@ -129,9 +129,9 @@ static bool is_refused(struct budget *budget, const struct machine *machine,
            exceeds(budget, BUDGET_MEMORY_OPTION, demand->least_len, demand->matrix_len);
 }
 
-typedef double needed_fn(const struct machine *, const struct demand *, uint32_t threads);
+typedef double needed_fn(const struct machine_limits *, const struct demand *, uint32_t threads);
 
-static void lower_threads(struct budget *budget, const struct machine *machine,
+static void lower_threads(struct budget *budget, const struct machine_limits *machine,
                           const struct demand *demand, enum budget_limit limit)
 {
     needed_fn *needed = limit == BUDGET_MEMORY ? memory_needed : space_needed;
@@ -145,7 +145,7 @@ static void lower_threads(struct budget *budget, const struct machine *machine,
 }
 
 /* A spare caller takes as much address space as a thread.  They get half of what is left. */
-static uint32_t count_callers(const struct machine *machine, const struct demand *demand,
+static uint32_t count_callers(const struct machine_limits *machine, const struct demand *demand,
                               uint32_t threads)
 {
     const double spare_space = machine->address_space - space_needed(machine, demand, threads);
@@ -177,7 +177,7 @@ static void divide_for_coordinator(struct budget *budget, const struct demand *d
 
 /* Half of a thread's memory is its panels and its tile, and half is private.  The coordinator
  * leaves up to half of the working memory empty for scratch memory. */
-static void divide_for_node(struct budget *budget, const struct machine *machine,
+static void divide_for_node(struct budget *budget, const struct machine_limits *machine,
                             const struct demand *demand, double heap_len)
 {
     const double threads = budget->threads;
@@ -198,7 +198,7 @@ static void divide_for_node(struct budget *budget, const struct machine *machine
     budget->scratch_len = (uint64_t)fmax(ample_len, ordinary_len);
 }
 
-struct budget budget_for(const struct machine *machine, const struct demand *demand)
+struct budget budget_for(const struct machine_limits *machine, const struct demand *demand)
 {
     const double cpus =
         machine->quota > 0 ? fmin(machine->cpus, ceil(machine->quota)) : machine->cpus;

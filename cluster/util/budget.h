@@ -67,7 +67,7 @@ struct budget {
     uint64_t read_cache_len, results_len;
 };
 
-struct budget budget_for(const struct machine *machine, const struct demand *demand);
+struct budget budget_for(const struct machine_limits *machine, const struct demand *demand);
 
 /* How many of `threads` may each hold `thread_len` bytes of `scratch_len`.  At least 1. */
 uint32_t budget_threads_within(uint64_t scratch_len, uint32_t threads, size_t thread_len);

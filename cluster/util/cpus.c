@@ -5,7 +5,7 @@
 
 uint32_t cpus_available(void)
 {
-    const struct machine machine = machine_here();
+    const struct machine_limits machine = machine_here();
 
     return budget_for(&machine, &(struct demand){.threads = 0}).cpus;
 }

@@ -43,7 +43,7 @@ static double status_len(const char *key)
     return kib * 1024;
 }
 
-static void limit_address_space(struct machine *machine, rlim_t limit, const char *usage_key)
+static void limit_address_space(struct machine_limits *machine, rlim_t limit, const char *usage_key)
 {
     if (limit == RLIM_INFINITY)
         return;
@@ -56,7 +56,7 @@ static void limit_address_space(struct machine *machine, rlim_t limit, const cha
     machine->mapped_len = mapped_len;
 }
 
-struct machine machine_here(void)
+struct machine_limits machine_here(void)
 {
     const char *local_nodes = getenv(MACHINE_LOCAL_NODES);
     const double quota = cgroup_cpus("");
@@ -65,7 +65,7 @@ struct machine machine_here(void)
     getrlimit(RLIMIT_AS, &space);
     getrlimit(RLIMIT_DATA, &data);
     getrlimit(RLIMIT_STACK, &stack);
-    struct machine machine = {
+    struct machine_limits machine = {
         .cpus = count_cpus(),
         .quota = isinf(quota) ? 0 : quota,
         .memory = memory_here(),

@@ -10,7 +10,7 @@
 #define MACHINE_LOCAL_NODES "GRADWIRE_LOCAL_NODES"
 
 /* Sizes are in bytes.  A limit of 0 means that there is none. */
-struct machine {
+struct machine_limits {
     uint32_t cpus;         /* in the affinity mask */
     double quota;          /* the cgroup's limit, in CPUs */
     double memory;         /* the RAM, or the cgroup's limit if that is lower */
@@ -23,6 +23,6 @@ struct machine {
 };
 
 /* Describes the running process.  blas_callers is 0, because blocks/kernel.h knows the BLAS. */
-struct machine machine_here(void);
+struct machine_limits machine_here(void);
 
 #endif

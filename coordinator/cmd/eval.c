@@ -231,7 +231,7 @@ static uint32_t fit_threads(const struct setup *setup, uint32_t wanted, char why
 {
     const struct leaves_config config = {
         .model = setup->model, .schedule = setup->schedule, .threads = wanted};
-    const struct machine machine = machine_here();
+    const struct machine_limits machine = machine_here();
     struct demand demand = leaves_demand(&config, nn_dataset_count(setup->test));
     char text[BUDGET_TEXT_MAX];
 

@@ -10,9 +10,9 @@ uint32_t args_nodes(const struct args *args)
     return args->has_nodes ? args->nodes : 0;
 }
 
-struct machine args_machine(const struct args *args)
+struct machine_limits args_machine(const struct args *args)
 {
-    struct machine machine = machine_here();
+    struct machine_limits machine = machine_here();
 
     machine.local_nodes = args->where == WHERE_STANDALONE ? args->standalone : 0;
     return machine;
@@ -20,7 +20,7 @@ struct machine args_machine(const struct args *args)
 
 uint32_t args_threads(const struct args *args)
 {
-    const struct machine machine = args_machine(args);
+    const struct machine_limits machine = args_machine(args);
 
     return budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
 }

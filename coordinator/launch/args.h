@@ -52,7 +52,7 @@ struct args {
 uint32_t args_nodes(const struct args *args);
 
 /* This machine, with the nodes of --standalone. */
-struct machine args_machine(const struct args *args);
+struct machine_limits args_machine(const struct args *args);
 
 /* For each process that computes on this machine: as the user says, or its share of the cores. */
 uint32_t args_threads(const struct args *args);

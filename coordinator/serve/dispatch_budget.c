@@ -21,7 +21,7 @@ static bool is_in_process(const struct args *args)
 
 static struct budget budget_with(const struct args *args, struct demand demand)
 {
-    const struct machine machine = args_machine(args);
+    const struct machine_limits machine = args_machine(args);
 
     demand.is_coordinator = true;
     demand.threads = args->threads;

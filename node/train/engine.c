@@ -228,7 +228,7 @@ static int no_memory(const struct engine *engine, double needed_len, struct nn_e
 
 static int set_budget(struct engine *engine, struct nn_error *error)
 {
-    const struct machine machine = machine_here();
+    const struct machine_limits machine = machine_here();
     const struct demand demand = demand_of(engine);
 
     engine->budget = budget_for(&machine, &demand);

@@ -16,7 +16,7 @@ static const struct demand product = {
 
 static const struct {
     const char *name;
-    struct machine machine;
+    struct machine_limits machine;
     uint32_t threads_min, threads_max;
     enum budget_limit limit;
     double working_min;
@@ -78,7 +78,7 @@ START_TEST(budget__all_processes_of_any_machine_fit_it_together)
     uint64_t state = random_seed();
 
     for (int run = 0; run < 2000; run++) {
-        struct machine machine = {.stack_len = 8 * MIB, .mapped_len = 200 * MIB};
+        struct machine_limits machine = {.stack_len = 8 * MIB, .mapped_len = 200 * MIB};
         struct demand demand = product;
 
         machine.cpus = 1 + (uint32_t)random_below(&state, 512);
@@ -108,7 +108,7 @@ END_TEST
 
 START_TEST(budget__the_amount_in_a_message_is_enough)
 {
-    struct machine machine = {.cpus = 2, .memory = 64 * GIB};
+    struct machine_limits machine = {.cpus = 2, .memory = 64 * GIB};
     double *limit = _i ? &machine.address_space : &machine.memory;
     struct demand demand = product;
 
@@ -126,7 +126,7 @@ END_TEST
 
 START_TEST(budget__the_memory_option_is_kept_or_named_in_the_refusal)
 {
-    const struct machine machine = {.cpus = 64, .memory = 64 * GIB};
+    const struct machine_limits machine = {.cpus = 64, .memory = 64 * GIB};
     struct demand demand = product;
     char text[BUDGET_TEXT_MAX];
 
@@ -145,7 +145,7 @@ END_TEST
 
 START_TEST(budget__a_model_that_nearly_fills_the_machine_keeps_its_threads)
 {
-    const struct machine machine = {.cpus = 32, .memory = 16 * GIB};
+    const struct machine_limits machine = {.cpus = 32, .memory = 16 * GIB};
     struct demand training = {
         .fixed_len = 14 * GIB, .thread_len = 10 * MIB, .task_len = 300 * MIB, .tasks = 4};
 

@@ -14,9 +14,9 @@ enum { WORDS_MAX = 32 };
 static uint32_t cores = 2;
 
 /* Stands in for the machine: the linker takes it first. */
-struct machine machine_here(void)
+struct machine_limits machine_here(void)
 {
-    return (struct machine){.cpus = cores, .memory = 1e12};
+    return (struct machine_limits){.cpus = cores, .memory = 1e12};
 }
 
 static int parse(struct args *args, const char *line, char why[COMMAND_WHY_MAX])
