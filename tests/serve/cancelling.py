@@ -5,6 +5,7 @@ import concurrent.futures
 import os
 import signal
 import sys
+import threading
 import time
 from pathlib import Path
 
@@ -57,6 +58,21 @@ def cancel(future):
     assert concurrent.futures.wait([future], e2e.PATIENCE).done
 
 
+def cancel_in_pause(service, future):
+    """Until the service has replied, it may write the result, so the future must not be done."""
+    was_done = []
+
+    def end_pause():
+        was_done.append(future.done())
+        service.send_signal(signal.SIGCONT)
+
+    service.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, service.pid, os.WSTOPPED)
+    threading.Timer(0.2, end_pause).start()
+    cancel(future)
+    assert was_done == [False]
+
+
 def cancelled_futures():
     with e2e.Place(1, 1) as place:
         service = Service(place, "--threads", 1)
@@ -74,7 +90,7 @@ def cancelled_futures():
             short = cluster.nearest_async(small, top=1, metric="dot", distribute=True)
             assert short.result(e2e.PATIENCE).indices.ravel().tolist() == [2, 3, 0, 1]
             assert not short.cancel()
-            expect_stop(service.process, cancel, future)
+            expect_stop(service.process, cancel_in_pause, service.process, future)
         assert "lost" not in service.stop()
 
 

@@ -24,7 +24,7 @@ RANK_MAX = 8  # of a file or a layout
 _EXPANDED_BYTES_MAX = 1 << 20  # up to this size, copying the repeats costs less than describing them
 _SHARED_COPY_BYTES_MAX = 1 << 26  # shared memory is kept for later calls
 _SIGNAL_CHECK_MS = 100
-_STOP_WAIT_MS = 2000  # so that Ctrl-C also works if the service is stalled
+STOP_WAIT_MS = 2000  # so that Ctrl-C also works if the service is stalled
 
 _Result = TypeVar("_Result")
 
@@ -207,7 +207,7 @@ class Call:
     def stop(self) -> None:
         """Cancels the request, and waits until it no longer writes its result."""
         if self.cancel():
-            api().gradwire_future_wait(self._future, _STOP_WAIT_MS)
+            api().gradwire_future_wait(self._future, STOP_WAIT_MS)
 
     def wait(self) -> None:
         try:

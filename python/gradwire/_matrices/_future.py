@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: MIT
 """The future of a request, which can be cancelled while the service works on it."""
 
+import contextlib
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from typing import TypeVar
 
-from ._call import Call
+from ._call import STOP_WAIT_MS, Call
+
+_CANCEL_WAIT_S = 10  # so that a stalled service does not hold the caller
 
 _Result = TypeVar("_Result")
 
@@ -16,33 +19,46 @@ class CallFuture(Future[_Result]):
     def __init__(self, call: Call) -> None:
         super().__init__()
         self._call: Call | None = call  # None after the reply, so that its buffers are freed
+        self._is_cancelling = False
 
     def settle(self, wait: Callable[[], _Result]) -> None:
         """Waits for the reply, on a thread of the pool."""
         try:
             result = wait()
         except BaseException as error:
-            if self.set_running_or_notify_cancel():
+            if self._takes_outcome():
                 self.set_exception(error)
         else:
-            if self.set_running_or_notify_cancel():
+            if self._takes_outcome():
                 self.set_result(result)
         finally:
             self._call = None
 
+    def _takes_outcome(self) -> bool:
+        if self._is_cancelling:
+            super().cancel()
+        return self.set_running_or_notify_cancel()
+
     def running(self) -> bool:
         return not self.done()
 
-    def cancel(self) -> bool:
+    def _stop(self, wait_s: float) -> None:
+        """Only the reply ends the future, since the request may write to `out` until then."""
         call = self._call
-        is_cancelled = super().cancel()
-        if is_cancelled and call:
-            call.cancel()
-        return is_cancelled
+        self._is_cancelling = True
+        if call and call.cancel():
+            with contextlib.suppress(CancelledError, TimeoutError):
+                self.exception(wait_s)
+        else:
+            self._is_cancelling = False
+
+    def cancel(self) -> bool:
+        self._stop(_CANCEL_WAIT_S)
+        return self.cancelled()
 
     def result(self, timeout: float | None = None) -> _Result:
         try:
             return super().result(timeout)
         except KeyboardInterrupt:
-            self.cancel()
+            self._stop(STOP_WAIT_MS / 1000)
             raise
