@@ -503,7 +503,7 @@ static int write_text(struct rundir *dir, const char *name, const char *text, bo
     char path[FILE_MAX];
 
     text_format(path, sizeof path, "%s/%s", dir->stable_path, name);
-    if (!text_file_replace(AT_FDCWD, path, text, durable)) {
+    if (!text_file_publish(path, text, durable)) {
         fail(dir, "write", path);
         return -1;
     }
@@ -544,7 +544,7 @@ int rundir_summary(const struct rundir *dir, const char *text, char why[RUNDIR_W
     char path[FILE_MAX];
 
     text_format(path, sizeof path, "%s/summary.json", dir->stable_path);
-    if (text_file_replace(AT_FDCWD, path, text, true))
+    if (text_file_publish(path, text, true))
         return 0;
     explain(dir, "write", path, why);
     return -1;

@@ -2,6 +2,7 @@
 #include <coordinator/store/text_file.h>
 
 #include <coordinator/store/file_system.h>
+#include <nn/shares.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -59,17 +60,34 @@ bool text_file_write(int fd, const char *text, bool durable)
     return close(fd) == 0 && is_whole;
 }
 
-bool text_file_replace(int dir, const char *name, const char *text, bool durable)
+static bool replace_by(int (*move)(int dir, const char *from, const char *to), int dir,
+                       const char *name, const char *text, bool durable)
 {
     char temporary[PATH_MAX];
 
     snprintf(temporary, sizeof temporary, "%s.tmp", name);
     unlinkat(dir, temporary, 0); /* of a process that was killed */
     const int fd = openat(dir, temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
-    if (text_file_write(fd, text, durable) && file_system_replace(dir, temporary, name) == 0)
+    if (text_file_write(fd, text, durable) && move(dir, temporary, name) == 0)
         return true;
     const int err = errno;
     unlinkat(dir, temporary, 0);
     errno = err;
     return false;
+}
+
+bool text_file_replace(int dir, const char *name, const char *text, bool durable)
+{
+    return replace_by(file_system_replace, dir, name, text, durable);
+}
+
+static int move_path(int dir, const char *from, const char *to)
+{
+    (void)dir;
+    return nn_file_move(from, to);
+}
+
+bool text_file_publish(const char *path, const char *text, bool durable)
+{
+    return replace_by(move_path, AT_FDCWD, path, text, durable);
 }

@@ -21,4 +21,7 @@ bool text_file_write(int fd, const char *text, bool durable);
 /* The file appears whole or not at all. */
 bool text_file_replace(int dir, const char *name, const char *text, bool durable);
 
+/* Likewise, for a file that a user may keep open.  On SMB it is missing for a moment. */
+bool text_file_publish(const char *path, const char *text, bool durable);
+
 #endif

@@ -88,7 +88,7 @@ def training() -> None:
         run.kill()
         run.wait()
         watch(place, "run", lambda shown: not shown["live"])
-        with (place.path / "run/model.safetensors").open("rb"):
+        with (place.path / "run/model.safetensors").open("rb"), (place.path / "run/summary.json").open():
             run = place.coordinator("resume", "run", *local, paced=True)
             assert "warning" not in stop_and_compare(place, run, "run")
 
