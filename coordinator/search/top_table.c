@@ -11,8 +11,8 @@
 #include <cluster/collective/half.h>
 #include <coordinator/search/tile_grid.h>
 #include <coordinator/search/top_row.h>
-#include <coordinator/store/file_system.h>
 #include <coordinator/store/tile_journal.h>
+#include <nn/shares.h>
 
 #include <assert.h>
 #include <errno.h>
@@ -96,16 +96,16 @@ int top_table_open(struct top_table **out, const struct block *block, struct rec
     struct top_table *table = malloc(sizeof *table);
     if (!table)
         return ENOMEM;
-    *table = (struct top_table){.file = file,
-                                .rows = block->m,
-                                .columns = block->n,
-                                .group_rows = top < GROUP_SLOTS ? GROUP_SLOTS / top : 1,
-                                .top = top,
-                                .gap_slots_max =
-                                    file_system_is_remote(file.fd) ? GROUP_SLOTS : GAP_SLOTS_MAX,
-                                .grid = grid,
-                                .level_shift = level_shift_for(grid.tile_rows * top),
-                                .sorted_group = UINT64_MAX};
+    *table = (struct top_table){
+        .file = file,
+        .rows = block->m,
+        .columns = block->n,
+        .group_rows = top < GROUP_SLOTS ? GROUP_SLOTS / top : 1,
+        .top = top,
+        .gap_slots_max = nn_share_of(file.fd) != NN_SHARE_NONE ? GROUP_SLOTS : GAP_SLOTS_MAX,
+        .grid = grid,
+        .level_shift = level_shift_for(grid.tile_rows * top),
+        .sorted_group = UINT64_MAX};
     if (!allocate(table)) {
         top_table_close(table);
         return ENOMEM;

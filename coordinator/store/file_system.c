@@ -1,46 +1,15 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/store/file_system.h>
 
+#include <nn/shares.h>
+
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/file.h>
-#include <sys/vfs.h>
 #include <unistd.h>
-
-static const struct remote_type {
-    uint32_t magic; /* of statfs(2) */
-    bool has_mandatory_locks;
-} remote_types[] = {
-    {0xff534d42, true},  /* SMB 1 */
-    {0xfe534d42, true},  /* SMB 2 and 3 */
-    {0x00006969, false}, /* NFS */
-    {0x65735546, false}, /* FUSE: sshfs, virtiofs and object stores */
-    {0x01021997, false}, /* 9P, which WSL uses for Windows drives */
-    {0x00c36400, false}, /* Ceph */
-    {0x0bd00bd0, false}, /* Lustre */
-    {0x47504653, false}, /* GPFS */
-    {0x19830326, false}, /* BeeGFS */
-};
-
-static const struct remote_type *remote_type_of(int fd)
-{
-    struct statfs system;
-
-    if (fstatfs(fd, &system) < 0)
-        return NULL;
-    for (size_t i = 0; i < sizeof remote_types / sizeof *remote_types; i++)
-        if (remote_types[i].magic == (uint32_t)system.f_type)
-            return &remote_types[i];
-    return NULL;
-}
-
-bool file_system_is_remote(int fd)
-{
-    return remote_type_of(fd) != NULL;
-}
 
 /* The first refusal deletes the old file, whose name then gives ENOENT until its reader closes it.
  */
@@ -68,9 +37,8 @@ int file_system_lock(int fd, enum lock_kind kind)
     static const short range_types[] = {F_UNLCK, F_RDLCK, F_WRLCK};
     const struct flock range = {
         .l_type = range_types[kind], .l_start = INT64_C(1) << 62, .l_len = 1};
-    const struct remote_type *type = remote_type_of(fd);
 
-    if (!type || !type->has_mandatory_locks)
+    if (nn_share_of(fd) != NN_SHARE_SMB)
         return flock(fd, operations[kind] | LOCK_NB) < 0 ? errno : 0;
     if (fcntl(fd, F_OFD_SETLK, &range) == 0)
         return 0;

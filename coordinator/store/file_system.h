@@ -4,11 +4,6 @@
 
 /* Where network shares need different calls than local disks: docs/design/storage.md. */
 
-#include <stdbool.h>
-
-/* Does each write that reaches this file's disk take a request to a server?  FUSE counts too. */
-bool file_system_is_remote(int fd);
-
 /* As renameat(2) within a directory, for a record that must be replaced atomically, and that others
  * read only briefly.  SMB refuses while they do, so it waits up to a second for them.  A file that
  * a user may keep open needs nn_file_move. */

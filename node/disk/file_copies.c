@@ -4,11 +4,11 @@
 #include <blocks/file_fingerprint.h>
 #include <cluster/util/text.h>
 #include <nn/matrix_files.h>
+#include <nn/shares.h>
 
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 static uint64_t version_of(const struct stat *info)
@@ -84,7 +84,7 @@ static enum disk_finding examine(const struct file_copies *files, struct file_co
         return finding;
     if (read_layout(copy) && file_fingerprint(&fingerprint, fd, copy->file.len) &&
         fingerprint == copy->file.fingerprint)
-        finding = file_is_remote(fd) ? DISK_SHARED : DISK_LOCAL;
+        finding = nn_share_of(fd) != NN_SHARE_NONE ? DISK_SHARED : DISK_LOCAL;
     close(fd);
     return finding;
 }
@@ -131,28 +131,4 @@ void file_copies_read(struct file_copies *files, struct disk_task *task)
         !disk_task_verify(task))
         files->barred[files->barred_count++] = copy->version;
     close(array.fd);
-}
-
-bool file_is_remote(int fd)
-{
-    static const uint32_t types[] = {
-        0x6969,     /* NFS */
-        0xff534d42, /* CIFS */
-        0xfe534d42, /* SMB 2 and 3 */
-        0x65735546, /* FUSE, as for sshfs and object stores */
-        0x01021997, /* 9P */
-        0x00c36400, /* Ceph */
-        0x5346414f, /* AFS */
-        0x0bd00bd0, /* Lustre */
-        0x47504653, /* GPFS */
-        0x19830326, /* BeeGFS */
-    };
-    struct statfs info;
-
-    if (fstatfs(fd, &info) < 0)
-        return true;
-    for (size_t i = 0; i < sizeof types / sizeof *types; i++)
-        if ((uint32_t)info.f_type == types[i])
-            return true;
-    return false;
 }

@@ -32,7 +32,4 @@ struct file_copies {
 void file_copies_find(struct file_copies *files, struct disk_task *task);
 void file_copies_read(struct file_copies *files, struct disk_task *task);
 
-/* Whether the file or directory seems to be on a network file system. */
-bool file_is_remote(int fd);
-
 #endif

@@ -2,7 +2,7 @@
 #include <node/disk/panel_cache.h>
 
 #include <cluster/util/text.h>
-#include <node/disk/file_copies.h>
+#include <nn/shares.h>
 
 #include <dirent.h>
 #include <errno.h>
@@ -85,7 +85,7 @@ static DIR *open_directory(const struct panel_cache *cache)
     if (access(cache->path, F_OK) < 0)
         make_directories(cache->path);
     DIR *dir = opendir(cache->path);
-    if (!dir || !file_is_remote(dirfd(dir)))
+    if (!dir || nn_share_of(dirfd(dir)) == NN_SHARE_NONE)
         return dir;
     closedir(dir);
     return NULL;

@@ -3,7 +3,7 @@
 #include <coordinator/matmul/ops/op.h>
 
 #include <coordinator/matmul/stored_product.h>
-#include <coordinator/store/file_system.h>
+#include <nn/shares.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -76,7 +76,8 @@ static bool should_pack(const struct stored_product *product)
     struct result_files packed = product->files;
 
     packed.is_packed = true;
-    return file_system_is_remote(product->dir->fd) && result_files_have_short_rows(&packed) &&
+    return nn_share_of(product->dir->fd) != NN_SHARE_NONE &&
+           result_files_have_short_rows(&packed) &&
            stored_product_has_room(product, result_files_len(&packed));
 }
 

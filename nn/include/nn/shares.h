@@ -8,6 +8,11 @@
 extern "C" {
 #endif
 
+enum nn_share { NN_SHARE_NONE, NN_SHARE_SMB, NN_SHARE_OTHER };
+
+/* The kind of share that holds an open file or directory.  FUSE counts as one. */
+enum nn_share nn_share_of(int fd);
+
 /* As rename(2) for a file, but it also works on SMB while a program has `to` open.  There it is not
  * atomic: for a moment, the old file has a hidden name and `to` does not exist. */
 int nn_file_move(const char *from, const char *to);

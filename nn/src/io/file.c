@@ -440,15 +440,41 @@ static int write_named(char name[PATH_BYTES], const char *path, const struct fil
     return close_after(fd, status);
 }
 
+static enum nn_share share_of(const struct statfs *system)
+{
+    switch ((uint32_t)system->f_type) {
+    case 0xff534d42: /* SMB 1 */
+    case 0xfe534d42: /* SMB 2 and 3 */
+        return NN_SHARE_SMB;
+    case 0x00006969: /* NFS */
+    case 0x65735546: /* FUSE: sshfs, virtiofs and object stores */
+    case 0x01021997: /* 9P, which WSL uses for Windows drives */
+    case 0x00c36400: /* Ceph */
+    case 0x5346414f: /* AFS */
+    case 0x0bd00bd0: /* Lustre */
+    case 0x47504653: /* GPFS */
+    case 0x19830326: /* BeeGFS */
+        return NN_SHARE_OTHER;
+    default:
+        return NN_SHARE_NONE;
+    }
+}
+
+enum nn_share nn_share_of(int fd)
+{
+    struct statfs system;
+
+    return fstatfs(fd, &system) == 0 ? share_of(&system) : NN_SHARE_NONE;
+}
+
 static bool is_file_on_smb(const char *path)
 {
-    const uint32_t smb1_magic = 0xff534d42, smb2_magic = 0xfe534d42;
     struct statfs system;
     struct stat info;
 
     if (lstat(path, &info) < 0 || !S_ISREG(info.st_mode) || statfs(path, &system) < 0)
         return false;
-    return (uint32_t)system.f_type == smb1_magic || (uint32_t)system.f_type == smb2_magic;
+    return share_of(&system) == NN_SHARE_SMB;
 }
 
 /* A plain rename cannot be tried first: when SMB refuses it, Linux has already deleted `to`. */
