@@ -1,14 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * Stands in for Debian's OpenBLAS on a machine with any number of slow cores: it sleeps instead of
- * computing, and crashes beyond 128 callers.  A slice appends + to the file `calls` when it begins,
+ * computing, and crashes beyond 127 callers.  A slice appends + to the file `calls` when it begins,
  * and - when it ends.  Each function declares only the leading arguments that it needs.
  */
 #include <assert.h>
 #include <fcntl.h>
 #include <unistd.h>
 
-enum { TERMS_PER_US = 100, PROBE_TERMS = 1 << 24, CALLERS_MAX = 128 };
+enum {
+    TERMS_PER_US = 100,
+    PROBE_TERMS = 1 << 24,
+    CALLERS_MAX = 127 /* newer versions keep one of the 128 buffers */
+};
 
 static void record(const char *mark)
 {

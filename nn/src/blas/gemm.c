@@ -32,7 +32,7 @@ enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
 enum {
     BUFFER_LEN = 128 << 20,
     BUFFER_ROOM = BUFFER_LEN + (16 << 20), /* other threads may allocate a little meanwhile */
-    CALLERS_MIN = 50,                      /* that any build has buffers for */
+    CALLERS_MIN = 49,                      /* that any build has buffers for */
     CALLERS_MAX = 512,
     COPIES_MAX = 6
 };
@@ -122,7 +122,7 @@ static bool has_64_bit_sizes(void *handle)
     return strstr(config_of(handle), "USE64BITINT") != NULL;
 }
 
-/* Only a build that describes itself has a known limit. */
+/* Only a build that describes itself has a known limit.  0.3.33 keeps a buffer for itself. */
 static uint32_t callers_max(void *handle)
 {
     static const char key[] = "MAX_THREADS=";
@@ -131,7 +131,7 @@ static uint32_t callers_max(void *handle)
 
     if (config[0] == '\0' || buffers > CALLERS_MAX)
         return CALLERS_MAX;
-    return buffers > CALLERS_MIN ? (uint32_t)buffers : CALLERS_MIN;
+    return buffers > CALLERS_MIN ? (uint32_t)buffers - 1 : CALLERS_MIN;
 }
 
 /* OpenBLAS keeps a freed buffer for its next caller.  Returns how many callers have one.  A build
