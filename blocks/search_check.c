@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/search_check.h>
 
+#include <blocks/kernel.h>
+
 #include <fenv.h>
 #include <stdlib.h>
 
@@ -81,7 +83,10 @@ static enum search_verdict check_sample(struct scratch *scratch, const struct se
     sample.block.symmetric = sample.block.mirrored = sample.block.search.is_checked = false;
     sample.block.search.top += block->symmetric && block->search.top > 0; /* for the row itself */
     bool *is_claimed = calloc(sample.block.m * columns, sizeof *is_claimed);
-    if (is_claimed && search_tile(scratch, &sample.block, operands, &task))
+    kernel_enter();
+    const bool is_searched = is_claimed && search_tile(scratch, &sample.block, operands, &task);
+    kernel_leave();
+    if (is_searched)
         verdict = has_all(claim, &sample, task.list, is_claimed) ? SEARCH_RIGHT : SEARCH_WRONG;
     free(is_claimed);
     free(task.list);

@@ -10,7 +10,7 @@ target_link_libraries(sim_matmul PRIVATE matmul_world gradwire_options)
 set_target_properties(sim_matmul PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
 gradwire_test(NAME test_search_tile SOURCES test_search_tile.c LIBS blocks m LABELS coordinator TIMEOUT 300)
-target_link_options(test_search_tile PRIVATE LINKER:--wrap=nn_multiply)
+target_link_options(test_search_tile PRIVATE LINKER:--wrap=nn_multiply,--wrap=kernel_enter,--wrap=kernel_leave)
 gradwire_test(NAME test_tile_compute SOURCES test_tile_compute.c LIBS blocks m LABELS coordinator TIMEOUT 300)
 gradwire_test(NAME test_read_cache SOURCES test_read_cache.c LIBS coordinator_core LABELS coordinator)
 gradwire_test(NAME test_product SOURCES test_product.c LIBS matmul_world LABELS coordinator TIMEOUT 300)

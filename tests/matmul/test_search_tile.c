@@ -34,12 +34,27 @@ static float bounds[2 * ROWS_MAX];
 static struct tile_context context;
 static struct search_task task;
 static float product_error;
+static int callers; /* that have their turn in the BLAS */
+
+void count_entry(void) __asm__("__wrap_kernel_enter");
+void count_exit(void) __asm__("__wrap_kernel_leave");
+
+void count_entry(void)
+{
+    callers++;
+}
+
+void count_exit(void)
+{
+    callers--;
+}
 
 void real_multiply(const struct nn_products *products) __asm__("__real_nn_multiply");
 void faulty_multiply(const struct nn_products *products) __asm__("__wrap_nn_multiply");
 
 void faulty_multiply(const struct nn_products *products)
 {
+    ck_assert_int_eq(callers, 1);
     real_multiply(products);
     *(float *)products->first.c += product_error;
 }
