@@ -36,14 +36,30 @@ bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm)
     return false;
 }
 
+/* Buffers that an earlier job has left stay mapped.  The budget counts one for each caller, so only
+ * the others belong to `mapped_len`.  Those may in turn leave space for fewer callers. */
+static void discount_reused_buffers(struct machine_limits *machine, const struct demand *demand)
+{
+    const double mapped_len = machine->mapped_len;
+    uint64_t reused_len = nn_blas_mapped_len();
+
+    for (;;) {
+        machine->mapped_len = mapped_len - (double)reused_len;
+        const uint64_t callers = budget_for(machine, demand).blas_callers;
+
+        if (callers == 0 || callers * BUDGET_BLAS_BUFFER_LEN >= reused_len)
+            return;
+        reused_len = callers * BUDGET_BLAS_BUFFER_LEN;
+    }
+}
+
 struct budget kernel_budget(struct machine_limits machine, struct demand demand)
 {
     const bool is_limited = machine.address_space > 0;
 
-    /* The budget counts all buffers, including those that an earlier job has left. */
-    if (is_limited)
-        machine.mapped_len -= (double)nn_blas_mapped_len();
     demand.calls_blas = true;
+    if (is_limited)
+        discount_reused_buffers(&machine, &demand);
     const struct budget hoped = budget_for(&machine, &demand);
     if (hoped.threads == 0)
         return hoped;

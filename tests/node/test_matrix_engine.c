@@ -154,6 +154,25 @@ START_TEST(engine__each_job_chooses_its_kernel_anew)
 }
 END_TEST
 
+START_TEST(engine__buffers_of_an_earlier_job_count_against_the_address_space)
+{
+    struct machine_limits machine = {.cpus = 64, .memory = 0x1p36, .address_space = 0x1p31};
+    const struct demand small_tiles = {.thread_len = 0x1p24}, large_tiles = {.thread_len = 0x1p27};
+    struct nn_error error;
+
+    ck_assert_int_eq(nn_blas_open(NULL, &error), 0);
+    for (int job = 0; job < 2; job++) {
+        machine.mapped_len = (double)nn_blas_mapped_len();
+        const struct budget budget = kernel_budget(machine, job ? large_tiles : small_tiles);
+
+        ck_assert_uint_gt(budget.threads, 1);
+        ck_assert_double_le((double)(nn_blas_mapped_len() + budget.matrix_len) +
+                                budget.threads * (job ? large_tiles : small_tiles).thread_len / 2,
+                            machine.address_space);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("matrix_engine");
@@ -164,6 +183,7 @@ int main(void)
                         3);
     tcase_add_loop_test(tcase, engine__the_share_finds_the_speeds_and_outlasts_a_stall, 0, 3);
     tcase_add_loop_test(tcase, engine__each_job_chooses_its_kernel_anew, 0, 2);
+    tcase_add_test(tcase, engine__buffers_of_an_earlier_job_count_against_the_address_space);
     tcase_set_timeout(tcase, 120);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
