@@ -28,6 +28,9 @@ static const double heap_share = 0.875;       /* of spare memory; the rest is lo
 static const double arenas_share = 0.0625;    /* of the address space */
 static const double coordinator_share = 0.25; /* of a machine that also runs its nodes */
 static const double service_share = 0.5;      /* of the machine, for a node's cached matrices */
+/* Of a service's address space, for the BLAS buffers of its threads, and of what they leave, for
+ * those of spare callers.  The rest is for matrices and models, whose sizes are not yet known. */
+static const double buffers_share = 0.25, spare_buffers_share = 0.125;
 /* Of a coordinator's memory.  Its threads have the rest. */
 static const double read_cache_share = 0.125, results_share = 0.125;
 
@@ -129,12 +132,20 @@ static bool is_refused(struct budget *budget, const struct machine_limits *machi
            exceeds(budget, BUDGET_MEMORY_OPTION, demand->least_len, demand->matrix_len);
 }
 
+static double space_wanted(const struct machine_limits *machine, const struct demand *demand,
+                           uint32_t threads)
+{
+    const double buffers_len = demand->is_service ? (double)BUDGET_BLAS_BUFFER_LEN * threads : 0;
+
+    return fmax(space_needed(machine, demand, threads), buffers_len / buffers_share);
+}
+
 typedef double needed_fn(const struct machine_limits *, const struct demand *, uint32_t threads);
 
 static void lower_threads(struct budget *budget, const struct machine_limits *machine,
                           const struct demand *demand, enum budget_limit limit)
 {
-    needed_fn *needed = limit == BUDGET_MEMORY ? memory_needed : space_needed;
+    needed_fn *needed = limit == BUDGET_MEMORY ? memory_needed : space_wanted;
     const double allowed = limit == BUDGET_MEMORY ? machine->memory : machine->address_space;
 
     while (budget->threads > 1 &&
@@ -144,7 +155,7 @@ static void lower_threads(struct budget *budget, const struct machine_limits *ma
         budget->needed_len = needed(machine, demand, budget->wanted);
 }
 
-/* A spare caller takes as much address space as a thread.  They get half of what is left. */
+/* A spare caller takes as much address space as a thread. */
 static uint32_t count_callers(const struct machine_limits *machine, const struct demand *demand,
                               uint32_t threads)
 {
@@ -152,7 +163,7 @@ static uint32_t count_callers(const struct machine_limits *machine, const struct
     double spare = demand->is_coordinator && demand->is_service ? SPARE_CALLERS : 0;
 
     if (machine->address_space > 0)
-        spare = fmin(spare, fmax(0, spare_space / 2 / BUDGET_BLAS_BUFFER_LEN));
+        spare = fmin(spare, fmax(0, spare_space * spare_buffers_share / BUDGET_BLAS_BUFFER_LEN));
     if (machine->blas_callers > 0)
         spare = fmin(spare, machine->blas_callers - threads);
     return threads + (uint32_t)spare;

@@ -155,6 +155,21 @@ START_TEST(budget__a_model_that_nearly_fills_the_machine_keeps_its_threads)
 }
 END_TEST
 
+START_TEST(budget__a_service_leaves_address_space_for_matrices_and_models)
+{
+    const struct machine_limits machine = {
+        .cpus = _i % 2 ? 64 : 2, .memory = 256 * GIB, .address_space = 4 * GIB};
+    const struct demand service = {.thread_len = BUDGET_SERVICE_THREAD_LEN,
+                                   .calls_blas = true,
+                                   .is_service = true,
+                                   .is_coordinator = _i / 2};
+    const struct budget budget = budget_for(&machine, &service);
+
+    ck_assert_uint_ge(budget.threads, _i % 2 ? 7 : 2);
+    ck_assert_double_le(budget.blas_callers * 128 * MIB, machine.address_space / 3);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("budget");
@@ -167,6 +182,8 @@ int main(void)
     tcase_add_loop_test(tcase, budget__the_amount_in_a_message_is_enough, 0, 2);
     tcase_add_test(tcase, budget__the_memory_option_is_kept_or_named_in_the_refusal);
     tcase_add_test(tcase, budget__a_model_that_nearly_fills_the_machine_keeps_its_threads);
+    tcase_add_loop_test(tcase, budget__a_service_leaves_address_space_for_matrices_and_models, 0,
+                        4);
     tcase_set_timeout(tcase, 60);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
