@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <node/disk/panel_cache.h>
 
+#include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <nn/shares.h>
 
@@ -14,6 +15,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 enum {
@@ -21,6 +23,8 @@ enum {
     NAME_CAP = NAME_FIELDS * 17,
     EVICTED_SHARE = 16, /* of the limit is freed at once, as that takes a scan of the directory */
     FREE_SHARE = 10,    /* of a small disk stays free */
+    MEMORY_SHARE = 16,  /* of the machine's memory may be a cache on tmpfs */
+    TMPFS_TYPE = 0x01021994,
     OPEN_FLAGS = O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC
 };
 
@@ -246,7 +250,19 @@ static uint64_t less_by(uint64_t len, uint64_t part)
     return len > part ? len - part : 0;
 }
 
-/* The configured limit, or less if the disk is nearly full. */
+/* Files on tmpfs take memory that the job has planned with, and count against its cgroup. */
+static uint64_t usual_limit(const struct panel_cache *cache, int dir_fd)
+{
+    struct statfs system;
+
+    if (fstatfs(dir_fd, &system) < 0 || system.f_type != TMPFS_TYPE)
+        return cache->len_max;
+    const uint64_t share_len = (uint64_t)memory_here() / MEMORY_SHARE;
+
+    return share_len < cache->len_max ? share_len : cache->len_max;
+}
+
+/* The usual limit, or less if the disk is nearly full. */
 static uint64_t present_limit(const struct panel_cache *cache, int dir_fd, uint64_t used_len)
 {
     struct statvfs disk;
@@ -257,8 +273,9 @@ static uint64_t present_limit(const struct panel_cache *cache, int dir_fd, uint6
     const uint64_t reserved_len = share_len < free_len_enough ? share_len : free_len_enough;
     const uint64_t fitting_len =
         less_by(used_len + (uint64_t)disk.f_bavail * disk.f_frsize, reserved_len);
+    const uint64_t usual_len = usual_limit(cache, dir_fd);
 
-    return fitting_len < cache->len_max ? fitting_len : cache->len_max;
+    return fitting_len < usual_len ? fitting_len : usual_len;
 }
 
 /* Adds the task's panel to the total in `usage`, which is locked.  false: it does not fit. */

@@ -4,6 +4,7 @@
 
 #include <blocks/file_fingerprint.h>
 #include <blocks/panel_hash.h>
+#include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <nn/matrix_files.h>
 #include <node/disk/file_copies.h>
@@ -23,6 +24,13 @@ static uint8_t values[LEN], buffer[LEN];
 static struct operand_file file;
 static struct file_copies files;
 static struct panel_cache cache;
+static double memory;
+
+/* Stands in for the machine: the linker takes it first. */
+double memory_here(void)
+{
+    return memory;
+}
 
 static void write_file(bool has_header)
 {
@@ -48,6 +56,7 @@ static void set_up(void)
     for (size_t i = 0; i < LEN; i++)
         values[i] = (uint8_t)random_next(&state);
     file = (struct operand_file){.len = NN_NPY_HEADER_LEN + LEN, .stored = BLOCK_U8};
+    memory = 1e11;
     files = (struct file_copies){.data_dir = NULL};
     cache = (struct panel_cache){.len_max = LEN};
     text_format(file.path, sizeof file.path, "%s/x.npy", directory);
@@ -189,6 +198,20 @@ START_TEST(cache__two_nodes_keep_one_bound_and_evict_only_panels_of_other_jobs)
 }
 END_TEST
 
+START_TEST(cache__one_in_memory_leaves_most_of_that_to_the_job)
+{
+    memory = 4 * LEN;
+    text_format(cache.path, sizeof cache.path, "/dev/shm/gradwire-disk-XXXXXX");
+    ck_assert_ptr_nonnull(mkdtemp(cache.path));
+    for (size_t i = 0; i < ROWS / 32; i++)
+        keep(&cache, 1, rows(32 * i, 32));
+    const size_t cached_len = find_cached_len(1);
+
+    nftw(cache.path, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
+    ck_assert_uint_eq(cached_len, LEN / 4);
+}
+END_TEST
+
 START_TEST(panel_set__finds_exactly_the_ranges_whose_bytes_it_has)
 {
     uint64_t state = random_seed();
@@ -238,6 +261,7 @@ int main(void)
     tcase_add_test(tcase, files__one_wrong_hash_bars_a_file_until_it_changes);
     tcase_add_test(tcase, cache__serves_other_cuts_and_deletes_what_fails);
     tcase_add_test(tcase, cache__two_nodes_keep_one_bound_and_evict_only_panels_of_other_jobs);
+    tcase_add_test(tcase, cache__one_in_memory_leaves_most_of_that_to_the_job);
     tcase_add_test(tcase, panel_set__finds_exactly_the_ranges_whose_bytes_it_has);
     tcase_add_test(tcase, operand_file__has_golden_bytes);
     suite_add_tcase(suite, tcase);
