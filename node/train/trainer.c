@@ -203,7 +203,7 @@ static void send_evaluated(struct trainer *trainer)
 static uint64_t rehearsals_per_leaf(const struct engine *engine)
 {
     const struct schedule *schedule = &engine->schedule;
-    const uint32_t threads = engine->config->worker.threads;
+    const uint32_t threads = engine->budget.threads;
 
     if (schedule->workers == 0)
         return 1;
@@ -457,7 +457,7 @@ static const char *advance(void *state)
     if (trainer->rehearsals > 0) {
         trainer->rehearsals--;
         start_job(trainer, JOB_MEASURE,
-                  (double)trainer->engine.schedule.leaf * trainer->engine.config->worker.threads);
+                  (double)trainer->engine.schedule.leaf * trainer->engine.budget.threads);
     } else if (trainer->request.kind != 0 &&
                (trainer->request.kind != MSG_VIEW || peering_is_settled(trainer->peering))) {
         send_status(trainer);
