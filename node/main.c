@@ -26,7 +26,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { EXIT_BAD_USAGE = 2, WHY_MAX = OPTIONS_WHY_MAX, CONNECTIONS_MIN = 16 };
+enum {
+    EXIT_BAD_USAGE = 2,
+    WHY_MAX = OPTIONS_WHY_MAX,
+    CONNECTIONS_MIN = 16,
+    LOCAL_NODES_MAX = 1024
+};
 
 static const char help_text[] =
     "Usage: gradwire-node --join HOST:PORT [options]\n"
@@ -302,6 +307,15 @@ static uint32_t connections_max(const struct machine_limits *machine)
     return count;
 }
 
+static int check_local_nodes(char why[WHY_MAX])
+{
+    const char *value = getenv(MACHINE_LOCAL_NODES);
+    uint32_t count;
+    const struct option option = {MACHINE_LOCAL_NODES, .number = &count, .max = LOCAL_NODES_MAX};
+
+    return value && value[0] ? options_number(&option, value, why) : 0;
+}
+
 /* From the arguments to what worker and host want.  0 or an exit code. */
 static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
@@ -313,7 +327,7 @@ static int configure(const struct node_args *args, struct node_config *node,
                                      .max = 100};
     int err;
 
-    if (options_number(&cpu_limit, args->cpu_limit, why) < 0)
+    if (options_number(&cpu_limit, args->cpu_limit, why) < 0 || check_local_nodes(why) < 0)
         return EXIT_BAD_USAGE;
     host->connections_max = connections_max(&machine);
     host->impair = impair;

@@ -60,6 +60,9 @@ def bad_cpu_limits():
             _, error = finish(place.node(free_port(), "--cpu-limit", value), expect=2)
             one_line(error, f"--cpu-limit {value}: expected an integer from 1 to 100")
         one_line(finish(place.node(free_port(), "--cpu-limit"), expect=2)[1], "--cpu-limit")
+        for value in ("-1", "two", "1025"):
+            node = place.node(free_port(), "--wait", 1, env={**os.environ, "GRADWIRE_LOCAL_NODES": value})
+            one_line(finish(node, expect=2)[1], f"GRADWIRE_LOCAL_NODES {value}: expected an integer from 0 to 1024")
 
 
 def shares_follow_speed():
