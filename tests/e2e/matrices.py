@@ -12,6 +12,7 @@ import resource
 import shutil
 
 TOO_SLOW = "rate=500kbit"  # a product takes half a minute, so the test interrupts it first
+NETWORK_ONLY = {**os.environ, "GRADWIRE_LOCAL_OPERANDS": "off"}  # the nodes do not open the inputs
 JUDGE = """
 import sys
 import numpy as np
@@ -223,7 +224,7 @@ def a_frozen_node():
         port = free_port()
         run = place.coordinator("matmul", "a.npy", "a.npy", "-o", "c.npy", "--listen",
                                 f"127.0.0.1:{port}", "--nodes", 2, "--impair", "rate=5mbit")
-        nodes = [place.node(port, "--name", f"n{i}") for i in (1, 2)]
+        nodes = [place.node(port, "--name", f"n{i}", env=NETWORK_ONLY) for i in (1, 2)]
         wait_for(run, "begin nodes=2")
         nodes[1].send_signal(signal.SIGSTOP)
         wait_for(run, "lost node=n2 reason=silent")

@@ -13,7 +13,7 @@ import urllib.request
 import zipfile
 
 import numpy as np
-from matrices import Bench, read_until
+from matrices import NETWORK_ONLY, Bench, read_until
 from monitoring import command, status, watch
 
 from gradwire import finish, main, on_small_disk, one_line, wait_for, wait_until
@@ -116,8 +116,8 @@ def transposes():
         x = integers(8000, 140).astype("f4")
         place.save(x=x)
         (place.path / "link.npy").symlink_to("x.npy")
-        assert_equal(place.compute("--transpose-a", inputs=("x.npy", "link.npy"), nodes=1), x.T @ x)
-        assert place.report["bytes_moved"] < 1.7 * x.nbytes, place.report
+        assert_equal(place.compute("--transpose-a", inputs=("x.npy", "link.npy"), nodes=1, env=NETWORK_ONLY), x.T @ x)
+        assert x.nbytes < place.report["bytes_moved"] < 1.7 * x.nbytes, place.report
 
 
 def precision():
@@ -461,8 +461,8 @@ def narrow_types():
         for stored, dtype in (("?", "float32"), ("i1", "float32"), (">f2", "float32"), ("i4", "float64")):
             a = integers(4000, 512).astype(stored)
             place.save(a=a, b=b)
-            assert_equal(place.compute("--dtype", dtype, nodes=1), a.astype("f8") @ b)
-            assert place.report["bytes_moved"] < 1.5 * a.nbytes, place.report
+            assert_equal(place.compute("--dtype", dtype, nodes=1, env=NETWORK_ONLY), a.astype("f8") @ b)
+            assert a.nbytes < place.report["bytes_moved"] < 1.5 * a.nbytes, place.report
             assert "rounded" not in place.log, place.log
 
         for a, b, dtype, is_rounded in ((np.int16(4097), np.int16(4097), "float32", True),

@@ -26,6 +26,7 @@ BUILD = pathlib.Path(sys.argv.pop(1)).resolve()
 LIMIT_S = 300  # only ends a hang
 os.environ["GRADWIRE_BIN"] = str(BUILD / "bin")
 os.environ["GRADWIRE_BUILD"] = str(BUILD)
+os.environ["GRADWIRE_LOCAL_OPERANDS"] = "off"  # the emulated machines share one file system
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(ROOT / "tests/e2e"), str(ROOT / "tools/netem")]
 import manual  # noqa: E402
