@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """Which nodes work and how much: standby, --cpu-limit and stragglers."""
+import os
 import signal
 import time
 

@@ -160,6 +160,15 @@ class Wheel(unittest.TestCase):
         self.call("gradwire-coordinator", "matmul", "a.npy", "b.npy", "-o", "c.npy", "--standalone", "2")
         np.testing.assert_array_equal(np.load(self.home / "c.npy"), a @ b)
 
+    @unittest.skipIf(AARCH64, "QEMU ignores the limit")
+    def test_its_openblas_has_buffers_for_256_threads(self):
+        """Under a limit on the address space, all buffers are taken at the start."""
+        np.save(self.home / "ones.npy", np.ones((300, 300), "f4"))
+        limited = ("import os, resource, sys; resource.setrlimit(resource.RLIMIT_AS, (2**37, 2**37)); "
+                   "os.execvp(sys.argv[1], sys.argv[1:])")
+        command = "gradwire-coordinator matmul ones.npy ones.npy -o square.npy --standalone 0 --threads 256"
+        self.assertNotIn("OpenBLAS warning", self.call("python", "-c", limited, *command.split()))
+
     @unittest.skipIf(AARCH64, "emulates an x86-64 CPU")
     def test_its_openblas_gives_the_same_bits_on_zen4(self):
         (library,) = self.home.glob("env/lib/python3.*/site-packages/gradwire/lib/libopenblas-gradwire.so.0")
