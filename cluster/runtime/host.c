@@ -9,6 +9,7 @@
 #include <cluster/runtime/process.h>
 #include <cluster/runtime/wire.h>
 #include <cluster/util/cpu_wait.h>
+#include <cluster/util/machine.h>
 
 #include <rdt/key.h>
 #include <rdt/sharing.h>
@@ -369,6 +370,8 @@ int host_open(struct host **out, const struct host_config *config, const struct 
             snprintf(config->why, config->why_cap,
                      "out of memory: the transport needs %zu MiB of address space (see ulimit -v)",
                      (host->ep_len >> 20) + 1);
+        } else if (config->why && host->uring && err == RDT_ESYS && saved == EAGAIN) {
+            snprintf(config->why, config->why_cap, "cannot start a thread " MACHINE_THREADS_HINT);
         } else if (config->why && host->uring) { /* else the driver has said it */
             snprintf(config->why, config->why_cap, "%s",
                      err == RDT_ESYS ? strerror(saved) : rdt_strerror(err));

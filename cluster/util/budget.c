@@ -28,22 +28,23 @@ static const double heap_share = 0.875;       /* of spare memory; the rest is lo
 static const double arenas_share = 0.0625;    /* of the address space */
 static const double coordinator_share = 0.25; /* of a machine that also runs its nodes */
 static const double service_share = 0.5;      /* of the machine, for a node's cached matrices */
-/* Of a service's address space, for the BLAS buffers of its threads, and of what they leave, for
- * those of spare callers.  The rest is for matrices and models, whose sizes are not yet known. */
-static const double buffers_share = 0.25, spare_buffers_share = 0.125;
+/* Of a service's address space: the most for the BLAS buffers of its threads, and the most for all
+ * buffers if some are spare.  The rest is for matrices and models, whose sizes are not yet known.
+ */
+static const double buffers_share = 0.25, callers_share = 0.0625;
 /* Of a coordinator's memory.  Its threads have the rest. */
 static const double read_cache_share = 0.125, results_share = 0.125;
 
 /* ---------- what a number of threads needs ---------- */
 
-/* The part of the machine's spare memory that this process may plan with. */
+/* The part of the machine's spare memory and threads that this process may plan with. */
 static double share_of(const struct machine_limits *machine, const struct demand *demand)
 {
     if (machine->local_nodes == 0)
-        return heap_share;
+        return 1;
     if (demand->is_coordinator)
-        return heap_share * coordinator_share;
-    return heap_share * (1 - coordinator_share) / machine->local_nodes;
+        return coordinator_share;
+    return (1 - coordinator_share) / machine->local_nodes;
 }
 
 /* The memory that is not spare.  Local nodes all run the same job. */
@@ -83,7 +84,7 @@ static double memory_needed(const struct machine_limits *machine, const struct d
 {
     const double own_len = heap_needed(demand, threads) + blas_touched_len(demand, threads);
 
-    return memory_taken(machine, demand) + own_len / share_of(machine, demand);
+    return memory_taken(machine, demand) + own_len / heap_share / share_of(machine, demand);
 }
 
 static double space_needed(const struct machine_limits *machine, const struct demand *demand,
@@ -101,7 +102,8 @@ static double heap_allowed(const struct machine_limits *machine, const struct de
     const double spare_memory = machine->memory - memory_taken(machine, demand);
     const double spare_space =
         machine->address_space * (1 - arenas_share) - space_taken(machine, demand, threads);
-    const double len = spare_memory * share_of(machine, demand) - blas_touched_len(demand, threads);
+    const double own_memory = spare_memory * share_of(machine, demand);
+    const double len = own_memory * heap_share - blas_touched_len(demand, threads);
 
     return fmax(0, machine->address_space > 0 ? fmin(len, spare_space * heap_share) : len);
 }
@@ -155,15 +157,45 @@ static void lower_threads(struct budget *budget, const struct machine_limits *ma
         budget->needed_len = needed(machine, demand, budget->wanted);
 }
 
-/* A spare caller takes as much address space as a thread. */
+/* A coordinator starts further threads as it needs them.  They must leave some for its local nodes,
+ * and for its clients, which take one each. */
+static double started_per_thread(const struct machine_limits *machine, const struct demand *demand)
+{
+    if (!demand->is_coordinator)
+        return 1;
+    if (demand->is_service)
+        return SERVICE_SCRATCH_USERS;
+    return machine->local_nodes > 0 ? 2 : 1;
+}
+
+static void lower_to_count(struct budget *budget, const struct machine_limits *machine,
+                           const struct demand *demand, enum budget_limit limit)
+{
+    const struct thread_limit count =
+        limit == BUDGET_USER_THREADS ? machine->user_threads : machine->cgroup_threads;
+    const double helpers = HELPER_THREADS * (1.0 + machine->local_nodes);
+    const double own = (count.allowed - count.used - helpers) * share_of(machine, demand);
+    const double fitting = fmax(1, floor(own / started_per_thread(machine, demand)));
+
+    if (count.allowed <= 0 || fitting >= budget->threads)
+        return;
+    budget->threads = (uint32_t)fitting;
+    budget->limit = limit;
+    budget->allowed_len = count.allowed;
+}
+
+/* A spare caller takes as much address space as a thread, but only shortens a wait. */
 static uint32_t count_callers(const struct machine_limits *machine, const struct demand *demand,
                               uint32_t threads)
 {
     const double spare_space = machine->address_space - space_needed(machine, demand, threads);
+    const double buffers_len = (double)BUDGET_BLAS_BUFFER_LEN * threads;
+    const double spare_len =
+        fmin(spare_space / 2, machine->address_space * callers_share - buffers_len);
     double spare = demand->is_coordinator && demand->is_service ? SPARE_CALLERS : 0;
 
     if (machine->address_space > 0)
-        spare = fmin(spare, fmax(0, spare_space * spare_buffers_share / BUDGET_BLAS_BUFFER_LEN));
+        spare = fmin(spare, fmax(0, spare_len / BUDGET_BLAS_BUFFER_LEN));
     if (machine->blas_callers > 0)
         spare = fmin(spare, machine->blas_callers - threads);
     return threads + (uint32_t)spare;
@@ -231,6 +263,8 @@ struct budget budget_for(const struct machine_limits *machine, const struct dema
         budget.threads = machine->blas_callers;
     lower_threads(&budget, machine, demand, BUDGET_MEMORY);
     lower_threads(&budget, machine, demand, BUDGET_ADDRESS_SPACE);
+    lower_to_count(&budget, machine, demand, BUDGET_USER_THREADS);
+    lower_to_count(&budget, machine, demand, BUDGET_CGROUP_THREADS);
     if (!demand->calls_blas)
         return budget;
 
@@ -257,7 +291,9 @@ bool budget_explain(const struct budget *budget, char *text, size_t cap)
     static const char *const limits[] = {
         [BUDGET_MEMORY] = ", and this machine or its cgroup allows",
         [BUDGET_ADDRESS_SPACE] = " of address space, and ulimit -v or -d allows",
-        [BUDGET_MEMORY_OPTION] = ", and --memory allows"};
+        [BUDGET_MEMORY_OPTION] = ", and --memory allows",
+        [BUDGET_USER_THREADS] = "ulimit -u",
+        [BUDGET_CGROUP_THREADS] = "the cgroup's pids.max"};
     const double needed_mib = ceil(budget->needed_len / MIB);
     const double allowed_mib = floor(budget->allowed_len / MIB);
 
@@ -268,6 +304,13 @@ bool budget_explain(const struct budget *budget, char *text, size_t cap)
                     needed_mib, limits[budget->limit], allowed_mib);
     } else if (budget->limit == BUDGET_BLAS) {
         text_format(text, cap, "using %u of %u threads, because OpenBLAS has buffers for no more",
+                    budget->threads, budget->wanted);
+    } else if (budget->limit == BUDGET_USER_THREADS || budget->limit == BUDGET_CGROUP_THREADS) {
+        text_format(text, cap, "using %u of %u threads, because %s allows %.0f for all processes",
+                    budget->threads, budget->wanted, limits[budget->limit], budget->allowed_len);
+    } else if (budget->limit == BUDGET_FAILED_START) {
+        text_format(text, cap,
+                    "using %u of %u threads, because starting more failed " MACHINE_THREADS_HINT,
                     budget->threads, budget->wanted);
     } else {
         text_format(text, cap, "using %u of %u threads, because all would need %.0f MiB%s %.0f MiB",

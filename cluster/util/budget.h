@@ -44,7 +44,10 @@ enum budget_limit {
     BUDGET_MEMORY,
     BUDGET_ADDRESS_SPACE,
     BUDGET_BLAS,
-    BUDGET_MEMORY_OPTION
+    BUDGET_MEMORY_OPTION,
+    BUDGET_USER_THREADS, /* for this and the next, allowed_len is a number of threads */
+    BUDGET_CGROUP_THREADS,
+    BUDGET_FAILED_START /* set by a caller that could not start the threads of its budget */
 };
 
 struct budget {

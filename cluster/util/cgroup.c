@@ -94,6 +94,26 @@ double cgroup_memory_bytes(const char *root)
     return tightest_limit(root, "memory", memory_limit).value;
 }
 
+/* One more than are left, because a full group must not look like one without a limit. */
+static double pids_left(const char *dir, bool is_v2)
+{
+    const double allowed = read_number(dir, "pids.max", 0);
+
+    (void)is_v2;
+    return allowed > 0 ? 1 + fmax(0, allowed - read_number(dir, "pids.current", 0)) : 0;
+}
+
+double cgroup_pids(const char *root, double *used)
+{
+    const struct limit left = tightest_limit(root, "pids", pids_left);
+
+    *used = 0;
+    if (isinf(left.value))
+        return HUGE_VAL;
+    *used = read_number(left.dir, "pids.current", 0);
+    return read_number(left.dir, "pids.max", 0);
+}
+
 static double cpu_limit(const char *dir, bool is_v2)
 {
     const double quota = read_number(dir, is_v2 ? "cpu.max" : "cpu.cfs_quota_us", 0);

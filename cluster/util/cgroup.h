@@ -16,4 +16,7 @@ double cgroup_cpus(const char *root);
 /* The CPU time of all processes under that quota.  0: there is none, or the time is not counted. */
 double cgroup_cpu_seconds(const char *root);
 
+/* The pids.max that leaves the fewest new threads, and in `used` the threads that it counts. */
+double cgroup_pids(const char *root, double *used);
+
 #endif

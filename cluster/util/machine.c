@@ -5,16 +5,23 @@
 
 #include <cluster/util/cgroup.h>
 #include <cluster/util/memory.h>
+#include <cluster/util/text.h>
 
+#include <ctype.h>
+#include <dirent.h>
 #include <math.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/sysinfo.h>
+#include <unistd.h>
 
 enum {
     MASKS = 8, /* Linux refuses a mask that is too short for its CPUs, which can be 8,192 */
+    AMPLE_THREADS = 4096,
     DEFAULT_STACK_LEN = 8 << 20
 };
 
@@ -56,6 +63,49 @@ static void limit_address_space(struct machine_limits *machine, rlim_t limit, co
     machine->mapped_len = mapped_len;
 }
 
+/* A process's directory `task` has two links, and one more for each thread. */
+static double count_threads_of(uid_t user)
+{
+    DIR *processes = opendir("/proc");
+    double count = 0;
+
+    if (!processes)
+        return 0;
+    for (const struct dirent *entry; (entry = readdir(processes));) {
+        char path[64];
+        struct stat status;
+
+        if (!isdigit((unsigned char)entry->d_name[0]))
+            continue;
+        text_format(path, sizeof path, "/proc/%s/task", entry->d_name);
+        if (stat(path, &status) == 0 && status.st_uid == user)
+            count += fmax(1, (double)status.st_nlink - 2);
+    }
+    closedir(processes);
+    return count;
+}
+
+/* Linux exempts root.  The usual limit is far above all threads of the machine, and is ignored. */
+static struct thread_limit user_threads(void)
+{
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
+    struct sysinfo system = {.procs = 0};
+
+    getrlimit(RLIMIT_NPROC, &limit);
+    sysinfo(&system);
+    if (getuid() == 0 || limit.rlim_cur > (rlim_t)system.procs + AMPLE_THREADS)
+        return (struct thread_limit){.allowed = 0};
+    return (struct thread_limit){(double)limit.rlim_cur, count_threads_of(getuid())};
+}
+
+static struct thread_limit cgroup_threads(void)
+{
+    double used;
+    const double allowed = cgroup_pids("", &used);
+
+    return (struct thread_limit){isinf(allowed) ? 0 : allowed, used};
+}
+
 struct machine_limits machine_here(void)
 {
     const char *local_nodes = getenv(MACHINE_LOCAL_NODES);
@@ -71,6 +121,8 @@ struct machine_limits machine_here(void)
         .memory = memory_here(),
         .resident_len = status_len("RssAnon:"),
         .stack_len = stack.rlim_cur == RLIM_INFINITY ? DEFAULT_STACK_LEN : (double)stack.rlim_cur,
+        .user_threads = user_threads(),
+        .cgroup_threads = cgroup_threads(),
         .local_nodes = local_nodes ? (uint32_t)strtoul(local_nodes, NULL, 10) : 0};
 
     limit_address_space(&machine, space.rlim_cur, "VmSize:");

@@ -9,6 +9,14 @@
 /* A coordinator sets this to N for the nodes of --standalone N. */
 #define MACHINE_LOCAL_NODES "GRADWIRE_LOCAL_NODES"
 
+/* For a message about a thread that did not start.  Linux does not say which limit was reached. */
+#define MACHINE_THREADS_HINT "(see ulimit -u, ulimit -v and the cgroup's pids.max)"
+
+/* A limit on processes, which counts each of their threads. */
+struct thread_limit {
+    double allowed, used;
+};
+
 /* Sizes are in bytes.  A limit of 0 means that there is none. */
 struct machine_limits {
     uint32_t cpus;         /* in the affinity mask */
@@ -20,6 +28,9 @@ struct machine_limits {
     double stack_len;      /* of a new thread */
     uint32_t blas_callers; /* the limit on threads inside the BLAS at one time */
     uint32_t local_nodes;  /* that share the machine with their coordinator */
+
+    struct thread_limit user_threads;   /* `ulimit -u` */
+    struct thread_limit cgroup_threads; /* pids.max */
 };
 
 /* Describes the running process.  blas_callers is 0, because blocks/kernel.h knows the BLAS. */

@@ -133,7 +133,8 @@ int standalone_fork(struct standalone *nodes, const struct args *args, char *why
         }
         close(fds[0]);
         if (pid < 0) {
-            text_format(why, why_cap, "cannot start node %u: %s", i + 1, strerror(errno));
+            text_format(why, why_cap, "cannot start node %u: %s " MACHINE_THREADS_HINT, i + 1,
+                        strerror(errno));
             close(fds[1]);
             return EXIT_NOT_STARTED;
         }

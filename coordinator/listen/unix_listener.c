@@ -50,7 +50,14 @@ static void reap(struct connection *connection)
     connection->config = NULL;
 }
 
-static bool start_connection(struct unix_listener *listener, int fd)
+static void refuse(const struct unix_listener *listener, int fd, bool is_full)
+{
+    if (listener->config.refuse)
+        listener->config.refuse(fd, is_full);
+    close(fd);
+}
+
+static void start_connection(struct unix_listener *listener, int fd)
 {
     for (size_t i = 0; i < UNIX_CONNECTIONS_MAX; i++) {
         struct connection *connection = &listener->connections[i];
@@ -59,12 +66,13 @@ static bool start_connection(struct unix_listener *listener, int fd)
             continue;
         reap(connection);
         *connection = (struct connection){.config = &listener->config, .fd = fd, .running = true};
-        if (pthread_create(&connection->thread, NULL, run_connection, connection) == 0)
-            return true;
-        *connection = (struct connection){.config = NULL};
-        break;
+        if (pthread_create(&connection->thread, NULL, run_connection, connection) != 0) {
+            *connection = (struct connection){.config = NULL};
+            refuse(listener, fd, false);
+        }
+        return;
     }
-    return false;
+    refuse(listener, fd, true);
 }
 
 static void *accept_all(void *arg)
@@ -78,10 +86,8 @@ static void *accept_all(void *arg)
             poll(NULL, 0, ACCEPT_PAUSE_MS);
         } else if (!socket_path_admits(fd)) {
             close(fd);
-        } else if (!start_connection(listener, fd)) {
-            if (listener->config.refuse)
-                listener->config.refuse(fd);
-            close(fd);
+        } else {
+            start_connection(listener, fd);
         }
     }
     return NULL;

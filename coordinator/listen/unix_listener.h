@@ -15,7 +15,8 @@ struct unix_listener;
 struct unix_listener_config {
     const char *path;                     /* copied; a socket without a listener is replaced */
     void (*serve)(void *context, int fd); /* must return after reading end of file */
-    void (*refuse)(int fd);               /* too many connections; may be NULL, must not block */
+    /* All connections are taken, or else no thread started.  May be NULL, and must not block. */
+    void (*refuse)(int fd, bool is_full);
     void *context;
     bool allows_stand_in; /* the clients use socket_path_connect */
 };

@@ -244,14 +244,19 @@ static void *run_tasks(void *arg)
     return NULL;
 }
 
-/* Threads are started as they are needed. */
+static bool start_thread(struct dispatch_loop *loop)
+{
+    if (pthread_create(&loop->threads[loop->threads_count], NULL, run_tasks, loop) != 0)
+        return false;
+    loop->threads_count++;
+    return true;
+}
+
+/* Threads after the first are started as they are needed.  If that fails, the task waits. */
 static void start_task(struct dispatch_loop *loop, struct local_task *task)
 {
     if (++loop->tasks_out > loop->threads_count && loop->threads_count < THREADS_MAX)
-        loop->threads_count +=
-            pthread_create(&loop->threads[loop->threads_count], NULL, run_tasks, loop) == 0;
-    if (loop->threads_count == 0)
-        lifecycle_fail(loop->driver.life, EXIT_OTHER, "not enough memory to start a thread");
+        start_thread(loop);
     pthread_mutex_lock(&loop->mutex);
     local_queue_push(&loop->todo, task);
     pthread_mutex_unlock(&loop->mutex);
@@ -482,7 +487,12 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
                                    .step = step,
                                    .deadline = deadline};
     loop->has_mail = true; /* no thread wakes the loop before it exists */
-    return 0;
+
+    /* Later, clients or local nodes may have taken all threads that are allowed. */
+    if (start_thread(loop))
+        return 0;
+    text_format(why, cap, "cannot start a thread " MACHINE_THREADS_HINT);
+    return EXIT_NOT_STARTED;
 }
 
 int dispatch_loop_listen(struct dispatch_loop *loop, char *why, size_t cap)

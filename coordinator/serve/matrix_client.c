@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/matrix_client.h>
 
+#include <cluster/util/machine.h>
 #include <coordinator/listen/unix_listener.h>
 #include <coordinator/serve/ops/op.h>
 
@@ -269,10 +270,15 @@ void matrix_client_serve(void *service, int fd)
     free(client);
 }
 
-void matrix_client_refuse(int fd)
+void matrix_client_refuse(int fd, bool is_full)
 {
     struct service_reply reply = {.id = SERVICE_VERSION};
 
-    reply_fail(&reply, SERVICE_FULL, "too many clients; the maximum is %d", UNIX_CONNECTIONS_MAX);
+    if (is_full)
+        reply_fail(&reply, SERVICE_FULL, "too many clients; the maximum is %d",
+                   UNIX_CONNECTIONS_MAX);
+    else
+        reply_fail(&reply, SERVICE_FULL,
+                   "too many clients; the service cannot start a thread " MACHINE_THREADS_HINT);
     send_reply(fd, &reply);
 }

@@ -10,6 +10,6 @@ enum { MATRIX_PENDING_MAX = 1024 }; /* requests of all clients */
 
 /* `service` is a struct matrix_service. */
 void matrix_client_serve(void *service, int fd);
-void matrix_client_refuse(int fd);
+void matrix_client_refuse(int fd, bool is_full);
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/regions.h>
 
+#include <cluster/util/machine.h>
 #include <coordinator/serve/snapshot.h>
 #include <coordinator/serve/strided.h>
 
@@ -42,6 +43,21 @@ void reply_fail_io(struct service_reply *reply, const char *action, int err)
     reply_fail(reply, is_full ? SERVICE_FULL : SERVICE_INVALID, "cannot %s: %s", action, reason);
 }
 
+/* For memory that the service's own maximum allows, but the system has refused. */
+static void fail_to_map(struct service_reply *reply, const char *action, size_t len, int err)
+{
+    const struct machine_limits machine = machine_here();
+
+    if (err == ENOMEM && machine.address_space > 0) {
+        reply_fail(reply, SERVICE_FULL,
+                   "cannot %s %zu more bytes; the service's ulimit -v or -d allows %.0f, and %.0f "
+                   "are in use",
+                   action, len, machine.address_space, machine.mapped_len);
+    } else {
+        reply_fail(reply, SERVICE_FULL, "cannot %s %zu more bytes: %s", action, len, strerror(err));
+    }
+}
+
 static bool is_free(const struct regions *regions, uint32_t id, struct service_reply *reply)
 {
     if (id < SERVICE_REGIONS && !regions->table[id])
@@ -76,13 +92,17 @@ void regions_attach(struct regions *regions, uint32_t id, int fd, struct service
     }
     const bool fits = regions->shared_count < SHARED_MAX &&
                       len <= regions->service->memory - regions->shared_bytes;
-    struct region *region = fits ? malloc(sizeof *region) : NULL;
-    void *bytes = region ? mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0) : MAP_FAILED;
-    if (!region || bytes == MAP_FAILED) {
-        free(region);
+    if (!fits) {
         reply_fail(reply, SERVICE_FULL,
                    "cannot share %zu more bytes; the maximum is %" PRIu64 " bytes in %d buffers",
                    len, regions->service->memory, SHARED_MAX);
+        return;
+    }
+    struct region *region = malloc(sizeof *region);
+    void *bytes = region ? mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0) : MAP_FAILED;
+    if (!region || bytes == MAP_FAILED) {
+        fail_to_map(reply, "share", len, errno);
+        free(region);
         return;
     }
     *region = (struct region){.bytes = bytes, .len = len, .is_writable = true, .users = 1};
@@ -184,7 +204,8 @@ static bool reserve(struct matrix_service *service, struct region *copy, size_t 
     }
     const int disk_err = errno;
     service->cached += len;
-    copy->bytes = service->cached <= service->memory / 2 ? allocate_copy(len) : NULL;
+    const bool fits = service->cached <= service->memory / 2;
+    copy->bytes = fits ? allocate_copy(len) : NULL;
     copy->array.bytes = copy->bytes;
     copy->len = len;
     if (copy->bytes)
@@ -193,6 +214,8 @@ static bool reserve(struct matrix_service *service, struct region *copy, size_t 
     if (prefers_disk)
         reply_fail(reply, SERVICE_FULL, "cannot copy %zu bytes to the service's TMPDIR, %s: %s",
                    len, snapshot_directory(), strerror(disk_err));
+    else if (fits)
+        fail_to_map(reply, "cache or check", len, ENOMEM);
     else
         reply_fail(reply, SERVICE_FULL,
                    "cannot cache or check %zu more bytes; the maximum for all clients is %" PRIu64,

@@ -87,6 +87,20 @@ static int set_budget(struct matrix_engine *engine, const struct node_config *co
     return NN_ENOMEM;
 }
 
+/* Processes that start at the same time, or in other containers, can take threads that the budget
+ * saw as free.  Halving leaves some for them. */
+static bool open_crew(struct matrix_engine *engine, bool has_device)
+{
+    while (crew_open(&engine->crew, engine->threads + has_device, nn_thread_init) < 0) {
+        if (engine->threads == 1)
+            return false;
+        engine->threads /= 2;
+        engine->budget.threads = engine->threads + has_device;
+        engine->budget.limit = BUDGET_FAILED_START;
+    }
+    return true;
+}
+
 static uint64_t time_probe(const struct matrix_engine *engine, struct tile_context *context)
 {
     const struct tile tile = tiling_at(&tile_probe, tiling_even(&tile_probe, 1), 0);
@@ -135,7 +149,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
     engine->contexts = calloc(engine->threads + 1, sizeof *engine->contexts);
     uint8_t *probe = engine->probe.data.c = calloc(2, TILE_PROBE_LEN);
     if (!engine->contexts || !probe || tile_fingerprint(&engine->fingerprint) < 0 ||
-        crew_open(&engine->crew, engine->threads + has_device, nn_thread_init) < 0) {
+        !open_crew(engine, has_device)) {
         text_format(error->text, sizeof error->text, "not enough memory for %" PRIu32 " threads",
                     engine->threads);
         return NN_ENOMEM;

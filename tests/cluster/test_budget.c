@@ -6,6 +6,7 @@
 #include <check.h>
 #include <math.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define MIB 0x1p20
 #define GIB 0x1p30
@@ -170,6 +171,31 @@ START_TEST(budget__a_service_leaves_address_space_for_matrices_and_models)
 }
 END_TEST
 
+START_TEST(budget__local_processes_fit_a_limit_on_threads_together)
+{
+    struct machine_limits machine = {.cpus = 64, .memory = 64 * GIB};
+    struct thread_limit *limit = _i ? &machine.user_threads : &machine.cgroup_threads;
+    struct demand coordinator = product;
+    char text[BUDGET_TEXT_MAX];
+
+    *limit = (struct thread_limit){.allowed = 150, .used = 100};
+    coordinator.is_coordinator = true;
+    for (uint32_t nodes = 1; nodes <= 4; nodes++) {
+        machine.local_nodes = nodes;
+        const uint32_t on_nodes = nodes * budget_for(&machine, &product).threads;
+        const uint32_t helpers = 5 * (nodes + 1);
+
+        ck_assert_uint_ge(on_nodes, 12);
+        ck_assert_uint_le(on_nodes + helpers + 2 * budget_for(&machine, &coordinator).threads, 50);
+    }
+    limit->used = 160;
+    const struct budget full = budget_for(&machine, &product);
+    ck_assert_uint_eq(full.threads, 1);
+    ck_assert(budget_explain(&full, text, sizeof text));
+    ck_assert_ptr_nonnull(strstr(text, _i ? "ulimit -u allows 150" : "pids.max allows 150"));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("budget");
@@ -184,6 +210,7 @@ int main(void)
     tcase_add_test(tcase, budget__a_model_that_nearly_fills_the_machine_keeps_its_threads);
     tcase_add_loop_test(tcase, budget__a_service_leaves_address_space_for_matrices_and_models, 0,
                         4);
+    tcase_add_loop_test(tcase, budget__local_processes_fit_a_limit_on_threads_together, 0, 2);
     tcase_set_timeout(tcase, 60);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);

@@ -105,6 +105,24 @@ START_TEST(cgroup__a_container_sees_its_group_at_the_mount_point)
 }
 END_TEST
 
+START_TEST(cgroup__the_pids_limit_is_the_one_that_leaves_least)
+{
+    double used;
+
+    put("proc/self/cgroup", "0::/a/b");
+    put("sys/fs/cgroup/a/b/pids.max", "max");
+    ck_assert_double_infinite(cgroup_pids(root, &used));
+    put("sys/fs/cgroup/a/b/pids.max", "50");
+    put("sys/fs/cgroup/a/b/pids.current", "3");
+    put("sys/fs/cgroup/a/pids.max", "500");
+    ck_assert_double_eq(cgroup_pids(root, &used), 50);
+    ck_assert_double_eq(used, 3);
+    put("sys/fs/cgroup/a/pids.current", "500");
+    ck_assert_double_eq(cgroup_pids(root, &used), 500);
+    ck_assert_double_eq(used, 500);
+}
+END_TEST
+
 START_TEST(usage__respects_the_limit_and_follows_a_wrapping_energy_counter)
 {
     struct usage none = {.has_read = false}, usage = none;
@@ -162,6 +180,7 @@ int main(void)
     tcase_add_test(tcase, cgroup__v2_takes_the_tightest_ancestor);
     tcase_add_test(tcase, cgroup__v1_has_a_group_per_controller);
     tcase_add_test(tcase, cgroup__a_container_sees_its_group_at_the_mount_point);
+    tcase_add_test(tcase, cgroup__the_pids_limit_is_the_one_that_leaves_least);
     tcase_add_test(tcase, usage__respects_the_limit_and_follows_a_wrapping_energy_counter);
     tcase_add_test(tcase, cpu_wait__returns_the_time_on_the_run_queue_once);
     suite_add_tcase(suite, tcase);

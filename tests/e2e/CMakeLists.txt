@@ -186,6 +186,7 @@ machine_test(many_partial_sums long)
 if(NOT GRADWIRE_SANITIZE)
   machine_test(address_space)
   machine_test(training)
+  machine_test(few_threads long)
   machine_test(little_memory long)
   machine_test(busy_cores integration)
   gradwire_script_test(NAME e2e_matmul_larger_than_memory TIMEOUT 180 LABELS e2e long

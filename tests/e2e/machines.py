@@ -83,6 +83,30 @@ def training() -> None:
         assert "of 256 threads" in finish(place.start(*limited, "eval", "free", "run.json", "--threads", 256))[1]
 
 
+def few_threads() -> None:
+    """256 CPUs under `ulimit -u 50`, as a user who has no other processes."""
+    file_access = ("--inh-caps=+dac_override", "--ambient-caps=+dac_override")
+    user = ("setpriv", f"--reuid={40000 + os.getpid() % 20000}", *file_access)
+    if subprocess.run([*user, "true"], check=False).returncode != 0:
+        skip("the user may not be changed here")
+    with Files() as place:
+        a = RANDOM.integers(-9, 9, (900, 900)).astype("f4")
+        place.save(a=a)
+        place.path.chmod(0o777)
+        limited = ("prlimit", "--nproc=50", *user, *many_cpus(place), "GRADWIRE_CACHE=off")
+        job = ("matmul", "a.npy", "a.npy", "-o")
+        log = finish(place.start(*limited, COORDINATOR, *job, "local.npy", "--standalone", 2))[1]
+        assert "ulimit -u allows 50" in log, log
+
+        address = f"127.0.0.1:{free_port()}"
+        run = place.coordinator(*job, "joined.npy", "--listen", address, "--nodes", 2)
+        for node in [place.start(*limited, NODE, "--join", address) for _ in range(2)]:
+            assert re.search(r"using \d+ of 256 threads.*ulimit -u", finish(node)[1])
+        finish(run)
+        for name in ("local.npy", "joined.npy"):
+            assert_equal(np.load(place.path / name), a @ a)
+
+
 def little_memory() -> None:
     """256 CPUs under 256 MiB, as the coordinator and as a node."""
     with Files() as place:
@@ -181,4 +205,4 @@ def newer_cpu() -> None:
 
 if __name__ == "__main__":
     cases = (address_space, training, little_memory, busy_cores, many_partial_sums, old_coordinator, newer_cpu)
-    main({case.__name__: case for case in cases})
+    main({case.__name__: case for case in (*cases, few_threads)})
