@@ -324,6 +324,7 @@ static bool assign(struct dispatcher *d, struct operation *operation)
     if (operation->state != OPERATION_RUNNING || operation->error)
         return false;
     if (!operation->is_local) {
+        d->scheduler.is_shared = d->first->next != NULL;
         const enum scheduler_result result = scheduler_assign(&d->scheduler, operation);
 
         if (result == SCHEDULER_ASSIGNED || result == SCHEDULER_WAIT ||

@@ -398,10 +398,11 @@ static void note_progress(struct node_queue *queue)
 /* Blocks go before further panels, so that the node does not wait for bytes that it needs later. */
 void queue_advance(struct node_queue *queue)
 {
-    /* A node without tiles may be reading a panel for a peer. */
-    if (!queue_is_present(queue) || (queue->count == 0 && TAILQ_EMPTY(&queue->supply.transfers)))
+    if (!queue_is_present(queue))
         return;
-    if (queue->sent_slices + queue->supply.in_flight == 0)
+    /* A node without tiles may be reading a panel for a peer, or have a turn to pass on. */
+    const bool has_work = queue->count > 0 || !TAILQ_EMPTY(&queue->supply.transfers);
+    if (has_work && queue->sent_slices + queue->supply.in_flight == 0)
         note_progress(queue); /* it has owed nothing until now */
     do {
         for (struct assignment *next;

@@ -97,8 +97,11 @@ bool overlap_delays_region(struct scheduler *scheduler, const struct node_queue 
         operation_shares_panels(operation, BLOCK_B) &&
         tiling_per_matrix(&operation->block, operation->tiling) == operation->blocks;
 
-    if (receivers == 0 || tasks->taken == tasks->done || tasks->repeated > 0 || !is_one_grid ||
-        node->shares_cpu || !stages_pay(node, operation, speed))
+    /* A stage must not wait for receivers that may belong to a different operation. */
+    if (receivers == 0 || scheduler->is_shared)
+        return false;
+    if (tasks->taken == tasks->done || tasks->repeated > 0 || !is_one_grid || node->shares_cpu ||
+        !stages_pay(node, operation, speed))
         return false;
     /* A stage has few receivers.  They fill the link only if one alone is as fast as several. */
     if (link->peak <= 0) {

@@ -12,6 +12,7 @@ struct scheduler {
     uint32_t end;
     struct panel_network network;
     double alarms;            /* nodes that have recently been late; it fades */
+    bool is_shared;           /* several operations are unfinished */
     bool times_one_receiver;  /* the link's first sample is being taken with a single node */
     double one_receiver_rate; /* its result, in bytes per ns; 0: unknown */
     struct speed local;

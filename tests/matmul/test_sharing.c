@@ -83,6 +83,59 @@ START_TEST(sharing__a_short_request_gets_half_of_the_nodes)
 }
 END_TEST
 
+/* Most nodes are waiting for their turn on the link when the long request is cancelled. */
+START_TEST(sharing__a_cancelled_request_gives_up_its_turns)
+{
+    const struct block sum = {.op = BLOCK_COMBINE, .batch = 1, .m = 1, .n = 200000, .k = 40};
+    const struct tiling tiling = {.batch = 1, .m = 1, .n = 500};
+
+    scenario = scenario_plain(100, sum, tiling);
+    scenario.is_service = scenario.requests[0].skips_arithmetic = true;
+    for (uint32_t i = 0; i < scenario.nodes_count; i++)
+        scenario.nodes[i].cost_ns = 0.1 - 0.0002 * i;
+    scenario.requests[0].start_ns = 3 * second;
+    scenario.requests[scenario.requests_count++] =
+        (struct request_plan){.block = {.batch = 1, .m = 330, .n = 330, .k = 330},
+                              .tiling = {.batch = 1, .m = 330, .n = 330},
+                              .where = OPERATION_NODES,
+                              .contents = {3, 4},
+                              .skips_arithmetic = true,
+                              .waits = true};
+    scenario_add_fault(&scenario, (struct fault_plan){MISHAP_CANCEL, .progress = 0.001});
+    time_of_last_request();
+    ck_assert_ptr_nonnull(outcome.requests[0].error);
+    ck_assert_uint_lt(outcome.requests[1].end_ns - outcome.requests[0].end_ns, 250 * millisecond);
+}
+END_TEST
+
+/* The nodes have the product's operands already, and a sum keeps the coordinator sending. */
+START_TEST(sharing__a_product_does_not_wait_for_the_panels_of_another_request)
+{
+    const struct block product = {.batch = 1, .m = 1024, .n = 1024, .k = 1024};
+    const struct block sum = {.op = BLOCK_COMBINE, .batch = 1, .m = 1, .n = 1000000, .k = 24};
+
+    scenario = scenario_plain(16, product, (struct tiling){.batch = 1, .m = 256, .n = 256});
+    scenario.is_service = scenario.requests[0].skips_arithmetic = true;
+    scenario.requests[0].kept[BLOCK_A] = scenario.requests[0].kept[BLOCK_B] = true;
+    for (uint32_t i = 0; i < scenario.nodes_count; i++)
+        scenario.nodes[i].cost_ns = 0.14;
+    struct request_plan repeated = scenario.requests[0];
+    repeated.start_ns = 4 * second;
+    scenario.requests[scenario.requests_count++] = repeated;
+    const double alone_s = time_of_last_request();
+
+    scenario.requests[1] = (struct request_plan){.block = sum,
+                                                 .tiling = {.batch = 1, .m = 1, .n = 500000},
+                                                 .where = OPERATION_NODES,
+                                                 .contents = {3, 4},
+                                                 .skips_arithmetic = true,
+                                                 .start_ns = 3900 * millisecond};
+    scenario.requests[scenario.requests_count++] = repeated;
+    const double beside_s = time_of_last_request();
+    ck_assert_double_le(beside_s, 2 * alone_s);
+}
+END_TEST
+
 /* Each is one tile, and the coordinator has one thread. */
 START_TEST(sharing__shorter_requests_overtake_on_the_coordinator)
 {
@@ -130,6 +183,8 @@ int main(void)
     tcase_set_timeout(tests, 300);
     tcase_add_loop_test(tests, sharing__a_short_request_gets_half_of_the_nodes, 0,
                         CLUSTERS * PAIRS);
+    tcase_add_test(tests, sharing__a_cancelled_request_gives_up_its_turns);
+    tcase_add_test(tests, sharing__a_product_does_not_wait_for_the_panels_of_another_request);
     tcase_add_test(tests, sharing__shorter_requests_overtake_on_the_coordinator);
     tcase_add_test(tests, sharing__a_free_thread_goes_to_the_request_with_the_fewest);
     suite_add_tcase(suite, tests);
