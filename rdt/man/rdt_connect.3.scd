@@ -20,6 +20,8 @@ uint64_t rdt_silence_ns(const struct rdt_endpoint *ep,
         struct rdt_conn conn, uint64_t now_ns);
 int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn,
         uint64_t dead_ns, uint64_t now_ns);
+int rdt_set_ping(struct rdt_endpoint *ep, struct rdt_conn conn,
+        uint64_t ping_ns, uint64_t now_ns);
 int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn conn,
         const struct rdt_addr *peer);
 int rdt_set_user(struct rdt_endpoint *ep, struct rdt_conn conn,
@@ -46,6 +48,10 @@ peer's current address. With _monitor_peers_, *RDT_EV_MOVED* reports a change.
 *rdt_silence_ns*() returns how long the peer of an open connection has been
 silent, and otherwise 0. *rdt_set_dead*() sets the silence that ends the
 connection on this side; 0 restores the endpoint's _dead_ns_ and _outage_ns_.
+
+*rdt_set_ping*() sets the silence after which this side sends a PING, until the
+next call of *rdt_set_dead*(). It is limited to a fifth of the silence that ends
+the connection. A _ping_ns_ of 0 fails with *RDT_EINVAL*.
 
 *rdt_set_no_nat*() states that _peer_ is the address of the peer's own socket.
 While the connection uses that address, an ICMP error and one unanswered PING

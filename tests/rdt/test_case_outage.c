@@ -558,11 +558,37 @@ START_TEST(patience__leaves_the_keep_alives_as_they_are)
 }
 END_TEST
 
+START_TEST(outage__pings_can_be_rarer_but_still_keep_the_connection)
+{
+    struct town *town = open_town(0, true);
+    uint64_t longest_ns = 0;
+
+    set_dead(town, TOWN_MS(10000));
+    for (struct party *p = &town->party[CLIENT]; p <= &town->party[SERVER]; p++) {
+        const uint64_t now_ns = town->now_ns + p->clock_ns;
+
+        ck_assert_int_eq(rdt_set_ping(p->ep, p->conn, 0, now_ns), RDT_EINVAL);
+        ck_assert_int_eq(rdt_set_ping(p->ep, (struct rdt_conn){0}, 1, now_ns), RDT_ECONN);
+        ck_assert_int_eq(rdt_set_ping(p->ep, p->conn, TOWN_MS(60000), now_ns), 0);
+    }
+    for (int i = 0; i < 300; i++) {
+        town_run(town, TOWN_MS(100));
+        if (silence_ns(town, SERVER) > longest_ns)
+            longest_ns = silence_ns(town, SERVER);
+    }
+    assert_open(town);
+    ck_assert_uint_ge(longest_ns, TOWN_MS(1700));
+    ck_assert_uint_le(longest_ns, TOWN_MS(2200));
+    town_free(town);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         outage__silence_is_measured_and_ends_at_the_dead_time,
         outage__a_short_dead_time_gets_more_keep_alives,
+        outage__pings_can_be_rarer_but_still_keep_the_connection,
         outage__an_own_pause_is_not_the_peers_silence,
         outage__a_transfer_resumes_at_once_and_regains_its_rate,
         exit__is_noticed_within_half_a_second_busy_or_idle,

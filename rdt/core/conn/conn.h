@@ -383,8 +383,9 @@ void conn_on_timeout(struct conn *c, uint64_t now_ns);
 /* A PING or CONFIRM left that nobody keeps a record of. */
 void conn_on_asked(struct conn *c, uint64_t now_ns);
 
-/* rdt_silence_ns and rdt_set_dead, without the handle. */
+/* rdt_silence_ns, rdt_set_ping and rdt_set_dead, without the handle. */
 uint64_t conn_silence_ns(const struct conn *c, uint64_t now_ns);
+void conn_set_ping(struct conn *c, uint64_t ping_ns);
 void conn_set_dead(struct conn *c, uint64_t dead_ns);
 
 /* The packet with this SEQ caused an ICMP "port unreachable". */

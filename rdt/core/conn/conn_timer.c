@@ -86,6 +86,11 @@ uint64_t conn_silence_ns(const struct conn *c, uint64_t now_ns)
     return now_ns > from_ns ? now_ns - from_ns : 0;
 }
 
+void conn_set_ping(struct conn *c, uint64_t ping_ns)
+{
+    c->live.ping_ns = earlier(ping_ns, later(c->live.dead_ns / CONN_PINGS_PER_DEAD, 1));
+}
+
 void conn_set_dead(struct conn *c, uint64_t dead_ns)
 {
     const struct rdt_config *config = &c->env->config;
@@ -96,7 +101,7 @@ void conn_set_dead(struct conn *c, uint64_t dead_ns)
     c->live.is_watching = allows_outage || config->monitor_peers;
     c->live.ping_ns = config->ping_ns;
     if (dead_ns > 0)
-        c->live.ping_ns = earlier(config->ping_ns, later(dead_ns / CONN_PINGS_PER_DEAD, 1));
+        conn_set_ping(c, config->ping_ns);
 }
 
 void conn_on_bounce(struct conn *c, uint64_t seq, uint64_t now_ns)

@@ -117,6 +117,20 @@ int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns
     return 0;
 }
 
+int rdt_set_ping(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t ping_ns, uint64_t now_ns)
+{
+    struct conn *c = endpoint_find(ep, conn);
+
+    if (!c)
+        return RDT_ECONN;
+    if (ping_ns == 0)
+        return RDT_EINVAL;
+    ep->now_ns = now_ns;
+    conn_set_ping(c, ping_ns);
+    endpoint_settle(ep, c);
+    return 0;
+}
+
 int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn conn, const struct rdt_addr *peer)
 {
     struct conn *c = endpoint_find(ep, conn);

@@ -378,6 +378,11 @@ RDT_API uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn c
 RDT_API int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns,
                          uint64_t now_ns);
 
+/* Replaces ping_ns for this side of one connection, until the next rdt_set_dead.  PINGs still go at
+ * least every fifth of the silence that ends it.  RDT_ECONN; RDT_EINVAL if ping_ns is 0. */
+RDT_API int rdt_set_ping(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t ping_ns,
+                         uint64_t now_ns);
+
 /* States that `peer` is the address of the peer's own socket.  While the connection uses it, an
  * exit is noticed without waiting for a NAT's new mapping.  RDT_ECONN. */
 RDT_API int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn conn,
