@@ -257,6 +257,7 @@ static void on_connected(struct peering *peering, const struct input *input)
 
     set_dead->conn = input->conn;
     set_dead->dead_ns = peering->uplink->silence_ns + absence_ns;
+    set_dead->keepalive_factor = peering->uplink->keepalive_factor;
     if (input->incoming || dialled)
         peers_on_connected(peers, input->conn, &input->peer, dialled);
     else /* the peer is no longer in the view */

@@ -29,10 +29,11 @@ struct uplink {
     struct rdt_conn conn;
     struct rdt_addr addr;
     uint64_t run_id;
-    uint64_t view;       /* the newest that the coordinator has named */
-    uint32_t id;         /* of this node in the run */
-    uint32_t jobs;       /* on the compute thread */
-    uint64_t silence_ns; /* cluster.dead_ms, or its default if that is longer */
+    uint64_t view;             /* the newest that the coordinator has named */
+    uint32_t id;               /* of this node in the run */
+    uint32_t jobs;             /* on the compute thread */
+    uint32_t keepalive_factor; /* at least 1; see coordinator/job/lifecycle.h */
+    uint64_t silence_ns;       /* cluster.dead_ms, or its default if that is longer */
     struct meter meter;
 
     struct actions *out;

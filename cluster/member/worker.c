@@ -91,6 +91,7 @@ int worker_open(struct worker **out, const struct worker_config *config,
     worker->config = memcpy(copy, config, program->config_len);
     worker->program = program;
     worker->uplink.silence_ns = search_ns;
+    worker->uplink.keepalive_factor = 1;
     dialer_init(&worker->dialer, worker->config, &worker->uplink);
     peering_init(&worker->peering, &worker->uplink);
     worker->peering.packing.is_allowed = config->may_pack;
@@ -157,6 +158,14 @@ static void set_dead(struct worker *worker, struct rdt_conn conn, uint64_t dead_
 
     action->conn = conn;
     action->dead_ns = dead_ns;
+    action->keepalive_factor = worker->uplink.keepalive_factor;
+}
+
+static void allow_absence(struct worker *worker)
+{
+    const struct uplink *uplink = &worker->uplink;
+
+    set_dead(worker, uplink->conn, uplink->silence_ns + MESSAGE_ABSENCE_MS * millisecond_ns);
 }
 
 /* Ends the connection, with ACT_ABORT or, to deliver what is queued, with ACT_CLOSE. */
@@ -309,6 +318,7 @@ static void join(struct worker *worker)
     worker->uplink.run_id = 0;
     worker->has_connected = true;
     worker->uplink.silence_ns = search_ns;
+    worker->uplink.keepalive_factor = 1;
     worker->watch_at = worker->uplink.now + search_ns;
     set_state(worker, WORKER_JOINING);
     memcpy(body.name, worker->config->name, sizeof body.name);
@@ -391,7 +401,7 @@ static bool is_superseded(const struct worker *worker)
     const uint64_t heard_ns = uplink->now - step_silence_ns(uplink->ep, dialer->conn, uplink->now);
     const uint64_t rtt_ns = step_conn_stats(uplink->ep, dialer->conn).rtt_smoothed_ns;
 
-    return heard_ns >= dialer->connected_ns + second_ns + 4 * rtt_ns;
+    return heard_ns >= dialer->connected_ns + uplink->keepalive_factor * second_ns + 4 * rtt_ns;
 }
 
 /*
@@ -416,6 +426,7 @@ static bool watch_coordinator(struct worker *worker)
     struct uplink *uplink = &worker->uplink;
     const uint64_t silent_ns = step_silence_ns(uplink->ep, uplink->conn, uplink->now);
     const bool is_absent = silent_ns >= worker->uplink.silence_ns;
+    const uint64_t dial_ns = uplink->keepalive_factor * search_ns;
 
     if (is_absent && !is_alone(worker))
         log_loss(worker, RDT_CLOSED_DEAD);
@@ -424,8 +435,8 @@ static bool watch_coordinator(struct worker *worker)
         worker->refusal[0] = '\0';
     }
     worker->is_absent = is_absent;
-    worker->watch_at = uplink->now + (silent_ns < search_ns ? search_ns - silent_ns : watch_ns);
-    return silent_ns >= search_ns || (worker->config->address_file[0] && is_unanswered(worker));
+    worker->watch_at = uplink->now + (silent_ns < dial_ns ? dial_ns - silent_ns : watch_ns);
+    return silent_ns >= dial_ns || (worker->config->address_file[0] && is_unanswered(worker));
 }
 
 static void find_coordinator(struct worker *worker)
@@ -516,8 +527,7 @@ static void on_welcome(struct worker *worker, const struct input *input)
         return;
     }
     worker->uplink.id = input->head.count;
-    set_dead(worker, worker->uplink.conn,
-             worker->uplink.silence_ns + MESSAGE_ABSENCE_MS * millisecond_ns);
+    allow_absence(worker);
     worker->refusal[0] = '\0';
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
@@ -565,6 +575,20 @@ static void on_refuse(struct worker *worker, const struct input *input)
         worker_give_up(worker, worker->refusal);
 }
 
+/* The limits only grow, so the order of these messages does not matter. */
+static void on_timeout(struct worker *worker, const struct message *head)
+{
+    struct uplink *uplink = &worker->uplink;
+    const bool fits_silence = head->first <= head->count / MESSAGE_SILENCE_MS;
+
+    if (head->count * millisecond_ns > uplink->silence_ns)
+        uplink->silence_ns = head->count * millisecond_ns;
+    if (fits_silence && head->first > uplink->keepalive_factor)
+        uplink->keepalive_factor = head->first;
+    if (worker->state != WORKER_JOINING)
+        allow_absence(worker);
+}
+
 static void on_message(struct worker *worker, const struct input *input)
 {
     enum message_kind kind = input->head.kind;
@@ -578,8 +602,7 @@ static void on_message(struct worker *worker, const struct input *input)
         return;
     }
     if (kind == MSG_TIMEOUT) {
-        if (worker->state == WORKER_JOINING && input->head.count > MESSAGE_SILENCE_MS)
-            worker->uplink.silence_ns = input->head.count * millisecond_ns;
+        on_timeout(worker, &input->head);
         return;
     }
     if (kind == MSG_PEER_MOVED) {

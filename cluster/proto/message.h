@@ -93,7 +93,7 @@ enum message_kind {
     MSG_FED_SAVED = 108,   /* coordinator: the run's hash if it resumes from a new checkpoint */
     MSG_METRICS = 120,     /* node: what it has measured, about once a second */
     MSG_DRAIN = 121,       /* coordinator: leave as after a signal */
-    MSG_TIMEOUT = 122,     /* coordinator: cluster.dead_ms is `count` */
+    MSG_TIMEOUT = 122,     /* coordinator: `count` ms of silence, keepalive factor `first` */
 
     MSG_INSPECT = 130,   /* --doctor: asks for the job's description without joining */
     MSG_INSPECTED = 131, /* coordinator: its version, and how much may be probed */

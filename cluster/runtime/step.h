@@ -67,6 +67,7 @@ struct action {
     void *owned; /* the body, if whoever performs the action must free() it */
     uint64_t flush_ns;
     uint64_t dead_ns;
+    uint32_t keepalive_factor; /* with dead_ns: PINGs go so many times less often; 0 is 1 */
     bool is_coordinator;
     int code;
     union {

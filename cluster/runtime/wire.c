@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+static const uint64_t usual_ping_ns = 200000000; /* librdt's, with monitor_peers */
+
 /* A send until the transport releases it, or a connect that failed at once. */
 struct entry {
     struct entry *previous, *next;
@@ -231,6 +233,8 @@ bool wire_perform(struct wire *wire, const struct action *action, uint64_t now_n
         return true;
     case ACT_SET_DEAD:
         rdt_set_dead(wire->ep, action->conn, action->dead_ns, now_ns);
+        if (action->keepalive_factor > 1)
+            rdt_set_ping(wire->ep, action->conn, action->keepalive_factor * usual_ping_ns, now_ns);
         return true;
     case ACT_NO_NAT:
         rdt_set_no_nat(wire->ep, action->conn, &action->peer);

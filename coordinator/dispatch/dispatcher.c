@@ -875,7 +875,8 @@ int dispatcher_open(struct dispatcher **out, const struct dispatcher_config *con
     d->scheduler.local = speed_from_probe(config->probe_ns);
     d->scheduler.threads = config->threads;
     d->scheduler.cpus = config->cpus;
-    lifecycle_init(&d->life, &config->lifecycle, &dispatching, d);
+    d->config.lifecycle.scales_keepalives = true;
+    lifecycle_init(&d->life, &d->config.lifecycle, &dispatching, d);
     *out = d;
     return 0;
 }

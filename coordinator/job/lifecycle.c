@@ -40,8 +40,9 @@ static bool has_started(const struct lifecycle *life)
 static uint64_t silence_limit_ns(const struct lifecycle *life)
 {
     const uint64_t given_ns = life->config.members.silence_ns;
+    const uint64_t usual_ns = given_ns > 0 ? given_ns : MESSAGE_SILENCE_MS * millisecond_ns;
 
-    return given_ns > 0 ? given_ns : MESSAGE_SILENCE_MS * millisecond_ns;
+    return life->members.keepalive_factor * usual_ns;
 }
 
 /* Keeps the connection for this long after the member counts as silent. */
@@ -53,6 +54,40 @@ static void allow_absence(struct lifecycle *life, const struct member *member, u
 
     action->conn = member->conn;
     action->dead_ns = silence_limit_ns(life) + absence_ns;
+    action->keepalive_factor = life->members.keepalive_factor;
+}
+
+static void send_timeout(struct lifecycle *life, const struct member *member)
+{
+    const struct message head = {.kind = MSG_TIMEOUT,
+                                 .first = life->members.keepalive_factor,
+                                 .count = (uint32_t)(silence_limit_ns(life) / millisecond_ns)};
+
+    if (head.count != MESSAGE_SILENCE_MS)
+        member_send(&life->members, member, head);
+}
+
+/* Doubling keeps the announcements few, and the factor never falls. */
+static void scale_keepalives(struct lifecycle *life)
+{
+    enum { NODES_AT_FULL_RATE = 64 };
+    struct members *members = &life->members;
+    const uint32_t joined = members_in(members, MEMBER_JOINING) + members_in(members, MEMBER_READY);
+    const uint32_t nodes = joined > life->config.nodes ? joined : life->config.nodes;
+
+    if (nodes <= members->keepalive_factor * NODES_AT_FULL_RATE)
+        return;
+    while (nodes > members->keepalive_factor * NODES_AT_FULL_RATE)
+        members->keepalive_factor *= 2;
+    for (struct member *member = members->all; member < members->all + members->end; member++) {
+        const bool is_ready = member->state == MEMBER_READY;
+
+        if (member->dropped || (!is_ready && member->state != MEMBER_JOINING))
+            continue;
+        send_timeout(life, member);
+        allow_absence(life, member,
+                      is_ready ? MESSAGE_ABSENCE_MS * millisecond_ns : joining_absence_ns);
+    }
 }
 
 static void record_members(struct lifecycle *life, uint32_t preparing)
@@ -76,10 +111,9 @@ static void on_joined(struct lifecycle *life, struct member *member)
         actions_event(members->out, EVENT_JOINING,
                       "node=%s instance=%016" PRIx64 " threads=%" PRIu32, member->name,
                       member->instance, member->threads);
-    if (silence_limit_ns(life) != MESSAGE_SILENCE_MS * millisecond_ns)
-        member_send(members, member,
-                    (struct message){.kind = MSG_TIMEOUT,
-                                     .count = (uint32_t)(silence_limit_ns(life) / millisecond_ns)});
+    if (life->config.scales_keepalives)
+        scale_keepalives(life);
+    send_timeout(life, member);
     life->type->welcome(life->job, member, member_send(members, member, head));
     allow_absence(life, member, joining_absence_ns);
     /* Reading large data takes a while, and would look like a missing node. */

@@ -62,6 +62,11 @@ struct lifecycle_config {
     bool needs_no_nodes;  /* the job goes on without any, and `nodes` may be 0 */
     bool in_process;      /* the only node is this process, and is not reported as one */
 
+    /* Late answers cause further PINGs, so in a large cluster they can take all the time of a
+     * coordinator that is short of CPU.  A job that does not wait for a silent node can set this.
+     * The intervals of PINGs and the limit on silence then grow with the number of nodes. */
+    bool scales_keepalives;
+
     const void *constants; /* borrowed; for the joining nodes that ask */
     size_t constants_len;
 };

@@ -28,6 +28,7 @@ void members_init(struct members *members, const struct members_config *config)
 {
     members->config = *config;
     members->view = 1;
+    members->keepalive_factor = 1;
     members->patience.stuck_ns = config->stuck_ns;
 }
 
@@ -252,7 +253,7 @@ static bool is_welcome(struct members *members, struct member *member)
         return false;
     }
     if (twin && !rdt_addr_equal(&twin->peer, &member->peer) &&
-        member_silence_ns(members, twin) < twin_silence_ns) {
+        member_silence_ns(members, twin) < members->keepalive_factor * twin_silence_ns) {
         /* Two processes use one identity: a running machine was copied. */
         member_refuse(members, member, "this node is already a member", false);
         return false;

@@ -123,6 +123,7 @@ struct members_config {
 };
 
 struct members {
+    uint32_t keepalive_factor; /* at least 1; see lifecycle_config.scales_keepalives */
     struct members_config config;
     struct member all[MEMBERS_MAX]; /* by the connection's slot */
     uint32_t end;                   /* entries from here on have never been used */

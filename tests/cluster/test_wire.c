@@ -103,6 +103,12 @@ int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t dead_ns, u
     return 0;
 }
 
+int rdt_set_ping(struct rdt_endpoint *ep, struct rdt_conn c, uint64_t ping_ns, uint64_t now_ns)
+{
+    (void)ep, (void)c, (void)ping_ns, (void)now_ns;
+    return 0;
+}
+
 int rdt_set_no_nat(struct rdt_endpoint *ep, struct rdt_conn c, const struct rdt_addr *peer)
 {
     (void)ep, (void)c;

@@ -114,6 +114,28 @@ START_TEST(supply__isolated_nodes_do_not_wait_for_each_other)
 }
 END_TEST
 
+/* The bytes on the coordinator's link in ten idle seconds. */
+static double idle_bytes(uint32_t nodes)
+{
+    double bytes[2];
+
+    for (unsigned i = 0; i < 2; i++) {
+        set_square_product(nodes);
+        scenario.is_service = true;
+        scenario.requests[0].where = OPERATION_LOCAL;
+        scenario.requests[0].start_ns = (10 + 10 * i) * second;
+        run();
+        bytes[i] = (double)outcome.link_bytes;
+    }
+    return bytes[1] - bytes[0];
+}
+
+START_TEST(supply__a_large_cluster_sends_keepalives_less_often)
+{
+    ck_assert_double_le(idle_bytes(66) / 66, 0.6 * idle_bytes(4) / 4);
+}
+END_TEST
+
 START_TEST(supply__idle_nodes_disconnect_until_they_need_each_other)
 {
     set_square_product(8);
@@ -145,6 +167,7 @@ int main(void)
     tcase_add_test(tcase, supply__operands_leave_once_for_more_nodes_than_one_can_have_as_peers);
     tcase_add_test(tcase, supply__isolated_nodes_do_not_wait_for_each_other);
     tcase_add_test(tcase, supply__idle_nodes_disconnect_until_they_need_each_other);
+    tcase_add_test(tcase, supply__a_large_cluster_sends_keepalives_less_often);
     tcase_add_test(tcase, supply__starved_nodes_keep_passing_panels_on);
     tcase_set_timeout(tcase, 3000);
     suite_add_tcase(suite, tcase);
