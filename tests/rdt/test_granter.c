@@ -136,6 +136,17 @@ START_TEST(granter__all_together_stay_within_half_of_the_buffer)
 }
 END_TEST
 
+/* Their base shares alone add up to the budget. */
+START_TEST(granter__idle_connections_do_not_starve_a_sender)
+{
+    open_with(SLOTS, BUFFER);
+    want(SLOTS - 1, NEAR_NS, 0);
+    plan(0);
+    ck_assert_uint_ge(told[SLOTS - 1], BUDGET / 4);
+    ck_assert_uint_le(told[SLOTS - 1], BUDGET / 2);
+}
+END_TEST
+
 START_TEST(granter__everybody_has_a_turn)
 {
     bool had[32] = {false};
@@ -380,6 +391,7 @@ int main(int argc, char **argv)
         granter__alone_on_a_long_path_there_is_no_bound,
         granter__alone_on_a_long_path_the_first_share_has_no_bound,
         granter__all_together_stay_within_half_of_the_buffer,
+        granter__idle_connections_do_not_starve_a_sender,
         granter__everybody_has_a_turn,
         granter__a_lowered_share_counts_until_it_is_known,
         granter__a_lowered_share_is_forgotten_in_time,

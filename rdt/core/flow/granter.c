@@ -319,10 +319,15 @@ static uint32_t count_emptied(const struct granter *g)
     return count;
 }
 
+static uint64_t little_of_all(const struct granter *g)
+{
+    return (uint64_t)(g->count - g->emptied_count) * GRANTER_BASE;
+}
+
 /* What there is beside the little that the others have; half of it all, however many there are. */
 static uint64_t spare(const struct granter *g)
 {
-    const uint64_t little = (uint64_t)(g->count - g->emptied_count) * GRANTER_BASE;
+    const uint64_t little = little_of_all(g);
 
     return little < g->budget / 2 ? g->budget - little : g->budget / 2;
 }
@@ -424,7 +429,9 @@ static bool serve(struct granter *g, uint32_t slot, uint64_t part)
 {
     struct grantee *e = &g->grantees[slot];
     const uint64_t others = g->held - e->held;
-    const uint64_t room = others < g->budget ? g->budget - others : 0;
+    /* This exceeds the budget only if idle connections would otherwise hold most of it. */
+    const uint64_t limit = little_of_all(g) + spare(g);
+    const uint64_t room = others < limit ? limit - others : 0;
     uint64_t share = least(part, room);
 
     if (g->served_count == 1 && g->waiting_count == 0 && is_far(g, e)) {

@@ -19,6 +19,9 @@
  * and a grant that is lost delays but never blocks.  A share that was lowered counts as it was
  * until the peer is known to have heard, or has had the time to and said nothing: it may be gone.
  *
+ * The base shares of many idle connections could use up that limit.  So those that are served
+ * always get half of it, even if the sum then exceeds it.
+ *
  * What a long path holds is not in the buffer: who is alone on one has no bound - from the start
  * when asking for it would take GRANTER_PAUSE_NS - and beside others as much more as arrives in
  * some round trips, unless all of it together is so fast that a pause of the program of
