@@ -338,7 +338,7 @@ static void on_message(struct model_node *node, const struct happening *message)
         on_block(node, message);
     else if (head->kind == MSG_CANCEL)
         on_cancel(node, head->step);
-    else
+    else if (head->kind != MSG_TIMEOUT) /* the model has no keepalives */
         require(false, "the model of a node does not know %s", message_name(head->kind));
 }
 
