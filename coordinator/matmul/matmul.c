@@ -322,6 +322,7 @@ bool matmul_publish(struct matmul *matmul)
 {
     const uint64_t begun_ns = dispatch_loop_now_ns();
 
+    matmul->product.run_s = (double)(matmul->outcome.end_ns - matmul->outcome.begun_ns) * 1e-9;
     if (!stored_product_save(&matmul->product) || !stored_product_publish(&matmul->product))
         return false;
     const double closing_s = (double)(dispatch_loop_now_ns() - begun_ns) * 1e-9;

@@ -63,6 +63,9 @@ bool output_file_check(const struct product_dir *dir, struct failure *failure, i
 {
     if (err == ECANCELED)
         return failure_set(failure, EXIT_STOPPED, "stopped by the user");
+    if (err == EBADMSG)
+        return failure_set(failure, EXIT_OTHER, "%.400s: its unfinished work was damaged on disk",
+                           dir->output);
     return err == 0 || failure_set(failure, EXIT_OTHER, "%.400s: cannot be written: %s",
                                    dir->output, strerror(err));
 }

@@ -120,16 +120,21 @@ static int read_hash(struct result_files *files, const struct panel *tile, void 
     return err;
 }
 
+static int rehash_tile(struct result_files *files, uint64_t idx, void *buffer)
+{
+    const struct tile tile = tiling_at(&files->block, files->tiling, idx);
+    const int err = read_hash(files, &tile.panels[BLOCK_C], buffer);
+
+    return !err && tile.block.mirrored ? read_hash(files, &tile.mirror, buffer) : err;
+}
+
 /* A tile of 0.5.0 or 0.6.0 has no checksum, and gets that of the bytes that are found. */
 static int verify_tile(struct result_files *files, const struct stored_tiles *stored, uint64_t idx,
                        void *buffer)
 {
-    const struct tile tile = tiling_at(&files->block, files->tiling, idx);
     const uint64_t recorded = stored->flags[idx];
-    int err = read_hash(files, &tile.panels[BLOCK_C], buffer);
+    const int err = rehash_tile(files, idx, buffer);
 
-    if (!err && tile.block.mirrored)
-        err = read_hash(files, &tile.mirror, buffer);
     if (err && err != ENODATA)
         return err;
     stored->flags[idx] = tile_flags_with_summary(recorded, result_files_summary(files, idx));
@@ -147,6 +152,23 @@ int result_files_verify(struct result_files *files, const struct stored_tiles *s
     for (uint64_t idx = 0; idx < tiles && !err; idx++)
         if (stored->is_stored[idx])
             err = process_stop_requested() ? ECANCELED : verify_tile(files, stored, idx, buffer);
+    free(buffer);
+    return err;
+}
+
+int result_files_read_back(struct result_files *files)
+{
+    const uint64_t tiles = tiling_count(&files->block, files->tiling);
+    void *buffer = malloc(files->tiles.tile_rows * files->tiles.tile_row_len);
+    int err = buffer ? 0 : ENOMEM;
+
+    for (uint64_t idx = 0; idx < tiles && !err; idx++) {
+        const uint64_t expected = result_files_summary(files, idx);
+
+        err = process_stop_requested() ? ECANCELED : rehash_tile(files, idx, buffer);
+        if (err == ENODATA || (!err && result_files_summary(files, idx) != expected))
+            err = EBADMSG;
+    }
     free(buffer);
     return err;
 }

@@ -35,6 +35,10 @@ void result_files_close(struct result_files *files);
 
 int result_files_verify(struct result_files *files, const struct stored_tiles *stored);
 
+/* Once all tiles are stored: compares them with the hashes of what was written or verified.
+ * EBADMSG: one differs. */
+int result_files_read_back(struct result_files *files);
+
 /* Gives them their full lengths, which hides a truncation from result_files_verify. */
 int result_files_reserve(const struct result_files *files);
 

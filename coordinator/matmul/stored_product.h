@@ -23,6 +23,7 @@ struct stored_product {
     struct progress *progress;
     struct failure *failure;
     bool checks;
+    double run_s; /* that the operation has taken; set before stored_product_publish */
 
     struct operation operation;
     uint64_t tiles;

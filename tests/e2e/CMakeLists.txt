@@ -275,7 +275,7 @@ target_compile_options(imitated_share PRIVATE -fno-sanitize=all)
 target_link_options(imitated_share PRIVATE -fno-sanitize=all)
 target_link_libraries(imitated_share PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(imitated_share PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
-foreach(case damaged_products damaged_searches damaged_packed_tiles read_errors mismatches)
+foreach(case damaged_products damaged_searches damaged_packed_tiles damaged_while_running read_errors mismatches)
   gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py ${case})
 endforeach()

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 from matrix_files import HEAD_LEN, Files, assert_equal, integers
 
-from gradwire import BIN, SANITIZERS, finish, main, one_line
+from gradwire import BIN, SANITIZERS, finish, main, one_line, wait_for
 
 
 def imitate_share() -> None:
@@ -105,6 +105,22 @@ def check_damage(kinds: str, *, is_packed: bool = False) -> None:
                 assert job.complete() in survivors, (kind, number, job.log)
 
 
+def damaged_while_running() -> None:
+    for kind in ("gram", "sums"):
+        with Job(kind) as job:
+            job.words += " --check"
+            tiles = job.store_all_tiles()
+            overwrite(job.journal, HEAD_LEN + 9, b"AAAA")  # The run then waits for a node to repeat this tile.
+            run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
+            port = wait_for(run, r"listening at 127.0.0.1:(\d+)\D")[1]
+            data = job.tiles_file()
+            overwrite(data, data.stat().st_size - 4, b"AAAA")
+            job.node(port)
+            one_line(finish(run, 1)[1], "damaged on disk")
+            assert not job.out.exists()
+            assert job.complete() == tiles - 1, job.log
+
+
 def damaged_products() -> None:
     check_damage("gram sums add")
 
@@ -147,5 +163,5 @@ def mismatches() -> None:
 
 
 if __name__ == "__main__":
-    cases = (damaged_products, damaged_searches, damaged_packed_tiles, read_errors, mismatches)
+    cases = (damaged_products, damaged_searches, damaged_packed_tiles, damaged_while_running, read_errors, mismatches)
     main({case.__name__: case for case in cases})
