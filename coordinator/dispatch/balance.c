@@ -15,6 +15,7 @@ enum {
 static const double gain_min = 1.25; /* and twice that for a second move */
 static const double memory_ns = 3e9; /* of the throughput */
 static const double alarm_memory_ns = 10e9;
+static const double busy_link_share = 0.8; /* of its highest rate */
 
 void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns)
 {
@@ -127,12 +128,21 @@ static void move(struct node_queue *from, struct node_queue *to,
         queue_cancel(from, operation, moved->idx);
 }
 
+/* A slow receiver leaves most of the link unused, so it does not count. */
+static bool is_link_the_limit(const struct panel_network *network)
+{
+    const struct link_meter *link = &network->link;
+    const bool is_near_peak = link->peak > 0 && link->rate.now >= busy_link_share * link->peak;
+
+    return forecast_is_link_full(network) || (network->receivers > 1 && is_near_peak);
+}
+
 /* 0: too little is known of the node, or any other would wait for the coordinator as it does. */
 static double known_time_left_ns(const struct node_queue *node, const struct operation *operation,
                                  double alarms)
 {
     if (!node || node->throughput.ns < GAIN_MIN_NS ||
-        (awaits_panels(node) && forecast_is_link_full(node->supply.network)))
+        (awaits_panels(node) && is_link_the_limit(node->supply.network)))
         return 0;
     return fmax(forecast_backlog_ns(node, operation),
                 time_left_ns(node, operation) / forecast_extension(alarms));

@@ -10,7 +10,7 @@
 
 enum {
     RUN_TILES = 64,      /* that stay together, so that regions remain compact */
-    STAGED_NODES_MIN = 7 /* fewer have regions whose parts are stages already */
+    STAGED_NODES_MIN = 4 /* fewer have regions whose parts are stages already */
 };
 
 static const double sending_share_min = 0.1; /* of the arithmetic's time */

@@ -86,6 +86,18 @@ START_TEST(many_nodes__are_not_slower_when_the_link_is_the_limit)
 }
 END_TEST
 
+START_TEST(many_nodes__that_do_not_divide_the_tiles_are_not_much_slower)
+{
+    const struct block square = {.batch = 1, .m = 4096, .n = 4096, .k = 4096};
+    const struct block deep = {.batch = 1, .m = 2048, .n = 2048, .k = 32768};
+
+    ck_assert_double_lt(run(model_scenario(7, 4, square)).seconds,
+                        1.1 * run(model_scenario(4, 4, square)).seconds);
+    ck_assert_double_lt(run(model_scenario(8, 4, deep)).seconds,
+                        1.1 * run(model_scenario(4, 4, deep)).seconds);
+}
+END_TEST
+
 START_TEST(many_nodes__repeat_few_tiles_when_all_slow_down)
 {
     struct scenario scenario = model_scenario(128, 1, search_of(300000, 16));
@@ -137,6 +149,7 @@ int main(void)
     tcase_add_test(tcase, many_nodes__large_tiles_have_bounds);
     tcase_add_test(tcase, many_nodes__keep_their_bounds);
     tcase_add_loop_test(tcase, many_nodes__are_not_slower_when_the_link_is_the_limit, 0, 2);
+    tcase_add_test(tcase, many_nodes__that_do_not_divide_the_tiles_are_not_much_slower);
     tcase_add_test(tcase, many_nodes__repeat_few_tiles_when_all_slow_down);
     tcase_add_test(tcase, many_nodes__wait_for_an_overloaded_coordinator);
     tcase_add_test(tcase, many_nodes__many_threads_share_little_memory);
