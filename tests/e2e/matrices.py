@@ -368,7 +368,7 @@ def b22_no_room():
     """Said before the product, with both sizes."""
     with Bench() as place:
         write_npy(place.path / "a.npy", 40, 40, 1)
-        for size, code in ((4, 3), (12, 0)):
+        for size, code in ((4, 3), (16, 0)):  # two pages for C, and one each for the journal and the plan
             run = on_small_disk(place, size, "matmul", "a.npy", "a.npy", "-o", "disk/c.npy",
                                 "--standalone", 0)
             out, error = finish(run, expect=code)
