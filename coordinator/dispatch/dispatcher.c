@@ -765,7 +765,9 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
     d->scheduler.end = members->end;
     if (!d->config.is_service && d->first)
         node_disk_open(&node->supply.disk, &d->scheduler.network.disks, member, d->first);
-    if (differs && (d->config.is_service || tile_op_of(&d->first->block)->depends_on_kernel)) {
+    const bool kernel_matters =
+        d->config.is_service || !d->first || tile_op_of(&d->first->block)->depends_on_kernel;
+    if (differs && kernel_matters) {
         actions_event(members->out, EVENT_WARNING,
                       "node=%s reason=\"its BLAS kernel rounds differently; the "
                       "low-order bits of the result may differ between runs\"",

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "heap.h"
 
-#include "tests/matmul/require.h"
-
 #include <assert.h>
 #include <stdlib.h>
 
@@ -20,7 +18,8 @@ void heap_push(struct heap *heap, uint64_t key, void *item)
         heap->capacity = 2 * at + 1;
         struct heap_entry *larger = realloc(heap->entries, heap->capacity * sizeof entry);
 
-        require(larger != NULL, "out of memory");
+        if (!larger)
+            abort();
         heap->entries = larger;
     }
     for (; at > 0 && is_before(entry, heap->entries[(at - 1) / 2]); at = (at - 1) / 2)
