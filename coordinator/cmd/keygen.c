@@ -18,11 +18,12 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
         text_format(why, COMMAND_WHY_MAX, "cannot create %s", reason);
         return EXIT_USAGE;
     }
-    if (stat(args->first, &info) == 0 && (info.st_mode & (S_IROTH | S_IWOTH)))
+    if (stat(args->first, &info) == 0 && (info.st_mode & (S_IROTH | S_IWOTH))) {
         fprintf(stderr,
                 "warning: this file system lets all users read %s, so it will be refused there; "
                 "create the key on a local disk, or mount an SMB share with file_mode=0600\n",
                 args->first);
+    }
     printf("wrote %s; copy it to each machine with mode 600 and pass it as --token-file\n",
            args->first);
     return EXIT_DONE;

@@ -60,7 +60,7 @@ START_TEST(plan__a_long_gram_matrix_has_its_released_tiles_and_new_ones)
     block.stored[BLOCK_A] = block.stored[BLOCK_B] = _i ? BLOCK_I8 : BLOCK_WIDE;
     const struct tiling found[] = {plan_released(&block), plan_exact(&block)};
     ck_assert_int_eq(memcmp(&found[0], &released, sizeof released), 0);
-    ck_assert_mem_eq(&found[1], &spread, sizeof spread);
+    ck_assert_int_eq(memcmp(&found[1], &spread, sizeof spread), 0);
 }
 END_TEST
 

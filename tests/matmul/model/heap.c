@@ -2,6 +2,7 @@
 #include "heap.h"
 
 #include <assert.h>
+#include <stdbool.h>
 #include <stdlib.h>
 
 static bool is_before(struct heap_entry a, struct heap_entry b)
