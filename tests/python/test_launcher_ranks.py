@@ -3,6 +3,7 @@
 
 import os
 import random
+import signal
 import subprocess
 import sys
 import unittest
@@ -11,6 +12,7 @@ from unittest import mock
 from gradwire._hosting.launcher import _ranks
 from gradwire._hosting.launcher._shares import Resources, Share, divide, gpus_to_try, share_after_restart
 from gradwire._hosting.local import _gpus
+from gradwire._hosting.local._session import Session
 from gradwire._hosting.net._messages import Disconnected
 from join_case import JoinCase
 from ports import free_port
@@ -105,6 +107,21 @@ class LostRankTest(unittest.TestCase):
         self.first._on_open(mock.Mock(has_taken_steps=lambda: False, count_machines=lambda: 2))
         self.connect(Disconnected("lost"))
         self.assertFalse(self.stops_after_wait(0))
+
+
+class EarlyRankTest(unittest.TestCase):
+    def test_a_problem_while_the_port_opens_is_reported(self):
+        first, server = _ranks._FirstRank(mock.Mock(size=1), "command"), mock.Mock()
+
+        def open_server(*_):
+            first._give_up("rank 1 has different arguments")
+            return server
+
+        self.addCleanup(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
+        with mock.patch.multiple(_ranks, SESSION=Session(), Server=open_server, log=mock.DEFAULT) as patched:
+            self.assertEqual(first.run(mock.Mock(), mock.Mock(), "key"), 3)
+        patched["log"].assert_called_once_with("error: rank 1 has different arguments")
+        server.close.assert_called_once()
 
 
 class FailureTest(JoinCase):

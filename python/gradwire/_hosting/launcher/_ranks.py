@@ -186,19 +186,25 @@ class _FirstRank:
     def _on_open(self, host: Host) -> None:
         self._host = host
 
-    def run(self, options: HostOptions, run_host: RunHost, key_file: Path) -> int:
+    def _listen(self, key_file: Path) -> Server:
         address = self._placement.address
         listen = address if self._placement.is_one_machine else Address("", address.port)
         try:
-            server = Server(str(listen), key_file, self._serve)
+            return Server(str(listen), key_file, self._serve)
         except Error as error:
             raise PeerError(
                 f"cannot listen for the other ranks at port {address.port} ({error}); set MASTER_PORT"
             ) from None
+
+    def run(self, options: HostOptions, run_host: RunHost, key_file: Path) -> int:
         watchdog = threading.Timer(_ARRIVAL_S, self._check_arrivals)
-        with contextlib.closing(server):
-            watchdog.start()
+        watchdog.daemon = True
+        with contextlib.ExitStack() as stack:
             try:
+                # A rank that is already dialling can end the run as soon as the port is open.
+                with SESSION.deferring_stop():
+                    stack.callback(self._listen(key_file).close)
+                    watchdog.start()
                 self._divide_machines()
                 spare_count = sum(share.is_spare for share in self._shares.values())
                 self._nodes = max(options.nodes, self._placement.size) - spare_count
