@@ -3,16 +3,19 @@
 import csv
 import json
 import os
-import random
+import pathlib
 import re
 import shlex
 import shutil
 import signal
-import socket
+import sys
 
 import api
 import numpy as np
 from workspace import finish
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "python"))
+from ports import free_port  # noqa: E402
 
 # Results that depend on neither the machine nor the timing.
 STABLE = {"outcome", "step", "steps", "epoch", "loss", "samples", "strategy", "weights_xxh3", "final_loss",
@@ -54,15 +57,7 @@ def moved_data(work, run):
 
 
 def free_address():
-    """A loopback port below the ephemeral range, so the kernel gives it to no other socket."""
-    for port in random.sample(range(10000, 32768), 100):
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        return f"127.0.0.1:{port}"
-    raise AssertionError("no free port")
+    return f"127.0.0.1:{free_port()}"
 
 
 def write_token(work):

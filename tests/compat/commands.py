@@ -1,19 +1,17 @@
 # SPDX-License-Identifier: MIT
 """Cases of releases 0.3.0 to 0.6.0 that run the `gradwire` command and a Trainer script as a user does."""
-import contextlib
 import hashlib
 import json
 import os
 import re
 import shlex
-import socket
 import subprocess
 import sys
 import zlib
 
 import numpy as np
 import unfinished
-from cases import free_address, shape
+from cases import free_port, shape
 from programs import python_environment
 from workspace import TIMEOUT_S, finish
 
@@ -85,15 +83,6 @@ MISTAKES_0_6_0 = ("explain missing", "merge OUT --gguf q1")
 TOLERANCE = {"rtol": 1e-4, "atol": 2e-5}
 
 
-def free_port_pair():
-    """Returns the first of the two ports that a host listens at."""
-    while True:
-        port = int(free_address().rpartition(":")[2])
-        with socket.socket(type=socket.SOCK_DGRAM) as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port + 1))
-            return port
-
-
 def gradwire(work, arguments, stdin=subprocess.DEVNULL, **variables):
     python = os.environ.get("GRADWIRE_PYTHON") or sys.executable  # `flags` and `tickets` need no PyTorch
     return work.start(python, "-m", "gradwire", *shlex.split(arguments), stdin=stdin,
@@ -128,7 +117,7 @@ def start_finetune(work, release, name, port, **variables):
 
 def resume_finetune(work, release, name):
     """Repeats the interrupted command, and returns its --out."""
-    out, port = finetune_out(work, release, name), free_port_pair()
+    out, port = finetune_out(work, release, name), free_port()
     unfinished.restore(work, f"{release}/finetune/stopped/{name}", out)
     ticket = unfinished.move_to_port(out, port)
     printed, log = finish(start_finetune(work, release, name, port))
@@ -216,7 +205,7 @@ def finish_run(work, release, options, ticket):
 
 def run_and_join(work, release="0.3.0"):
     """A host and a joiner repeat their commands.  The script's arithmetic is exact, so the results must be equal."""
-    out, port = run_out(work, release), free_port_pair()
+    out, port = run_out(work, release), free_port()
     unfinished.restore(work, f"{release}/run/out", out)
     unfinished.restore(work, f"{release}/run/cache", work.path / "cache")
     ticket = unfinished.move_to_port(out, port)
@@ -236,7 +225,7 @@ def run_and_join_0_5_0(work):
 def pool(work, release="0.4.0"):
     """The pool's interrupted run resumes, and its next run has the same ticket.  Neither command names the port."""
     fixtures = f"{release}/pool"  # has a run/ like that of a release
-    out, port = run_out(work, fixtures), free_port_pair()
+    out, port = run_out(work, fixtures), free_port()
     unfinished.restore(work, f"{fixtures}/run/out", out)
     unfinished.restore(work, f"{fixtures}/run/cache", work.path / "cache")
     unfinished.restore(work, f"{fixtures}/state", work.path / "state")

@@ -423,7 +423,7 @@ def write_finetune(release, version, name, stop_step, factor):
     variables = {"PYTHONPATH": f"{release / 'python'}:{programs.PROGRAMS / 'interrupting'}",
                  "STOP": str(stop_step), "FACTOR": str(factor)}
     with Workspace(release, release / "build") as work:
-        finish(commands.start_finetune(work, version, name, commands.free_port_pair(), **variables), 4)
+        finish(commands.start_finetune(work, version, name, commands.free_port(), **variables), 4)
         out = commands.finetune_out(work, version, name)
         assert list(out.rglob("step-*")), f"{name} left no checkpoint"
         unfinished.store(work, out, stopped)
@@ -441,7 +441,7 @@ def write_run_and_join(release, version, options=""):
     write(f"{version}/run/folder/train.py", (programs.PROGRAMS / "run_script.py").read_text())
     write(f"{version}/run/folder/data.json", json.dumps([[row, row * row % 7] for row in range(10)]) + "\n")
     with Workspace(release, release / "build") as work:
-        host = commands.start_run(work, version, f"--listen 127.0.0.1:{commands.free_port_pair()} {options}", STOP="3")
+        host = commands.start_run(work, version, f"--listen 127.0.0.1:{commands.free_port()} {options}", STOP="3")
         joiner = commands.start_join(work, commands.printed_ticket(host), STOP="3")
         for process in (host, joiner):
             finish(process, 4)
@@ -457,7 +457,7 @@ def write_ticket(release, version):
     with Workspace(release, release / "build") as work:
         (work.path / "folder").mkdir()
         (work.path / "folder/empty.py").touch()
-        host = commands.gradwire(work, f"run --listen 127.0.0.1:{commands.free_port_pair()} --address 127.0.0.1 "
+        host = commands.gradwire(work, f"run --listen 127.0.0.1:{commands.free_port()} --address 127.0.0.1 "
                                        "--address [::1] --address localhost folder/empty.py")
         ticket = commands.printed_ticket(host)
         finish(host)

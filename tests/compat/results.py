@@ -6,7 +6,7 @@ import os
 import numpy as np
 import unfinished
 from cases import json_lines, shape
-from commands import MODEL, TOLERANCE, TRACKED, assert_same_result, free_port_pair, gradwire, resume_finetune
+from commands import MODEL, TOLERANCE, TRACKED, assert_same_result, free_port, gradwire, resume_finetune
 from programs import PROGRAMS, python_environment
 from workspace import finish
 
@@ -128,7 +128,7 @@ def merge(work):
 def continued_adapter(work):
     """The held-out samples are the same, so the new run begins at the loss with which the release's ended."""
     earlier, out = restore_result(work, "elastic"), work.path / "out"
-    finish(gradwire(work, f"finetune elastic {TRACKED} --system plum --out out --listen 127.0.0.1:{free_port_pair()}"))
+    finish(gradwire(work, f"finetune elastic {TRACKED} --system plum --out out --listen 127.0.0.1:{free_port()}"))
     first_loss = read_json(work, out / "report.json")["before"]["loss"]
     np.testing.assert_allclose(first_loss, read_json(work, earlier / "report.json")["after"]["loss"], **TOLERANCE)
     return contents(work, out)

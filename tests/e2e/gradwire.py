@@ -14,12 +14,14 @@ import random
 import re
 import select
 import signal
-import socket
 import struct
 import subprocess
 import sys
 import tempfile
 import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "python"))
+from ports import free_port  # noqa: E402,F401 (the tests import it from here)
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BIN = pathlib.Path(os.environ.get("GRADWIRE_BIN", ROOT / "build/bin")).resolve()
@@ -298,18 +300,6 @@ def on_small_disk(place, kibibytes, *words):
         sys.exit(77)
     script = f'mount -t tmpfs -o size={kibibytes}k none disk; "$@"; c=$?; echo left:; ls disk; exit $c'
     return place.start("unshare", "-rm", "sh", "-c", script, "sh", COORDINATOR, *words)
-
-
-def free_port():
-    """Below those that the kernel gives out: nobody gets it while a killed program is started anew."""
-    while True:
-        port = random.SystemRandom().randrange(10000, 32768)
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                pass
 
 
 def one_line(error, *parts):

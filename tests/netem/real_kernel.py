@@ -66,7 +66,8 @@ def fill_root(root, build, kernel, cases):
     # ldd fails for a static busybox, but still lists the libraries of the rest.
     needed = subprocess.run(["ldd", *files.values()], capture_output=True, text=True, check=False)
     files.update((path, path) for path in re.findall(r"(/\S+) \(0x", needed.stdout))
-    for name in ("CMakeLists.txt", "tests/netem/changes.py", "tests/netem/guest.py", "tests/e2e/gradwire.py"):
+    for name in ("CMakeLists.txt", "tests/netem/changes.py", "tests/netem/guest.py", "tests/e2e/gradwire.py",
+                 "tests/python/ports.py"):
         files[f"/src/{name}"] = ROOT / name
     for inside, source in files.items():
         Path(f"{root}{inside}").parent.mkdir(parents=True, exist_ok=True)

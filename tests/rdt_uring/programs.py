@@ -5,7 +5,6 @@ import atexit
 import contextlib
 import os
 import pathlib
-import random
 import re
 import select
 import socket
@@ -16,6 +15,9 @@ import threading
 import time
 import unittest
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "python"))
+from ports import free_port  # noqa: E402
+
 BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build")
 LIMIT_S = 300  # only ends a hang
 BENCH = BUILD / "bin" / "rdt-bench"
@@ -25,15 +27,6 @@ HELLO = BUILD / "bin-examples" / "hello"
 MESSAGE = BUILD / "bin-examples" / "message"
 REFUSED = BUILD / "bin-tests" / "without_io_uring"
 DATA, CLOSE = 0, 7  # rdt/docs/protocol.md, section 1
-
-
-def free_port(family=socket.AF_INET, address="127.0.0.1"):
-    """Below the ephemeral range, so the kernel gives it to no other test in the meantime."""
-    for port in random.sample(range(10000, 32768), 100):
-        with socket.socket(family, socket.SOCK_DGRAM) as s, contextlib.suppress(OSError):
-            s.bind((address, port))
-            return str(port)
-    raise AssertionError(f"no free port at {address}")
 
 
 def wait_until(condition, what):
@@ -66,8 +59,7 @@ def fields(text, tag):
 
 class Bench(unittest.TestCase):
     def bulk(self, count, *arguments, ip="127.0.0.1", within=()):
-        family = socket.AF_INET6 if ":" in ip else socket.AF_INET
-        port = free_port(family, ip)
+        port = str(free_port())
         common = ("--ip", ip, "--port", port, "--bytes", count, "--secs", 20, *arguments)
         receiver = start(*within, BENCH, "recv", *common, text=True)
         wait_until_bound(port)
@@ -100,7 +92,7 @@ class Bench(unittest.TestCase):
         self.assertIn("cannot be used with", done.stderr)
 
     def test_threads_share_a_port(self):
-        count, port = 40_000_001, free_port()
+        count, port = 40_000_001, str(free_port())
         common = ("--port", port, "--bytes", count, "--secs", 20, "--threads", 2)
         receiver = start(BENCH, "recv", *common, text=True)
         wait_until_bound(port, sockets=2)
@@ -125,7 +117,7 @@ class Bench(unittest.TestCase):
         self.assertGreater(stats["corrupt"], 0)
 
     def ping(self, *arguments, pong=()):
-        port = free_port()
+        port = str(free_port())
         answerer = start(BENCH, "pong", "--port", port, *pong)
         try:
             wait_until_bound(port)
@@ -153,7 +145,7 @@ class Bench(unittest.TestCase):
             self.assertEqual(self.ping(*words, "--count", "20", pong=words)["n"], 20)
 
     def test_many_senders_to_one(self):
-        port, each, peers = free_port(), 1 << 20, 8
+        port, each, peers = str(free_port()), 1 << 20, 8
         receiver = start(BENCH, "recv", "--port", port, "--peers", peers, "--bytes", peers * each,
                          "--socket", 262144, "--mss", 1472, text=True)
         wait_until_bound(port)
@@ -169,7 +161,7 @@ class Bench(unittest.TestCase):
 
     def test_a_goodbye_passes_a_simulated_link(self):
         """Without it the sender waits until the receiver counts as dead, 2.5 s."""
-        port = free_port()
+        port = str(free_port())
         common = ("--port", port, "--bytes", 2_000_000)
         receiver = start(BENCH, "recv", *common, "--impair", "delay=10ms", text=True)
         wait_until_bound(port)
@@ -214,7 +206,7 @@ class Timed(unittest.TestCase):
 
     def pair(self, roles, tags, *arguments):
         """Both sides until they end; the fields of their lines."""
-        port = free_port()
+        port = str(free_port())
         waiting = start(BENCH, roles[0], "--port", port, *arguments, text=True)
         wait_until_bound(port)
         other = start(BENCH, roles[1], "--port", port, *arguments, text=True)
@@ -244,14 +236,14 @@ class Failing(unittest.TestCase):
         return said
 
     def pair(self, receiving, sending):
-        port = free_port()
+        port = str(free_port())
         receiver = start(BENCH, "recv", "--port", port, *receiving, stderr=subprocess.PIPE, text=True)
         wait_until_bound(port)
         return receiver, start(BENCH, "send", "--port", port, *sending, stderr=subprocess.PIPE, text=True)
 
     def test_the_receiver_dies(self):
         for more in (("--bytes", 10 ** 12), ("--bytes", 5_000_000, "--impair", "rate=10mbit,delay=5ms")):
-            port = free_port()
+            port = str(free_port())
             receiver = start(BENCH, "recv", "--port", port, *more)
             wait_until_bound(port)
             relay = Relay(port)
@@ -275,7 +267,7 @@ class Failing(unittest.TestCase):
         # Nobody reads this socket. A port that is merely free could be taken while the clients keep trying.
         silent = self.enterContext(socket.socket(type=socket.SOCK_DGRAM))
         silent.bind(("127.0.0.1", 0))
-        ports = {"recv": free_port(), "idle": silent.getsockname()[1], "send": silent.getsockname()[1]}
+        ports = {"recv": str(free_port()), "idle": silent.getsockname()[1], "send": silent.getsockname()[1]}
         running = {role: start(BENCH, role, "--port", ports[role], "--secs", 0.1, "--count", 3,
                                stderr=subprocess.PIPE, text=True) for role in roles}
         for role, process in running.items():
@@ -327,7 +319,7 @@ class Relay(threading.Thread):
 class Hello(unittest.TestCase):
     def test_a_message_arrives(self):
         for size in (0, 5, 65536, 3_000_000):
-            port = free_port()
+            port = str(free_port())
             sent = os.urandom(size)
             # Not a pipe: the example would wait for its reader, and nobody would acknowledge.
             with tempfile.TemporaryFile() as copy:
@@ -339,7 +331,7 @@ class Hello(unittest.TestCase):
                 self.assertEqual(copy.read(), sent)
 
     def test_another_is_refused_while_a_message_lands(self):
-        port, size = free_port(), 3_000_000
+        port, size = str(free_port()), 3_000_000
         with tempfile.TemporaryFile() as copy:
             listener = subprocess.Popen([HELLO, "listen", f"127.0.0.1:{port}"], stdout=copy)
             wait_until_bound(port)
@@ -369,7 +361,7 @@ class Hello(unittest.TestCase):
     def test_the_other_side_dies(self):
         """In the middle of a message.  Nobody says that all went well."""
         slow = ("--bytes", 10 ** 8, "--chunk", 10 ** 8, "--impair", "rate=10mbit")
-        ports = free_port(), free_port()
+        ports = str(free_port()), str(free_port())
         listener = start(HELLO, "listen", f"127.0.0.1:{ports[0]}", stderr=subprocess.PIPE)
         taker = start(BENCH, "recv", "--port", ports[1], *slow)
         for port in ports:
@@ -391,7 +383,7 @@ class Hello(unittest.TestCase):
 
     def test_a_lost_goodbye_is_repeated(self):
         """Else the listener waits until the sender counts as dead, 2.5 s."""
-        port = free_port()
+        port = str(free_port())
         listener = start(HELLO, "listen", f"127.0.0.1:{port}")
         wait_until_bound(port)
         relay = Relay(port, drop_close=True)
