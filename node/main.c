@@ -292,6 +292,8 @@ static int configure_join(const struct node_args *args, struct worker_config *wo
     }
     worker->peers_count = count > 0 ? (size_t)count : 0;
     worker->stays = args->stay;
+    if (!args->doctor)
+        worker_config_follow_address_file(worker);
     return 0;
 }
 
@@ -443,6 +445,14 @@ static int read_packing(struct worker_config *worker, bool has_key, char why[WHY
     return EXIT_BAD_USAGE;
 }
 
+/* `gradwire join --tcp` sets the variable. */
+static enum host_tcp tcp_preference(void)
+{
+    const char *value = getenv("GRADWIRE_TCP");
+
+    return value && strcmp(value, "prefer") == 0 ? HOST_TCP_PREFER : HOST_TCP_DIAL;
+}
+
 int main(int argc, char **argv)
 {
     struct node_args args = {.join = NULL};
@@ -471,7 +481,7 @@ int main(int argc, char **argv)
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
     node.offers = args.offers.count > 0 ? &args.offers : NULL;
     host.listen = !node.offers && !args.doctor; /* otherwise it talks only to the coordinator */
-    host.tcp = args.tcp ? HOST_TCP_DIAL : HOST_TCP_OFF;
+    host.tcp = args.tcp ? tcp_preference() : HOST_TCP_OFF;
     code = configure(&args, &node, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &node, why);

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 
+#include <stdlib.h>
 #include <string.h>
 
 enum { HOST_LEN_MAX = 255 };
@@ -46,4 +47,14 @@ bool worker_config_set_coordinator(struct worker_config *config, const char *tex
     config->resolver = is_name ? &system_resolver : NULL;
     text_format(config->coordinator, sizeof config->coordinator, "%s", text);
     return true;
+}
+
+void worker_config_follow_address_file(struct worker_config *config)
+{
+    const char *joined = getenv("GRADWIRE_JOIN"), *path = getenv("GRADWIRE_JOIN_FILE");
+
+    if (!joined || !path || !path[0] || strcmp(joined, config->coordinator) != 0)
+        return;
+    text_format(config->address_file, sizeof config->address_file, "%s", path);
+    config->resolver = &file_resolver;
 }

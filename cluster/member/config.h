@@ -30,4 +30,8 @@ struct worker_config {
 bool worker_config_set_coordinator(struct worker_config *config, const char *text, char *why,
                                    size_t why_cap);
 
+/* `gradwire join` keeps the host's present address in a file.  It says nothing about a different
+ * coordinator that the program has chosen. */
+void worker_config_follow_address_file(struct worker_config *config);
+
 #endif

@@ -34,6 +34,9 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"-h", .given = &help, .is_final = true},
         {"--listen", .text = &args->listen},
         {"--tcp", .given = &args->tcp},
+        {"--port-fd", .number = &args->port_fd, .min = 3, .max = INT32_MAX},
+        {"--ready-fd", .number = &args->ready_fd, .min = 3, .max = INT32_MAX},
+        {"--pool", .text = &args->pool},
         {"--nodes", .number = &args->nodes, .min = 1, .max = COORD_NODES_MAX,
          .given = &args->has_nodes},
         {"--standalone", .number = &args->standalone, .max = STANDALONE_MAX, .given = &standalone},
@@ -87,6 +90,11 @@ static int check(const struct args *args, char why[COMMAND_WHY_MAX])
     }
     if (args->operands_count > command->operands.max)
         return command_misused(args->operands[command->operands.max], ": unexpected argument", why);
+    if (args->pool && args->port_fd == 0)
+        return command_misused("--pool needs the Python package; run gradwire ", command->name,
+                               why);
+    if (is_standalone && (args->port_fd != 0 || args->ready_fd != 0))
+        return command_misused("--standalone", " cannot be used with --port-fd or --ready-fd", why);
     if (is_standalone && args->listen)
         return command_misused("--standalone and --listen", " cannot be used together", why);
     if (is_standalone && args->tcp)

@@ -10,7 +10,8 @@
 #include <coordinator/setup/setup.h>
 
 #define CLUSTER_OPTIONS                                                                            \
-    "--listen --tcp --nodes --standalone --threads --token-file --impair --trace --pcap"
+    "--listen --tcp --nodes --standalone --threads --token-file --impair --trace --pcap "          \
+    "--port-fd --ready-fd --pool"
 #define HTTP_OPTIONS "--http --http-token-file"
 
 enum { COMMAND_WHY_MAX = SETUP_WHY_MAX };

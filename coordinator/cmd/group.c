@@ -28,7 +28,7 @@ static const uint64_t second_ns = 1000000000;
 static struct {
     bool use_all_nodes, release_idle, show_launcher, show_stored;
     const char *run, *default_run, *finetune, *finetune_alpha;
-    uint32_t dead_ms, grace_s, port_fd, finetune_rank, prefix_percent;
+    uint32_t dead_ms, grace_s, finetune_rank, prefix_percent;
 } given;
 
 static const struct option options[] = {
@@ -38,7 +38,6 @@ static const struct option options[] = {
     {"--show-stored", .given = &given.show_stored},
     {"--dead-ms", .number = &given.dead_ms, .min = 100, .max = 3600000},
     {"--grace", .number = &given.grace_s, .min = 1, .max = DEFAULT_WAIT_S},
-    {"--port-fd", .number = &given.port_fd, .min = 3, .max = INT32_MAX},
     {"--run", .text = &given.run},
     {"--default-run", .text = &given.default_run},
     {"--finetune", .text = &given.finetune},
@@ -285,7 +284,7 @@ static int open_directory(struct group_run *run, const char *path, char why[COMM
     struct status_model *model = status_board_lock(monitor_board(run->monitor));
 
     model->is_group = true;
-    model->has_ticket = given.port_fd != 0;
+    model->has_ticket = run->remote.port_fd != 0;
     run->is_restart = found == GROUP_DIRECTORY_UNMARKED && has_unfinished_events(model);
     status_board_unlock(monitor_board(run->monitor));
     run->is_restart |= run->stored.identity.run != 0;
@@ -488,7 +487,6 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
     int code = remote_config(&run->remote, args, why, COMMAND_WHY_MAX);
 
     run->remote.is_group = true;
-    run->remote.port_fd = (int)given.port_fd;
     if (code == 0)
         code = dashboard_listen(&run->dashboard, &http, args, why, COMMAND_WHY_MAX);
     if (code == 0)
@@ -507,7 +505,7 @@ static int run_group(struct args *args, char why[COMMAND_WHY_MAX])
 const struct command group_command = {
     .name = "group",
     .summary = "  group                coordinate scripts that train their own model\n",
-    .shared = "--listen --tcp --nodes --token-file --impair --trace --pcap " HTTP_OPTIONS
+    .shared = "--listen --tcp --port-fd --nodes --token-file --impair --trace --pcap " HTTP_OPTIONS
               " --json --out --wait",
     .options = options,
     .help = "group options:\n"
@@ -524,8 +522,6 @@ const struct command group_command = {
             "                       resume the run that the first members bring)\n"
             "  --default-run ID     the ID that the run gets unless it resumes a checkpoint\n"
             "  --use-all-nodes      admit every member at once, even if it slows the run\n"
-            "  --port-fd N          share the port of --listen through this inherited\n"
-            "                       socket, as under the host of a ticket\n"
             "  --finetune UNIT      word advice for gradwire finetune, whose length is\n"
             "                       given in 'epochs' or 'steps'\n"
             "  --finetune-rank N    its LoRA rank, if advice may lower that\n"

@@ -33,6 +33,15 @@ static const char help_cluster[] =
     "  --pcap FILE          write a packet capture for Wireshark\n"
     "                       (both overwrite FILE and have no size limit)\n";
 
+static const char help_hosting[] =
+    "  --port-fd N          share the port of --listen through this inherited\n"
+    "                       socket, as under the host of a ticket\n";
+
+static const char help_pool[] =
+    "  --pool NAME          set by the gradwire command, which hosts that pool\n"
+    "  --ready-fd N         once nodes can join, write the job's directory and a\n"
+    "                       zero byte to this inherited descriptor\n";
+
 static const char help_set[] =
     "  --set KEY=VALUE      override a key, e.g. train.optimizer.lr=0.05; repeatable.\n"
     "                       resume accepts only cluster.*, train.checkpoint_*,\n"
@@ -89,6 +98,8 @@ static void print_help(void)
         fputs((*command)->summary, stdout);
     puts("MODEL is a .safetensors file or a run directory.");
     print_shared("Cluster", "--listen", help_cluster);
+    print_shared("Hosting", "--port-fd", help_hosting);
+    print_shared("Pool", "--pool", help_pool);
     print_shared("Configuration", "--set", help_set);
     print_shared("HTTP", "--http", help_http);
     print_shared("Output", "--json", help_json);

@@ -124,7 +124,12 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     driver->on_event(driver->context, &event);
     if (!driver->config->has_token && !rdt_addr_is_loopback(&local))
         warn_of_open_port(driver);
-    if (driver->nodes->count == 0) {
+    if (driver->config->ready_fd != 0) {
+        if (!monitor_announce(driver->monitor, driver->config->ready_fd)) {
+            text_format(why, cap, "--ready-fd %d: %s", driver->config->ready_fd, strerror(errno));
+            return EXIT_NOT_STARTED;
+        }
+    } else if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);
         join_command_print(driver->progress, driver->config, &local);

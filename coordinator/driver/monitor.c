@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <jansson.h>
+#include <limits.h>
 #include <math.h>
 #include <signal.h>
 #include <time.h>
@@ -123,6 +124,18 @@ struct monitor *monitor_open_product(const char *dir, const char *name, uint32_t
 const char *monitor_listen(struct monitor *monitor, char *why, size_t cap)
 {
     return control_socket_open(&monitor->control, monitor->dir, monitor->board, why, cap);
+}
+
+bool monitor_announce(struct monitor *monitor, int fd)
+{
+    char link[32], path[PATH_MAX] = "";
+
+    status_board_lock(monitor->board)->has_ticket = true;
+    status_board_unlock(monitor->board);
+    text_format(link, sizeof link, "/proc/self/fd/%d", monitor->dir);
+    if (monitor->dir >= 0 && readlink(link, path, sizeof path - 1) < 0)
+        return false;
+    return write(fd, path, strlen(path) + 1) > 0 && close(fd) == 0;
 }
 
 struct status_board *monitor_board(struct monitor *monitor)

@@ -26,6 +26,10 @@ struct monitor *monitor_open_product(const char *dir, const char *name, uint32_t
 /* As control_socket_open. */
 const char *monitor_listen(struct monitor *monitor, char *why, size_t cap);
 
+/* For a job under the host of a ticket: writes the absolute path of the directory, if there is one,
+ * and a zero byte to `fd`, and closes that.  false: with errno. */
+bool monitor_announce(struct monitor *monitor, int fd);
+
 struct status_board *monitor_board(struct monitor *monitor);
 
 void monitor_event(struct monitor *monitor, const struct event *event);

@@ -14,7 +14,7 @@ struct machine_limits args_machine(const struct args *args)
 {
     struct machine_limits machine = machine_here();
 
-    machine.local_nodes = args->where == WHERE_STANDALONE ? args->standalone : 0;
+    machine.local_nodes = args->where == WHERE_STANDALONE ? args->standalone : args->pool != NULL;
     return machine;
 }
 

@@ -37,6 +37,8 @@ struct args {
     const char *trace; /* files, as the next one */
     const char *pcap;
     bool tcp;
+    const char *pool;           /* `gradwire` hosts this job in that pool, with one local node */
+    uint32_t port_fd, ready_fd; /* as in struct remote_config */
     const char *token_file;
     const char *replay; /* a run directory */
     const char *sets[ARGS_SETS_MAX];

@@ -11,7 +11,7 @@ static void append_settings(const struct args *args, char *out, size_t cap)
 
 static void append_shared_options(const struct args *args, char *out, size_t cap)
 {
-    text_append_option(out, cap, "--token-file", args->token_file);
+    text_append_option(out, cap, "--token-file", args->pool ? NULL : args->token_file);
     if (args->threads > 0)
         text_append(out, cap, " --threads %u", args->threads);
     if (args->json)
@@ -23,7 +23,8 @@ void command_line_append_resume(const struct args *args, const char *dir, char *
     text_append_word(out, cap, args->program);
     text_append_word(out, cap, "resume");
     text_append_path(out, cap, dir);
-    text_append_option(out, cap, "--listen", args->listen);
+    text_append_option(out, cap, "--pool", args->pool);
+    text_append_option(out, cap, "--listen", args->pool ? NULL : args->listen);
     if (args->where == WHERE_STANDALONE)
         text_append(out, cap, " --standalone %u", args->standalone);
     else if (args->has_nodes)

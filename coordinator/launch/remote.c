@@ -67,6 +67,8 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
     }
     config->run_id |= 1;
     config->tcp = args->tcp;
+    config->port_fd = (int)args->port_fd;
+    config->ready_fd = (int)args->ready_fd;
     config->program = args->program;
     config->token_file = args->token_file;
     config->in_process = args->where == WHERE_STANDALONE && args->standalone == 0;

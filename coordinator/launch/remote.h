@@ -19,7 +19,8 @@ struct remote_config {
     const char *dataset;              /* that federated nodes must offer; NULL: none */
     bool is_group;                    /* its members are the user's own programs */
     bool tcp;
-    int port_fd; /* as in struct host_config */
+    int port_fd;  /* as in struct host_config */
+    int ready_fd; /* unless 0, it gets the job's directory and a zero byte once nodes can join */
     const char *impair;
     struct recorder *recorder; /* NULL: nothing is recorded */
     bool has_token;

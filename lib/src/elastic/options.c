@@ -149,18 +149,6 @@ static int read_identity(struct worker_config *worker,
     return options_draw_number(&worker->instance); /* 0 owns the free samples */
 }
 
-/* `gradwire join` keeps the host's present address in a file.  It says nothing about a different
- * coordinator that the program has chosen. */
-static void follow_address_file(struct worker_config *worker)
-{
-    const char *joined = getenv("GRADWIRE_JOIN"), *path = getenv("GRADWIRE_JOIN_FILE");
-
-    if (!joined || !path || !path[0] || strcmp(joined, worker->coordinator) != 0)
-        return;
-    text_format(worker->address_file, sizeof worker->address_file, "%s", path);
-    worker->resolver = &file_resolver;
-}
-
 int options_read_network(struct worker_config *worker, struct host_config *host,
                          uint8_t key[RDT_KEY_BYTES], const struct gradwire_elastic_options *options)
 {
@@ -170,7 +158,7 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
 
     if (!worker_config_set_coordinator(worker, options->coordinator, why, sizeof why))
         return error_set(GRADWIRE_EINVAL, "%s", why);
-    follow_address_file(worker);
+    worker_config_follow_address_file(worker);
     worker->is_in_script = true;
     worker->wait_ns = waits ? (uint64_t)options->wait_ms * NS_PER_MS : UINT64_MAX;
     *host = (struct host_config){.listen = true,
