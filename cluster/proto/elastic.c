@@ -179,6 +179,30 @@ static void wire_pace(struct wire_cursor *c, struct elastic_pace *pace)
     wire_time(c, &pace->queue_ns);
 }
 
+void elastic_fitness_raise(struct elastic_fitness *fitness, enum fitness_verdict verdict,
+                           const char *cause)
+{
+    if (verdict <= fitness->verdict)
+        return;
+    *fitness = (struct elastic_fitness){.verdict = verdict};
+    for (size_t i = 0; cause[i] && i + 1 < sizeof fitness->cause; i++)
+        fitness->cause[i] = elastic_is_quotable(cause[i]) ? cause[i] : '?';
+}
+
+static void wire_quotable(struct wire_cursor *c, char *text, size_t cap)
+{
+    wire_lines(c, text, cap);
+    for (const char *at = text; !c->failed && *at; at++)
+        wire_check(c, elastic_is_quotable(*at));
+}
+
+static void wire_fitness(struct wire_cursor *c, struct elastic_fitness *fitness)
+{
+    wire_narrow(c, &fitness->verdict, 1);
+    wire_check(c, fitness->verdict < FITNESS_VERDICTS);
+    wire_quotable(c, fitness->cause, sizeof fitness->cause);
+}
+
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
 {
     bool *const flags[] = {&report->is_view_over, &report->is_caught_up, &report->is_stalled,
@@ -225,9 +249,8 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_u64(c, &report->work.leaves);
     wire_u64(c, &report->work.cost);
     wire_u64(c, &report->work.steps);
-    wire_lines(c, report->repeated, sizeof report->repeated);
-    for (const char *at = report->repeated; !c->failed && *at; at++)
-        wire_check(c, elastic_is_quotable(*at));
+    wire_quotable(c, report->repeated, sizeof report->repeated);
+    wire_fitness(c, &report->fitness);
 }
 
 void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result)
@@ -318,6 +341,16 @@ bool elastic_view_is_standby(const struct elastic_view *view)
 uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch)
 {
     return (batch - 1) / micro_batch + 1;
+}
+
+uint32_t elastic_whole_step_len(uint32_t share, uint32_t members, uint32_t batch,
+                                uint32_t micro_batch)
+{
+    const uint64_t nearest = ((uint64_t)share + (micro_batch - 1) / 2) / micro_batch;
+    const uint64_t least = (elastic_leaves(batch, micro_batch) - 1) / (2 * members) + 1;
+    const uint64_t len = (nearest > least ? nearest : least) * micro_batch;
+
+    return len < batch ? (uint32_t)len : batch;
 }
 
 double elastic_compute_ns(const struct elastic_times *times, uint32_t samples, uint32_t micro_batch)

@@ -13,6 +13,7 @@ enum {
     ELASTIC_DESCRIPTION_MAX = 1024, /* with the NUL */
     ELASTIC_SAMPLES_TEXT_MAX = 128, /* likewise */
     ELASTIC_SUBSTITUTE_MAX = 128,   /* likewise */
+    ELASTIC_CAUSE_MAX = 160,        /* likewise */
     ELASTIC_RESULT_LEN_MAX = 27 + ELASTIC_SUBSTITUTE_MAX,
     ELASTIC_BODY_MAX = 32768
 };
@@ -192,6 +193,25 @@ struct elastic_pace {
  */
 enum elastic_saving { SAVING_NOT_DONE, SAVING_DONE, SAVING_FAILED, SAVING_STATES };
 
+/* Whether rounds suit the job.  A later value overrides an earlier one. */
+enum fitness_verdict {
+    FITNESS_UNSTATED, /* the caller measures nothing, so only the model's hints count */
+    FITNESS_PENDING,
+    FITNESS_PASSED,
+    FITNESS_UNSUITED, /* this holds unless the user's options ask for rounds */
+    FITNESS_FAILED,   /* rounds have gone wrong, so only mode local still takes them */
+    FITNESS_VERDICTS
+};
+
+struct elastic_fitness {
+    enum fitness_verdict verdict;
+    char cause[ELASTIC_CAUSE_MAX]; /* a clause that says what was found; may be "" */
+};
+
+/* Does nothing unless the verdict overrides the present one.  `cause` is cut and made quotable. */
+void elastic_fitness_raise(struct elastic_fitness *fitness, enum fitness_verdict verdict,
+                           const char *cause);
+
 /* GROUP_REPORT. */
 struct elastic_report {
     struct history history;
@@ -220,12 +240,13 @@ struct elastic_report {
     struct elastic_totals totals;
     struct elastic_times times;
     struct elastic_work work;
+    struct elastic_fitness fitness;
     /* The samples that its caller is computing, if a lost member may have had them; otherwise "".
      */
     char repeated[ELASTIC_SAMPLES_TEXT_MAX];
 };
 
-/* Whether `repeated` may have this character. */
+/* Whether `repeated` or a cause may have this character. */
 bool elastic_is_quotable(char character);
 
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report);
@@ -298,6 +319,12 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view);
 bool elastic_view_is_standby(const struct elastic_view *view);
 
 uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch);
+
+/* Returns the samples of a local step that has only whole micro-batches.  It is near the share, but
+ * at least half of an equal part of the batch, so a slow member takes fewer steps, not tiny ones.
+ */
+uint32_t elastic_whole_step_len(uint32_t share, uint32_t members, uint32_t batch,
+                                uint32_t micro_batch);
 
 /* Of the forward and backward passes over so many samples.  Both counts are at least 1. */
 double elastic_compute_ns(const struct elastic_times *times, uint32_t samples,

@@ -237,13 +237,17 @@ static json_t *member_document(const struct logged_decision *entry, uint32_t idx
 /* ---------- quality ---------- */
 
 /* Returns NULL if rounds are allowed. */
-static const char *verdict_text(enum rounds_verdict verdict)
+static const char *verdict_text(const struct plan_job *job, enum rounds_verdict verdict)
 {
     switch (verdict) {
     case ROUNDS_ALLOWED:
         break;
     case ROUNDS_NOT_WANTED:
         return "the run has named mode sync, or a codec for gradients";
+    case ROUNDS_UNFIT:
+        return job->fitness.cause;
+    case ROUNDS_FEW_MICRO_BATCHES:
+        return "a step has fewer micro-batches than that; set a smaller micro_batch";
     case ROUNDS_FINE_TUNING:
         return "the run is fine-tuning, or its script acts on single steps, which rounds skip";
     case ROUNDS_OPTIMIZER:
@@ -264,7 +268,8 @@ static void add_rounds_rule(json_t *rules, const struct logged_decision *entry, 
 {
     const struct plan_job *job = &entry->input.job;
     const uint32_t longest = quality_round_steps_max(&entry->policy, job, members);
-    const char *verdict = verdict_text(quality_judge_rounds(&entry->policy, job, members, longest));
+    const char *verdict =
+        verdict_text(job, quality_judge_rounds(&entry->policy, job, members, longest));
     char text[SENTENCE_MAX];
 
     if (verdict) {

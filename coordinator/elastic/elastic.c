@@ -208,8 +208,10 @@ static bool screen(struct elastic *job, struct group_member *who)
             ? identity_admits(&job->identity, &job->table, who, why)
             : job->wanted_run == 0 || identity_admits_to(job->wanted_run, who, why)) {
         job->table.is_fine_tuning |= job->identity.run != 0 && who->model.is_fine_tuning;
-        if (job->identity.run != 0)
+        if (job->identity.run != 0) {
             job->identity.model = who->model_hash;
+            job->has_news |= table_note_fitness(&job->table, who);
+        }
         return true;
     }
     member_refuse(members_of(job), who->member, why, true);
@@ -246,6 +248,7 @@ static void forget_unused_run(struct elastic *job)
     job->identity = (struct run_identity){.group = job->identity.group};
     job->furthest = (struct furthest){.steps = 0};
     job->table.is_fine_tuning = false;
+    job->table.fitness = (struct elastic_fitness){.verdict = FITNESS_UNSTATED};
     job->tally.count = 0;
     job->tally.begun_ns = 0;
 }

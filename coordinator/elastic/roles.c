@@ -147,6 +147,7 @@ static struct plan_job describe_job(const struct roles_config *config)
                              .optimizer = agreed_optimizer(config),
                              .hands_in_early = model->hands_in_early,
                              .is_fine_tuning = config->table->is_fine_tuning,
+                             .fitness = config->table->fitness,
                              .batch = totals.batch,
                              .micro_batch = totals.micro_batch,
                              .steps = totals.steps,

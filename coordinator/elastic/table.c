@@ -95,6 +95,25 @@ uint32_t table_count(struct group_table *table, enum role role)
     return count;
 }
 
+static bool is_any_measuring(struct group_table *table)
+{
+    for (const struct group_member *at = NULL; (at = table_next(table, at));)
+        if (at->role == ROLE_ACTIVE && at->report.fitness.verdict == FITNESS_PENDING)
+            return true;
+    return false;
+}
+
+bool table_note_fitness(struct group_table *table, const struct group_member *who)
+{
+    const struct elastic_fitness *own = &who->report.fitness;
+
+    if (own->verdict <= table->fitness.verdict ||
+        (own->verdict == FITNESS_PASSED && is_any_measuring(table)))
+        return false;
+    table->fitness = *own;
+    return true;
+}
+
 static uint32_t support(struct group_table *table, const struct group_member *candidate)
 {
     uint32_t votes = 0;

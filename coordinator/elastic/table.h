@@ -86,7 +86,8 @@ struct group_table {
     struct group_member all[SPLIT_RANKS_MAX];
     uint32_t extra; /* of those entries have ever been used */
     struct finetune finetune;
-    bool is_fine_tuning; /* by any member that has belonged to the run */
+    bool is_fine_tuning;            /* by any member that has belonged to the run */
+    struct elastic_fitness fitness; /* the highest verdict of those members */
 };
 
 /* No later entry is in use. */
@@ -121,6 +122,10 @@ bool group_member_is_willing(const struct group_member *who);
 struct group_member *table_next(struct group_table *table, const struct group_member *after);
 
 uint32_t table_count(struct group_table *table, enum role role);
+
+/* Takes the member's verdict on rounds for the run's, if it is higher.  A pass counts only once no
+ * active member is still measuring.  Returns whether the run's verdict has changed. */
+bool table_note_fitness(struct group_table *table, const struct group_member *who);
 
 /* The member whose history the group continues: the longest, and of those the most common.  A
  * follower counts only if no member is active, since its history is still growing.  A late member

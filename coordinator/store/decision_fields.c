@@ -48,6 +48,14 @@ static const char *merge_name(uint32_t value)
     return value < ELASTIC_MERGES ? elastic_merge_name((enum elastic_merge)value) : NULL;
 }
 
+static const char *fitness_name(uint32_t value)
+{
+    static const char *const names[] = {"unstated", "pending", "passed", "unsuited", "failed"};
+
+    static_assert(sizeof names / sizeof *names == FITNESS_VERDICTS, "each verdict has a name");
+    return value < FITNESS_VERDICTS ? names[value] : NULL;
+}
+
 static const char *schedule_name(uint32_t value)
 {
     const bool is_known = value < ROUTE_SCHEDULES && value != ROUTE_RING;
@@ -186,6 +194,12 @@ static const struct decision_field member_fields[] = {
     {.key = NULL},
 };
 
+static const struct decision_field fitness_fields[] = {
+    FIELD(elastic_fitness, verdict, DECISION_ENUM, .name = fitness_name),
+    FIELD(elastic_fitness, cause, DECISION_TEXT),
+    {.key = NULL},
+};
+
 static const struct decision_field job_fields[] = {
     FIELD(plan_job, count, DECISION_UINT),
     FIELD(plan_job, parameters, DECISION_UINT),
@@ -196,6 +210,7 @@ static const struct decision_field job_fields[] = {
     FIELD(plan_job, optimizer, DECISION_ENUM, .name = decision_optimizer_name),
     FIELD(plan_job, hands_in_early, DECISION_BOOL),
     FIELD(plan_job, is_fine_tuning, DECISION_BOOL),
+    FIELD(plan_job, fitness, DECISION_OBJECT, .parts = fitness_fields),
     FIELD(plan_job, batch, DECISION_UINT),
     FIELD(plan_job, micro_batch, DECISION_UINT),
     FIELD(plan_job, steps, DECISION_UINT),

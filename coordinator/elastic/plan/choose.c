@@ -212,6 +212,19 @@ static void hold_back_without_evidence(struct choice *choice)
                     (struct search){members, running->is_local ? SEARCH_ROUNDS : step_modes, true});
 }
 
+/* The members that rounds would use share gradients until they have measured the job, even if fewer
+ * would be faster meanwhile.  That takes a few steps, and a return from standby far longer. */
+static void hold_back_unproven_rounds(struct choice *choice)
+{
+    const struct plan_input *input = choice->estimates.input;
+    const struct plan *next = &choice->decision->winner;
+
+    if (!next->is_local || input->must_be_local || !quality_awaits_fitness(&input->job, next->size))
+        return;
+    choice->delay = REASON_UNMEASURED;
+    propose_instead(choice, (struct search){plan_members(next), SEARCH_STEPS, true});
+}
+
 /* Adds the main member for the end of a pass, in the same mode.  If a step has too few parts for
  * that, it displaces others. */
 static void call_main(struct choice *choice, uint32_t main)
@@ -284,6 +297,7 @@ static void propose(struct choice *choice)
         propose_last_round(choice);
     else if (input->job.batch > 0 && (search.modes == SEARCH_ALLOWED || input->must_be_local))
         hold_back_without_evidence(choice);
+    hold_back_unproven_rounds(choice);
     FOR_EACH_MEMBER (member, estimates->present)
         if (input->members[member].is_needed && !plan_find(&decision->winner, member))
             call_main(choice, member);

@@ -118,12 +118,31 @@ static double sum_of_shares(const struct plan *plan)
     return sum;
 }
 
-static double share_step_ns(const struct estimates *estimates, const struct share *share)
+static uint32_t local_step_len(const struct plan_job *job, const struct plan *plan,
+                               const struct share *share)
+{
+    if (!plan_job_keeps_micro_batches(job))
+        return share->count;
+    return elastic_whole_step_len(share->count, plan->size, job->batch, job->micro_batch);
+}
+
+static double local_step_ns(const struct estimates *estimates, const struct plan *plan,
+                            const struct share *share)
 {
     const struct elastic_times *times = &estimates->times[share->member];
+    const uint32_t len = local_step_len(estimates->job, plan, share);
 
-    return elastic_compute_ns(times, share->count, estimates->job->micro_batch) +
-           (double)times->apply_ns;
+    return elastic_compute_ns(times, len, estimates->job->micro_batch) + (double)times->apply_ns;
+}
+
+/* Returns the time for the samples of the share, which may be more or less than a local step. */
+static double share_step_ns(const struct estimates *estimates, const struct plan *plan,
+                            const struct share *share)
+{
+    const uint32_t len = local_step_len(estimates->job, plan, share);
+    const double step_ns = local_step_ns(estimates, plan, share);
+
+    return len == share->count ? step_ns : step_ns * share->count / len;
 }
 
 double cost_local_step_ns(const struct estimates *estimates, const struct plan *plan)
@@ -131,7 +150,7 @@ double cost_local_step_ns(const struct estimates *estimates, const struct plan *
     double samples_per_ns = 0;
 
     for (const struct share *share = plan->ranks; share < plan->ranks + plan->size; share++)
-        samples_per_ns += share->count / share_step_ns(estimates, share);
+        samples_per_ns += share->count / share_step_ns(estimates, plan, share);
     return sum_of_shares(plan) / samples_per_ns;
 }
 
@@ -215,12 +234,12 @@ static double limited_batch_ns(const struct estimates *estimates, const struct p
     double slowest_ns = 0, samples = 0;
 
     for (const struct share *share = plan->ranks; share < end; share++)
-        if (share_step_ns(estimates, share) > slowest_ns)
-            slowest_ns = share_step_ns(estimates, share);
+        slowest_ns = fmax(slowest_ns, local_step_ns(estimates, plan, share));
     const double round_ns = plan->exchange_ns + slowest_ns;
 
     for (const struct share *share = plan->ranks; share < end; share++)
-        samples += share->count * fmin(round_ns / share_step_ns(estimates, share), own_steps_max);
+        samples +=
+            share->count * fmin(round_ns / share_step_ns(estimates, plan, share), own_steps_max);
     return round_ns * plan->batch / samples;
 }
 

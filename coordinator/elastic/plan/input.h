@@ -63,6 +63,7 @@ struct plan_job {
     enum elastic_merge merge;
     enum elastic_optimizer optimizer;
     bool hands_in_early, is_fine_tuning, has_one_output;
+    struct elastic_fitness fitness;
 
     uint32_t batch, micro_batch; /* 0: no pass has begun */
     uint64_t steps, steps_total;
@@ -104,6 +105,13 @@ static inline uint32_t plan_job_parts(const struct plan_job *job)
 {
     return job->has_costs || job->batch == 0 ? job->batch
                                              : elastic_leaves(job->batch, job->micro_batch);
+}
+
+/* Whether its local steps are those of elastic_whole_step_len. */
+static inline bool plan_job_keeps_micro_batches(const struct plan_job *job)
+{
+    return job->mode == ELASTIC_AUTO && job->fitness.verdict != FITNESS_UNSTATED &&
+           !job->has_costs && job->batch > 0;
 }
 
 static inline struct plan plan_job_empty_plan(const struct plan_job *job)

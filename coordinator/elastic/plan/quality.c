@@ -49,6 +49,11 @@ static bool is_mostly_equalized(const struct plan_job *job)
     return job->merge != MERGE_MEAN && 3 * job->matrix_parameters >= 2 * job->parameters;
 }
 
+static bool needs_rounds_for_all(const struct plan_job *job, uint32_t members)
+{
+    return job->use_all && members > plan_job_parts(job);
+}
+
 enum rounds_verdict quality_judge_rounds(const struct policy *policy, const struct plan_job *job,
                                          uint32_t members, double round_steps)
 {
@@ -56,8 +61,15 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
         return ROUNDS_NOT_WANTED;
     if (job->mode == ELASTIC_LOCAL || job->has_own_data || members == 1)
         return ROUNDS_ALLOWED;
-    if (job->use_all && members > plan_job_parts(job)) /* only rounds can use them all */
+    if (job->fitness.verdict == FITNESS_FAILED)
+        return ROUNDS_UNFIT;
+    if (needs_rounds_for_all(job, members))
         return ROUNDS_ALLOWED;
+    if (may_choose_compression(job) && job->fitness.verdict == FITNESS_UNSUITED)
+        return ROUNDS_UNFIT;
+    /* A whole micro-batch for each would enlarge the batch, and leave fewer steps. */
+    if (plan_job_keeps_micro_batches(job) && members > plan_job_parts(job))
+        return ROUNDS_FEW_MICRO_BATCHES;
     if (may_choose_compression(job) && job->is_fine_tuning)
         return ROUNDS_FINE_TUNING;
     if (may_choose_compression(job) && !is_known_to_bear_noise(job))
@@ -74,6 +86,12 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
         (double)job->steps_total < policy->rounds_min * fmax(round_steps, policy->round_min_steps))
         return ROUNDS_TOO_FEW;
     return ROUNDS_ALLOWED;
+}
+
+bool quality_awaits_fitness(const struct plan_job *job, uint32_t members)
+{
+    return job->fitness.verdict == FITNESS_PENDING && may_choose_compression(job) && members > 1 &&
+           !needs_rounds_for_all(job, members);
 }
 
 /* Batch norm cannot work on one sample, and its statistics are poor on a few. */

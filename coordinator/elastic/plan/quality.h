@@ -19,6 +19,8 @@ bool quality_allows_gradients(const struct policy *policy, const struct plan_job
 enum rounds_verdict {
     ROUNDS_ALLOWED,
     ROUNDS_NOT_WANTED, /* the user has named mode sync, or a codec for gradients */
+    ROUNDS_UNFIT,      /* the job's `fitness` has the cause */
+    ROUNDS_FEW_MICRO_BATCHES,
     ROUNDS_FINE_TUNING,
     ROUNDS_OPTIMIZER,
     ROUNDS_PLAIN_MEAN, /* most of the model would not be equalized, as with embeddings */
@@ -30,6 +32,9 @@ enum rounds_verdict {
 /* Whether so many members may merge their weights once in `round_steps` steps of the run. */
 enum rounds_verdict quality_judge_rounds(const struct policy *policy, const struct plan_job *job,
                                          uint32_t members, double round_steps);
+
+/* Whether rounds that are allowed may not begin yet, because the members are measuring the job. */
+bool quality_awaits_fitness(const struct plan_job *job, uint32_t members);
 
 /* Returns the fewest samples of a local step. */
 double quality_share_min(const struct policy *policy, const struct plan_job *job);

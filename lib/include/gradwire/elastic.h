@@ -338,6 +338,24 @@ GRADWIRE_API int gradwire_elastic_forecast(struct gradwire_elastic *member, uint
  */
 GRADWIRE_API int gradwire_elastic_name_samples(struct gradwire_elastic *member, const char *text);
 
+/* What a caller has found out about local steps on its job. */
+enum gradwire_fitness {
+    GRADWIRE_FITNESS_PENDING = 1, /* it is still measuring, so mode auto begins no rounds yet */
+    GRADWIRE_FITNESS_PASSED = 2,
+    /* Mode auto takes no rounds, unless a codec for deltas or --use-all-nodes asks for them. */
+    GRADWIRE_FITNESS_UNSUITED = 3,
+    GRADWIRE_FITNESS_FAILED = 4 /* rounds have gone wrong, so mode auto ends them in any case */
+};
+
+/*
+ * Optional: tells mode auto whether rounds suit the job.  Call it before the first pass, and again
+ * when the verdict changes.  The highest verdict of any member holds for the run, and `explain`
+ * shows the first 159 bytes of its `cause`.  In mode auto, the local steps of such a caller consist
+ * of whole micro-batches, as synchronous steps do.
+ */
+GRADWIRE_API int gradwire_elastic_judge_rounds(struct gradwire_elastic *member,
+                                               enum gradwire_fitness verdict, const char *cause);
+
 enum { GRADWIRE_ELASTIC_BULLETIN_MAX = 32768 };
 
 /*

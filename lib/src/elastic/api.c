@@ -419,6 +419,29 @@ int gradwire_elastic_name_samples(struct gradwire_elastic *member, const char *t
     return 0;
 }
 
+static_assert((int)GRADWIRE_FITNESS_FAILED == (int)FITNESS_FAILED, "the verdicts are the same");
+
+int gradwire_elastic_judge_rounds(struct gradwire_elastic *member, enum gradwire_fitness verdict,
+                                  const char *cause)
+{
+    const int err = check(member);
+
+    if (err < 0 || !cause)
+        return err < 0 ? err : error_set(GRADWIRE_EINVAL, "judge_rounds: `cause` is NULL");
+    if (verdict < GRADWIRE_FITNESS_PENDING || verdict > GRADWIRE_FITNESS_FAILED)
+        return error_set(GRADWIRE_EINVAL, "judge_rounds: `verdict` is %d; expected 1 to %d",
+                         (int)verdict, GRADWIRE_FITNESS_FAILED);
+    struct participant *p = &member->participant;
+
+    pthread_mutex_lock(&member->runner.mutex);
+    elastic_fitness_raise(&p->caller.fitness, (enum fitness_verdict)verdict, cause);
+    p->has_news = true;
+    pthread_mutex_unlock(&member->runner.mutex);
+    if (!member->trainer.is_alone)
+        host_wake(member->runner.host);
+    return 0;
+}
+
 static_assert((int)GRADWIRE_ELASTIC_BULLETIN_MAX == (int)ELASTIC_BULLETIN_MAX, "it is one message");
 
 int gradwire_elastic_post_bulletin(struct gradwire_elastic *member, const void *bytes, size_t len)

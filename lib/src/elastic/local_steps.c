@@ -49,9 +49,13 @@ static uint64_t unused_own_samples(const struct trainer *t)
     return own_data_left(&t->own, &t->progress, t->rounds.offered);
 }
 
+/* Returns the time for the samples of its share. */
 static double own_step_ns(const struct trainer *t)
 {
-    return timing_step_ns(&t->times, t->unit, t->settings.micro_batch);
+    const uint32_t len = task_local_len(t);
+    const double step_ns = timing_step_ns(&t->times, len, t->settings.micro_batch);
+
+    return len == t->unit ? step_ns : step_ns * t->unit / len;
 }
 
 uint64_t local_wanted(const struct trainer *t, uint64_t pending)
@@ -152,9 +156,11 @@ static struct step_shape shape_of(const struct trainer *t, uint32_t unit, uint64
     if (len == 0)
         return (struct step_shape){.len = 0};
     const uint32_t leaves = elastic_leaves(len, t->settings.micro_batch);
+    const uint32_t leaf_len =
+        task_keeps_micro_batches(t) ? t->settings.micro_batch : (len - 1) / leaves + 1;
 
     return (struct step_shape){.len = len,
-                               .leaf_len = (len - 1) / leaves + 1,
+                               .leaf_len = leaf_len,
                                .leaves = leaves,
                                .share = {0, leaves},
                                .avoids_single_samples = t->progress.settings.avoids_single_samples};
@@ -162,16 +168,17 @@ static struct step_shape shape_of(const struct trainer *t, uint32_t unit, uint64
 
 struct step_shape local_step_shape(const struct trainer *t, uint64_t available)
 {
-    return shape_of(t, t->unit, available);
+    return shape_of(t, task_local_len(t), available);
 }
 
 enum trainer_result local_open_step(struct trainer *t, uint64_t available)
 {
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
-    const bool may_vary = !t->settings.has_own_data && available > 2 * (uint64_t)t->unit + 1;
+    const bool may_vary = !t->settings.has_own_data && !task_keeps_micro_batches(t) &&
+                          available > 2 * (uint64_t)t->unit + 1;
     const uint32_t unit = may_vary ? timing_next_len(&t->timing, t->unit, t->settings.micro_batch,
                                                      task_totals(t).steps_total)
-                                   : t->unit;
+                                   : task_local_len(t);
     const struct step_shape shape = shape_of(t, unit, available);
 
     if (!step_open(&t->step, shape, NULL, 0))
@@ -238,10 +245,11 @@ static uint64_t find_surplus(const struct trainer *t)
     if (t->settings.has_own_data || t->progress.free.count > 0 || owners >= members || t->unit == 0)
         return 0;
     const uint64_t unused = local_unused(t, 0);
-    uint64_t surplus = unused * (members - owners) / members / t->unit * t->unit;
+    const uint32_t step_len = task_local_len(t);
+    uint64_t surplus = unused * (members - owners) / members / step_len * step_len;
 
     if (surplus > 0 && unused - surplus < UNIT_MIN)
-        surplus -= t->unit;
+        surplus -= step_len;
     return is_near_end(t, surplus, false) ? 0 : surplus;
 }
 

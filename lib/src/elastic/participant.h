@@ -23,6 +23,7 @@ struct caller {
     struct elastic_totals totals;
     struct elastic_times times;
     struct elastic_work work;
+    struct elastic_fitness fitness;
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
     uint64_t own_left, own_size;

@@ -200,6 +200,7 @@ static bool is_urgent(const struct elastic_report *now, const struct elastic_rep
            now->is_finished != last->is_finished || now->is_caught_up > last->is_caught_up ||
            now->is_leaving != last->is_leaving || now->saving != last->saving ||
            now->is_main != last->is_main || now->has_tried != last->has_tried ||
+           now->fitness.verdict != last->fitness.verdict ||
            now->totals.is_local != last->totals.is_local ||
            (now->times.rate_bps > 0) != (last->times.rate_bps > 0) ||
            now->times.is_leaf_measured != last->times.is_leaf_measured ||
@@ -255,6 +256,7 @@ void reports_advance(struct participant *p)
                                  .has_tried = has_tried(p),
                                  .totals = p->caller.totals,
                                  .times = p->caller.times,
+                                 .fitness = p->caller.fitness,
                                  .work = reports_work(&p->caller, p->uplink->now)};
     uint8_t body[ELASTIC_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);

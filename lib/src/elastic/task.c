@@ -41,6 +41,23 @@ struct elastic_totals task_totals(const struct trainer *t)
     return totals;
 }
 
+bool task_keeps_micro_batches(const struct trainer *t)
+{
+    const struct participant *p = t->participant;
+
+    return p->model.mode == ELASTIC_AUTO && p->caller.fitness.verdict != FITNESS_UNSTATED &&
+           !t->settings.has_costs;
+}
+
+uint32_t task_local_len(const struct trainer *t)
+{
+    const uint32_t members = t->participant->view.size;
+
+    if (!task_keeps_micro_batches(t) || t->unit == 0 || members == 0 || t->settings.batch == 0)
+        return t->unit;
+    return elastic_whole_step_len(t->unit, members, t->settings.batch, t->settings.micro_batch);
+}
+
 uint64_t task_seed(const struct trainer *t, uint64_t first_sample)
 {
     return hash_mix(hash_mix(t->pass, first_sample),
@@ -87,7 +104,7 @@ void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
         offer->contribution.own_left = own_data_left(&t->own, &t->progress, t->rounds.offered);
         offer->contribution.own_size = t->own.size;
     }
-    offer->contribution.unit = t->unit;
+    offer->contribution.unit = task_local_len(t);
     offer->contribution.ends_rounds = offer->contribution.content == CONTENT_DELTA &&
                                       !offer->contribution.stops && t->rounds.unsent == 0 &&
                                       t->participant->view.ends_rounds;

@@ -14,6 +14,12 @@ enum trainer_result task_fail_history(struct trainer *t);
 /* Returns the totals of the progress, with the whole run's length if the caller has given it. */
 struct elastic_totals task_totals(const struct trainer *t);
 
+/* Whether local steps have whole micro-batches, so that the caller sees what it sees alone. */
+bool task_keeps_micro_batches(const struct trainer *t);
+
+/* Returns the samples of a local step.  With whole micro-batches they may differ from the share. */
+uint32_t task_local_len(const struct trainer *t);
+
 uint64_t task_seed(const struct trainer *t, uint64_t first_sample);
 
 /* The next leaf of the open step. */

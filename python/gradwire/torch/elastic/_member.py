@@ -38,6 +38,15 @@ class Kind(enum.IntEnum):
     SAVE_RESULT = 10
 
 
+class Verdict(enum.IntEnum):
+    """The values of enum gradwire_fitness."""
+
+    PENDING = 1
+    PASSED = 2
+    UNSUITED = 3
+    FAILED = 4
+
+
 class Pass(ctypes.Structure):
     _fields_ = [("size", c_size_t), ("samples", c_uint64), ("epochs", c_uint32), ("batch", c_uint32),
                 ("micro_batch", c_uint32), ("own_data", c_uint32), ("data_hash", c_uint64), ("steps", c_uint32),
@@ -84,6 +93,7 @@ def _api() -> ctypes.CDLL:
         "retract": (c_int, c_void_p),
         "forecast": (c_int, c_void_p, c_uint32, POINTER(c_uint64), POINTER(c_size_t), POINTER(c_uint64)),
         "name_samples": (c_int, c_void_p, c_char_p),
+        "judge_rounds": (c_int, c_void_p, c_int, c_char_p),
         "post_bulletin": (c_int, c_void_p, c_char_p, c_size_t),
         "read_bulletin": (c_int, c_void_p, c_char_p, POINTER(c_size_t)),
         "status": (c_int, c_void_p, POINTER(Status)),
@@ -151,6 +161,9 @@ class Member:
 
     def name_samples(self, text: str) -> None:
         check(_api().gradwire_elastic_name_samples(self._handle, text.encode(errors="replace")))
+
+    def judge_rounds(self, verdict: Verdict, cause: str) -> None:
+        check(_api().gradwire_elastic_judge_rounds(self._handle, verdict, cause.encode(errors="replace")))
 
     def post_bulletin(self, data: bytes) -> None:
         check(_api().gradwire_elastic_post_bulletin(self._handle, data, len(data)))
