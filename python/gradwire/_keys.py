@@ -1,20 +1,26 @@
 # SPDX-License-Identifier: MIT
 """Key files are passed to C by path, so a key never enters Python's memory or PyTorch's Store."""
 import contextlib
+import ctypes
 import os
 import stat
 import warnings
 
+from ._native import library
+
 KeyFile = str | os.PathLike[str] | None
+_WARNING_BYTES = 4400  # a path and one sentence
 
 
 def _warn_if_shared(path: str | os.PathLike[str]) -> None:
-    """As rdt_key_warning. The library reports a file that is missing or open to all users."""
+    """A file that is missing or refused is reported when the library reads it."""
     with contextlib.suppress(OSError, ValueError):
-        mode = os.stat(path).st_mode
-        if stat.S_ISREG(mode) and mode & (stat.S_IRGRP | stat.S_IWGRP) and not mode & (stat.S_IROTH | stat.S_IWOTH):
-            warnings.warn(f"{path}: mode {stat.S_IMODE(mode):04o} gives its group access; run chmod 600 on it",
-                          stacklevel=3)
+        if os.stat(path).st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+            key_warning = library("rdt").rdt_key_warning
+            key_warning.restype = ctypes.c_bool
+            text = ctypes.create_string_buffer(_WARNING_BYTES)
+            if key_warning(os.fsencode(path), text, ctypes.c_size_t(len(text))):
+                warnings.warn(os.fsdecode(text.value), stacklevel=3)
 
 
 def key_path(key_file: KeyFile) -> bytes | None:

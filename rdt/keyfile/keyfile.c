@@ -9,6 +9,8 @@
 #include <string.h>
 #include <sys/random.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 enum {
@@ -16,6 +18,10 @@ enum {
     PROBLEM_MAX = 128,
     LINE_LEN = 2 * RDT_KEY_BYTES + 1,
 };
+
+enum access { ACCESS_PRIVATE, ACCESS_WARNED, ACCESS_REFUSED };
+
+static const uint32_t tmpfs_magic = 0x01021994, ramfs_magic = 0x858458f6;
 
 static int fail(int err, const char *path, const char *problem, char *why, size_t why_cap)
 {
@@ -69,18 +75,48 @@ int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path, char *why, size_t
     return err ? fail(err, path, "not enough memory to derive the key", why, why_cap) : 0;
 }
 
+/*
+ * Kubernetes and systemd provide a secret as root's file on a read-only mount in memory.  The mount
+ * decides who sees it, and its mode is commonly 0644 or 0440.  A file on any other read-only mount
+ * may be exposed at its source, which cannot be seen or changed from here.
+ */
+static enum access judge_access(int fd, const struct stat *status, char problem[PROBLEM_MAX])
+{
+    const unsigned mode = status->st_mode & 07777u;
+    const bool is_open_to_all = mode & (S_IROTH | S_IWOTH), is_roots = status->st_uid == 0;
+    struct statfs mount;
+
+    if (!is_open_to_all && !(mode & (S_IRGRP | S_IWGRP)))
+        return ACCESS_PRIVATE;
+    const bool is_read_only = fstatfs(fd, &mount) == 0 && (mount.f_flags & ST_RDONLY);
+    const bool is_mounted_secret =
+        is_read_only && is_roots &&
+        ((uint32_t)mount.f_type == tmpfs_magic || (uint32_t)mount.f_type == ramfs_magic);
+    /* Root lets this user read it through a group, or an ACL, whose mask shows as the group's. */
+    const bool is_granted = is_roots && geteuid() != 0 && !is_open_to_all && !(mode & S_IWGRP);
+
+    snprintf(problem, PROBLEM_MAX, "mode %04o gives %s access; run chmod 600 on %s", mode,
+             is_open_to_all ? "all users" : "its group",
+             is_read_only ? "the source of this read-only mount" : "it");
+    if ((mode & S_IWOTH) || (is_open_to_all && !is_read_only))
+        return ACCESS_REFUSED;
+    return is_mounted_secret || is_granted ? ACCESS_PRIVATE : ACCESS_WARNED;
+}
+
 bool rdt_key_warning(const char *path, char *why, size_t why_cap)
 {
+    const int fd = open(path, O_PATH | O_CLOEXEC);
+    char problem[PROBLEM_MAX];
     struct stat status;
 
-    if (stat(path, &status) < 0 || !S_ISREG(status.st_mode) ||
-        status.st_mode & (S_IROTH | S_IWOTH) || !(status.st_mode & (S_IRGRP | S_IWGRP)))
+    if (fd < 0)
         return false;
-    if (why) {
-        snprintf(why, why_cap, "%s: mode %04o gives its group access; run chmod 600 on it", path,
-                 (unsigned)status.st_mode & 07777u);
-    }
-    return true;
+    const bool warns = fstat(fd, &status) == 0 && S_ISREG(status.st_mode) &&
+                       judge_access(fd, &status, problem) == ACCESS_WARNED;
+    close(fd);
+    if (warns && why)
+        snprintf(why, why_cap, "%s: %s", path, problem);
+    return warns;
 }
 
 static int check_length(long long len, char problem[PROBLEM_MAX])
@@ -104,11 +140,8 @@ static int check_file(int fd, char problem[PROBLEM_MAX])
         snprintf(problem, PROBLEM_MAX, "not a regular file");
         return RDT_EINVAL;
     }
-    if (status.st_mode & (S_IROTH | S_IWOTH)) {
-        snprintf(problem, PROBLEM_MAX, "mode %04o gives all users access; run chmod 600 on it",
-                 (unsigned)status.st_mode & 07777u);
+    if (judge_access(fd, &status, problem) == ACCESS_REFUSED)
         return RDT_EINVAL;
-    }
     return status.st_size > FILE_MAX ? check_length(status.st_size, problem) : 0;
 }
 

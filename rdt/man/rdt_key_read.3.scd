@@ -39,8 +39,13 @@ of both with *rdt_wipe*() afterwards. The code has had no outside audit.
 hexadecimal digits, not all 0, as the key itself, and stretches anything else
 with Argon2id.
 A weak passphrase can be guessed from a recorded handshake.
-*rdt_key_warning*() returns true, with a message in _why_, for a file that is
-accepted although its group can read or write it.
+
+A file that all users can write is refused. So is one that they can read, unless
+it is on a read-only mount. *rdt_key_warning*() returns true, with a message in
+_why_, for a file that is accepted although its mode gives others access. It
+makes two exceptions for files that root owns: those on a read-only tmpfs or
+ramfs, where Kubernetes and systemd put secrets, and those that a group or an
+ACL lets an unprivileged caller read, but not write.
 
 A connection attempt ends with *RDT_CLOSED_KEY_MISMATCH* if the keys differ,
 *RDT_CLOSED_KEY_REQUIRED* if only the listener has one, and
@@ -57,7 +62,7 @@ have at least librdt 0.4.0 and libsodium 1.0.19, and otherwise AES-256-GCM.
 # RETURN VALUE
 
 0, or the length from *rdt_secret_read*(). On failure *RDT_ESYS*, *RDT_ENOMEM*,
-or *RDT_EINVAL* for a wrong length or a file that all users can access, with a
+or *RDT_EINVAL* for a wrong length or a refused mode, with a
 message in _why_ unless that is NULL.
 
 # SEE ALSO

@@ -22,11 +22,11 @@ enum { RDT_SECRET_MIN = 16, RDT_SECRET_MAX = 1024 }; /* bytes */
 RDT_API int rdt_key_create(const char *path, char *why, size_t why_cap);
 
 /* RDT_ESYS, RDT_ENOMEM, or RDT_EINVAL: not a regular file, accessible to all users, or a secret of
- * the wrong length. */
+ * the wrong length.  On a read-only mount, all users may be able to read it. */
 RDT_API int rdt_key_read(uint8_t key[RDT_KEY_BYTES], const char *path, char *why, size_t why_cap);
 
-/* Whether a usable file deserves a warning, because its group can read or write it.  If so, `why`
- * holds one line. */
+/* Whether a usable file deserves a warning, because its mode gives others access.  If so, `why`
+ * holds one line.  A secret that Kubernetes or systemd has mounted gets none. */
 RDT_API bool rdt_key_warning(const char *path, char *why, size_t why_cap);
 
 /* The two steps of rdt_key_read.  The first returns the secret's length.  The second stretches a
