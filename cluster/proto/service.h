@@ -23,7 +23,7 @@ enum {
 enum service_revision {
     SERVICE_REVISION_FIRST,
     SERVICE_REVISION_LAYOUTS, /* layouts and searches, since 0.6.0 */
-    SERVICE_REVISION_CANCEL   /* since 0.7.0 */
+    SERVICE_REVISION_CANCEL   /* cancelling and progress, since 0.7.0 */
 };
 
 enum service_kind {
@@ -35,7 +35,8 @@ enum service_kind {
     SERVICE_ATTACH_FILE, /* the array in the regular file sent along becomes out.region */
     SERVICE_CACHE_TYPED, /* as CACHE, with the type f64; requests of the other type convert it */
     SERVICE_SEARCH, /* the rows of B (n, k) that match those of A (m, k); out gets their indices */
-    SERVICE_CANCEL  /* the request with this id, if it is pending; only that request gets a reply */
+    SERVICE_CANCEL, /* the request with this id, if it is pending; only that request gets a reply */
+    SERVICE_PROGRESS /* if the request with this id is pending, the reply is SERVICE_RUNNING */
 };
 
 /* Requests use such an array whole, at offset 0, as if it were row-major and of their type. */
@@ -119,6 +120,7 @@ static inline size_t service_request_len(const struct service_request *request)
     case SERVICE_ATTACH:
     case SERVICE_RELEASE:
     case SERVICE_CANCEL:
+    case SERVICE_PROGRESS:
         return head;
     case SERVICE_ATTACH_FILE:
         return head + sizeof request->file;
@@ -136,7 +138,7 @@ static inline size_t service_layouts_len(const struct service_request *request)
     return count > 0 ? (1 + count) * sizeof(struct service_layout) : 0;
 }
 
-enum service_status { SERVICE_OK, SERVICE_INVALID, SERVICE_FULL, SERVICE_FAILED };
+enum service_status { SERVICE_OK, SERVICE_INVALID, SERVICE_FULL, SERVICE_FAILED, SERVICE_RUNNING };
 
 struct service_found {
     uint64_t matches;
@@ -151,6 +153,7 @@ struct service_reply {
         char text[SERVICE_TEXT_MAX]; /* of a failure */
         struct service_found found;  /* by a search that succeeded */
         uint32_t revision;           /* in the greeting */
+        uint64_t done_blocks;        /* with SERVICE_RUNNING */
     };
 };
 

@@ -13,6 +13,11 @@
 #include <coordinator/serve/dispatch_budget.h>
 #include <coordinator/serve/matrix_client.h>
 
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/socket.h>
+
 enum { DEFAULT_QUEUE = 128, QUEUE_MAX = 256 };
 
 static const char default_socket[] = "gradwire.sock", default_http[] = "127.0.0.1:8000";
@@ -22,12 +27,13 @@ static struct {
     const char *socket;
     const char *models[MODELS_MAX];
     size_t models_count;
-    uint32_t queue;
-    bool distribute;
+    uint32_t queue, client_fd;
+    bool distribute, has_client_fd;
 } given = {.queue = DEFAULT_QUEUE};
 
 static const struct option options[] = {
     {"--socket", .text = &given.socket},
+    {"--client-fd", .number = &given.client_fd, .max = INT32_MAX, .given = &given.has_client_fd},
     {"--model", .text = given.models, .count = &given.models_count, .max = MODELS_MAX},
     {"--queue", .number = &given.queue, .min = 1, .max = QUEUE_MAX},
     {"--distribute", .given = &given.distribute},
@@ -71,6 +77,31 @@ static void announce(const struct server *server, uint32_t nodes)
     fflush(stdout);
 }
 
+static struct unix_listener_config listener_config(struct server *server)
+{
+    return (struct unix_listener_config){server->socket, matrix_client_serve, matrix_client_refuse,
+                                         &server->matrices, .allows_stand_in = false};
+}
+
+/* The client of --client-fd is greeted once the service is ready.  false: the service ends. */
+static bool serve_only_client(struct server *server, struct lifecycle *life)
+{
+    const struct unix_listener_config config = listener_config(server);
+    const int fd = (int)given.client_fd;
+    const bool has_hung_up = poll(&(struct pollfd){.fd = fd}, 1, 0) > 0;
+
+    if (has_hung_up) {
+        lifecycle_fail(life, EXIT_DONE, "the client has disconnected");
+        return false;
+    }
+    if (server->listener || !server->models.is_ready)
+        return true;
+    server->listener = unix_listener_adopt(&config, fd);
+    if (!server->listener)
+        lifecycle_fail(life, EXIT_NOT_STARTED, strerror(errno));
+    return server->listener != NULL;
+}
+
 static void on_turn(void *context, struct dispatcher *dispatcher, uint64_t now_ns)
 {
     struct server *server = context;
@@ -81,6 +112,8 @@ static void on_turn(void *context, struct dispatcher *dispatcher, uint64_t now_n
         server->models.is_ready = true;
         announce(server, status.ready);
     }
+    if (given.has_client_fd && !serve_only_client(server, life))
+        return;
     if (!status.stopping)
         return;
     if (server->stop_ns == 0)
@@ -96,9 +129,7 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
                            char why[SETUP_WHY_MAX])
 {
     const enum operation_where where = given.distribute ? OPERATION_NODES : OPERATION_AUTO;
-    const struct unix_listener_config socket = {server->socket, matrix_client_serve,
-                                                matrix_client_refuse, &server->matrices,
-                                                .allows_stand_in = false};
+    const struct unix_listener_config socket = listener_config(server);
     const struct http_config http = {
         args->http ? args->http : default_http,
         args->http_token_file,
@@ -122,8 +153,8 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
 
 static int serve(const struct args *args, struct standalone *nodes, char why[SETUP_WHY_MAX])
 {
-    struct server server = {.socket = given.socket || given.models_count > 0 ? given.socket
-                                                                             : default_socket};
+    const bool has_interface = given.socket || given.has_client_fd || given.models_count > 0;
+    struct server server = {.socket = has_interface ? given.socket : default_socket};
     struct dispatch_loop_config config = {.args = args,
                                           .nodes = nodes,
                                           .progress = &server.progress,
@@ -170,6 +201,21 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
     return code;
 }
 
+static int check_client_fd(char why[COMMAND_WHY_MAX])
+{
+    const int fd = (int)given.client_fd;
+    int type = 0;
+    socklen_t len = sizeof type;
+
+    if (given.socket)
+        return command_misused("--client-fd and --socket", " cannot be used together", why);
+    if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) < 0 || type != SOCK_SEQPACKET)
+        return command_misused("--client-fd",
+                               ": expected an inherited Unix socket of type SOCK_SEQPACKET", why);
+    fcntl(fd, F_SETFD, FD_CLOEXEC); /* local nodes must not keep it open */
+    return 0;
+}
+
 static int run(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct standalone nodes;
@@ -177,6 +223,8 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     if (args->first)
         return command_misused(args->first,
                                ": unexpected argument; a model is given as --model NAME=DIR", why);
+    if (given.has_client_fd && check_client_fd(why) != 0)
+        return EXIT_USAGE;
     command_catch_signals(args,
                           "finishing the requests in progress; press Ctrl-C again to exit at once");
     int code = standalone_fork(&nodes, args, why, COMMAND_WHY_MAX);
@@ -195,6 +243,8 @@ const struct command serve_command = {
     .help = "serve options (also --check and --wait):\n"
             "  --socket PATH        Unix socket for matrix clients (default gradwire.sock,\n"
             "                       or none with --model)\n"
+            "  --client-fd N        instead, serve only the client at this inherited socket,\n"
+            "                       and exit when it disconnects\n"
             "  --model NAME=DIR     serve the trained run in DIR over HTTP; repeatable\n"
             "  --queue N            requests in progress per model, 1 to 256 (default 128)\n"
             "  --distribute         use the nodes even when this process would be faster\n"

@@ -105,8 +105,9 @@ struct operation {
     const char *(*stored)(struct operation *operation, uint64_t idx);
 
     /* The outcome.  A block is a tile here. */
-    const char *error; /* NULL: C is complete */
-    uint64_t blocks, done, remote_blocks, repeated, bytes_sent;
+    const char *error;             /* NULL: C is complete */
+    _Atomic uint64_t blocks, done; /* any thread may read these as its progress */
+    uint64_t remote_blocks, repeated, bytes_sent;
     struct operation_usage usage;
 
     /* The dispatcher's. */

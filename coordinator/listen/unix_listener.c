@@ -6,6 +6,7 @@
 #include <coordinator/listen/socket_path.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -138,6 +139,21 @@ int unix_listener_open(struct unix_listener **out, const struct unix_listener_co
                 err == EADDRINUSE ? "another server or a file is there" : strerror(err));
     free(listener);
     return EXIT_NOT_STARTED;
+}
+
+struct unix_listener *unix_listener_adopt(const struct unix_listener_config *config, int fd)
+{
+    struct unix_listener *listener = calloc(1, sizeof *listener);
+    const int copy = listener ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+
+    if (copy < 0) {
+        free(listener);
+        return NULL;
+    }
+    listener->config = *config;
+    listener->draining = true; /* it accepts no others */
+    start_connection(listener, copy);
+    return listener;
 }
 
 bool unix_listener_drain(struct unix_listener *listener)

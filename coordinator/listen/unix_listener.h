@@ -25,6 +25,9 @@ struct unix_listener_config {
 int unix_listener_open(struct unix_listener **out, const struct unix_listener_config *config,
                        char *why, size_t cap);
 
+/* Serves a copy of one connected socket, and ignores the path.  NULL, with errno, on failure. */
+struct unix_listener *unix_listener_adopt(const struct unix_listener_config *config, int fd);
+
 /* Removes the socket, and ends each connection's input after the messages already sent.  Returns
  * whether all connections have ended. */
 bool unix_listener_drain(struct unix_listener *listener);

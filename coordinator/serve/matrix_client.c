@@ -50,8 +50,8 @@ static void disconnect(struct client *client)
             client->calls[i].operation.cancelled = true;
 }
 
-/* The socket holds the replies to all pending requests, so it fills only if the client exceeds its
- * limit without reading. */
+/* The socket holds a reply and a progress report for each pending request, so it fills only if the
+ * client exceeds its limit without reading. */
 static void answer(struct client *client, const struct service_reply *reply)
 {
     if (client->fd >= 0 && !send_reply(client->fd, reply))
@@ -169,6 +169,19 @@ static void cancel_call(struct client *client, uint32_t id)
             call->operation.cancelled = true;
 }
 
+static void report_progress(struct client *client, uint32_t id)
+{
+    for (struct call *call = client->calls; call < client->calls + SERVICE_PENDING_MAX; call++) {
+        struct service_reply reply = {.status = SERVICE_RUNNING, .id = id};
+
+        if (!call->is_pending || call->id != id)
+            continue;
+        reply.blocks = call->operation.blocks;
+        reply.done_blocks = call->operation.done;
+        answer(client, &reply);
+    }
+}
+
 /* ---------- messages ---------- */
 
 /* The layouts that follow the request in a message of this length, or NULL. */
@@ -188,7 +201,8 @@ static void on_request(struct client *client, const struct service_request *requ
 {
     struct service_reply reply = {.id = request->id};
     const bool is_call = call_op_of(request->kind) != NULL;
-    const bool has_reply = request->kind != SERVICE_RELEASE && request->kind != SERVICE_CANCEL;
+    const bool has_reply = request->kind != SERVICE_RELEASE && request->kind != SERVICE_CANCEL &&
+                           request->kind != SERVICE_PROGRESS;
     const struct service_layout *layouts = layouts_of(client, request, len);
 
     if (!layouts && len != service_request_len(request))
@@ -203,6 +217,8 @@ static void on_request(struct client *client, const struct service_request *requ
         regions_release(&client->regions, request->out.region);
     else if (request->kind == SERVICE_CANCEL)
         cancel_call(client, request->id);
+    else if (request->kind == SERVICE_PROGRESS)
+        report_progress(client, request->id);
     else
         start_call(client, request, layouts, &reply);
     if (reply.status != SERVICE_OK || (!is_call && has_reply))

@@ -21,17 +21,33 @@ const char *snapshot_directory(void)
     return directory && directory[0] ? directory : "/var/tmp";
 }
 
+/* Where the file system allows it, the file never has a name that a kill could leave behind. */
+static int open_unnamed(const char *directory)
+{
+    char path[PATH_MAX];
+    int fd = open(directory, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+
+    if (fd >= 0)
+        return fd;
+    snprintf(path, sizeof path, "%s/gradwire-XXXXXX", directory);
+    fd = mkostemp(path, O_CLOEXEC);
+    if (fd >= 0 && unlink(path) < 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 int snapshot_create(uint64_t len)
 {
-    char path[PATH_MAX], why[PATH_MAX];
+    char why[PATH_MAX];
 
     if (!room_for(snapshot_directory(), len, why, sizeof why)) {
         errno = ENOSPC;
         return -1;
     }
-    snprintf(path, sizeof path, "%s/gradwire-XXXXXX", snapshot_directory());
-    const int fd = mkostemp(path, O_CLOEXEC);
-    if (fd >= 0 && (unlink(path) < 0 || ftruncate(fd, (off_t)len) < 0)) {
+    const int fd = open_unnamed(snapshot_directory());
+    if (fd >= 0 && ftruncate(fd, (off_t)len) < 0) {
         close(fd);
         return -1;
     }

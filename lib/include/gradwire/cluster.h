@@ -21,6 +21,10 @@ struct gradwire_cluster;
 
 GRADWIRE_API int gradwire_cluster_open(struct gradwire_cluster **out, const char *path);
 
+/* The same for one end of a SOCK_SEQPACKET socket pair whose other end is that of `serve
+ * --client-fd`.  It makes the socket blocking and uses a copy, so the caller still closes `fd`. */
+GRADWIRE_API int gradwire_cluster_open_fd(struct gradwire_cluster **out, int fd);
+
 /* Cancels pending calls and fails later ones.  Memory and futures stay valid. */
 GRADWIRE_API void gradwire_cluster_disconnect(struct gradwire_cluster *cluster);
 
@@ -189,6 +193,10 @@ GRADWIRE_API int gradwire_nearest(struct gradwire_cluster *cluster,
 
 /* The call's result, or GRADWIRE_PENDING after wait_ms (0 polls, GRADWIRE_FOREVER). */
 GRADWIRE_API int gradwire_future_wait(struct gradwire_future *future, int64_t wait_ms);
+
+/* The share of the call that was computed at the latest report, from 0 to 1.  It also asks for a
+ * new report, which arrives during gradwire_future_wait.  A service older than 0.7.0 sends none. */
+GRADWIRE_API double gradwire_future_progress(struct gradwire_future *future);
 
 /* Asks the service to stop the call, on the nodes too, and does not wait.  gradwire_future_wait
  * then returns GRADWIRE_EPEER once nothing writes the result any more, or the call's own status if

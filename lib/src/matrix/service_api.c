@@ -5,26 +5,43 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { ALLOCATIONS_MAX = 256 };
 
-int gradwire_cluster_open(struct gradwire_cluster **out, const char *path)
+/* Takes the socket, also on failure. */
+static int open_on(struct gradwire_cluster **out, int fd, const char *name)
 {
     struct gradwire_cluster *cluster = calloc(1, sizeof *cluster);
 
-    if (!cluster)
+    if (!cluster) {
+        close(fd);
         return error_set(GRADWIRE_ENOMEM, "not enough memory");
-    int err = service_open(&cluster->link, path);
-    if (err == 0) {
-        err = shared_open(&cluster->buffers, &cluster->link);
-        if (err != 0)
-            service_close(&cluster->link);
     }
+    int err = service_open(&cluster->link, fd, name);
     if (err == 0)
+        err = shared_open(&cluster->buffers, &cluster->link);
+    if (err == 0) {
         *out = cluster;
-    else
-        free(cluster);
+        return 0;
+    }
+    close(fd);
+    free(cluster);
     return err;
+}
+
+int gradwire_cluster_open(struct gradwire_cluster **out, const char *path)
+{
+    const int fd = service_connect(path);
+
+    return fd < 0 ? fd : open_on(out, fd, path);
+}
+
+int gradwire_cluster_open_fd(struct gradwire_cluster **out, int fd)
+{
+    const int copy = service_copy_socket(fd);
+
+    return copy < 0 ? copy : open_on(out, copy, "the socket");
 }
 
 void gradwire_cluster_disconnect(struct gradwire_cluster *cluster)

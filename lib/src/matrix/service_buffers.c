@@ -74,10 +74,12 @@ static void after_fork(void)
  * in the child, which then cannot change its parent's values unnoticed. */
 static void after_fork_in_child(void)
 {
-    for (struct shared_buffers *each = LIST_FIRST(&all_open); each; each = LIST_NEXT(each, open))
+    for (struct shared_buffers *each = LIST_FIRST(&all_open); each; each = LIST_NEXT(each, open)) {
+        service_close(each->link); /* or the service would not notice the parent's death */
         for (struct shared_buffer *at = each->all; at < each->all + each->end; at++)
             if (at->owner == BUFFER_PRIVATE)
                 mprotect(at->bytes, at->len, PROT_READ);
+    }
     after_fork();
 }
 

@@ -209,6 +209,18 @@ int gradwire_future_wait(struct gradwire_future *future, int64_t wait_ms)
     return status;
 }
 
+double gradwire_future_progress(struct gradwire_future *future)
+{
+    struct service_link *link = &future->cluster->link;
+    struct service_call *call = &future->call;
+
+    pthread_mutex_lock(&link->mutex);
+    service_ask_progress(link, call);
+    const double share = call->done && call->reply.status == SERVICE_OK ? 1 : call->progress;
+    pthread_mutex_unlock(&link->mutex);
+    return share;
+}
+
 int gradwire_future_cancel(struct gradwire_future *future)
 {
     if (!future)

@@ -4,6 +4,7 @@
 #include "service_link.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -39,45 +40,57 @@ static bool is_readable(int fd, int wait_ms)
     return poll(&(struct pollfd){fd, POLLIN, 0}, 1, wait_ms) > 0;
 }
 
-static int greet(int fd, const struct sockaddr_un *name, uint32_t *revision)
-{
-    const int64_t until_ms = now_ms() + GREETING_MS;
-    struct service_reply greeting;
-
-    if (connect(fd, (const struct sockaddr *)name, sizeof *name) < 0) {
-        return error_set(GRADWIRE_EPEER,
-                         "cannot connect to %s: %s (is gradwire-coordinator serve running?)",
-                         name->sun_path, strerror(errno));
-    }
-    while (!is_readable(fd, MS_PER_S) && now_ms() < until_ms)
-        continue;
-    if (recv(fd, &greeting, sizeof greeting, MSG_DONTWAIT) != sizeof greeting ||
-        greeting.id != SERVICE_VERSION)
-        return error_set(GRADWIRE_EPEER, "%s: no matrix service of this version answers",
-                         name->sun_path);
-    *revision = greeting.revision;
-    return status_of(&greeting);
-}
-
-int service_open(struct service_link *link, const char *path)
+int service_connect(const char *path)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
-    pthread_condattr_t monotonic;
 
     if (!path || !path[0] || strlen(path) >= sizeof name.sun_path)
         return error_set(GRADWIRE_EINVAL, "expected a socket path of 1 to %zu bytes",
                          sizeof name.sun_path - 1);
     memcpy(name.sun_path, path, strlen(path) + 1);
-    *link = (struct service_link){.mutex = PTHREAD_MUTEX_INITIALIZER,
-                                  .fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0),
-                                  .pid = getpid()};
-    if (link->fd < 0)
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    if (fd < 0)
         return error_set(GRADWIRE_ESYS, "cannot open a socket: %s", strerror(errno));
-    const int err = greet(link->fd, &name, &link->revision);
-    if (err != 0) {
-        close(link->fd);
-        return err;
-    }
+    if (connect(fd, (const struct sockaddr *)&name, sizeof name) == 0)
+        return fd;
+    error_set(GRADWIRE_EPEER, "cannot connect to %s: %s (is gradwire-coordinator serve running?)",
+              path, strerror(errno));
+    close(fd);
+    return GRADWIRE_EPEER;
+}
+
+int service_copy_socket(int fd)
+{
+    int type = 0;
+    socklen_t len = sizeof type;
+
+    if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) < 0 || type != SOCK_SEQPACKET)
+        return error_set(GRADWIRE_EINVAL, "descriptor %d is not a socket of type SOCK_SEQPACKET",
+                         fd);
+    const int copy = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    if (copy < 0)
+        return error_set(GRADWIRE_ESYS, "cannot copy the socket: %s", strerror(errno));
+    fcntl(copy, F_SETFL, fcntl(copy, F_GETFL) & ~O_NONBLOCK);
+    return copy;
+}
+
+int service_open(struct service_link *link, int fd, const char *name)
+{
+    const int64_t until_ms = now_ms() + GREETING_MS;
+    struct service_reply greeting;
+    pthread_condattr_t monotonic;
+
+    while (!is_readable(fd, MS_PER_S) && now_ms() < until_ms)
+        continue;
+    if (recv(fd, &greeting, sizeof greeting, MSG_DONTWAIT) != sizeof greeting ||
+        greeting.id != SERVICE_VERSION)
+        return error_set(GRADWIRE_EPEER, "%s: no matrix service of this version answers", name);
+    if (greeting.status != SERVICE_OK)
+        return status_of(&greeting);
+    *link = (struct service_link){.mutex = PTHREAD_MUTEX_INITIALIZER,
+                                  .fd = fd,
+                                  .pid = getpid(),
+                                  .revision = greeting.revision};
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&link->changed, &monotonic);
@@ -91,6 +104,11 @@ static void complete(struct service_link *link, uint32_t id, const struct servic
 
     if (!call)
         return;
+    if (reply->status == SERVICE_RUNNING) {
+        call->awaits_progress = false;
+        call->progress = reply->blocks > 0 ? (double)reply->done_blocks / (double)reply->blocks : 0;
+        return;
+    }
     link->pending[id] = NULL;
     call->reply = *reply;
     call->done = true;
@@ -108,7 +126,9 @@ void service_disconnect(struct service_link *link)
 
 void service_close(struct service_link *link)
 {
-    close(link->fd);
+    if (link->fd >= 0)
+        close(link->fd);
+    link->fd = -1;
 }
 
 /* Takes the replies that have arrived, after waiting up to wait_ms for the first. */
@@ -237,6 +257,14 @@ void service_release(struct service_link *link, uint32_t region)
 }
 
 /* The id is not reused before its reply is read, so this cannot reach a later request. */
+static void notify_about(const struct service_link *link, const struct service_call *call,
+                         enum service_kind kind)
+{
+    for (uint32_t id = 0; id < SERVICE_PENDING_MAX; id++)
+        if (link->pending[id] == call)
+            notify(link, &(struct service_request){.kind = kind, .id = id});
+}
+
 int service_cancel(struct service_link *link, const struct service_call *call)
 {
     if (call->done)
@@ -248,8 +276,14 @@ int service_cancel(struct service_link *link, const struct service_call *call)
                          "the matrix service is older than this client and cannot cancel a call; "
                          "restart gradwire-coordinator serve with version 0.7.0 or later");
     }
-    for (uint32_t id = 0; id < SERVICE_PENDING_MAX; id++)
-        if (link->pending[id] == call)
-            notify(link, &(struct service_request){.kind = SERVICE_CANCEL, .id = id});
+    notify_about(link, call, SERVICE_CANCEL);
     return 0;
+}
+
+/* One question at a time keeps the socket from filling in either direction. */
+void service_ask_progress(struct service_link *link, struct service_call *call)
+{
+    if (!call->awaits_progress && link->revision >= SERVICE_REVISION_CANCEL)
+        notify_about(link, call, SERVICE_PROGRESS);
+    call->awaits_progress = true;
 }

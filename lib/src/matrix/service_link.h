@@ -19,6 +19,8 @@
 struct service_call {
     struct service_layout *layouts; /* sent after the request; NULL: none */
     bool done;
+    bool awaits_progress;
+    double progress; /* the share that was last reported */
     struct service_reply reply;
     void (*on_done)(struct service_call *call); /* may be NULL, and may free the call */
 };
@@ -33,7 +35,12 @@ struct service_link {
     struct service_call *pending[SERVICE_PENDING_MAX]; /* by id */
 };
 
-int service_open(struct service_link *link, const char *path);
+/* These return a socket for service_open, or an error. */
+int service_connect(const char *path);
+int service_copy_socket(int fd);
+
+/* Waits for the greeting.  The link owns the socket if it succeeds.  `name` is for messages. */
+int service_open(struct service_link *link, int fd, const char *name);
 
 /* Fails the pending calls. */
 void service_disconnect(struct service_link *link);
@@ -54,6 +61,9 @@ void service_release(struct service_link *link, uint32_t region);
 
 /* Asks the service to stop the call, which stays pending until its reply. */
 int service_cancel(struct service_link *link, const struct service_call *call);
+
+/* Asks the service for the call's progress, which a later wait receives. */
+void service_ask_progress(struct service_link *link, struct service_call *call);
 
 /* GRADWIRE_EINVAL in a child process. */
 int service_check_process(const struct service_link *link);
