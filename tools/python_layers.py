@@ -33,7 +33,7 @@ LAYERS = (
     ("gradwire.finetune.inference",),
     ("gradwire.finetune.evaluation",),
     ("gradwire.finetune.export",),
-    ("gradwire.finetune.job", "gradwire.finetune._script", "gradwire._script_job"),
+    ("gradwire.finetune.job", "gradwire.finetune._script", "gradwire._script_job", "gradwire._builtin_job"),
     ("gradwire._check",),
     ("gradwire.cli",),
     ("gradwire.__main__",),
@@ -58,6 +58,7 @@ _ENTRY_POINTS = {
 _FORBIDDEN = {
     "gradwire._hosting": ("argparse", "torch", "transformers", "peft"),
     "gradwire._script_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
+    "gradwire._builtin_job": ("argparse", "torch", "gradwire.finetune", "gradwire.torch"),
     "gradwire._check": ("argparse",),
     "gradwire.finetune.evaluation": ("argparse",),
     "gradwire.finetune.export": ("argparse",),

@@ -20,19 +20,16 @@ def main():
     rows = np.random.default_rng(2).integers(-9, 9, (500, 40))
     scores = rows[:200] @ rows[200:].T
     best = np.argsort(-scores, axis=1, kind="stable")[:, :TOP]
-    coordinator = Path(sys.executable).with_name("gradwire-coordinator")
+    command = Path(sys.executable).with_name("gradwire")
     arguments = f"nearest a.npy b.npy -o best.npz --metric dot --top {TOP} --standalone 2".split()
     with tempfile.TemporaryDirectory() as name:
         home = Path(name)
         np.save(home / "a.npy", rows[:200].astype("f4"))
         np.save(home / "b.npy", rows[200:].astype("f4"))
-        subprocess.run([coordinator, *arguments], cwd=home, timeout=LIMIT_S, check=True)
+        subprocess.run([command, *arguments], cwd=home, timeout=LIMIT_S, check=True)
         with np.load(home / "best.npz") as found:
             np.testing.assert_array_equal(found["indices"], best)
             np.testing.assert_array_equal(found["scores"], np.take_along_axis(scores, best, axis=1))
-        mistaken = [coordinator.with_name("gradwire"), *arguments]
-        refusal = subprocess.run(mistaken, cwd=home, timeout=LIMIT_S, capture_output=True, text=True, check=False)
-        assert refusal.returncode == 2 and "gradwire-coordinator nearest" in refusal.stderr, refusal
 
 
 if __name__ == "__main__":

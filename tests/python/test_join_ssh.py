@@ -9,6 +9,7 @@ import sys
 import unittest
 from pathlib import Path
 
+import numpy as np
 from join_case import JoinCase, wait_until
 from test_join_network import NAT, SCRIPT, TICKET, Machine, manual
 from test_pool import SCRIPT as PLAIN_SCRIPT
@@ -104,6 +105,19 @@ class SshTest(RecipeCase):
         self.build("host")
         self.tunnel("-L")
         self.finish(*self.train())
+
+    def test_a_tunnel_carries_the_products_of_a_pool(self):
+        self.build("host")
+        self.tunnel("-L")
+        (self.root / "host").mkdir()
+        matrix = np.random.default_rng(0).integers(-9, 9, (400, 400))
+        np.save(self.root / "host/a.npy", matrix.astype("f4"))
+        words = ("matmul", "a.npy", "a.npy", "--pool", "lab", "--nodes", 2, "--wait", 300, "-o")
+        first = self.start("host", *words, "first.npy")
+        self.join(first.ticket(), "--stay")
+        first.expect(0, "over TCP")
+        self.start("host", *words, "second.npy").expect(0, "2/2 nodes joined")
+        np.testing.assert_array_equal(np.load(self.root / "host/second.npy"), matrix @ matrix)
 
     def test_a_remote_tunnel_carries_a_run_through_a_silent_change_of_address(self):
         def last_step(command):

@@ -11,10 +11,10 @@ from pathlib import Path
 from unittest import mock
 
 from gradwire import InputError
-from gradwire._hosting.host import _pool
 from gradwire._hosting.local._session import Session
 from gradwire._hosting.net._ticket import Address, Ticket
-from gradwire.cli.host import Host, _pool_name
+from gradwire.cli._pool_job import pool_name
+from gradwire.cli.host import Host
 from join_case import LISTEN, LOOPBACK, JoinCase
 
 # The host's member runs until a file has the name of its argument. A joiner's writes a result, or also keeps running.
@@ -85,14 +85,13 @@ class StoredTest(JoinCase):
         runs = (("a", "lab"), ("b", "other"), ("c", None))
         self.assertEqual(len({self.tickets(out, pool)[0].addresses[0].port for out, pool in runs}), 3)
 
-    def test_a_busy_or_damaged_pool_and_a_bad_name_are_refused(self):
-        with contextlib.closing(_pool.Pool("lab")):
-            self.assertRaisesRegex(InputError, "already has a run", self.tickets, "a")
+    def test_a_damaged_pool_and_a_bad_name_are_refused(self):
+        self.tickets("a")
         for text in ("", "[1]", '{"ticket": 1}', '{"ticket": "gw1"}'):
             self.file.write_text(text)
             self.assertRaisesRegex(InputError, "pool.json is damaged", self.tickets, "a")
         for name in ("", "..", "a/b", "a" * 65):
-            self.assertRaises(argparse.ArgumentTypeError, _pool_name, name)
+            self.assertRaises(argparse.ArgumentTypeError, pool_name, name)
 
 
 class PoolCase(JoinCase):

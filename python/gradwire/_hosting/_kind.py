@@ -115,6 +115,9 @@ class JobKind(abc.ABC):
     # One member writes the whole result into the job's folder result/. Otherwise each machine returns its own files,
     # and the host's members write theirs in place.
     has_single_result = True
+    # Otherwise the coordinator writes the result and the checkpoints, and the job runs with `Host.lend_machines`.
+    members_save = True
+    uses_gpus = True  # Looking for them takes seconds.
     packages: Sequence[str] = ()  # The host may announce the versions of only these.
     optional_packages: Mapping[str, str] = {}  # Only some jobs need these. Each value names such a job.
     unjoined_warning = ""  # It explains what follows if no member joins the group.

@@ -20,8 +20,11 @@ from .local._session import OUTPUT_FILE
 from .net._ticket import Ticket
 
 _REFRESH_S = 1
+_COORDINATOR_FILES = ("run.jsonl", "status.json", "control.sock", "decisions.jsonl")
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
-_NONE_RUNNING = "no finetune, run or join is running on this machine with this user and GRADWIRE_CACHE"
+_NONE_RUNNING = (
+    "no finetune, run or join is running on this machine with this user and GRADWIRE_CACHE, and no pool's job"
+)
 
 
 def _print(text: str) -> None:
@@ -31,15 +34,22 @@ def _print(text: str) -> None:
 def _matches(command: Description, which: str | None) -> bool:
     if not which:
         return True
-    return which in (command["run"], str(command["pid"])) or os.path.realpath(which) == command["directory"]
+    paths = command["directory"], command.get("coordinator_directory")
+    return which in (command["run"], str(command["pid"])) or os.path.realpath(which) in paths
 
 
 def _running(which: str | None) -> dict[Path, Description]:
-    return {
-        path: {**command, "is_running": True}
-        for path, command in _control.running().items()
-        if _matches(command, which)
-    }
+    """The jobs of a pool are in the order of their turns. A command of an earlier release names no pool."""
+    found = sorted(
+        _control.running().items(), key=lambda item: (item[1].get("pool") or "", item[1].get("jobs_ahead", 0))
+    )
+    return {path: {**command, "is_running": True} for path, command in found if _matches(command, which)}
+
+
+def is_coordinators(which: str) -> bool:
+    """Whether the path holds a job of gradwire-coordinator that no running command hosts."""
+    marks = (f"{which}.partial", *(os.path.join(which, name) for name in _COORDINATOR_FILES))
+    return any(map(os.path.exists, marks)) and not StoredRun(Path(which)).private.is_dir() and not _running(which)
 
 
 def _describe_stored(stored: StoredRun) -> Description:
@@ -64,7 +74,7 @@ def _ended(which: str | None) -> Description:
         return {**last, "has_coordinator": False, "is_running": False}
     if which:
         raise InputError(f"{which} is not a run; expected an --out, or a run or process that `gradwire status` names")
-    raise InputError(f"{_NONE_RUNNING}; for an earlier run, give its --out")
+    raise InputError(f"{_NONE_RUNNING}; for any other run, give its --out or -o")
 
 
 def _headline(command: Description) -> str:
@@ -86,12 +96,16 @@ def _headline(command: Description) -> str:
 
 
 def _group(command: Description) -> CoordinatorDirectory:
+    if chosen := command.get("coordinator_directory"):
+        return CoordinatorDirectory(Path(chosen))
     return StoredRun(Path(command["directory"])).group
 
 
 def _show(command: Description) -> None:
-    _print("\n  | ".join([_headline(command), *command["output"]]))
-    if command["directory"] and (output := Path(command["directory"], OUTPUT_FILE)).exists():
+    lines = [] if command.get("jobs_ahead") else command["output"]  # They would repeat the headline.
+    _print("\n  | ".join([_headline(command), *lines]))
+    output = command.get("output_file") or (command["directory"] and Path(command["directory"], OUTPUT_FILE))
+    if output and os.path.exists(output):
         _print(f"output that did not reach the terminal is in {output}")
     if command["has_coordinator"]:
         try:
@@ -101,7 +115,9 @@ def _show(command: Description) -> None:
 
 
 def _as_json(command: Description) -> Description:
-    fields = {"activity": "", **command, "coordinator": None}
+    fields = {"activity": "", "pool": None, "jobs_ahead": 0, **command, "coordinator": None}
+    for private in ("output_file", "coordinator_directory"):
+        fields.pop(private, None)
     if fields.pop("has_coordinator"):
         with contextlib.suppress(Error):
             fields["coordinator"] = _group(command).status()
@@ -134,7 +150,8 @@ def top(which: str | None) -> None:
     """Only a host has the coordinator's view, and only once its job is ready."""
     if not (found := _running(which)):
         return status(which)
-    path, first = _only(found)
+    started = {path: command for path, command in found.items() if not command.get("jobs_ahead")}
+    path, first = _only(started or found)
     if not sys.stdout.isatty():
         raise InputError("top needs a terminal; use `gradwire status`")
     while command := _control.describe(path):
@@ -151,7 +168,8 @@ def _hosted_group(which: str | None) -> CoordinatorDirectory:
     found = _running(which)
     hosts = {path: command for path, command in found.items() if command["has_coordinator"]}
     command = _only(hosts or found)[1] if found else _ended(which)
-    if not (command["directory"] and _group(command).path.is_dir()):
+    has_directory = command["directory"] or command.get("coordinator_directory")
+    if not (has_directory and _group(command).path.is_dir()):
         raise InputError("explain needs a run that this machine hosts, and that has begun to train; run it on the host")
     return _group(command)
 
@@ -167,7 +185,8 @@ def stop(which: str | None) -> None:
     if not (found := _running(which)):
         return status(which)
     path, command = _only(found)
-    _print(f"stopping process {command['pid']}, and waiting for its checkpoints")
+    ending = "which has not had its turn" if command.get("jobs_ahead") else "and waiting for its checkpoints"
+    _print(f"stopping process {command['pid']}, {ending}")
     _control.stop(path)
     _show_end(command)
 

@@ -60,7 +60,11 @@ def _imported(files: dict[str, Path]) -> set[str]:
         if name.endswith(".py")
         for line in path.read_text(errors="replace").splitlines()
     ]
-    return {words[1].split(".")[0].rstrip(",") for words in lines if len(words) > 1 and words[0] in ("import", "from")}
+    imports = [words for words in lines if len(words) > 1 and words[0] in ("import", "from")]
+    packages = {words[1].split(".")[0].rstrip(",") for words in imports}
+    if any(words[1].startswith(("gradwire.torch", "gradwire.transformers")) for words in imports):
+        packages.add("torch")
+    return packages
 
 
 def _resumed_settings(out: Path, identity: list[Any]) -> dict[str, Any]:
@@ -172,7 +176,7 @@ def run_script(options: ScriptOptions) -> int:
     with Host(options.host, SCRIPT, run.out, run.identity, packages) as host:
         _list_shipped(run.out, shipment)
         machines = host.wait_for_machines(1 if host.earlier_settings else options.host.nodes)
-        if len(machines) > 1:  # The user may have edited the project meanwhile.
+        if len(machines) > 1 or host.has_waited:  # The user may have edited the project meanwhile.
             announced, shipment = shipment, _select(options, run, snapshot)
             if shipment.files != announced.files or shipment.size() > options.max_size:
                 log("the project has changed while the run waited")

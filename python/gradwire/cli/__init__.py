@@ -7,24 +7,40 @@ from collections.abc import Callable, Sequence
 
 from .._terminal import log
 from ..errors import STOPPED, Error, InputError, NumericError, PeerError
+from . import _coordinator
 
-# Each module has add_arguments(parser) and main(args), which returns the exit code.
+_PASSED_ON = _coordinator.__name__
+# Each module has add_arguments(parser). All but that one have main(args), which returns the exit code.
 _COMMANDS = {
+    "init": (_PASSED_ON, "inspect a table or an image folder, and write a configuration for train"),
+    "train": (_PASSED_ON, "train a built-in model"),
+    "resume": (_PASSED_ON, "continue a run of train from its newest checkpoint"),
+    "predict": (_PASSED_ON, "apply a run of train to new data"),
+    "matmul": (_PASSED_ON, "multiply matrices"),
+    "nearest": (_PASSED_ON, "find the most similar rows of matrices"),
+    "serve": (_PASSED_ON, "stay up as a matrix service and inference server"),
     "finetune": ("gradwire.cli._finetune", "fine-tune a language model, and print a ticket for other machines"),
     "chat": ("gradwire.cli._chat", "talk to a fine-tuned model"),
-    "eval": ("gradwire.cli._eval", "measure fine-tuned models against their base"),
+    "eval": ("gradwire.cli._eval", "measure fine-tuned models against their base, or a built-in model"),
     "merge": ("gradwire.cli._merge", "make a whole model of a fine-tuned adapter"),
     "run": ("gradwire.cli._run", "run your own training script, and print a ticket for other machines"),
-    "join": ("gradwire.cli._join", "add this machine to the run of a ticket"),
-    "status": ("gradwire.cli._operate", "show the runs on this machine"),
+    "join": ("gradwire.cli._join", "add this machine to the run or pool of a ticket"),
+    "status": ("gradwire.cli._operate", "show the running and waiting jobs on this machine"),
     "top": ("gradwire.cli._operate", "watch a run in the terminal"),
     "explain": ("gradwire.cli._operate", "say why each machine of a run works or waits"),
-    "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, or leave one that this machine has joined"),
+    "stop": ("gradwire.cli._operate", "stop a run with a checkpoint, cancel a waiting job, or leave a joined run"),
     "drain": ("gradwire.cli._operate", "take a machine out of the run that this one hosts, without losing work"),
     "clean": ("gradwire.cli._clean", "list and remove what old runs have left in this machine's cache"),
     "check": ("gradwire.cli._check", "compare Gradwire with plain PyTorch on this machine's devices"),
+    "launch": (_PASSED_ON, "run a built-in job as one rank of srun, mpirun or torchrun"),
+    "group": (_PASSED_ON, "coordinate scripts that you start yourself"),
+    "plan": (_PASSED_ON, "print a built-in model's layer shapes and estimated costs"),
+    "describe": (_PASSED_ON, "print a built-in model's layers and preprocessing as JSON"),
+    "verify": (_PASSED_ON, "compare the weights of two runs of train at every step"),
+    "hash": (_PASSED_ON, "print the hash of a built-in model's weights"),
+    "report": (_PASSED_ON, "write an HTML page that shows or compares runs"),
+    "keygen": (_PASSED_ON, "write a new random key for --token-file"),
 }
-_COORDINATOR_COMMANDS = ("init", "train", "resume", "predict", "matmul", "nearest", "serve")
 _LASTING = ("finetune", "run", "join")  # these outlive their terminal
 _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
 
@@ -32,7 +48,7 @@ _EXIT_CODES = ((InputError, 2), (PeerError, 3), (NumericError, 5), (Error, 1))
 def make_parser(chosen: Sequence[str] = tuple(_COMMANDS)) -> argparse.ArgumentParser:
     """Only the `chosen` subcommands are imported and get their arguments."""
     parser = argparse.ArgumentParser(prog="gradwire", allow_abbrev=False,
-                                     description="Train a model on several machines, with one command on each.")
+                                     description="Train models and multiply matrices on one or more machines.")
     parser.add_argument("--version", action="store_true", help="print the version")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
     for name, (module, summary) in _COMMANDS.items():
@@ -45,8 +61,6 @@ def make_parser(chosen: Sequence[str] = tuple(_COMMANDS)) -> argparse.ArgumentPa
 
 def _parse(words: Sequence[str]) -> argparse.Namespace:
     parser = make_parser(words[:1])
-    if words and words[0] in _COORDINATOR_COMMANDS:
-        parser.error(f"{words[0]} is a command of a different program; run `gradwire-coordinator {words[0]}`")
     args = parser.parse_args(words)
     if not (args.command or args.version):
         parser.print_help(sys.stderr)
@@ -68,6 +82,12 @@ def _exit_code(action: Callable[[], int]) -> int:
         return STOPPED
 
 
+def _in_session(command: str, action: Callable[[], int]) -> int:
+    from .._hosting.local._session import SESSION
+
+    return SESSION.run(command, lambda: _exit_code(action))  # its error is kept as output too
+
+
 def _dispatch(args: argparse.Namespace) -> int:
     if args.version:
         from .._hosting.local._machine import own_version
@@ -77,10 +97,20 @@ def _dispatch(args: argparse.Namespace) -> int:
     module = importlib.import_module(_COMMANDS[args.command][0])
     if args.command not in _LASTING:
         return int(module.main(args))
-    from .._hosting.local._session import SESSION
+    return _in_session(args.command, lambda: module.main(args))
 
-    return SESSION.run(args.command, lambda: _exit_code(lambda: module.main(args)))  # its error is kept as output too
+
+def _run(words: Sequence[str]) -> int:
+    name = words[0] if words else ""
+    is_passed_on = name in _COMMANDS and _COMMANDS[name][0] == _PASSED_ON
+    if is_passed_on and _coordinator.uses_pool(words):
+        from . import _pool_job
+
+        return _in_session(name, lambda: _pool_job.main(_coordinator.own_name(), words))
+    if is_passed_on or (name == "eval" and _coordinator.evaluates_builtin_model(words[1:])):
+        return _coordinator.pass_on(words)
+    return _dispatch(_parse(words))
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    return _exit_code(lambda: _dispatch(_parse(sys.argv[1:] if words is None else words)))
+    return _exit_code(lambda: _run(sys.argv[1:] if words is None else words))

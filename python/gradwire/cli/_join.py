@@ -3,8 +3,11 @@
 
 import argparse
 import os
+import subprocess
 import sys
 
+from .._builtin_job._kind import BuiltinKind
+from .._host_memory import within_setting
 from .._hosting._kind import Consent
 from .._hosting.joiner._command import join
 from .._hosting.joiner._doctor import doctor
@@ -13,12 +16,14 @@ from .._hosting.local._processes import TICKET_VARIABLE
 from .._hosting.net._dialling import redirected
 from .._hosting.net._link import prefer_tcp
 from .._hosting.net._ticket import Ticket
+from .._native import program
 from .._terminal import parse_size, write
 from ..errors import InputError
 from ._kinds import KINDS
 from ._memory import add_memory_argument, apply_memory_limit
 
 _TICKET_MAX = 8192
+_NODE_MEMORY_MAX = 1 << 50
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -65,6 +70,28 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="reach the host by TCP even if UDP passes (default: TCP only while UDP gets no answer)",
     )
     add_memory_argument(parser)
+    node = parser.add_argument_group("options for train, matmul, nearest and serve")
+    node.add_argument("--idle", action="store_true", help="compute at idle priority, so that other programs come first")
+    node.add_argument("--threads", metavar="N", help="compute threads (default: available CPUs)")
+    node.add_argument("--data", metavar="DIR", help="look for the job's data files here first")
+
+
+def _node_options(args: argparse.Namespace) -> list[str]:
+    """Checks them now, so that a mistake does not wait for the pool's first job."""
+    options = ["--idle"] if args.idle else []
+    if args.threads is not None:
+        options += ["--threads", args.threads]
+    if args.data is not None:
+        if not os.path.isdir(args.data):
+            raise InputError(f"--data is {args.data}; expected a directory")
+        options += ["--data", os.path.abspath(args.data)]
+    if args.memory:
+        options += ["--memory", str(max(within_setting(_NODE_MEMORY_MAX) >> 20, 1))]
+    if options:
+        checked = subprocess.run([program("node"), *options, "--version"], capture_output=True, text=True, check=False)
+        if checked.returncode:
+            raise InputError(checked.stderr.strip().removeprefix("gradwire-node: "))
+    return options
 
 
 def _read_ticket(text: str) -> Ticket:
@@ -82,8 +109,9 @@ def main(args: argparse.Namespace) -> int:
     apply_memory_limit(args)
     source = args.ticket or os.environ.get(TICKET_VARIABLE) or "-"
     ticket = _read_ticket(source)
+    kinds = (*KINDS, BuiltinKind(_node_options(args)))
     if args.doctor:
-        return doctor(redirected(ticket, args.address), args.wait, KINDS)
+        return doctor(redirected(ticket, args.address), args.wait, kinds)
     if args.tcp:
         prefer_tcp()
     options = JoinOptions(
@@ -94,4 +122,4 @@ def main(args: argparse.Namespace) -> int:
         stays=args.stay,
         has_memory_limit=bool(args.memory),
     )
-    return join(ticket, options, KINDS)
+    return join(ticket, options, kinds)

@@ -4,6 +4,7 @@
 import argparse
 
 from .._hosting import _operations
+from ._coordinator import become_coordinator
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -14,7 +15,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "which",
         nargs="?",
         metavar="RUN",
-        help="the run's --out, or the run or process that `gradwire status` names (default: what is "
+        help="the run's --out or -o, or the run or process that `gradwire status` names (default: what is "
         "running on this machine)",
     )
     if command == "status":
@@ -39,7 +40,20 @@ def _explain_options(args: argparse.Namespace) -> list[str]:
     return options + [f"--{flag}" for flag in ("thresholds", "json") if getattr(args, flag)]
 
 
+def _coordinator_options(args: argparse.Namespace) -> list[str]:
+    match args.command:
+        case "status" if args.json:
+            return ["--json"]
+        case "explain":
+            return _explain_options(args)
+        case "drain":
+            return [args.machine]
+    return []
+
+
 def main(args: argparse.Namespace) -> int:
+    if args.which and _operations.is_coordinators(args.which):
+        become_coordinator([args.command, args.which, *_coordinator_options(args)])
     match args.command:
         case "status":
             _operations.status(args.which, as_json=args.json)

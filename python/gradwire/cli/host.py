@@ -10,11 +10,11 @@ from .._hosting._kind import Job as Job
 from .._hosting.files._hub_files import Revision
 from .._hosting.host import _host
 from .._hosting.host._options import DEFAULT_GRACE_S, FIRST_PORT, HostOptions
-from .._hosting.host._pool import POOL_NAME
 from .._hosting.host._roster import MACHINES_MAX
 from .._hosting.joiner._connection import find_kind
 from ..finetune.job._kind import service_of
 from ._kinds import KINDS
+from ._pool_job import pool_name
 
 _GRACE_MAX_S = 86400
 
@@ -23,15 +23,6 @@ def _grace_seconds(text: str) -> int:
     if not (text.isdecimal() and 1 <= int(text) <= _GRACE_MAX_S):
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of seconds from 1 to {_GRACE_MAX_S}")
     return int(text)
-
-
-def _pool_name(text: str) -> str:
-    if not POOL_NAME.fullmatch(text):
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is not a pool's name; expected up to 64 letters, digits, dots, "
-            "hyphens and underscores, starting with a letter or digit"
-        )
-    return text
 
 
 def _machine_count(text: str) -> int:
@@ -67,9 +58,9 @@ def add_host_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--pool",
-        type=_pool_name,
+        type=pool_name,
         metavar="NAME",
-        help="use the same ticket for all runs with this name, so that machines can `join --stay`",
+        help="use the same ticket for all runs with this name, so that machines can `join --stay`; its jobs take turns",
     )
     parser.add_argument(
         "--http", metavar="ADDR:PORT", help="serve the dashboard there while the run trains; :PORT is on loopback"

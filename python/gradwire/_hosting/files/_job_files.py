@@ -186,8 +186,9 @@ class JobFiles:
         originals = {name: entry for name, entry in self._lacking(shards).items() if entry == manifest[name]}
         with self._fetching(manifest, network, copy_bytes) as fetch:
             left = fetch.left()
-            log(f"{subject} has {counted(len(manifest), 'file')} of {size_text(total_size(manifest))}; "
-                + (f"receiving {size_text(left)}" if left else "all are cached"))
+            if manifest:
+                log(f"{subject} has {counted(len(manifest), 'file')} of {size_text(total_size(manifest))}; "
+                    + (f"receiving {size_text(left)}" if left else "all are cached"))
             fetch.run(network.reach_peers() if left else [], network.host, _hub_of(location, originals))
         self._latest = manifest
         return {name: self._checked[entry] for name, entry in manifest.items()}

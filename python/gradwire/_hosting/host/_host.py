@@ -29,6 +29,7 @@ from ..net._ticket import Address, Ticket
 from ._children import Children, Setup
 from ._driver import Driver
 from ._events import Exit
+from ._lending import Lending
 from ._listener import Listener
 from ._options import HostOptions
 from ._results import check_inside, place_files
@@ -77,6 +78,8 @@ class Host:
             lock = stack.enter_context(self._stored.lock())
             stack.callback(remove_stand_ins, self._stored.private)
             stack.callback(remove_stand_ins, self.directory)
+            if self._kind.members_save:
+                SESSION.note_directory(self.out)  # The command may have to wait for its pool.
             record = self._stored.record = self._read_record()
             self.earlier_settings: Settings | None = record["settings"] if record["phase"].is_binding else None
             shutil.rmtree(self._offered, ignore_errors=True)
@@ -89,7 +92,7 @@ class Host:
             self._listener.open(self._roster.handle)
             stack.callback(self.service.close)
             self._processes = stack.enter_context(contextlib.closing(Processes(lock)))
-            SESSION.note_run(self.ticket.run, self.out, lambda: self._stored.phase)
+            SESSION.note_run(self.ticket.run, None, lambda: self._stored.phase)
 
             earlier = self._listener.earlier_ticket
             if earlier:
@@ -119,6 +122,11 @@ class Host:
     def address(self) -> Address:
         """The host listens there."""
         return self._listener.address
+
+    @property
+    def has_waited(self) -> bool:
+        """Whether a different command had the pool when this one began."""
+        return self._listener.has_waited
 
     @property
     def phase(self) -> Phase:
@@ -288,6 +296,15 @@ class Host:
         if not had_result and saver not in (HOST, *self._senders):
             log(f"warning: no file has arrived from {saver}, so whatever the main member has saved is only there")
         return 0
+
+    def lend_machines(self, job: Job, command: Sequence[str], descriptors: Sequence[int]) -> int:
+        """Takes the place of `run` for a coordinator that saves its own work. Returns that program's exit code.
+
+        `command` starts with the name under which the coordinator runs. It inherits the descriptors.
+        """
+        assert not self._kind.members_save
+        lending = Lending(self._listener, self._roster, self._processes, self._kind.launch_on_host(job, self.directory))
+        return lending.run(command, descriptors, Offer(job.settings, {}))
 
     def _note_prepared(self, job: Job) -> None:
         if not self.earlier_settings and job.settings != self._stored.record.get("settings"):

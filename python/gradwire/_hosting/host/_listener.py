@@ -3,22 +3,25 @@
 
 import contextlib
 import socket
-from collections.abc import Callable
+import sys
+import time
+from collections.abc import Callable, Iterator
 
 from ..._native import library
 from ..._shares import is_on_smb, posix_path
 from ..._terminal import log
 from ...errors import Error, PeerError
-from ..local._processes import write_private
+from ..local._processes import POLL_S, write_private
 from ..net._forwarding import forwarding_advice, public_addresses
 from ..net._link import Link, Server
 from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
 from ._announcer import host_addresses
 from ._options import FIRST_PORT, HostOptions
-from ._pool import Pool, ports_of_pools, state_directory
+from ._pool import Pool, pool_turn, ports_of_pools, state_directory
 from ._stored_run import StoredRun
 
 _PORTS_TRIED = 64
+_RELEASE_S = 10  # The kernel may close the port of a killed command later than it releases its lock.
 
 
 def ticket_addresses(listen: Address, options: HostOptions) -> list[Address]:
@@ -36,8 +39,10 @@ class Listener:
         self._options, self._stored, self._stack = options, stored, stack
         self.earlier_ticket = Ticket.parse(stored.record["ticket"]) if "ticket" in stored.record else None
         self._pool: Pool | None = None
+        self.has_waited = False  # A different command had the pool.
         if pool_name := options.pool or stored.record.get("pool"):
-            self._pool = stack.enter_context(contextlib.closing(Pool(pool_name)))
+            self.has_waited = stack.enter_context(pool_turn(pool_name)).has_waited
+            self._pool = Pool(pool_name)
             self._options, stored.record = self._pool.with_defaults(options), self._pool.adopt(stored.record)
         fresh = Ticket.fresh([])
         self.ticket = Ticket.parse(stored.record["ticket"]) if "ticket" in stored.record else fresh
@@ -58,10 +63,17 @@ class Listener:
         ports = range(FIRST_PORT, FIRST_PORT + _PORTS_TRIED + len(reserved))
         return [Address(host, port) for port in ports if port not in reserved]
 
+    def _attempts(self) -> Iterator[Address]:
+        deadline = time.monotonic() + _RELEASE_S
+        yield from self._candidates()
+        while self.has_waited and time.monotonic() < deadline:
+            time.sleep(POLL_S)
+            yield from self._candidates()
+
     def open(self, handle: Callable[[Link], None]) -> None:
         library("rdt")  # Its failure must not be taken for that of a port.
         own_end, self.coordinator_end = map(self._stack.enter_context, socket.socketpair(type=socket.SOCK_DGRAM))
-        for address in self._candidates():
+        for address in self._attempts():
             try:
                 server = Server(str(address), self.key_file, handle, own_end.fileno())
                 break
@@ -114,4 +126,5 @@ class Listener:
         addresses = " or ".join(map(str, self.ticket.addresses))
         log(f"to add a machine, run this on it. It must reach {addresses} by UDP or TCP. Keep the ticket secret.")
         shown = self.ticket._replace(run=ANY_RUN) if self._pool else self.ticket
-        print(f"gradwire join {shown.word()}", flush=True)
+        stream = sys.stderr if self._options.reserves_stdout else sys.stdout
+        print(f"gradwire join {shown.word()}", file=stream, flush=True)

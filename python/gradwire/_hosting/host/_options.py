@@ -20,6 +20,7 @@ class HostOptions:
     uses_all_nodes: bool = False
     wants_new_ticket: bool = False
     skips_absent: bool = False  # A run that resumes gives up on the machines that do not come back.
+    reserves_stdout: bool = False  # A program reads it, so the ticket goes to standard error.
 
     def coordinator_arguments(self) -> list[str]:
         values = {"--http": self.http, "--http-token-file": self.http_token_file, "--grace": str(self.grace_s)}

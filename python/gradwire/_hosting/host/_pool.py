@@ -8,16 +8,20 @@ import dataclasses
 import json
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from ...errors import InputError
-from ..local._processes import try_lock, write_private
+from ..local._processes import write_private
 from ..net._ticket import ANY_RUN, Ticket
 from ._options import HostOptions
+from ._queue import Turn, wait_for_turn
 from ._stored_run import Record
 
 POOL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+_turns: dict[str, Turn] = {}  # This process has these now.
 
 
 def state_directory() -> Path:
@@ -52,26 +56,32 @@ def ports_of_pools() -> set[int]:
     return ports
 
 
+def pool_directory(name: str) -> Path:
+    return _pools_directory() / name
+
+
+@contextlib.contextmanager
+def pool_turn(name: str) -> Iterator[Turn]:
+    """Waits for the pool's earlier commands. It can be nested, for a command that needs its turn before its ticket."""
+    with contextlib.ExitStack() as stack:
+        if name not in _turns:
+            try:
+                _turns[name] = wait_for_turn(pool_directory(name), stack)
+            except OSError as error:
+                raise InputError(f"cannot keep the pool in {pool_directory(name)}: {error.strerror}; XDG_STATE_HOME "
+                                 "chooses a different directory") from None
+            stack.callback(_turns.pop, name)
+        yield _turns[name]
+
+
 class Pool:
-    """Only one command can have a pool open, because its ticket leads to one port."""
+    """Only the command that has the pool's turn may open it, because its ticket leads to one port."""
 
     def __init__(self, name: str) -> None:
+        assert name in _turns
         self._name = name
-        directory = _pools_directory() / name
-        self._path = directory / "pool.json"
-        try:
-            self._stored = _read(self._path)
-            lock = try_lock(directory)
-        except OSError as error:
-            raise InputError(f"cannot keep the pool in {directory}: {error.strerror}; XDG_STATE_HOME chooses a "
-                             "different directory") from None
-        if not lock:
-            raise InputError(f"the pool {name} already has a run, which `gradwire status` shows; wait for it, stop it, "
-                             "or change --pool")
-        self._lock = lock
-
-    def close(self) -> None:
-        self._lock.close()
+        self._path = pool_directory(name) / "pool.json"
+        self._stored = _read(self._path)
 
     def with_defaults(self, options: HostOptions) -> HostOptions:
         """Returns the options with the pool's latest --listen and --address, where they have none of their own."""

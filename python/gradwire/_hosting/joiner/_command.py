@@ -17,10 +17,11 @@ from ..local._processes import Processes
 from ..local._session import SESSION
 from ..net._dialling import redirected
 from ..net._link import Server
-from ..net._messages import Disconnected
+from ..net._messages import Disconnected, Message
 from ..net._ticket import ANY_RUN, Ticket
 from ._connection import Connection, Refused, serve_peer
 from ._driver import Driver
+from ._leftovers import note_disposable
 from ._options import JoinOptions
 from ._route import Route
 from ._slot import Slot, holding_slots, lock_slot
@@ -35,6 +36,8 @@ def _take_part(options: JoinOptions, slot: Slot, connection: Connection, members
         if slot.phase is JoinerPhase.HOLDING:
             log(f"any output that the host has not received stays in {slot.directory / 'job'}")
         raise
+    if not connection.kind.members_save:
+        note_disposable(slot.directory)
     workspace = connection.kind.open_workspace(slot.directory / "job", connection.machine)
     driver = Driver(options, slot, connection, workspace, members)
     try:
@@ -49,7 +52,9 @@ def _take_part(options: JoinOptions, slot: Slot, connection: Connection, members
             log(f"any output that the host has not received stays in {workspace.path}")
 
 
-def join_run(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind]) -> int:
+def join_run(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind], kind_name: str = "") -> int:
+    """The kind's name is known in advance if the host of a pool has described its run."""
+    with_gpus = all(kind.uses_gpus for kind in kinds if kind.name == kind_name)
     if _records.has_finished(ticket.run) and not holding_slots(ticket.run):
         log(ALREADY_FINISHED)
         return 0
@@ -63,7 +68,7 @@ def join_run(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind]) -> 
         is_local = all(address.is_loopback() for address in ticket.addresses)
         server = Server("127.0.0.1:0" if is_local else ":0", slot.key_file, lambda link: serve_peer(link, slot, route))
         stack.callback(server.close)
-        connection = Connection(route, slot, this_machine(), kinds, server.port)
+        connection = Connection(route, slot, this_machine(with_gpus=with_gpus), kinds, server.port)
         stack.callback(connection.close)
         try:
             return _take_part(options, slot, connection, Members(processes, directory))
@@ -78,12 +83,18 @@ def join(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind]) -> int:
     """Returns the exit code. The machine takes only jobs of these kinds."""
     ticket = redirected(ticket, list(options.addresses))
     is_pool = ticket.run == ANY_RUN
+
+    def join_described(pool: Ticket, description: Message) -> int:
+        return join_run(pool._replace(run=description["run"]), options, kinds, description["kind"])
+
+    if is_pool and not options.stays:
+        return join_described(ticket, present_run(ticket, options.wait_s))
     if not options.stays:
-        return join_run(present_run(ticket, options.wait_s) if is_pool else ticket, options, kinds)
+        return join_run(ticket, options, kinds)
     if not is_pool:
         raise InputError(
             "--stay needs the ticket of a pool, and this one is for a single run; add --pool NAME on the host"
         )
     if options.consent.is_given:
         log("warning: with --yes, the script of every later run in this pool will run without a question")
-    stay(ticket, lambda run_ticket: join_run(run_ticket, options, kinds))
+    stay(ticket, join_described)

@@ -9,13 +9,13 @@ from typing import Any
 from ..._terminal import log
 from ...errors import Error, InputError, PeerError
 from .._kind import JobKind, Settings
-from ..local._machine import Machine
+from ..local._machine import Machine, own_version
 from ..local._processes import POLL_S
 from ..net._dialling import REFUSALS_MAX, NotReached
 from ..net._link import Link, prefers_tcp
 from ..net._messages import PROTOCOL, Disconnected, Message
 from ._events import Connected, ConnectionLost
-from ._packages import check_optional_package, check_packages
+from ._packages import check_optional_package, check_own_version, check_packages
 from ._route import Route
 from ._slot import Slot
 
@@ -71,7 +71,11 @@ class Connection:
         link = self._link = self.route.connect(self._slot.key_file, wait_s)
         link.send("hello", protocol=PROTOCOL, run=self.route.ticket.run)
         welcome = link.receive("welcome", "refused")
+        if welcome["type"] == "refused" and welcome["reason"].startswith("it has Gradwire"):
+            welcome["reason"] += f", instead of {own_version()}"
         _check_refusal(welcome)
+        if all(kind.name != welcome["kind"] for kind in self._kinds):
+            check_own_version(welcome)
         self.kind = find_kind(welcome["kind"], self._kinds)
         self._kinds = [self.kind]
         check_packages(welcome, self.kind)

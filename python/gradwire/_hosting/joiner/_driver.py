@@ -66,6 +66,7 @@ class Driver:
             members.status(),
             stays=options.stays,
             has_single_result=self._kind.has_single_result,
+            members_save=self._kind.members_save,
             return_s=options.return_s,
         )
         self._events: collections.deque[Event] = collections.deque()

@@ -26,6 +26,7 @@ from ..local._processes import write_private
 from ._slot import read_phase
 
 _UNDELIVERED = "undelivered.json"
+_DISPOSABLE = "disposable"
 # Without such a list, everything else in the directory of a job that has reached its end may be a result.
 _NO_RESULT = re.compile(r"settings\.json|state/.*|(.*/)?(__pycache__/.*|finished-step-\d+\.\w+)")
 _CHECKPOINT = re.compile(r"(.*/)?(finished-)?step-\d+(\.safetensors|\.pt|-[0-9a-f]{8}/.*)")
@@ -40,6 +41,11 @@ def note_undelivered(job: Path, names: Iterable[str] | None) -> None:
     if names is not None:
         with contextlib.suppress(OSError):  # On a full disk, more is then kept.
             write_private(path, json.dumps(sorted(names)))
+
+
+def note_disposable(slot: Path) -> None:
+    """The slot will hold nothing that a later command needs. A pool may have thousands of such runs."""
+    (slot / _DISPOSABLE).touch()
 
 
 def _statuses(directory: Path) -> dict[str, os.stat_result]:
@@ -161,6 +167,9 @@ def trim_cache() -> None:
     """Is called between runs. It also frees as much of the disk as the largest run has left, for the next one."""
     try:
         with exclusively():
+            for unused in _unused_slots():
+                if (unused.directory / _DISPOSABLE).exists():
+                    unused.remove()
             slots = evictable_slots()
             evict(cached_files() + slots, wanted_free_bytes=max((slot.size for slot in slots), default=0))
     except OSError as error:

@@ -41,6 +41,12 @@ def _compare(versions: dict[str, str]) -> None:
         raise InputError(f"{'; '.join(problems)}. Run: pip install {' '.join(requirements)}")
 
 
+def check_own_version(welcome: Message) -> None:
+    """Explains a kind of job that this machine does not know."""
+    if _VERSION.fullmatch(welcome["version"]):
+        _compare({"gradwire": welcome["version"]})
+
+
 def check_packages(welcome: Message, kind: JobKind) -> None:
     """The advice is a command that the user may paste, so it holds only known names and valid versions."""
     versions = {"gradwire": welcome["version"], **welcome["packages"]}

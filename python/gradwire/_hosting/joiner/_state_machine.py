@@ -45,6 +45,7 @@ ALREADY_FINISHED = "the run of this ticket has finished"
 CUT_OFF_S = 180  # Without the host for this long, the members stop and free their devices.
 RESTART_MIN_S, RESTART_MAX_S = 5, 600  # The delay doubles with each crash, until a member has run for the maximum.
 _OUTCOME_S = 1  # The host may learn this much later than the members that the run has ended.
+_GOODBYE_S = 0.3  # A member that saves nothing has this long to exit by itself. Then the next job needs its machine.
 _RESULT_S = 30  # A machine that has nothing left to do waits this long to learn that the host has the result.
 _EXIT_S = 60  # Members with nothing to save have this long to exit when the host repeats the end of their run.
 _QUIET_S = 60  # A shorter wait is not worth a line.
@@ -60,11 +61,13 @@ class JoinerMachine:
         *,
         stays: bool,
         has_single_result: bool,
+        members_save: bool = True,
         return_s: float = RETURN_S,
     ) -> None:
         """`members` says how far those of an earlier command have come."""
         self._phase, self._members = phase, members
         self._stays, self._has_single_result = stays, has_single_result
+        self._members_save = members_save
         self._return_s, self._cut_off_s = return_s, min(CUT_OFF_S, return_s)
         self._now = 0.0
         self._reminder = Reminder()
@@ -154,7 +157,7 @@ class JoinerMachine:
             case MemberStatus() if self._started_offer and self._phase is JoinerPhase.WORKING:
                 self._members = event
                 if event.has_succeeded:
-                    yield from self._enter(JoinerPhase.HOLDING)
+                    yield from self._enter(JoinerPhase.HOLDING if self._members_save else JoinerPhase.DELIVERED)
             case Interrupted():
                 self._is_interrupted = True
                 if self._members.is_running:
@@ -189,10 +192,13 @@ class JoinerMachine:
             yield StopMembers()
             return
         is_training = not self._members.has_finished
-        is_trained = self._outcome in (Outcome.TRAINED, Outcome.FINISHED)
+        if self._members_save:
+            may_be_ending = self._outcome in (Outcome.TRAINED, Outcome.FINISHED)
+        else:
+            may_be_ending = self._now < self._outcome_time + _GOODBYE_S
         is_cut_off = self._has_been_cut_off_for(self._cut_off_s)
         has_new_job = self._offer not in (None, self._started_offer)
-        is_unwanted = is_cut_off or has_new_job or (self._outcome and not is_trained)
+        is_unwanted = is_cut_off or has_new_job or (self._outcome and not may_be_ending)
         if self._is_interrupted or (is_training and is_unwanted):
             if is_cut_off and not self._is_interrupted:
                 yield Log(
@@ -342,6 +348,8 @@ class JoinerMachine:
 
     def _success_text(self) -> str:
         """Claims only what the host has confirmed."""
+        if not self._members_save:
+            return "the run has finished" if self._outcome else "this machine's part in the run has ended"
         if self._outcome == Outcome.FINISHED and not (self._started_offer or self._delivered_count):
             return ALREADY_FINISHED
         endings = {

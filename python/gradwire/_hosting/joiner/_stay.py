@@ -4,6 +4,7 @@ import contextlib
 import os
 import termios
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NoReturn
@@ -11,6 +12,7 @@ from typing import NoReturn
 from ..._eviction import cache_limit
 from ..._terminal import log
 from ...errors import Error
+from ..local._machine import own_version
 from ..local._session import SESSION
 from ..net._dialling import NotReached, reach
 from ..net._inspection import inspect, temporary_key_file
@@ -19,7 +21,9 @@ from ..net._ticket import Ticket
 from ._leftovers import trim_cache
 from ._route import announced_in
 
-_PAUSE_MIN_S, _PAUSE_MAX_S, _PAUSE_GROWTH = 1.0, 5.0, 1.02  # between questions to the host
+# Questions to the host begin at least this far apart. One that gets no answer takes longer and repeats its handshake,
+# so the next follows without a pause, in which a new job would go unnoticed.
+_QUESTION_S = 0.5
 _FAULTS_MIN = 3  # in a row before a message, since a host that is just closing also refuses
 
 
@@ -28,9 +32,9 @@ def _describe(pool: Ticket, key_file: Path, wait_s: float) -> Message:
     return inspect(link)
 
 
-def present_run(pool: Ticket, wait_s: float) -> Ticket:
+def present_run(pool: Ticket, wait_s: float) -> Message:
     with temporary_key_file(pool) as key_file:
-        return pool._replace(run=_describe(pool, key_file, wait_s)["run"])
+        return _describe(pool, key_file, wait_s)
 
 
 def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Message:
@@ -38,22 +42,28 @@ def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Mes
     SESSION.note_waiting()
     log("waiting for the pool's next run. Press Ctrl-C to leave")
     is_first = last_attempt is None  # Once the network has worked, silence probably means that nothing runs.
-    pause_s, faults = _PAUSE_MIN_S, 0
+    faults, was_refused = 0, False
     while True:
+        next_time = time.monotonic() + _QUESTION_S
         try:
             description = _describe(pool, key_file, 0)
             if description["attempt"] != last_attempt:
                 return description
             faults = 0
         except NotReached as error:
+            if error.is_refused_everywhere != was_refused:  # A different cause deserves a message of its own.
+                faults, was_refused = 0, error.is_refused_everywhere
             faults = faults + (_FAULTS_MIN if is_first else 1) if error.may_need_user else 0
             if is_first or faults == _FAULTS_MIN:
                 log(f"{error}\nThis machine keeps trying.")
             is_first = False
         except Disconnected:  # The host's command has just ended.
             pass
-        time.sleep(pause_s)
-        pause_s = min(pause_s * _PAUSE_GROWTH, _PAUSE_MAX_S)
+        except Error as error:
+            faults += 1
+            if faults == _FAULTS_MIN:
+                log(f"{error}. This machine has Gradwire {own_version()}, and keeps trying")
+        time.sleep(max(next_time - time.monotonic(), 0))
 
 
 @contextlib.contextmanager
@@ -75,7 +85,7 @@ def _discard_typed_input() -> None:
             termios.tcflush(terminal, termios.TCIFLUSH)
 
 
-def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
+def stay(pool: Ticket, join_run: Callable[[Ticket, Message], int]) -> NoReturn:
     """Calls `join_run` once for each command of the host, however that ends, until the user stops this process."""
     cache_limit()  # A bad value is reported now, and not after the first run.
     last_attempt, given = None, pool.addresses
@@ -86,12 +96,14 @@ def stay(pool: Ticket, join_run: Callable[[Ticket], int]) -> NoReturn:
         _discard_typed_input()
         try:
             with _restoring_environment():
-                join_run(pool._replace(run=description["run"]))
+                join_run(pool, description)
         except (NotReached, Disconnected):
             log("lost the host")
             last_attempt = ""  # The same command is worth joining if it answers again.
         except (Error, OSError) as error:
-            log(f"this machine takes no further part in this run: {error}")
+            log(f"this machine skips this run, and stays in the pool: {error}")
+        except Exception:  # Even a job that provokes a bug must not cost the pool a machine.
+            log(f"this machine skips this run, and stays in the pool:\n{traceback.format_exc()}")
         if announced := announced_in(description["run"]):  # The host may have moved during the run.
             pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))
         trim_cache()

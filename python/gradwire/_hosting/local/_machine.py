@@ -34,12 +34,12 @@ def installed_version(package: str) -> str | None:
         return None
 
 
-def this_machine() -> Machine:
+def this_machine(*, with_gpus: bool = True) -> Machine:
     """Also logs why a GPU cannot be used, and hides it from the processes that this one starts."""
     name = re.sub(r"[^A-Za-z0-9-]", "", socket.gethostname().partition(".")[0])[:40] or "machine"
     cpus, memory = len(os.sched_getaffinity(0)), free_host_bytes()
     cpu = cpu_with(within_setting(memory))
-    if gpus := usable_gpus():
+    if with_gpus and (gpus := usable_gpus()):
         return Machine(name, cpus, memory, gpus)
     return Machine(name, cpus, cpu.memory, [cpu])
 

@@ -62,7 +62,7 @@ class Members:
             marker.unlink()
 
     def _spawn(self, launch: Launch) -> Process:
-        return self._processes.start(launch.command, signal.SIGTERM, cwd=launch.folder, env=launch.environment)
+        return self._processes.start(launch.command_line(), signal.SIGTERM, cwd=launch.folder, env=launch.environment)
 
     def start(
         self,

@@ -27,6 +27,11 @@ class Launch(NamedTuple):
     command: list[str]
     folder: Path
     environment: dict[str, str]
+    variable_options: Mapping[str, str] = {}  # The program takes the value of each variable as an option instead.
+
+    def command_line(self) -> list[str]:
+        pairs = [(option, self.environment[variable]) for variable, option in self.variable_options.items()]
+        return [*self.command, *(word for pair in pairs for word in pair)]
 
 
 def try_lock(directory: Path) -> IO[str] | None:

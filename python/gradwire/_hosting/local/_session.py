@@ -25,11 +25,12 @@ class Session:
         self._phase: Callable[[], str] = str
         self._is_stopping = False
         self._is_stop_requested = False
+        self._stops: list[None] | None = None
 
     def run(self, command: str, main: Callable[[], int]) -> int:
         """Calls `main`, and returns its exit code."""
         self._facts = {"command": command, "pid": os.getpid(), "run": None, "directory": None,
-                       "has_coordinator": False, "exit_code": None}
+                       "has_coordinator": False, "exit_code": None, "pool": None, "jobs_ahead": 0}
         self._phase, self._is_stopping = lambda: "preparing", False
         self._is_stop_requested = False
         with contextlib.ExitStack() as stack:
@@ -49,13 +50,24 @@ class Session:
                 traceback.print_exc()
                 code = 1
             self.note_stopping()
-            if self._facts["run"]:
+            if self._facts["run"] or self._facts["pool"]:
                 _control.note_last({**self._describe(), "exit_code": code})
             return code
 
     def _interrupt(self, *_: object) -> None:
         self.note_stopping()
-        raise KeyboardInterrupt
+        if self._stops is None:
+            raise KeyboardInterrupt
+        self._stops.append(None)
+
+    @contextlib.contextmanager
+    def collecting_stops(self) -> Iterator[list[None]]:
+        """In the block, Ctrl-C and `gradwire stop` raise nothing. Each adds an item to the list instead."""
+        self._stops = []
+        try:
+            yield self._stops
+        finally:
+            self._stops = None
 
     def stop(self) -> None:
         """Has the effect of Ctrl-C, from any thread."""
@@ -65,7 +77,8 @@ class Session:
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
     def _describe(self) -> _control.Description:
-        return {**self._facts, "phase": self._phase(), "output": self.last_lines()}
+        facts = dict(self._facts)
+        return {**facts, "phase": "queued" if facts["jobs_ahead"] else self._phase(), "output": self.last_lines()}
 
     @property
     def is_stopping(self) -> bool:
@@ -92,13 +105,29 @@ class Session:
             raise KeyboardInterrupt
 
     def note_directory(self, directory: Path) -> None:
-        self._facts["directory"] = os.path.realpath(directory)
-        if self._output:
-            self._output.keep_in(directory.absolute() / OUTPUT_FILE)
+        self.note_out(directory)
+        self.keep_output_in(directory.absolute() / OUTPUT_FILE)
 
-    def note_run(self, run: str, directory: Path, phase: Callable[[], str]) -> None:
+    def note_out(self, out: Path) -> None:
+        """`status` and `stop` then know the command by this path, which need not exist."""
+        self._facts["directory"] = os.path.realpath(out)
+
+    def keep_output_in(self, path: Path) -> None:
+        self._facts["output_file"] = str(path)
+        if self._output:
+            self._output.keep_in(path)
+
+    def note_pool(self, name: str, *, jobs_ahead: int) -> None:
+        self._facts.update(pool=name, jobs_ahead=jobs_ahead)
+
+    def note_coordinator_directory(self, directory: Path) -> None:
+        """Is needed only if the coordinator has chosen it."""
+        self._facts["coordinator_directory"] = str(directory)
+
+    def note_run(self, run: str, directory: Path | None, phase: Callable[[], str]) -> None:
         self._facts["run"], self._phase = run, phase
-        self.note_directory(directory)
+        if directory:
+            self.note_directory(directory)
         if self._output:  # If this command is killed, `status` must not show the success of an earlier one.
             _control.note_last({**self._facts, "phase": None, "output": []})
 

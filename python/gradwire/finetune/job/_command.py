@@ -20,6 +20,7 @@ from ..._hosting._kind import Job
 from ..._hosting._usable import Usable
 from ..._hosting.files._hub_files import Revision
 from ..._hosting.host._host import Host
+from ..._hosting.host._pool import pool_turn
 from ..._hosting.host._stored_run import Record, StoredRun
 from ..._hosting.local._machine import Machine, this_machine
 from ..._hosting.local._session import SESSION
@@ -146,7 +147,7 @@ def _below(folder: str, files: dict[str, Path]) -> dict[str, Path]:
 
 
 class _Command:
-    def __init__(self, options: FinetuneOptions, on_open: Callable[[Host], None]) -> None:
+    def __init__(self, options: FinetuneOptions, on_open: Callable[[Host], None], stack: contextlib.ExitStack) -> None:
         self._options, self._on_open = options, on_open
         self._out = options.out or default_out(options)
         self._stored = stored = StoredRun(self._out.absolute())
@@ -155,12 +156,18 @@ class _Command:
             stored.wait_until_unused()
             SESSION.note_directory(self._out)
         self._upgrade = functools.partial(upgraded, options.model, stored.job)
-        record = stored.read(FINETUNE.name, self._upgrade)
-        self._begun = record if record and record["phase"].is_binding else None
+        self._begun = self._read_begun()
+        pool = options.host.pool or (self._begun or {}).get("pool")
+        if pool and not options.plan and stack.enter_context(pool_turn(pool)).has_waited:
+            self._begun = self._read_begun()  # A job before this one may have had the same --out.
         # Free memory is measured now, when neither an earlier command's members nor the child process hold any.
         self._machine = this_machine()
         self._head_start = HeadStart(self._machine)
         self._worker = Worker("prepares the job", self._head_start.first_environment())
+
+    def _read_begun(self) -> dict[str, Any] | None:
+        record = self._stored.read(FINETUNE.name, self._upgrade)
+        return record if record and record["phase"].is_binding else None
 
     def close(self) -> None:
         self._worker.close()
@@ -325,5 +332,5 @@ def _print(text: str) -> None:
 def fine_tune(options: FinetuneOptions, on_open: Callable[[Host], None] = lambda _: None) -> int:
     """Returns the exit code. `on_open` is called as soon as there is a ticket."""
     _check_options(options)
-    with contextlib.closing(_Command(options, on_open)) as command:
+    with contextlib.ExitStack() as stack, contextlib.closing(_Command(options, on_open, stack)) as command:
         return command.show_plan() if options.plan else command.fine_tune()

@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: MIT
+"""The commands that `gradwire` passes to gradwire-coordinator, which alone defines and checks their options."""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NoReturn
+
+from .._entry_points import coordinator
+from .._native import program
+
+JOBS = ("train", "resume", "matmul", "nearest", "serve")
+# Without any of these, a job computes in the coordinator's process.
+_CLUSTER_OPTIONS = {"--listen", "--nodes", "--standalone", "--tcp", "--token-file", "--hosts", "--hostfile"}
+_INTERNAL_SECTIONS = ("Hosting", "Pool")
+_WHERE = "The job runs on this machine and opens no port for nodes, unless --pool or a cluster option asks for them."
+
+
+def own_name() -> str:
+    """The coordinator starts the commands that it suggests with this."""
+    return sys.argv[0] if Path(sys.argv[0]).name == "gradwire" and not _is_on_path() else "gradwire"
+
+
+def _is_on_path() -> bool:
+    return os.path.dirname(sys.argv[0]) in os.get_exec_path()
+
+
+def become_coordinator(words: Sequence[str]) -> NoReturn:
+    sys.argv = [own_name(), *words]
+    coordinator()
+    raise AssertionError("exec has returned")
+
+
+def evaluates_builtin_model(words: Sequence[str]) -> bool:
+    """Both programs have `eval`. A fine-tuned model is never a single file, or a directory with these two files."""
+    paths = list(map(Path, words))
+    has_weights = any(path.suffix == ".safetensors" and os.path.isfile(path) for path in paths)
+    return has_weights or any(
+        all(os.path.isfile(path / name) for name in ("run.jsonl", "events.log")) for path in paths
+    )
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Adds only what `gradwire` itself reads, for the help and the reference."""
+    name = parser.prog.split()[-1]
+    parser.usage = "%(prog)s ARGUMENT..."
+    parser.epilog = f"It takes the arguments of `gradwire-coordinator {name}`, which `gradwire {name} --help` lists."
+    if name in JOBS:
+        from ._pool_job import add_pool_arguments
+
+        add_pool_arguments(parser)
+        parser.epilog += f" {_WHERE}"
+
+
+def _concerns(section: str, name: str) -> bool:
+    """A heading is like "matmul options:" or "HTTP options (train, serve):"."""
+    heading = re.findall(r"[\w-]+", section.partition("\n")[0])
+    return heading[0] == "Exit" or (
+        heading[1:2] == ["options"] and name in heading and heading[0] not in _INTERNAL_SECTIONS
+    )
+
+
+def _print_help(name: str) -> None:
+    text = subprocess.run([program("coordinator"), "--help"], stdout=subprocess.PIPE, text=True, check=True).stdout
+    sections = text.strip().split("\n\n")
+    commands = next(section for section in sections if section.startswith("Commands:"))
+    parts = []
+    for entry in re.findall(rf"(?m)^  {name} .*(?:\n   +.*)*", commands):
+        usage, summary = re.split(r"\s{2,}", entry.strip(), maxsplit=1)
+        parts.append(f"Usage: gradwire {usage} [options]\n  " + re.sub(r"\n +", "\n  ", summary))
+    concerning = [section for section in sections if _concerns(section, name)]
+    parts += [section for section in concerning if section.startswith(name)]
+    if name in JOBS:
+        from ._pool_job import add_pool_arguments
+
+        parser = argparse.ArgumentParser(usage=argparse.SUPPRESS, description=_WHERE, add_help=False)
+        add_pool_arguments(parser)
+        parts.append(parser.format_help().rstrip())
+    parts += [re.sub(r" \(.*\):\n", ":\n", section, count=1) for section in concerning if not section.startswith(name)]
+    print("\n\n".join(parts))
+
+
+def _asks_for_help(words: Sequence[str]) -> bool:
+    return "--help" in words or "-h" in words
+
+
+def uses_pool(words: Sequence[str]) -> bool:
+    has_option = any(word.partition("=")[0] in ("--pool", "--address", "--new-ticket") for word in words)
+    return words[0] in JOBS and has_option and not _asks_for_help(words)
+
+
+def pass_on(words: Sequence[str]) -> int:
+    """Returns only after printing the help. Otherwise this process becomes the coordinator."""
+    name, *arguments = words
+    if _asks_for_help(arguments):
+        _print_help(name)
+        return 0
+    is_local = name in JOBS and _CLUSTER_OPTIONS.isdisjoint(arguments)
+    become_coordinator([name, *(["--standalone", "0"] if is_local else []), *arguments])

@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: MIT
+"""The arguments that `gradwire` reads of `train`, `resume`, `matmul`, `nearest` and `serve` with --pool."""
+
+import argparse
+import itertools
+import subprocess
+from collections.abc import Sequence
+
+from .._builtin_job._command import run_in_pool
+from .._hosting.host._options import HostOptions
+from .._hosting.host._pool import POOL_NAME
+from .._hosting.host._roster import MACHINES_MAX
+from .._native import program
+from ..errors import InputError
+
+_EXCLUDED = ("--standalone", "--token-file", "--hosts", "--hostfile", "--port-fd", "--ready-fd")
+
+
+def pool_name(text: str) -> str:
+    if not POOL_NAME.fullmatch(text):
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a pool's name; expected up to 64 letters, digits, dots, "
+            "hyphens and underscores, starting with a letter or digit"
+        )
+    return text
+
+
+def add_pool_arguments(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("Pool options")
+    group.add_argument(
+        "--pool",
+        type=pool_name,
+        metavar="NAME",
+        help="also use the machines that `join --stay` with this pool's ticket, after the pool's earlier jobs; "
+        "--nodes then counts this machine too",
+    )
+    group.add_argument(
+        "--address",
+        action="append",
+        default=[],
+        metavar="HOST[:PORT]",
+        help="put this address into the ticket instead of this machine's own, as for forwarded ports; repeatable",
+    )
+    group.add_argument("--new-ticket", action="store_true", help="revoke the pool's earlier ticket")
+
+
+def _value_of(arguments: Sequence[str], *options: str) -> str | None:
+    """As in the coordinator, the last one counts."""
+    values = [value for option, value in itertools.pairwise(arguments) if option in options]
+    return values[-1] if values else None
+
+
+def _parse(name: str, words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
+    """Returns the pool's options, and the arguments for the coordinator."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
+    add_pool_arguments(parser)
+    parser.add_argument("--listen", default="")
+    try:
+        args, arguments = parser.parse_known_args(words)
+    except argparse.ArgumentError as error:
+        raise InputError(f"{error} (see gradwire {name} --help)") from None
+    if not args.pool:
+        raise InputError("--address and --new-ticket need --pool NAME")
+    for option in _EXCLUDED:
+        if option in arguments:
+            raise InputError(f"--pool and {option} cannot be used together; a pool has its own machines and key")
+    return args, arguments
+
+
+def _check(name: str, arguments: Sequence[str], out: str | None) -> None:
+    """A mistyped option must not first wait for its turn. Files are opened later, as an earlier job may write them."""
+    # The coordinator reads all options up to --help. The first may become the value of an option that lacks its own.
+    command = [str(program("coordinator")), name, *arguments, "--help", "--help"]
+    checked = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    if checked.returncode:
+        message = checked.stderr.strip().removeprefix("gradwire-coordinator: ")
+        raise InputError(message.replace("gradwire-coordinator --help", f"gradwire {name} --help"))
+    if name in ("matmul", "nearest") and not out:
+        raise InputError(f"{name} needs -o and the file for its result")
+    nodes = _value_of(arguments, "--nodes") or ""
+    if nodes.isdecimal() and int(nodes) > MACHINES_MAX:
+        raise InputError(f"--nodes is {nodes}; a pool has at most {MACHINES_MAX} machines")
+
+
+def main(program_name: str, words: Sequence[str]) -> int:
+    name = words[0]
+    args, arguments = _parse(name, words[1:])
+    out = _value_of(arguments, "-o", "--out")
+    _check(name, arguments, out)
+    options = HostOptions(
+        listen=args.listen,
+        addresses=args.address,
+        pool=args.pool,
+        wants_new_ticket=args.new_ticket,
+        reserves_stdout="--json" in arguments,
+    )
+    if name == "resume" and arguments and not arguments[0].startswith("-"):
+        out = arguments[0]
+    threads = _value_of(arguments, "--threads")
+    command = [program_name, name, "--pool", args.pool, *arguments]
+    return run_in_pool(command, options, out, ["--threads", threads] if threads else [])
