@@ -11,15 +11,22 @@ _gradwire_command() {
         previous=${COMP_WORDS[COMP_CWORD - 2]}
     fi
     if [ "$COMP_CWORD" -eq 1 ]; then
-        offers='finetune chat eval merge run join status top explain stop drain clean check --help --version'
+        offers='init train resume predict matmul nearest serve finetune chat eval merge run join status top explain stop drain clean check launch group plan describe verify hash report keygen --help --version'
     elif [[ $current = -* ]]; then
         case ${COMP_WORDS[1]} in
+        init) offers=--help ;;
+        train) offers='--help --pool --address --new-ticket' ;;
+        resume) offers='--help --pool --address --new-ticket' ;;
+        predict) offers=--help ;;
+        matmul) offers='--help --pool --address --new-ticket' ;;
+        nearest) offers='--help --pool --address --new-ticket' ;;
+        serve) offers='--help --pool --address --new-ticket' ;;
         finetune) offers='--help --revision --plan --memory --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --ignore-launcher --steps --epochs --merge --full --context --validation --validation-data --fields --system --template --encoding --batch --lr --rank --alpha --targets --seed --mode --micro-batch --frozen-f32 --frozen-bf16 --frozen-nf4 --split' ;;
         chat) offers='--help --base --system --max-tokens --memory' ;;
         eval) offers='--help --answers --limit --max-tokens --no-base --system --fields --encoding --memory --url --model --server-only --request-field --drop-field' ;;
         merge) offers='--help --out --dtype --like-base --gguf --llama-cpp --no-check' ;;
         run) offers='--help -m --nodes --out --listen --address --pool --http --http-token-file --grace --use-all-nodes --new-ticket --skip-absent --project --include --exclude --env --max-size' ;;
-        join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --memory' ;;
+        join) offers='--help --yes --max-size --wait --address --stay --doctor --tcp --memory --idle --threads --data' ;;
         status) offers='--help --json' ;;
         top) offers=--help ;;
         explain) offers='--help --set --step --thresholds --json' ;;
@@ -27,6 +34,14 @@ _gradwire_command() {
         drain) offers=--help ;;
         clean) offers='--help -n --dry-run --results' ;;
         check) offers='--help --device' ;;
+        launch) offers=--help ;;
+        group) offers=--help ;;
+        plan) offers=--help ;;
+        describe) offers=--help ;;
+        verify) offers=--help ;;
+        hash) offers=--help ;;
+        report) offers=--help ;;
+        keygen) offers=--help ;;
         esac
     else
         case "${COMP_WORDS[1]} $previous" in

@@ -2,7 +2,22 @@
 # Written by tools/cli_reference.py from the parser. Do not edit.
 
 complete -c gradwire -l help
-complete -c gradwire -n __fish_use_subcommand -f -a 'finetune chat eval merge run join status top explain stop drain clean check --help --version'
+complete -c gradwire -n __fish_use_subcommand -f -a 'init train resume predict matmul nearest serve finetune chat eval merge run join status top explain stop drain clean check launch group plan describe verify hash report keygen --help --version'
+complete -c gradwire -n 'contains -- train (commandline -opc)[2]' -l pool -r
+complete -c gradwire -n 'contains -- train (commandline -opc)[2]' -l address -r
+complete -c gradwire -n 'contains -- train (commandline -opc)[2]' -l new-ticket
+complete -c gradwire -n 'contains -- resume (commandline -opc)[2]' -l pool -r
+complete -c gradwire -n 'contains -- resume (commandline -opc)[2]' -l address -r
+complete -c gradwire -n 'contains -- resume (commandline -opc)[2]' -l new-ticket
+complete -c gradwire -n 'contains -- matmul (commandline -opc)[2]' -l pool -r
+complete -c gradwire -n 'contains -- matmul (commandline -opc)[2]' -l address -r
+complete -c gradwire -n 'contains -- matmul (commandline -opc)[2]' -l new-ticket
+complete -c gradwire -n 'contains -- nearest (commandline -opc)[2]' -l pool -r
+complete -c gradwire -n 'contains -- nearest (commandline -opc)[2]' -l address -r
+complete -c gradwire -n 'contains -- nearest (commandline -opc)[2]' -l new-ticket
+complete -c gradwire -n 'contains -- serve (commandline -opc)[2]' -l pool -r
+complete -c gradwire -n 'contains -- serve (commandline -opc)[2]' -l address -r
+complete -c gradwire -n 'contains -- serve (commandline -opc)[2]' -l new-ticket
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l revision -r
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l plan
 complete -c gradwire -n 'contains -- finetune (commandline -opc)[2]' -l memory -r
@@ -89,6 +104,9 @@ complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l stay
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l doctor
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l tcp
 complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l memory -r
+complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l idle
+complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l threads -r
+complete -c gradwire -n 'contains -- join (commandline -opc)[2]' -l data -r
 complete -c gradwire -n 'contains -- status (commandline -opc)[2]' -l json
 complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l set -r
 complete -c gradwire -n 'contains -- explain (commandline -opc)[2]' -l step -r

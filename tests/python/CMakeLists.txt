@@ -20,6 +20,10 @@ gradwire_script_test(NAME python_pool LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_pool.py StoredTest StayTest)
 gradwire_script_test(NAME python_pool_restarts LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_pool.py RestartTest)
+gradwire_script_test(NAME python_builtin_jobs LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_builtin_jobs.py LocalTest QueueTest)
+gradwire_script_test(NAME python_builtin_job_faults LABELS python e2e long TIMEOUT 400
+  COMMAND ${with_package} python3 tests/python/test_builtin_jobs.py FaultTest)
 gradwire_script_test(NAME python_hosting_sim LABELS python
   COMMAND ${with_package} python3 tests/python/test_hosting_sim.py Seeds)
 gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEOUT 400
@@ -118,6 +122,8 @@ gradwire_script_test(NAME python_project_killed_host LABELS python integration l
   COMMAND ${with_torch} tests/python/test_project_copy.py KilledHostTest)
 gradwire_script_test(NAME python_join_members LABELS python integration long e2e TIMEOUT 400
   COMMAND ${with_torch} tests/python/test_join_members.py)
+gradwire_script_test(NAME python_pool_network LABELS python integration long e2e TIMEOUT 600
+  COMMAND ${with_torch} tests/python/installed_pool.py)
 gradwire_script_test(NAME python_join_ssh LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_ssh.py)
 gradwire_script_test(NAME python_recipes LABELS python integration long TIMEOUT 400
