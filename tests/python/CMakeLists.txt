@@ -10,6 +10,8 @@ foreach(part eviction group job_kind join keys launcher_ranks model phases proje
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
+gradwire_script_test(NAME python_mounted_keys LABELS python e2e netns TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_mounted_keys.py)
 gradwire_script_test(NAME python_clean LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_clean.py)
 gradwire_script_test(NAME python_project_copy LABELS python e2e TIMEOUT 180
