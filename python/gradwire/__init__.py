@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""Train neural networks and run collectives across ordinary machines."""
+"""Train neural networks, multiply and search matrices, and run collectives across ordinary machines."""
 from . import layers, rdt
 from ._communicator import Request
+from ._default_cluster import matmul, nearest
 from .cluster import Cached, Cluster, Neighbours
 from .errors import Error, InputError, MismatchError, NumericError, PeerError, Timeout
 from .group import Group
@@ -24,5 +25,7 @@ __all__ = [
     "Run",
     "Timeout",
     "layers",
+    "matmul",
+    "nearest",
     "rdt",
 ]

@@ -47,6 +47,7 @@ def api() -> ctypes.CDLL:
     result = POINTER(c_void_p)
     signatures: dict[str, tuple[Any, ...]] = {
         "cluster_open": (c_int, result, c_char_p),
+        "cluster_open_fd": (c_int, result, c_int),
         "cluster_disconnect": (None, c_void_p),
         "cluster_close": (None, c_void_p),
         "cluster_alloc": (c_int, c_void_p, c_size_t, result),
@@ -57,6 +58,7 @@ def api() -> ctypes.CDLL:
         "uncache": (None, c_void_p, c_uint32),
         "nearest": (c_int, c_void_p, POINTER(NearestArgs), result),
         "future_wait": (c_int, c_void_p, c_int64),
+        "future_progress": (c_double, c_void_p),
         "future_cancel": (c_int, c_void_p),
         "future_free": (None, c_void_p),
     }

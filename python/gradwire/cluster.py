@@ -5,9 +5,10 @@ from __future__ import annotations
 import copy
 import ctypes
 import os
+import weakref
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Self, TypeVar
 
 import numpy as np
 from numpy.typing import ArrayLike, DTypeLike, NDArray
@@ -18,7 +19,8 @@ from ._matrices import _arithmetic, _memory, _nearest, _values
 from ._matrices._call import Call, Pending, cache
 from ._matrices._future import CallFuture
 from ._matrices._nearest import Neighbours
-from .errors import InputError
+from ._matrices._service import OwnService
+from .errors import Error, InputError, PeerError
 
 __all__ = ["Cached", "Cluster", "Neighbours", "Report"]
 
@@ -118,6 +120,8 @@ class Cached:
 class Cluster:
     """A connection to the service's Unix socket. Threads may share it, but each process opens its own.
 
+    `Cluster(path)` connects to a running service, and `Cluster.start()` starts a private one.
+
     Operations follow NumPy's rules for shapes, and compute in float32 or float64. With `distribute=None` the service
     uses its nodes when that is faster; True and False decide for it. Each call can override this.
 
@@ -130,7 +134,39 @@ class Cluster:
     def __init__(self, path: str | os.PathLike[str] = "gradwire.sock", *, distribute: bool | None = None) -> None:
         pointer = ctypes.c_void_p()
         check(api().gradwire_cluster_open(pointer, os.fsencode(path)))
-        self._connection = _memory.Handle(pointer, api().gradwire_cluster_close)
+        self._set_up(_memory.Handle(pointer, api().gradwire_cluster_close), distribute)
+
+    @classmethod
+    def start(cls, pool: str | None = None, *, nodes: int | None = None, threads: int | None = None,
+              distribute: bool | None = None, progress: bool | None = None) -> Self:
+        """Starts a service for this Cluster alone. It ends at `close()`, with the last reference, or with the process.
+
+        Without `pool` it computes on this machine and opens no port. With the name of a pool, it waits for its turn,
+        prints the ticket, and also uses the machines that ran `gradwire join --stay`. It then returns once `nodes`
+        machines are there, including this one. Others can join later.
+
+        `threads` limits the threads on this machine. The default is OMP_NUM_THREADS, or else all CPUs. Long calls show
+        their progress on standard error, unless `progress` is False, or is None and GRADWIRE_PROGRESS is 0.
+
+        Raises InputError for an invalid argument, and PeerError if the service cannot start. If it dies later, calls
+        raise PeerError.
+        """
+        service = OwnService(pool, nodes, threads)
+        cluster = cls.__new__(cls)
+        try:
+            weakref.finalize(cluster, service.stop)
+            cluster._set_up(service.connect(), distribute)
+        except BaseException:
+            service.stop()
+            raise
+        cluster._service = service
+        cluster._shows_progress = os.environ.get("GRADWIRE_PROGRESS") != "0" if progress is None else progress
+        return cluster
+
+    def _set_up(self, connection: _memory.Handle, distribute: bool | None) -> None:
+        self._connection = connection
+        self._service: OwnService | None = None
+        self._shows_progress = False
         self._waiters = ThreadPoolExecutor(_PENDING_MAX, "gradwire")
         self.distribute = distribute
         self.last_report: Report | None = None
@@ -142,7 +178,9 @@ class Cluster:
         self.close()
 
     def close(self) -> None:
-        """Cancels pending requests and releases cached operands. Results stay valid."""
+        """Cancels pending requests, releases cached operands, and ends the service of `start`. Results stay valid."""
+        if self._service:
+            self._service.stop()
         api().gradwire_cluster_disconnect(self._connection)
         self._waiters.shutdown(wait=False)
 
@@ -233,7 +271,15 @@ class Cluster:
             raise InputError("the cached operand was released or belongs to another Cluster")
         return given._value
 
+    def _has_lost_service(self) -> bool:
+        return self._service is not None and not self._service.is_connected
+
+    def _death(self) -> Error | None:
+        return self._service.death() if self._service else None
+
     def _call(self, distribute: bool | None) -> Call:
+        if death := self._death():
+            raise death
         return Call(self._connection, self.distribute if distribute is None else distribute)
 
     def _matmul(self, a: ArrayLike | Cached, b: ArrayLike | Cached, out: NDArray[Any] | None,
@@ -251,11 +297,20 @@ class Cluster:
         return _nearest.search(self._call(distribute), self._value(a), None if b is None else self._value(b), options)
 
     def _wait(self, pending: Pending[_Result]) -> _Result:
-        result = pending.wait()
+        pending.call.shows_progress = self._shows_progress
+        return self._result(pending)
+
+    def _result(self, pending: Pending[_Result]) -> _Result:
+        try:
+            result = pending.wait()
+        except PeerError:
+            if death := self._death():
+                raise death from None
+            raise
         self.last_report = Report(*pending.call.counters)
         return result
 
     def _future(self, pending: Pending[_Result]) -> Future[_Result]:
-        future: CallFuture[_Result] = CallFuture(pending.call)
-        self._waiters.submit(future.settle, lambda: self._wait(pending))
+        future: CallFuture[_Result] = CallFuture(pending.call, shows_progress=self._shows_progress)
+        self._waiters.submit(future.settle, lambda: self._result(pending))
         return future

@@ -5,6 +5,7 @@ import ctypes
 import functools
 import math
 import sys
+import time
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -18,6 +19,7 @@ from .._binding import DTYPES, PENDING, check
 from .._cluster_binding import Args, Counters, FileArray, Layout, NearestArgs, Operand, api
 from ..errors import Error, InputError, PeerError
 from ._memory import Handle, result_array
+from ._progress import ProgressLine
 from ._values import Value, is_file, result_dtype, sent_dtype, view_of
 
 RANK_MAX = 8  # of a file or a layout
@@ -73,12 +75,22 @@ def _fatal_interrupt() -> KeyboardInterrupt | None:
     return error if isinstance(error, KeyboardInterrupt) and not is_interactive else None
 
 
+def warn_caller(message: str) -> None:
+    """Attributes a warning to the line outside this package that made the call."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back and frame.f_globals.get("__name__", "").startswith("gradwire."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, RuntimeWarning, stacklevel=level)
+
+
 class Call:
     """Collects the arrays of a request, and keeps their memory and their files alive for as long as it needs them."""
 
     def __init__(self, connection: Handle, distribute: bool | None) -> None:
         self.connection = connection
         self.counters = Counters()
+        self.shows_progress = False  # in `wait`
+        self._name, self._sent_at = "", 0.0
         self._where = 0 if distribute is None else 2 if distribute else 1
         self._operands: list[Operand] = []
         self._layouts: list[Layout] = []
@@ -192,6 +204,7 @@ class Call:
         args.size, args.where, args.report = ctypes.sizeof(args), self._where, self.counters
         args.operands, args.count = (Operand * count)(*self._operands), count
         args.layouts = (Layout * count)(*self._layouts)
+        self._name, self._sent_at = name, time.monotonic()
         pointer = ctypes.c_void_p()
         # The handle exists before the call, so that Ctrl-C cannot free the result while the request is pending.
         self._future = Handle(pointer, _free_future, (args, self._until_done))
@@ -209,11 +222,30 @@ class Call:
         if self.cancel():
             api().gradwire_future_wait(self._future, STOP_WAIT_MS)
 
+    def progress(self) -> float:
+        return float(api().gradwire_future_progress(self._future)) if self._future else 1.0
+
+    def progress_line(self) -> ProgressLine:
+        return ProgressLine(self._name, self._sent_at)
+
+    def _is_pending(self) -> bool:
+        """Waits for a moment."""
+        if not self._future or check(api().gradwire_future_wait(self._future, _SIGNAL_CHECK_MS)) != PENDING:
+            return False
+        if _fatal_interrupt() not in (None, self._earlier_interrupt):
+            raise KeyboardInterrupt
+        return True
+
+    def _wait_long(self) -> None:
+        with self.progress_line() as line:
+            while self._is_pending():
+                if self.shows_progress:
+                    line.update(self.progress())
+
     def wait(self) -> None:
         try:
-            while self._future and check(api().gradwire_future_wait(self._future, _SIGNAL_CHECK_MS)) == PENDING:
-                if _fatal_interrupt() not in (None, self._earlier_interrupt):
-                    raise KeyboardInterrupt
+            if self._is_pending():
+                self._wait_long()
         except BaseException:  # A signal handler may raise anything.
             self.stop()
             raise

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """The future of a request, which can be cancelled while the service works on it."""
 
+import concurrent.futures
 import contextlib
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
@@ -9,6 +10,7 @@ from typing import TypeVar
 from ._call import STOP_WAIT_MS, Call
 
 _CANCEL_WAIT_S = 10  # so that a stalled service does not hold the caller
+_PROGRESS_S = 0.1
 
 _Result = TypeVar("_Result")
 
@@ -16,8 +18,9 @@ _Result = TypeVar("_Result")
 class CallFuture(Future[_Result]):
     """`Future` cannot cancel what is running, so in its terms the request is pending until the reply arrives."""
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: Call, *, shows_progress: bool) -> None:
         super().__init__()
+        self._shows_progress = shows_progress
         self._call: Call | None = call  # None after the reply, so that its buffers are freed
         self._is_cancelling = False
 
@@ -56,8 +59,16 @@ class CallFuture(Future[_Result]):
         self._stop(_CANCEL_WAIT_S)
         return self.cancelled()
 
+    def _result_with_progress(self, call: Call) -> _Result:
+        with call.progress_line() as line:
+            while not concurrent.futures.wait([self], _PROGRESS_S).done:
+                line.update(call.progress())
+            return super().result()
+
     def result(self, timeout: float | None = None) -> _Result:
         try:
+            if self._shows_progress and timeout is None and not self.done() and (call := self._call):
+                return self._result_with_progress(call)
             return super().result(timeout)
         except KeyboardInterrupt:
             self._stop(STOP_WAIT_MS / 1000)

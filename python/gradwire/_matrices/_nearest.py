@@ -9,7 +9,6 @@ import numbers
 import operator
 import os
 import resource
-import warnings
 from collections.abc import Sequence
 from typing import IO, Any, NamedTuple
 
@@ -20,7 +19,7 @@ from .. import _host_memory, _memmaps
 from .._cluster_binding import Found, NearestArgs
 from ..errors import Error, InputError
 from . import _alignment
-from ._call import Call, Pending
+from ._call import Call, Pending, warn_caller
 from ._memory import machine_bytes, result_array
 from ._values import FLOAT64, Value, check_out, sent_dtype, view_of
 
@@ -84,7 +83,7 @@ def _wait(call: Call, found: Found) -> None:
     ]
     if counts:
         message = f"zero rows have the cosine similarity 0 with every row: {' and '.join(counts)}"
-        warnings.warn(message, RuntimeWarning, stacklevel=5)  # the caller of Cluster.nearest
+        warn_caller(message)
 
 
 def _top_result(
@@ -199,7 +198,7 @@ def search(call: Call, a: Value, b: Value | None, options: Options) -> Pending[A
             f"the default metric, cosine, compares only the directions of these {k}-column rows; "
             "for coordinates use metric='euclidean', or metric='cosine' to accept that"
         )
-        warnings.warn(message, RuntimeWarning, stacklevel=4)  # the caller of Cluster.nearest
+        warn_caller(message)
     args = NearestArgs(m=m, n=n, k=k, metric=_METRICS.index(metric), found=ctypes.pointer(Found()))
     if options.top is None:
         return _search_within(call, args, matrices, options)

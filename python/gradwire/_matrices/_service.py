@@ -1,0 +1,207 @@
+# SPDX-License-Identifier: MIT
+"""A matrix service that belongs to this process.
+
+The two share a socket pair, so there is no path to clean up and nothing that others can connect to. The service exits
+when this end closes, which the kernel does however the process dies. A forked child must therefore drop its copy.
+The parent-death signal would not do, because it comes when the starting thread ends.
+"""
+
+import contextlib
+import ctypes
+import fcntl
+import numbers
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import weakref
+from pathlib import Path
+
+from .._binding import check
+from .._cluster_binding import api
+from .._coordinator import failure
+from .._native import program
+from .._terminal import plain, write
+from ..errors import Error, InputError, PeerError
+from ._memory import Handle
+
+_POLL_S = 0.1
+_EXIT_WAIT_S = 20  # for a pool's host to release its machines
+_READ_BYTES = 1 << 16
+_THREADS_MAX, _NODES_MAX = 256, 1024
+
+# The package may be on this process's path alone. Its directory must not hide the standard library afterwards.
+_RUN_COMMAND = """import runpy, sys
+sys.path.insert(0, sys.argv.pop(1)); import gradwire; del sys.path[0]
+runpy.run_module("gradwire", run_name="__main__")"""
+
+_fork_lock = threading.RLock()  # is held while there are descriptors that a forked child would not close
+_services: set["OwnService"] = set()
+
+
+def _after_fork_in_child() -> None:
+    _fork_lock.release()
+    for service in _services:
+        service.disown()
+    _services.clear()
+
+
+os.register_at_fork(before=_fork_lock.acquire, after_in_parent=_fork_lock.release, after_in_child=_after_fork_in_child)
+
+
+def _above_standard_streams(descriptor: int) -> int:
+    """Moves it, since a daemon may have closed those streams."""
+    try:
+        return fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, 3)
+    finally:
+        os.close(descriptor)
+
+
+def _count_option(name: str, count: object, maximum: int) -> list[str]:
+    if count is None:
+        return []
+    if not isinstance(count, numbers.Integral) or isinstance(count, bool) or not 1 <= int(count) <= maximum:
+        raise InputError(f"{name} is {count!r}; expected an integer from 1 to {maximum}")
+    return [f"--{name}", str(count)]
+
+
+def _default_threads() -> int | None:
+    """joblib and Dask divide the CPUs among their workers with this variable."""
+    text = os.environ.get("OMP_NUM_THREADS", "")
+    is_limit = text.isdecimal() and 0 < int(text) < min(len(os.sched_getaffinity(0)), _THREADS_MAX)
+    return int(text) if is_limit else None
+
+
+def _command(pool: str | None, nodes: int | None, threads: int | None) -> list[str]:
+    options = _count_option("threads", _default_threads() if threads is None else threads, _THREADS_MAX)
+    if pool is None:
+        if nodes not in (None, 1):
+            raise InputError(f"nodes is {nodes!r}, but other machines need a pool; pass pool='NAME'")
+        return [str(program("coordinator")), "serve", "--standalone", "0", *options]
+    if not isinstance(pool, str) or not pool:
+        raise InputError(f"pool is {pool!r}; expected the name of a pool, or None for this machine alone")
+    options += _count_option("nodes", nodes, _NODES_MAX)
+    return [sys.executable, "-P", "-c", _RUN_COMMAND, str(Path(__file__).parents[2]), "serve", "--pool", pool, *options]
+
+
+class OwnService:
+    """Its messages go to a file in memory. Unlike a pipe, that never blocks the service and needs no thread."""
+
+    def __init__(self, pool: str | None, nodes: int | None, threads: int | None) -> None:
+        command = _command(pool, nodes, threads)
+        self._has_pool = pool is not None
+        self._owner: int | None = os.getpid()  # None once it is stopped
+        self._connection: Handle | None = None
+        self._read_bytes = 0
+        self._relay: threading.Thread | None = None
+        with _fork_lock, contextlib.ExitStack() as on_failure:
+            pair = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            self._socket, other = (socket.socket(fileno=_above_standard_streams(end.detach())) for end in pair)
+            on_failure.enter_context(self._socket)
+            with other:
+                self._log = _above_standard_streams(os.memfd_create("gradwire-log"))
+                weakref.finalize(self, os.close, self._log).atexit = False
+                fcntl.fcntl(self._log, fcntl.F_SETFL, os.O_APPEND)
+                self._process = subprocess.Popen(
+                    [*command, "--client-fd", str(other.fileno())],
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.DEVNULL,
+                    stderr=self._log,
+                    pass_fds=[other.fileno()],
+                    process_group=0,  # Ctrl-C is for the request, and not for the service.
+                )
+            _services.add(self)
+            on_failure.pop_all()
+
+    def _events(self, wanted: int = 0, wait_s: float = 0) -> int:
+        """A hang-up is always reported."""
+        poller = select.poll()
+        try:
+            poller.register(self._socket, wanted)
+        except ValueError:  # It is closed.
+            return select.POLLHUP
+        return sum(events for _, events in poller.poll(wait_s * 1000))
+
+    def _show_messages(self) -> None:
+        """Shows a pool's ticket, queue and machines. Without a pool, only warnings matter."""
+        data = os.pread(self._log, _READ_BYTES, self._read_bytes)
+        data = data[: data.rfind(b"\n") + 1]
+        self._read_bytes += len(data)
+        for line in data.decode(errors="replace").splitlines():
+            if self._has_pool or "warning" in line:
+                write(plain(line) + "\n")
+
+    def _relay_messages(self) -> None:
+        while not self._events(wait_s=_POLL_S):
+            self._show_messages()
+
+    def _last_message(self) -> str:
+        tail = os.pread(self._log, _READ_BYTES, max(os.fstat(self._log).st_size - _READ_BYTES, 0))
+        return plain(tail.decode(errors="replace").strip().rpartition("\n")[2])
+
+    def _reap(self) -> int:
+        try:
+            return self._process.wait(_EXIT_WAIT_S)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            return self._process.wait()
+
+    def connect(self) -> Handle:
+        """Waits until the service is ready, which with a pool includes the wait for its turn."""
+        while not self._events(select.POLLIN, _POLL_S):
+            self._show_messages()
+        if self._events():
+            raise failure(self._reap(), self._last_message())
+        self._show_messages()
+        pointer = ctypes.c_void_p()
+        connection = Handle(pointer, api().gradwire_cluster_close)
+        with _fork_lock:
+            check(api().gradwire_cluster_open_fd(pointer, self._socket.fileno()))
+        self._connection = connection
+        if self._has_pool:
+            relay = threading.Thread(target=self._relay_messages, name="gradwire-pool", daemon=True)
+            relay.start()
+            self._relay = relay
+        return connection
+
+    @property
+    def is_connected(self) -> bool:
+        return not self._events()
+
+    def death(self) -> Error | None:
+        """Returns an error that says why the service has ended, unless it runs or this process has ended it."""
+        if self.is_connected or self._owner != os.getpid():
+            return None
+        code = self._reap()
+        if code < 0:
+            hint = ", perhaps for lack of memory" if code == -signal.SIGKILL else ""
+            cause = f"was killed by signal {-code}{hint}"
+        else:
+            cause = f"has ended with code {code}: {self._last_message()}" if code else "was stopped"
+        error = PeerError(f"the matrix service {cause}")
+        error.exit_code = code
+        return error
+
+    def stop(self) -> None:
+        """Ends the service and waits for that. Without a pool it has nothing to clean up."""
+        if self._owner != os.getpid():
+            return
+        self._owner = None
+        _services.discard(self)
+        with self._socket:
+            self._socket.shutdown(socket.SHUT_RDWR)
+            if not self._has_pool:
+                self._process.kill()
+            if self._connection:  # This frees its spare buffers, even if results outlive it.
+                api().gradwire_cluster_disconnect(self._connection)
+            self._reap()
+            if self._relay and self._relay is not threading.current_thread():
+                self._relay.join(_EXIT_WAIT_S)
+
+    def disown(self) -> None:
+        """Leaves the service to the parent, in a forked child."""
+        self._socket.close()
+        self._process.returncode = 0  # Popen would otherwise warn of a running child.

@@ -1,0 +1,261 @@
+# SPDX-License-Identifier: MIT
+"""gradwire.matmul, gradwire.nearest and Cluster.start, which manage their own service."""
+
+import contextlib
+import multiprocessing
+import os
+import pty
+import re
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import unittest
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+os.environ["OMP_NUM_THREADS"] = "1"
+
+import numpy as np
+from service import ROOT, e2e, main
+
+# isort: split
+import gradwire
+
+expect = unittest.TestCase()
+X = np.random.default_rng(1).integers(-9, 10, (300, 20)).astype("f4")  # Sums are exact.
+# The survey of these repeated rows takes many minutes, and no memory.
+ENDLESS = "nearest(np.ones(2048, 'i1'), np.broadcast_to(np.ones(2048, 'i1'), (1 << 30, 2048)), top=1)"
+PRELUDE = "import gradwire, numpy as np, os, signal, sys\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
+
+
+@contextlib.contextmanager
+def clean_place():
+    """The working, temporary and home directory must be empty afterwards."""
+    with e2e.Place(1, 1) as place:
+        (empty := place.path / "empty").mkdir()
+        os.environ.update(TMPDIR=str(empty), HOME=str(empty), PYTHONPATH=str(ROOT / "python"))
+        with contextlib.chdir(empty):
+            yield place
+        assert not list(empty.rglob("*")), list(empty.rglob("*"))
+
+
+def stat_fields(pid):
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return ["Z", "0"]
+
+
+def children(parent=None):
+    pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
+    return {pid for pid in pids if stat_fields(pid)[1] == str(parent or os.getpid())}
+
+
+def descendants(parent):
+    return {pid for child in children(parent) for pid in (child, *descendants(child))}
+
+
+def await_end(pids):
+    e2e.wait_until(lambda: all(stat_fields(pid)[0] == "Z" for pid in pids), f"the end of {pids}")
+
+
+def await_work(pid):
+    before = int(stat_fields(pid)[11])
+    e2e.wait_until(lambda: int(stat_fields(pid)[11]) > before + 10, "the request is being computed")
+
+
+def start_script(place, script):
+    command = sys.executable, "-Bc", PRELUDE + script
+    return place.start(*command, cwd=os.getcwd(), stdin=subprocess.PIPE, process_group=0)
+
+
+def check_product(factor=1, multiply=gradwire.matmul):
+    np.testing.assert_array_equal(multiply(factor * X, X.T), factor * X @ X.T)
+
+
+def check_in_worker(factor):
+    check_product(factor)
+    return children()
+
+
+def own_service_calls():
+    with clean_place():
+        socket.setdefaulttimeout(0.001)  # This makes new sockets non-blocking.
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(check_product, range(16)))
+        (service,) = children()
+        scores = X @ X.T - np.diag(np.full(len(X), np.inf))
+        found = gradwire.nearest(X, top=100, metric="dot")
+        np.testing.assert_array_equal(found.indices, np.argsort(-scores, kind="stable")[:, :100])
+        expect.assertRaisesRegex(gradwire.InputError, "top or within", gradwire.nearest, X)
+        with expect.assertWarnsRegex(RuntimeWarning, "directions") as caught:
+            gradwire.nearest(X[:, :2] + 10, top=1)
+        assert caught.filename == __file__
+        assert children() == {service}, "it outlives the thread that started it"
+        assert len({str(fd.readlink()) for fd in Path(f"/proc/{service}/fd").iterdir() if fd.is_socket()}) == 1
+
+        descriptors = len(os.listdir("/proc/self/fd"))
+        with gradwire.Cluster.start(threads=2) as cluster:
+            result = cluster.matmul_async(cluster.cache(X), X.T).result()
+        assert children() == {service}
+        np.testing.assert_array_equal(result, X @ X.T)
+        expect.assertRaisesRegex(gradwire.PeerError, "closed", cluster.matmul, X, X.T)
+        del cluster, result
+        check_product(1, gradwire.Cluster.start().matmul)
+        assert children() == {service}, "it ends with the last reference"
+        e2e.wait_until(lambda: len(os.listdir("/proc/self/fd")) <= descriptors, "the descriptors are closed")
+        for name, value in (("threads", 0), ("threads", 1.5), ("nodes", 2), ("pool", ""), ("pool", 4)):
+            expect.assertRaisesRegex(gradwire.InputError, f"^{name} is", gradwire.Cluster.start, **{name: value})
+
+
+def own_service_dies():
+    with clean_place(), ThreadPoolExecutor(1) as thread:
+        with gradwire.Cluster.start() as cluster:
+            (service,) = children()
+            call = thread.submit(eval, f"cluster.{ENDLESS}", {"cluster": cluster, "np": np})
+            await_work(service)
+            os.kill(service, signal.SIGKILL)
+            expect.assertRaisesRegex(gradwire.PeerError, "killed by signal 9", call.result)
+            expect.assertRaisesRegex(gradwire.PeerError, "killed by signal 9", cluster.matmul, X, X.T)
+
+        kept = gradwire.matmul(X, X.T)
+        for number in (signal.SIGKILL, signal.SIGTERM):
+            (service,) = children()
+            os.kill(service, number)
+            os.waitid(os.P_PID, service, os.WEXITED | os.WNOWAIT)
+            with warnings.catch_warnings(action="error"):
+                check_product(2)
+        np.testing.assert_array_equal(kept, X @ X.T)
+
+        class KillsService:
+            def __array__(self, *_, **__):
+                for pid in children() & victims:
+                    os.kill(pid, signal.SIGKILL)
+                    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+                return X
+
+        victims = children()
+        with expect.assertWarnsRegex(RuntimeWarning, "signal 9.*repeating"):
+            np.testing.assert_array_equal(gradwire.matmul(KillsService(), X.T), kept)
+
+
+def own_service_forks():
+    """Other threads are starting services, and using them, during the forks."""
+    with clean_place(), ThreadPoolExecutor(1) as thread, warnings.catch_warnings(action="error"):
+        warnings.simplefilter("ignore", DeprecationWarning)
+        local = threading.local()  # A forked child frees this thread's Cluster at once.
+        thread.submit(lambda: setattr(local, "cluster", gradwire.Cluster.start())).result()
+        for method in ("fork", "fork", "spawn"):
+            busy = thread.submit(lambda: [check_product(factor) for factor in range(20)])
+            with multiprocessing.get_context(method).Pool(2) as pool:
+                services = set.union(*pool.map(check_in_worker, range(4)))
+            assert 1 <= len(services) <= 2
+            await_end(services)
+            busy.result()
+        thread.submit(lambda: check_product(1, local.cluster.matmul)).result()
+
+
+def own_service_signals():
+    script = f"""
+os.close(1)
+gradwire.matmul([1], [1])
+if (child := os.fork()) == 0:
+    sys.stdin.read()
+    sys.exit()
+try:
+    print("child", child, file=sys.stderr)
+    gradwire.{ENDLESS}
+except KeyboardInterrupt:
+    print("then", gradwire.matmul([2], [3]), file=sys.stderr)
+gradwire.{ENDLESS}
+"""
+    with clean_place() as place:
+        client = start_script(place, script)
+        child = int(e2e.wait_for(client, r"child (\d+)\n")[1])
+        (service,) = children(client.pid) - {child}
+        assert os.getpgid(service) != client.pid, "a terminal signals the whole group"
+        await_work(service)
+        client.send_signal(signal.SIGINT)
+        e2e.wait_for(client, "then 6")
+        await_work(service)
+        client.kill()
+        await_end([service])
+        assert stat_fields(child)[0] != "Z"
+        client.stdin.close()
+        await_end([child])
+
+        quiet = start_script(place, "import warnings; warnings.simplefilter('error'); print(gradwire.matmul([2], [3]))")
+        output, errors = e2e.finish(quiet)
+        assert output == "6.0\n" and "Warning" not in errors, errors
+        for words, text in ((["1"], "inherited Unix socket"), (["9", "--socket", "s"], "together")):
+            assert text in e2e.finish(place.coordinator("serve", "--standalone", 0, "--client-fd", *words), 2)[1]
+
+
+LONG_SEARCH = "x = np.random.default_rng(1).random((120_000, 128), 'f4')\n{}"
+UNDER_WAY = r"\rgradwire: nearest: [1-9]\d? % after \d+:\d\d, about [\d:]+ left"
+
+
+def progress_in_a_terminal():
+    for call in ("gradwire.nearest(x, top=1)", "gradwire.Cluster.start().nearest_async(x, top=1).result()"):
+        with clean_place() as place:
+            screen, terminal = pty.openpty()
+            client = subprocess.Popen([sys.executable, "-Bc", PRELUDE + LONG_SEARCH.format(call)], stderr=terminal)
+            place.running.append(client)
+            shown = ""
+            while not re.search(UNDER_WAY, shown):
+                assert select.select([screen], [], [], e2e.PATIENCE)[0] and "\n" not in shown, shown
+                shown += os.read(screen, 4096).decode()
+            (service,) = children(client.pid)
+            client.send_signal(signal.SIGINT)
+            assert client.wait(e2e.PATIENCE) == -signal.SIGINT
+            await_end([service])
+
+
+def progress_in_jupyter():
+    from jupyter_client import KernelManager
+
+    def run(code, until=None):
+        shown = ""
+
+        def on_output(message):
+            nonlocal shown, until
+            shown += message["content"].get("text", "")
+            if until and re.search(until, shown):
+                until = None
+                manager.interrupt_kernel()
+
+        reply = client.execute_interactive(code, output_hook=on_output, timeout=e2e.PATIENCE, stop_on_error=False)
+        return reply["content"].get("ename"), shown
+
+    with e2e.Place(1, 1) as place:
+        os.environ["HOME"] = str(place.path)
+        manager = KernelManager(transport="ipc", ip=str(place.path / "kernel"))
+        manager.start_kernel()
+        client = manager.client()
+        try:
+            client.start_channels()
+            client.wait_for_ready(e2e.PATIENCE)
+            assert run(f"import sys; sys.path.insert(0, {str(ROOT / 'python')!r})\n{PRELUDE}") == (None, "")
+            assert run(LONG_SEARCH.format("gradwire.nearest(x, top=1)"), UNDER_WAY)[0] == "KeyboardInterrupt"
+            kernel = manager.provisioner.pid
+            (service,) = children(kernel)
+            assert run("print(gradwire.matmul([2], [3]))")[1].endswith("6.0\n") and children(kernel) == {service}
+            os.kill(kernel, signal.SIGKILL)
+            await_end([service])
+        finally:
+            client.stop_channels()
+            manager.shutdown_kernel(now=True)
+
+
+if __name__ == "__main__":
+    main(
+        own_service_calls,
+        own_service_dies,
+        own_service_forks,
+        own_service_signals,
+        progress_in_a_terminal,
+        progress_in_jupyter,
+    )
