@@ -335,3 +335,7 @@ gradwire_label(quick e2e_json_lines e2e_usage e2e_launch_runs_once e2e_user_file
 gradwire_label("quick;${matrix_folders}" e2e_matmul_any_nodes_same_bits e2e_matmul_b20_bad_files
   e2e_matmul_transposes e2e_matmul_precision e2e_matmul_search_outputs)
 gradwire_label(portability e2e_photos_pixels e2e_photos_bad_files)
+
+add_executable(assumed_cluster assumed_cluster.c $<TARGET_OBJECTS:coordinator>)
+target_link_libraries(assumed_cluster PRIVATE coordinator_cmd gradwire_options)
+target_link_options(assumed_cluster PRIVATE LINKER:--wrap=strategy_auto)
