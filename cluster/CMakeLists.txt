@@ -36,7 +36,7 @@ add_library(cluster STATIC
   proto/body.c
   proto/elastic.c proto/split.c
   proto/federated.c
-  proto/probe.c
+  proto/invitation.c proto/probe.c proto/release.c
   proto/matches.c proto/operand_file.c proto/panel_set.c proto/panels.c proto/tiling.c
   runtime/caution.c runtime/echo.c
   config/config.c
@@ -75,6 +75,8 @@ add_library(cluster STATIC
   member/config.c member/dialer.c
   member/peering.c member/reporter.c member/sampler.c member/uplink.c member/worker.c)
 set_source_files_properties(util/cache_directory.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
+set_property(SOURCE proto/release.c PROPERTY COMPILE_DEFINITIONS GRADWIRE_VERSION="${PROJECT_VERSION}"
+  GRADWIRE_MAJOR=${PROJECT_VERSION_MAJOR} GRADWIRE_MINOR=${PROJECT_VERSION_MINOR} GRADWIRE_PATCH=${PROJECT_VERSION_PATCH})
 set_target_properties(secagg cluster PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(cluster PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(cluster PUBLIC collective peer_group secagg PRIVATE gradwire_options Threads::Threads

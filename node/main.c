@@ -14,6 +14,8 @@
 #include <node/disk/disk_threads.h>
 #include <node/doctor/doctor.h>
 #include <node/federated/state_dir.h>
+#include <node/idle.h>
+#include <node/invited.h>
 #include <node/node.h>
 
 #include <errno.h>
@@ -40,7 +42,8 @@ static const char help_text[] =
     "Either program may be started first.\n"
     "\n"
     "Options:\n"
-    "  --join HOST:PORT   address of the coordinator\n"
+    "  --join HOST:PORT   address of the coordinator; with -, as under --hosts, read\n"
+    "                     it and the key from stdin, and exit when that closes\n"
     "  --doctor           check the network, key, version and data without joining,\n"
     "                     and print a fix for each problem\n"
     "  --bind ADDR        local address (default: any)\n"
@@ -49,6 +52,7 @@ static const char help_text[] =
     "  --threads N        compute threads, 1 to 256 (default: available CPUs)\n"
     "  --cpu-limit PERCENT\n"
     "                     use only this share of each compute thread, 1 to 100\n"
+    "  --idle             use the CPUs and disks only while other programs do not\n"
     "  --memory MIB       memory for matrices and served models (default: half of\n"
     "                     the machine's for serve, all of it for matmul)\n"
     "  --device DEVICE    cpu (default), or opencl to multiply on a device too\n"
@@ -69,7 +73,8 @@ static const char help_text[] =
     "  --token-file FILE  encrypt with the coordinator's key (16 to 1024 bytes;\n"
     "                     the file must not be world-readable or world-writable)\n"
     "  --wait SECONDS     exit after this long without a coordinator (default: never)\n"
-    "  --stay             when a job ends, wait for the next one instead of exiting\n"
+    "  --stay             when a job ends, fails or refuses this node, wait for the\n"
+    "                     next one instead of exiting\n"
     "  --tcp              use TCP while UDP does not reach the coordinator, which\n"
     "                     needs --tcp too\n"
     "  --impair SPEC      simulate a bad network link, e.g. loss=5%,delay=2ms\n"
@@ -96,7 +101,8 @@ struct node_args {
     bool waits;
     uint32_t wait_s;
     struct offers offers;
-    bool stay, tcp, doctor, help, version;
+    struct invitation invitation; /* with --join -; otherwise its count is 0 */
+    bool stay, idle, tcp, doctor, help, version;
 };
 
 static int bad(char why[WHY_MAX], const char *what, const char *text)
@@ -108,6 +114,8 @@ static int check_args(struct node_args *args, char why[WHY_MAX])
 {
     if (!args->join)
         return bad(why, "--join HOST:PORT is required", "");
+    if (strcmp(args->join, "-") == 0 && (args->stay || args->token_file))
+        return bad(why, "--join - cannot be combined with --stay or --token-file", "");
     if (args->impair && args->impair_peers)
         return bad(why, "--impair-peers cannot be combined with --impair", "");
     if (args->name && !body_name_ok(args->name))
@@ -142,6 +150,7 @@ static int read_args(struct node_args *args, char **words, char why[WHY_MAX])
         {"--set", .take = add_offer},
         {"--token-file", .text = &args->token_file},
         {"--wait", .number = &args->wait_s, .max = 1 << 30, .given = &args->waits},
+        {"--idle", .given = &args->idle},
         {"--stay", .given = &args->stay},
         {"--tcp", .given = &args->tcp},
         {"--impair", .text = &args->impair},
@@ -279,6 +288,13 @@ static int configure_join(const struct node_args *args, struct worker_config *wo
 {
     char reason[WHY_MAX];
 
+    if (args->invitation.count > 0) {
+        static_assert(sizeof args->invitation.addrs <= sizeof worker->peers, "all addresses fit");
+        memcpy(worker->peers, args->invitation.addrs, sizeof args->invitation.addrs);
+        worker->peers_count = args->invitation.count;
+        rdt_addr_format(worker->peers, worker->coordinator);
+        return 0;
+    }
     if (!worker_config_set_coordinator(worker, args->join, reason, sizeof reason)) {
         text_format(why, WHY_MAX, "--join %s", reason);
         return EXIT_BAD_USAGE;
@@ -415,6 +431,10 @@ static int run(struct node_config *node, struct host_config *host_config, char w
         sampler_start(worker, host_local(host));
         disk_threads_set_wake(disk, wake, host);
         code = host_run(host, why);
+        if (code == HOST_EXIT_FAILED && node->worker.stays) { /* as when messages fill the memory */
+            fprintf(stderr, "gradwire-node: %s\n", why);
+            process_restart();
+        }
         disk_threads_set_wake(disk, NULL, NULL);
         host_free(host);
     }
@@ -453,6 +473,19 @@ static enum host_tcp tcp_preference(void)
     return value && strcmp(value, "prefer") == 0 ? HOST_TCP_PREFER : HOST_TCP_DIAL;
 }
 
+/* Before any thread starts.  0 or an exit code. */
+static int set_up_process(struct node_args *args, char **argv, char why[WHY_MAX])
+{
+    if (args->idle && !args->doctor)
+        idle_begin();
+    if (args->stay && !args->doctor)
+        process_allow_restart(argv);
+    if (strcmp(args->join, "-") == 0 && !invited_begin(&args->invitation, why, WHY_MAX))
+        return EXIT_BAD_USAGE;
+    process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     struct node_args args = {.join = NULL};
@@ -460,7 +493,6 @@ int main(int argc, char **argv)
     struct node_config node = {.store = &store};
     struct host_config host = {.listen = true};
     uint8_t key[RDT_KEY_BYTES];
-    const pid_t parent = getppid();
     char why[WHY_MAX] = "";
     int code;
 
@@ -478,14 +510,19 @@ int main(int argc, char **argv)
         puts("gradwire-node " GRADWIRE_VERSION);
         return 0;
     }
-    process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
+    code = set_up_process(&args, argv, why);
+    const pid_t parent = getppid();
+
     node.offers = args.offers.count > 0 ? &args.offers : NULL;
     host.listen = !node.offers && !args.doctor; /* otherwise it talks only to the coordinator */
     host.tcp = args.tcp ? tcp_preference() : HOST_TCP_OFF;
-    code = configure(&args, &node, &host, why);
+    if (code == 0)
+        code = configure(&args, &node, &host, why);
     if (code == 0)
         code = configure_blocks(&args, &node, why);
-    if (code == 0) {
+    if (args.invitation.count > 0) {
+        host.key = args.invitation.key;
+    } else if (code == 0) {
         code = read_key(key, args.token_file, node.worker.peers, &host, why);
         host.key = args.token_file ? key : NULL;
     }
@@ -506,6 +543,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "gradwire-node: %s\n", why);
     nn_device_free(node.device);
     rdt_wipe(key, sizeof key);
+    rdt_wipe(&args.invitation, sizeof args.invitation);
     data_store_close(&store);
     return code;
 }

@@ -160,7 +160,7 @@ DOORS = {
                     "lib/src/elastic/runner.h", "lib/src/elastic/block.c",
                     "lib/src/port.c", "lib/src/stripes.c",
                     "coordinator/status/board.c", "coordinator/matmul/failure.c", "coordinator/matmul/journal_writer.c",
-                    "coordinator/matmul/input_hasher.c",
+                    "coordinator/matmul/input_hasher.c", "node/invited.c",
                     "cluster/runtime/lookup.c", "node/disk/disk_threads.c", "coordinator/search/match_log.c", "coordinator/search/top_table.c",
                     "rdt/blocking/", "rdt/uring/generation.c", "rdt/examples/threaded_echo.c",
                     "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),

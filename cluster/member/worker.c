@@ -4,6 +4,7 @@
 #include <cluster/member/dialer.h>
 #include <cluster/member/job.h>
 #include <cluster/member/reporter.h>
+#include <cluster/proto/release.h>
 #include <cluster/proto/token.h>
 #include <cluster/util/text.h>
 
@@ -322,10 +323,21 @@ static void join(struct worker *worker)
     worker->watch_at = worker->uplink.now + search_ns;
     set_state(worker, WORKER_JOINING);
     memcpy(body.name, worker->config->name, sizeof body.name);
-    send_message(
-        worker,
-        (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL, .hash = worker->ended_run_id},
-        body_join_encode(&body, worker->body));
+    send_message(worker,
+                 (struct message){.kind = MSG_JOIN,
+                                  .first = MESSAGE_PROTOCOL,
+                                  .aux = release_here().number,
+                                  .hash = worker->ended_run_id},
+                 body_join_encode(&body, worker->body));
+}
+
+static void on_turned_away(struct worker *worker, const char *text, bool exits)
+{
+    if (exits)
+        worker_leave(worker, WORKER_NOT_STARTED, text);
+    else if (strcmp(text, worker->refusal) != 0)
+        actions_event(worker->uplink.out, EVENT_NOTE, "%s; retrying (Ctrl-C to quit)", text);
+    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
 }
 
 /* A key refusal can be forged, so it ends only a node whose key has never worked. */
@@ -336,12 +348,8 @@ static void on_handshake_refused(struct worker *worker, enum rdt_closed reason)
 
     text_format(text, sizeof text, "refused by the coordinator at %s: %s", worker->dialer.addr_text,
                 problem ? problem : "it accepts no more connections");
-    worker->is_refused = problem && !worker->has_connected;
-    if (worker->is_refused)
-        worker_leave(worker, WORKER_NOT_STARTED, text);
-    else if (strcmp(text, worker->refusal) != 0)
-        actions_event(worker->uplink.out, EVENT_NOTE, "%s; retrying (Ctrl-C to quit)", text);
-    text_format(worker->refusal, sizeof worker->refusal, "%s", text);
+    worker->is_refused = problem && !worker->has_connected && !worker->config->stays;
+    on_turned_away(worker, text, worker->is_refused);
 }
 
 static void on_dial_closed(struct worker *worker, const struct input *input)
@@ -353,14 +361,14 @@ static void on_dial_closed(struct worker *worker, const struct input *input)
         text_format(text, sizeof text,
                     "the coordinator at %s uses rdt version %u; this node uses version %d",
                     worker->dialer.addr_text, input->version, RDT_PROTOCOL_VERSION);
-        worker_leave(worker, WORKER_NOT_STARTED, text);
+        on_turned_away(worker, text, !worker->config->stays);
     } else if (is_refused) {
         on_handshake_refused(worker, input->reason);
     } else if (worker->dialer.state == DIALER_CONNECTING) {
         tell_silence(worker);
     }
     if (!worker->exiting)
-        dialer_on_closed(&worker->dialer, is_refused);
+        dialer_on_closed(&worker->dialer, is_refused || input->reason == RDT_CLOSED_VERSION);
 }
 
 static void log_loss(struct worker *worker, enum rdt_closed reason)
@@ -515,14 +523,15 @@ static void start_setup(struct worker *worker, const struct input *welcome)
 
 static void on_welcome(struct worker *worker, const struct input *input)
 {
-    static const char mismatch[] =
-        "version mismatch: install the same release of Gradwire on the node and the coordinator";
+    char mismatch[BODY_TEXT_MAX];
     const char *objection;
 
     if (worker->state != WORKER_JOINING || input->body_len == 0 || input->body_len > BODY_MAX)
         return;
     worker->uplink.run_id = input->head.run_id;
     if (input->head.first != MESSAGE_PROTOCOL) {
+        release_mismatch(release_here(), (struct release){.protocol = input->head.first}, mismatch,
+                         sizeof mismatch);
         decline(worker, (struct node_job_error){.text = mismatch});
         return;
     }
@@ -565,6 +574,7 @@ static void on_refuse(struct worker *worker, const struct input *input)
 
     if (!body_refuse_decode(reason, input->body, input->body_len))
         return;
+    release_complete_refusal(reason, sizeof reason);
     text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
                 worker->dialer.addr_text, reason);
     worker->has_bad_launch = input->head.aux == REFUSAL_BAD_LAUNCH;

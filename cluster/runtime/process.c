@@ -10,13 +10,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <malloc.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -109,6 +112,45 @@ void process_unwatch_stop(void)
     atomic_store(&first_ns, 0);
 }
 
+/* ---------- restarting ---------- */
+
+enum { RESTART_PAUSE_MS = 1000 }; /* the cause may still be there */
+
+/* The thread that restarts may lack the main thread's mask and parent-death signal. */
+static struct {
+    char *const *argv; /* NULL: not allowed */
+    char program[PATH_MAX];
+    sigset_t signal_mask;
+    int death_signal;
+} restart;
+
+void process_allow_restart(char *const *argv)
+{
+    if (readlink("/proc/self/exe", restart.program, sizeof restart.program - 1) < 0)
+        text_format(restart.program, sizeof restart.program, "%s", argv[0]);
+    sigprocmask(SIG_SETMASK, NULL, &restart.signal_mask);
+    prctl(PR_GET_PDEATHSIG, &restart.death_signal);
+    restart.argv = argv;
+}
+
+void process_restart(void)
+{
+    static const char notice[] = "restarting, to wait for the next job (Ctrl-C to quit)\n";
+
+    if (!restart.argv)
+        return;
+    atomic_store(&ends, true); /* the new program would not know of a request */
+    if (process_stop_requested())
+        return;
+    if (write(STDERR_FILENO, notice, sizeof notice - 1) < 0)
+        errno = 0;
+    prctl(PR_SET_PDEATHSIG, restart.death_signal);
+    sigprocmask(SIG_SETMASK, &restart.signal_mask, NULL);
+    poll(NULL, 0, RESTART_PAUSE_MS);
+    execv(restart.program, restart.argv);
+    execv("/proc/self/exe", restart.argv); /* an upgrade may have removed the file */
+}
+
 /* ---------- what else would end the process without a word ---------- */
 
 static char lost_data[160]; /* said by a handler: made before */
@@ -134,6 +176,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
     wait_unless_first();
     if (write(STDERR_FILENO, lost_data, strlen(lost_data)) < 0)
         errno = 0;
+    process_restart();
     _exit(PROCESS_EXIT_DATA);
 }
 
@@ -183,6 +226,7 @@ void process_exit_for_changed_data(const char *path)
             "%s%s: %s: was modified while in use; a data file must keep its contents until the job "
             "ends\n",
             isatty(STDERR_FILENO) ? "\n" : "", program_invocation_short_name, path);
+    process_restart();
     _exit(PROCESS_EXIT_DATA);
 }
 

@@ -26,6 +26,14 @@ void process_init(void);
  * may call it. */
 _Noreturn void process_exit_for_changed_data(const char *path);
 
+/* From now on, where the process would exit with PROCESS_EXIT_DATA, it runs its program again with
+ * these arguments, under the same process ID.  They must stay valid until exit. */
+void process_allow_restart(char *const *argv);
+
+/* Does that now, from any thread or signal handler.  It returns if a restart is not allowed or has
+ * failed, or if a stop has been requested. */
+void process_restart(void);
+
 /* From now on a stop request is recorded and `notice` is written to stderr.  The notice includes
  * its newline and must stay valid until exit; NULL writes nothing. */
 void process_defer_stop(const char *notice);

@@ -94,6 +94,18 @@ double cgroup_memory_bytes(const char *root)
     return tightest_limit(root, "memory", memory_limit).value;
 }
 
+static double cpu_weight(const char *dir, bool is_v2)
+{
+    if (!is_v2)
+        return 0;
+    return read_number(dir, "cpu.idle", 0) > 0 ? 1 : read_number(dir, "cpu.weight", 0);
+}
+
+double cgroup_cpu_weight(const char *root)
+{
+    return tightest_limit(root, "cpu", cpu_weight).value;
+}
+
 /* One more than are left, because a full group must not look like one without a limit. */
 static double pids_left(const char *dir, bool is_v2)
 {

@@ -16,6 +16,9 @@ double cgroup_cpus(const char *root);
 /* The CPU time of all processes under that quota.  0: there is none, or the time is not counted. */
 double cgroup_cpu_seconds(const char *root);
 
+/* The lowest cpu.weight of cgroup v2, where the default is 100.  An idle group counts as 1. */
+double cgroup_cpu_weight(const char *root);
+
 /* The pids.max that leaves the fewest new threads, and in `used` the threads that it counts. */
 double cgroup_pids(const char *root, double *used);
 

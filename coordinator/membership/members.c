@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/membership/members.h>
 
+#include <cluster/proto/release.h>
 #include <cluster/util/text.h>
 
 #include <assert.h>
@@ -285,10 +286,11 @@ static enum member_news heard_join(struct members *members, struct member *membe
     member->threads = join.threads;
     text_format(member->name, sizeof member->name, "%s", join.name);
     if (input->head.first != MESSAGE_PROTOCOL) {
-        member_refuse(members, member,
-                      "version mismatch: install the same release of Gradwire on the node and the "
-                      "coordinator",
-                      true);
+        char text[BODY_TEXT_MAX];
+
+        release_mismatch((struct release){input->head.first, input->head.aux}, release_here(), text,
+                         sizeof text);
+        member_refuse(members, member, text, true);
         return MEMBER_NEWS_NONE;
     }
     if (!is_welcome(members, member))
