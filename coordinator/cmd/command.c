@@ -23,11 +23,20 @@ static bool is_known(const struct command *const *list, const char *option)
     return false;
 }
 
+static bool takes_shared(const struct args *args, const char *option)
+{
+    if (!args->job)
+        return command_shares(args->command, option);
+    if (strcmp(option, "--wait") == 0) /* for the other ranks, even if the job lacks it */
+        return true;
+    return command_shares(args->job, option) && config_choice(args->command->withheld, option) < 0;
+}
+
 /* Sets *unknown as in struct options. */
 static enum command_request read_options(struct args *args, char *const *words,
                                          const char **unknown, char why[COMMAND_WHY_MAX])
 {
-    const struct command *command = args->command;
+    const struct command *command = args->job ? args->job : args->command;
     bool help = false, standalone = false;
     struct option shared[] = {
         {"--help", .given = &help, .is_final = true},
@@ -40,6 +49,9 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"--nodes", .number = &args->nodes, .min = 1, .max = COORD_NODES_MAX,
          .given = &args->has_nodes},
         {"--standalone", .number = &args->standalone, .max = STANDALONE_MAX, .given = &standalone},
+        {"--hosts", .text = &args->hosts},
+        {"--hostfile", .text = &args->hostfile},
+        {"--remote-node", .text = &args->remote_node},
         {"--threads", .number = &args->threads, .min = 1, .max = ARGS_THREADS_MAX},
         {"--token-file", .text = &args->token_file},
         {"--impair", .text = &args->impair},
@@ -66,7 +78,7 @@ static enum command_request read_options(struct args *args, char *const *words,
     size_t kept = 0;
 
     for (size_t i = 0; shared[i].name; i++)
-        if (shared[i].is_final || command_shares(command, shared[i].name))
+        if (shared[i].is_final || takes_shared(args, shared[i].name))
             shared[kept++] = shared[i];
     shared[kept].name = NULL;
     const int err = options_read(&options, words, why);
@@ -78,15 +90,38 @@ static enum command_request read_options(struct args *args, char *const *words,
     return err < 0 ? COMMAND_INVALID : help ? COMMAND_HELP : COMMAND_RUN;
 }
 
+static int check_hosts(const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    const char *option = args->hosts ? "--hosts" : "--hostfile";
+
+    if (!args_have_hosts(args))
+        return args->remote_node
+                   ? command_misused("--remote-node", " needs --hosts or --hostfile", why)
+                   : 0;
+    if (args->hosts && args->hostfile)
+        return command_misused("--hosts and --hostfile", " cannot be used together", why);
+    if (args->where == WHERE_STANDALONE)
+        return command_misused(option,
+                               " and --standalone cannot be used together; to compute here too, "
+                               "add the host localhost",
+                               why);
+    if (args->port_fd != 0 || args->ready_fd != 0)
+        return command_misused(option, " cannot be used with --pool, --port-fd or --ready-fd", why);
+    if (args->token_file)
+        return command_misused(option, " makes a new key for each job; leave out --token-file",
+                               why);
+    return 0;
+}
+
 static int check(const struct args *args, char why[COMMAND_WHY_MAX])
 {
-    const struct command *command = args->command;
+    const struct command *command = args->job ? args->job : args->command;
     const bool is_standalone = args->where == WHERE_STANDALONE;
     char needs[OPTIONS_WHY_MAX];
 
     if (args->operands_count < command->operands.min) {
         text_format(needs, sizeof needs, " needs %s", command->operands.names);
-        return command_misused(command->name, needs, why);
+        return command_misused(args->command->name, needs, why);
     }
     if (args->operands_count > command->operands.max)
         return command_misused(args->operands[command->operands.max], ": unexpected argument", why);
@@ -110,7 +145,7 @@ static int check(const struct args *args, char why[COMMAND_WHY_MAX])
     if (is_standalone && args->standalone == 0 && args->token_file)
         return command_misused("--token-file needs nodes",
                                ": --standalone 0 does not use the network", why);
-    return 0;
+    return check_hosts(args, why);
 }
 
 /* `name` may be NULL. */
@@ -129,6 +164,24 @@ static const struct command *find(const struct command *const *list, const char 
     return NULL;
 }
 
+/* Whether `launch WORDS` begins with a command.  A configuration file may have the name of one, and
+ * is then followed only by the options of `launch` itself. */
+static bool names_job(const struct command *launch, char *const *words)
+{
+    struct stat status;
+
+    if (!words[0] || config_choice(launch->jobs, words[0]) < 0)
+        return false;
+    if (stat(words[0], &status) < 0 || !S_ISREG(status.st_mode))
+        return true;
+    for (words++; *words; words++) {
+        if (!command_shares(launch, *words))
+            return true;
+        words += strcmp(*words, "--json") != 0 && words[1]; /* the others have a value */
+    }
+    return false;
+}
+
 enum command_request command_read(struct args *args, const struct command *const *list,
                                   char *const *argv, char why[COMMAND_WHY_MAX])
 {
@@ -143,9 +196,20 @@ enum command_request command_read(struct args *args, const struct command *const
     args->command = find(list, name, why);
     if (!args->command)
         return COMMAND_INVALID;
-    const enum command_request request = read_options(args, argv + 2, &unknown, why);
+    const bool has_job = args->command->jobs && names_job(args->command, argv + 2);
+    if (args->command->jobs)
+        args->job = find(list, has_job ? argv[2] : "train", why);
+    const enum command_request request = read_options(args, argv + 2 + has_job, &unknown, why);
+    const bool has_late_job = args->job && !has_job && args->second &&
+                              config_choice(args->command->jobs, args->first) >= 0;
+    if (has_late_job) {
+        command_misused(args->first, ": must directly follow launch, before any option", why);
+        return COMMAND_INVALID;
+    }
     if (unknown && is_known(list, unknown)) {
         text_format(text, sizeof text, ": not an option of %s", name);
+        if (has_job)
+            text_append_word(text, sizeof text, argv[2]);
         command_misused(unknown, text, why);
     }
     return request == COMMAND_RUN && check(args, why) != 0 ? COMMAND_INVALID : request;

@@ -11,7 +11,7 @@
 
 #define CLUSTER_OPTIONS                                                                            \
     "--listen --tcp --nodes --standalone --threads --token-file --impair --trace --pcap "          \
-    "--port-fd --ready-fd --pool"
+    "--port-fd --ready-fd --pool --hosts --hostfile --remote-node"
 #define HTTP_OPTIONS "--http --http-token-file"
 
 enum { COMMAND_WHY_MAX = SETUP_WHY_MAX };
@@ -26,6 +26,9 @@ struct command {
     const char *shared;           /* the options of struct args that it takes, between spaces */
     const struct option *options; /* those that only it takes; NULL: none */
     const char *help;             /* its section of --help; NULL: none */
+    /* NULL, or the commands that it runs, between spaces.  Its first operand names one, by default
+     * `train`, whose operands and options it then takes, except for those in `withheld`. */
+    const char *jobs, *withheld;
     bool runs_job; /* its result is not what it prints, so a broken stdout is no failure */
     /* Returns the exit code.  Unless that is 0, a line left in `why` is printed. */
     int (*run)(struct args *args, char why[COMMAND_WHY_MAX]);

@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 /*
- * `launch RUN.json`, run by every rank of a job.  Each rank runs a gradwire-node.  Rank 0 also
- * coordinates: it resumes the run if its directory exists, and starts it otherwise.
+ * Runs a job together with its nodes.  With `launch`, every rank of a launcher runs a
+ * gradwire-node, and rank 0 also runs the job, which resumes any unfinished work.  With --hosts,
+ * this process is the launcher.
  */
-#include <coordinator/cmd/train.h>
+#include <coordinator/cmd/launch.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/launch/command_line.h>
 #include <coordinator/launch/dismiss.h>
 #include <coordinator/launch/launcher.h>
+#include <coordinator/launch/ssh_nodes.h>
 #include <coordinator/launch/standalone.h>
-#include <coordinator/store/summary.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -41,6 +42,11 @@ static bool is_loopback(const struct launcher *launcher)
     return strcmp(launcher->host, "127.0.0.1") == 0;
 }
 
+static bool trains(const struct args *args)
+{
+    return strcmp(args->job->name, "train") == 0;
+}
+
 /* Returns only on failure. */
 static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
 {
@@ -52,6 +58,13 @@ static int exec_node(const char *program, const struct args *args, const struct 
     text_format(name, sizeof name, "rank%u", launcher->rank);
     text_format(threads, sizeof threads, "%u", args->threads ? args->threads : cpus);
     text_format(wait, sizeof wait, "%u", args->has_wait ? args->wait_s : NODE_WAIT_S);
+    if (!trains(args) && (launcher->rank == 0 || launcher->local_ranks > 1)) {
+        /* Each process would otherwise plan to fill the memory with matrices. */
+        char count[WORD_MAX];
+
+        text_format(count, sizeof count, "%u", launcher->local_ranks);
+        setenv(MACHINE_LOCAL_NODES, count, 0);
+    }
     if (is_loopback(launcher)) {
         *next++ = "--bind";
         *next++ = launcher->host;
@@ -94,30 +107,38 @@ static void say_how_to_resume(const struct args *args)
     puts(line);
 }
 
-static int lead(struct args args, const struct launcher *launcher)
+static int lead(const struct args *typed, const struct launcher *launcher)
 {
     char dir[PATH_MAX], listen[WORD_MAX], why[COMMAND_WHY_MAX] = "";
-    uint64_t steps;
+    struct launch launch = {.restarts_alone = launcher->restarts_alone};
+    struct args args = *typed;
 
-    name_directory(args.first, launcher->job, dir);
     /* Not the host's name, which often resolves to 127.0.1.1 on the host itself. */
     text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->host : "",
                 launcher->port);
-    args.out = args.out ? args.out : dir;
-    args.resumes_out = true;
+    args.command = args.job;
+    args.launch = &launch;
     args.listen = listen;
     args.has_nodes = true;
     args.nodes = launcher->size;
-
-    const bool was_finished = run_is_finished(args.out, &steps);
-    const int code = train_or_resume(&args, why);
+    if (trains(&args)) {
+        name_directory(args.first, launcher->job, dir);
+        args.out = args.out ? args.out : dir;
+        args.resumes_out = true;
+    } else {
+        launch.local_nodes = launcher->local_ranks;
+        args.wait_s = args.has_wait ? args.wait_s : NODE_WAIT_S;
+        args.has_wait = true;
+    }
+    const int code = args.command->run(&args, why);
+    const bool will_return = code == EXIT_STOPPED || (code != EXIT_DONE && launch.restarts_alone);
 
     if (code != EXIT_DONE && why[0])
         command_fail(code, why); /* before the wait for the nodes */
-    if (code == EXIT_STOPPED && !args.json)
+    if (code == EXIT_STOPPED && trains(&args) && !args.json)
         say_how_to_resume(&args);
     fflush(stdout);
-    if (was_finished || code == EXIT_USAGE)
+    if (!launch.has_listened && !will_return)
         dismiss_nodes(&args, DISMISS_WAIT_S);
     return code;
 }
@@ -139,18 +160,39 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     node.pids[0] = fork_node(program, args, &launcher);
     if (node.pids[0] < 0)
         return cannot_start(program);
-    code = lead(*args, &launcher);
+    code = lead(args, &launcher);
     standalone_end(&node);
+    return code;
+}
+
+int launch_on_hosts(const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    struct launch launch = {.typed_nodes = args_nodes(args)};
+    struct args job = *args;
+    int code = ssh_nodes_open(&launch.ssh, args, why, COMMAND_WHY_MAX);
+
+    if (code == 0) {
+        job.launch = &launch;
+        job.nodes = args->has_nodes ? args->nodes : ssh_nodes_count(launch.ssh);
+        job.has_nodes = true;
+        code = job.command->run(&job, why);
+    }
+    ssh_nodes_close(launch.ssh);
     return code;
 }
 
 const struct command launch_command = {
     .name = "launch",
-    .summary = "  launch RUN.json      train or resume as one rank of srun, mpirun or torchrun\n",
+    .summary = "  launch COMMAND ...   run or resume train, matmul, nearest or serve as one rank\n"
+               "                       of srun, mpirun, torchrun or an indexed Kubernetes Job;\n"
+               "                       launch RUN.json is short for launch train RUN.json\n",
     .operands = {1, 1, "RUN.json"},
     .shared = "--set --threads --token-file --json --out --wait",
-    .help = "launch options (also --threads and --token-file):\n"
-            "  --out DIR            run directory (default runs/NAME-JOB)\n"
+    .jobs = "train matmul nearest serve",
+    .withheld = "--listen --tcp --nodes --standalone --hosts --hostfile --remote-node --pool "
+                "--port-fd --ready-fd --replay",
+    .help = "launch options (also --threads, --token-file and those of COMMAND):\n"
+            "  --out DIR            run directory of a training (default runs/NAME-JOB)\n"
             "  --wait SECONDS       time to wait for rank 0 (default 300)\n",
     .runs_job = true,
     .run = run,

@@ -2,7 +2,7 @@
 /* gradwire-coordinator: runs a command, or assembles --help from all of them. */
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
-#include <coordinator/cmd/command.h>
+#include <coordinator/cmd/launch.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/setup/image_loading.h>
 #include <nn/mapping.h>
@@ -24,7 +24,11 @@ static const char help_cluster[] =
     "  --tcp                also listen on that TCP port, for nodes with --tcp\n"
     "  --nodes N            wait for N nodes, 1 to 1024 (overrides cluster.nodes)\n"
     "  --standalone N       start N local nodes; 0 computes in this process\n"
-    "  --threads N          threads per local node, 1 to 256 (default: available\n"
+    "  --hosts A,B,C        start a node on each of these machines with ssh, for this\n"
+    "                       job only, with a new key and by default on a free port\n"
+    "  --hostfile FILE      the same for a file with a host on each line, as for MPI\n"
+    "  --remote-node PATH   gradwire-node on those hosts (default: search for it)\n"
+    "  --threads N          threads per started node, 1 to 256 (default: available\n"
     "                       CPUs divided by local nodes); also for eval\n"
     "  --token-file FILE    encrypt, and admit only nodes with this key (see keygen)\n"
     "  --impair SPEC        simulate a bad network link, e.g. loss=5%,delay=2ms or\n"
@@ -142,7 +146,8 @@ int main(int argc, char **argv)
     }
     if (image_loading_init(args.json, why) < 0)
         return command_fail(EXIT_USAGE, why);
-    const int code = args.command->run(&args, why);
+    const int code =
+        args_have_hosts(&args) ? launch_on_hosts(&args, why) : args.command->run(&args, why);
     if (code != EXIT_DONE && why[0])
         command_fail(code, why);
     return args.command->runs_job ? code : printed(code);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#include <coordinator/cmd/train.h>
+/* `train` and `resume`. */
+#include <coordinator/cmd/command.h>
 
 #include <cluster/util/json_writer.h>
 #include <cluster/util/text.h>
@@ -58,7 +59,7 @@ static int train(struct rerun *rerun, char why[COMMAND_WHY_MAX])
     return code;
 }
 
-int train_or_resume(struct args *args, char why[COMMAND_WHY_MAX])
+static int train_or_resume(struct args *args, char why[COMMAND_WHY_MAX])
 {
     struct rerun rerun;
     uint64_t steps;

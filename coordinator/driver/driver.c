@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/driver/join_command.h>
+#include <coordinator/launch/ssh_nodes.h>
 
 #include <errno.h>
 
@@ -18,6 +19,7 @@ struct lifecycle_config driver_lifecycle(struct remote_config *config,
         .nodes = config->in_process ? 1 : cluster->nodes,
         .min_nodes = config->in_process ? 1 : cluster->min_nodes,
         .wait_ns = cluster->wait_s * second_ns,
+        .is_restarted = config->launch && config->launch->restarts_alone,
         .in_process = config->in_process,
     };
 }
@@ -67,6 +69,24 @@ static void on_record(void *state, const void *bytes, uint64_t now_ns)
     driver->on_record(driver->context, &record, now_ns);
 }
 
+/* NULL: the job has no --hosts. */
+static struct ssh_nodes *hosts_of(const struct driver *driver)
+{
+    return driver->config->launch ? driver->config->launch->ssh : NULL;
+}
+
+static void watch_hosts(const struct driver *driver)
+{
+    struct ssh_nodes *hosts = hosts_of(driver);
+    struct event event;
+
+    if (!hosts)
+        return;
+    while (ssh_nodes_next_warning(hosts, driver->life, &event))
+        driver->on_event(driver->context, &event);
+    ssh_nodes_gather(hosts, driver->life);
+}
+
 static void on_turn(void *state, uint64_t now_ns)
 {
     const struct driver *driver = state;
@@ -75,6 +95,7 @@ static void on_turn(void *state, uint64_t now_ns)
 
     driver->on_turn(driver->context, now_ns);
     monitor_turn(driver->monitor, driver->life, now_ns);
+    watch_hosts(driver);
     while (standalone_lost(driver->nodes, name, why, sizeof why)) {
         event_format(&event, EVENT_PROCESS, "node=%s ended=\"%s\"", name, why);
         driver->on_event(driver->context, &event);
@@ -106,6 +127,19 @@ static void warn_of_open_port(const struct driver *driver)
     driver->on_event(driver->context, &event);
 }
 
+/* Federated data is on the nodes, and a group's members compute for themselves. */
+static void mention_standalone(const struct driver *driver)
+{
+    const struct remote_config *config = driver->config;
+    const struct lifecycle_config *job = &driver->life->config;
+
+    if (job->nodes == 0 || job->nodes_hold_work || config->launch || config->is_group ||
+        config->dataset)
+        return;
+    progress_say(driver->progress,
+                 "waiting for nodes; to compute on this machine without any, use --standalone 0");
+}
+
 int driver_open(struct driver *driver, char *why, size_t cap)
 {
     const struct host_client client = client_of(driver);
@@ -129,10 +163,19 @@ int driver_open(struct driver *driver, char *why, size_t cap)
             text_format(why, cap, "--ready-fd %d: %s", driver->config->ready_fd, strerror(errno));
             return EXIT_NOT_STARTED;
         }
+    } else if (hosts_of(driver)) {
+        if (ssh_nodes_start(hosts_of(driver), &local) < 0) {
+            text_format(why, cap, "cannot start the nodes: %s", strerror(errno));
+            return EXIT_NOT_STARTED;
+        }
+        text_format(text, sizeof text,
+                    "listening at %s, with a new key; starting the nodes with ssh", addr);
+        progress_say(driver->progress, text);
     } else if (driver->nodes->count == 0) {
         text_format(text, sizeof text, "listening at %s", addr);
         progress_say(driver->progress, text);
         join_command_print(driver->progress, driver->config, &local);
+        mention_standalone(driver);
     } else if (standalone_start(driver->nodes, local.port, driver->logs) < 0) {
         text_format(why, cap, "cannot start the local nodes: %s", strerror(errno));
         return EXIT_NOT_STARTED;
@@ -143,9 +186,11 @@ int driver_open(struct driver *driver, char *why, size_t cap)
 int driver_run(struct driver *driver, char *text)
 {
     const struct host_client client = client_of(driver);
+    const int code = driver->host ? host_run(driver->host, text)
+                                  : in_process_run(&driver->in_process, &client, text);
 
-    return driver->host ? host_run(driver->host, text)
-                        : in_process_run(&driver->in_process, &client, text);
+    watch_hosts(driver);
+    return code;
 }
 
 struct rdt_stats driver_stats(const struct driver *driver)

@@ -438,6 +438,7 @@ void lifecycle_step(void *state, const struct input *input, uint64_t now_ns, str
     dispatch(life, input);
     if (now_ns >= life->tick_ns)
         tick(life);
+    start_if_gathered(life); /* the owner may have lowered config.nodes */
     check_quorum(life);
     if (has_started(life))
         life->type->advance(life->job);
@@ -476,8 +477,10 @@ void lifecycle_release(struct lifecycle *life, bool dismisses)
     life->tick_ns = life->members.now; /* the next step may exit */
     actions_event(life->members.out, EVENT_END, "code=%d step=%" PRIu64 " reason=\"%s\"",
                   (int)life->code, life->step, life->text);
-    const uint64_t flush_ns =
-        dismisses ? members_goodbye(&life->members, (int)life->code, goodbye_ns) : goodbye_ns;
+    const bool has_successor = life->config.is_restarted && life->code != EXIT_DONE;
+    const uint64_t flush_ns = dismisses && !has_successor
+                                  ? members_goodbye(&life->members, (int)life->code, goodbye_ns)
+                                  : goodbye_ns;
 
     life->until_ns = life->members.now + flush_ns + goodbye_ns;
 }

@@ -54,10 +54,11 @@ struct job_type {
 
 struct lifecycle_config {
     struct members_config members;
-    uint32_t nodes;       /* to wait for before the start; 1 ... COORD_NODES_MAX */
+    uint32_t nodes;       /* to wait for before the start; 1 ... COORD_NODES_MAX; may change */
     uint32_t min_nodes;   /* to continue with; 0 is 1 */
     uint64_t wait_ns;     /* for nodes to join, or to return */
     bool nodes_hold_work; /* if the job does not start, leave them waiting for another attempt */
+    bool is_restarted;    /* after any failure or stop, so the nodes are left waiting then too */
     bool defers_goodbye;  /* a job that has started ends only with lifecycle_release */
     bool needs_no_nodes;  /* the job goes on without any, and `nodes` may be 0 */
     bool in_process;      /* the only node is this process, and is not reported as one */

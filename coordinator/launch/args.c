@@ -10,11 +10,23 @@ uint32_t args_nodes(const struct args *args)
     return args->has_nodes ? args->nodes : 0;
 }
 
+bool args_have_hosts(const struct args *args)
+{
+    return args->hosts || args->hostfile;
+}
+
+bool args_own_nodes(const struct args *args)
+{
+    return args->where == WHERE_STANDALONE || args_have_hosts(args);
+}
+
 struct machine_limits args_machine(const struct args *args)
 {
     struct machine_limits machine = machine_here();
 
     machine.local_nodes = args->where == WHERE_STANDALONE ? args->standalone : args->pool != NULL;
+    if (args->launch)
+        machine.local_nodes = args->launch->local_nodes;
     return machine;
 }
 

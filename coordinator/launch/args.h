@@ -14,14 +14,25 @@ enum { ARGS_SETS_MAX = 64, ARGS_OPERANDS_MAX = 16, ARGS_THREADS_MAX = 256 };
 
 enum where { WHERE_LISTEN, WHERE_STANDALONE };
 
+/* A job whose nodes are started for it, by `launch` or through --hosts. */
+struct launch {
+    struct ssh_nodes *ssh; /* NULL: they are the ranks of a launcher */
+    uint32_t typed_nodes;  /* --nodes beside --hosts; 0: none */
+    uint32_t local_nodes;  /* that share this machine's memory; 0: not counted */
+    bool restarts_alone;   /* as in struct launcher */
+    bool has_listened;     /* set by the job */
+};
+
 struct args {
     const char *program; /* as it was called */
     const struct command *command;
-    bool resumes;           /* the run in the directory `first` */
-    bool is_rerun;          /* it resumes, although the command was `train` or `launch` */
-    bool has_default_scale; /* the repeated command names no data.normalize.scale */
-    bool may_start_anew;    /* a new run follows if that one cannot be opened */
-    bool resumes_out;       /* --resume */
+    const struct command *job; /* the command that `launch` runs */
+    struct launch *launch;     /* NULL: none */
+    bool resumes;              /* the run in the directory `first` */
+    bool is_rerun;             /* it resumes, although the command was `train` or `launch` */
+    bool has_default_scale;    /* the repeated command names no data.normalize.scale */
+    bool may_start_anew;       /* a new run follows if that one cannot be opened */
+    bool resumes_out;          /* --resume */
     const char *operands[ARGS_OPERANDS_MAX];
     size_t operands_count;
     const char *first;  /* RUN.json, MODEL, DIR_A, A.npy or DIR */
@@ -29,6 +40,7 @@ struct args {
     enum where where;
     const char *listen;  /* ADDR:PORT */
     uint32_t standalone; /* nodes to start; 0: everything in process */
+    const char *hosts, *hostfile, *remote_node;
     bool has_nodes;
     uint32_t nodes;
     uint32_t threads; /* 0: cores divided by local nodes */
@@ -52,6 +64,11 @@ struct args {
 
 /* The number of nodes by --nodes or --standalone; 0: the configuration decides. */
 uint32_t args_nodes(const struct args *args);
+
+bool args_have_hosts(const struct args *args);
+
+/* Whether the nodes end with this process, so that they hold no state for a later one. */
+bool args_own_nodes(const struct args *args);
 
 /* This machine, with the nodes of --standalone. */
 struct machine_limits args_machine(const struct args *args);

@@ -16,6 +16,18 @@ static void append_shared_options(const struct args *args, char *out, size_t cap
         text_append(out, cap, " --threads %u", args->threads);
     if (args->json)
         text_append_word(out, cap, "--json");
+    text_append_option(out, cap, "--impair", args->impair);
+    text_append_option(out, cap, "--http", args->http);
+    text_append_option(out, cap, "--http-token-file", args->http_token_file);
+}
+
+static void append_hosts(const struct args *args, char *out, size_t cap)
+{
+    text_append_option(out, cap, "--hosts", args->hosts);
+    text_append_option(out, cap, "--hostfile", args->hostfile);
+    text_append_option(out, cap, "--remote-node", args->remote_node);
+    if (args->launch->typed_nodes > 0)
+        text_append(out, cap, " --nodes %u", args->launch->typed_nodes);
 }
 
 void command_line_append_resume(const struct args *args, const char *dir, char *out, size_t cap)
@@ -27,14 +39,13 @@ void command_line_append_resume(const struct args *args, const char *dir, char *
     text_append_option(out, cap, "--listen", args->pool ? NULL : args->listen);
     if (args->where == WHERE_STANDALONE)
         text_append(out, cap, " --standalone %u", args->standalone);
+    else if (args_have_hosts(args))
+        append_hosts(args, out, cap);
     else if (args->has_nodes)
         text_append(out, cap, " --nodes %u", args->nodes);
     if (args->tcp)
         text_append_word(out, cap, "--tcp");
     append_shared_options(args, out, cap);
-    text_append_option(out, cap, "--impair", args->impair);
-    text_append_option(out, cap, "--http", args->http);
-    text_append_option(out, cap, "--http-token-file", args->http_token_file);
     /* The settings of a new run are in its config.json, but those of `resume` are not stored. */
     if (args->resumes)
         append_settings(args, out, cap);

@@ -124,6 +124,8 @@ static const struct kind {
     {"PMI_RANK", "PMI_SIZE", place_pmi},
     /* Not SLURM_NTASKS: a batch script has that and SLURM_PROCID even without srun. */
     {"SLURM_PROCID", "SLURM_STEP_NUM_TASKS", place_srun},
+    /* An indexed Job of Kubernetes sets only the rank, and its manifest sets the rest. */
+    {"JOB_COMPLETION_INDEX", "WORLD_SIZE", place_torchrun},
 };
 
 static const struct kind *find_kind(void)
@@ -191,7 +193,13 @@ int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX])
     const struct kind *kind = find_kind();
     const uint32_t available = cpus_available();
     struct placement place = {.local_ranks = 1, .local_cpus = available};
+    const bool is_in_pod = variable("JOB_COMPLETION_INDEX")[0];
 
+    if (!kind && is_in_pod) {
+        text_format(why, LAUNCHER_WHY_MAX,
+                    "WORLD_SIZE is not set: expected the number of completions of this Job");
+        return -1;
+    }
     if (!kind) {
         text_format(why, LAUNCHER_WHY_MAX,
                     "launch found no rank in the environment: start it with srun, mpirun or "
@@ -203,6 +211,8 @@ int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX])
         read_number(kind->rank, 0, launcher->size - 1, &launcher->rank, why) < 0 ||
         kind->place(&place, launcher->size, why) < 0)
         return -1;
+    launcher->local_ranks = place.local_ranks;
+    launcher->restarts_alone = is_in_pod && !variable("TORCHELASTIC_RUN_ID")[0];
     launcher->cpus =
         place.local_cpus > place.local_ranks ? place.local_cpus / place.local_ranks : 1;
     if (launcher->cpus > available)

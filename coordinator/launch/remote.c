@@ -4,6 +4,8 @@
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
 #include <cluster/util/text.h>
+#include <coordinator/launch/port_holder.h>
+#include <coordinator/launch/ssh_nodes.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -14,6 +16,7 @@
 #include <sys/utsname.h>
 
 static const char default_listen[] = "[::]:7171";
+static const char any_port[] = "[::]:0"; /* for --hosts, so that several jobs can run at once */
 
 enum { CONNECTIONS_MIN = 80, ADDRESS_SPACE_EACH = 16 << 20 };
 
@@ -57,7 +60,8 @@ int remote_config_fini(struct remote_config *config, int code, char *why, size_t
 
 int remote_config(struct remote_config *config, const struct args *args, char *why, size_t cap)
 {
-    const char *listen = args->listen ? args->listen : default_listen;
+    const char *usual = args_have_hosts(args) ? any_port : default_listen;
+    const char *listen = args->listen ? args->listen : usual;
     int err;
 
     memset(config, 0, sizeof *config);
@@ -66,6 +70,7 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
         return EXIT_NOT_STARTED;
     }
     config->run_id |= 1;
+    config->launch = args->launch;
     config->tcp = args->tcp;
     config->port_fd = (int)args->port_fd;
     config->ready_fd = (int)args->ready_fd;
@@ -92,6 +97,10 @@ int remote_config(struct remote_config *config, const struct args *args, char *w
 
         if (code != 0)
             return code;
+    }
+    if (args->launch && args->launch->ssh) {
+        memcpy(config->key, ssh_nodes_key(args->launch->ssh), sizeof config->key);
+        config->has_token = true;
     }
     if (recorder_open(&config->recorder, args->trace, args->pcap, why, cap) < 0)
         return EXIT_NOT_STARTED;
@@ -155,6 +164,10 @@ int remote_listen(struct host **out, const struct remote_config *config,
     if (config->has_token)
         derive_reset_key(config, reset_key);
     err = host_open(out, &host_config, client);
+    if (err == RDT_ESYS && errno == EADDRINUSE)
+        port_holder_append(&config->bind, why, cap);
+    if (err == 0 && config->launch)
+        config->launch->has_listened = true;
     rdt_wipe(reset_key, sizeof reset_key);
     return err;
 }

@@ -18,6 +18,7 @@ struct remote_config {
     const char *program, *token_file; /* as in struct args, for the join command */
     const char *dataset;              /* that federated nodes must offer; NULL: none */
     bool is_group;                    /* its members are the user's own programs */
+    struct launch *launch;            /* as in struct args */
     bool tcp;
     int port_fd;  /* as in struct host_config */
     int ready_fd; /* unless 0, it gets the job's directory and a zero byte once nodes can join */

@@ -20,7 +20,7 @@ static void append_resume(struct rerun *rerun, const char *dir, const struct sto
                           const char *advice)
 {
     const bool nodes_may_hold_state =
-        run->state == STORED_RUN_CRASHED && rerun->typed->where != WHERE_STANDALONE;
+        run->state == STORED_RUN_CRASHED && !args_own_nodes(rerun->typed);
 
     if (run->state == STORED_RUN_LIVE || run->state == STORED_RUN_FINISHED)
         return;
@@ -187,8 +187,7 @@ int rerun_plan(struct rerun *rerun, const struct args *typed)
 
 static void announce_resumption(struct session *session)
 {
-    const bool nodes_keep_state =
-        session->args->where != WHERE_STANDALONE && !session->setup.is_federated;
+    const bool nodes_keep_state = !args_own_nodes(session->args) && !session->setup.is_federated;
     char text[RUNDIR_WHY_MAX];
 
     text_format(text, sizeof text, "continuing the unfinished run in %s", session->dir.path);

@@ -104,7 +104,7 @@ static bool may_lack_checkpoint(const struct session *session)
     char path[PATH_BYTES];
 
     text_format(path, sizeof path, "%s/model.safetensors", session->dir.path);
-    return (args->where != WHERE_STANDALONE || args->is_rerun) && access(path, F_OK) < 0 &&
+    return (!args_own_nodes(args) || args->is_rerun) && access(path, F_OK) < 0 &&
            rundir_began_with(session->dir.stable_path, " run config=");
 }
 
@@ -235,10 +235,9 @@ static int trim_log(struct session *session)
     struct session_start *start = &session->start;
     char hash[COMMIT_HASH_TEXT];
 
-    start->log = rundir_read_log(&session->dir, session->args->where == WHERE_STANDALONE ||
-                                                        session->setup.is_federated
-                                                    ? start->step
-                                                    : UINT64_MAX);
+    start->log = rundir_read_log(
+        &session->dir,
+        args_own_nodes(session->args) || session->setup.is_federated ? start->step : UINT64_MAX);
     const struct rundir_log saved = rundir_read_log(&session->dir, start->step);
 
     start->unsaved_seconds = start->log.seconds - saved.seconds;

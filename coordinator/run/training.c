@@ -344,8 +344,7 @@ static int start(struct training *training, struct remote_config *config, struct
     training->life->config.constants_len = nn_model_constants(setup->model) * sizeof(float);
     training->ending.session = session;
     training->ending.life = training->life;
-    training->ending.nodes_can_keep_state =
-        training->coord && session->args->where != WHERE_STANDALONE;
+    training->ending.nodes_can_keep_state = training->coord && !args_own_nodes(session->args);
     training->driver = (struct driver){.life = training->life,
                                        .config = config,
                                        .nodes = nodes,

@@ -79,7 +79,10 @@ def launcher_name() -> str:
     if _are_set("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"):
         return "Open MPI's mpirun"
     is_pmi_of_srun = _are_set("SLURM_STEP_NUM_TASKS") and not _are_set("MPI_LOCALNRANKS")
-    return "MPICH's mpirun" if _are_set("PMI_RANK", "PMI_SIZE") and not is_pmi_of_srun else _SRUN
+    if _are_set("PMI_RANK", "PMI_SIZE") and not is_pmi_of_srun:
+        return "MPICH's mpirun"
+    is_pod = _are_set("JOB_COMPLETION_INDEX") and not _are_set("SLURM_STEP_NUM_TASKS")
+    return "an indexed Job of Kubernetes" if is_pod else _SRUN
 
 
 def find_launcher(scratch: Path) -> dict[str, Any] | None:

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: MIT */
+#include <coordinator/launch/ssh_dialogue.h>
+
+#include <cluster/proto/release.h>
+#include <cluster/util/text.h>
+#include <coordinator/launch/args.h>
+#include <rdt/key.h>
+
+#include <assert.h>
+#include <string.h>
+#include <sys/wait.h>
+
+enum {
+    NODE_WAIT_S = 300, /* if the coordinator's machine vanishes, sshd may not notice for hours */
+    EXIT_SSH_FAILED = 255,
+};
+
+/* The script stands in single quotes.  All shells agree on those as long as it has no single quote,
+ * backslash, exclamation mark or newline. */
+static const char script_start[] =
+    "exec >&2; echo; echo \"gradwire-login $SSH_CONNECTION\"; IFS= read -r node || exit; ";
+
+/* A command from ssh lacks the directories that the user's profile adds to PATH. */
+static const char script_search[] =
+    "[ -x \"$node\" ] || "
+    "node=$(PATH=\"$PATH:$HOME/.local/bin:/usr/local/bin\"; command -v gradwire-node) || "
+    "node=$(echo \"echo; printenv PATH\" | \"$SHELL\" -l 2>/dev/null | "
+    "while IFS= read -r PATH; do command -v gradwire-node && break; done); "
+    "[ -x \"$node\" ] || { "
+    "echo \"gradwire-node not found; install it there, or give its path with --remote-node\"; "
+    "exit 127; }; ";
+
+void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *host,
+                          char out[SSH_COMMAND_MAX])
+{
+    const uint32_t slots = host->slots < ARGS_THREADS_MAX ? host->slots : ARGS_THREADS_MAX;
+
+    assert(body_name_ok(host->name));
+    text_format(
+        out, SSH_COMMAND_MAX,
+        "exec /bin/sh -c '%s%s\"$node\" --version && exec \"$node\" --join - --name %s --wait %d",
+        script_start, job->may_search ? script_search : "", host->name, NODE_WAIT_S);
+    if (job->threads > 0 || host->has_slots)
+        text_append(out, SSH_COMMAND_MAX, " --threads %u", job->threads > 0 ? job->threads : slots);
+    text_append(out, SSH_COMMAND_MAX, "%s'", job->tcp ? " --tcp" : "");
+}
+
+/* NULL: the line does not begin with it. */
+static const char *after(const char *prefix, const char *line)
+{
+    return strncmp(line, prefix, strlen(prefix)) == 0 ? line + strlen(prefix) : NULL;
+}
+
+static void on_login(struct ssh_dialogue *dialogue, const char *connection, uint16_t port)
+{
+    const size_t len = strcspn(connection, " ");
+    char text[RDT_ADDR_TEXT_MAX];
+
+    *dialogue = (struct ssh_dialogue){.phase = SSH_LOGGED_IN};
+    text_format(text, sizeof text, memchr(connection, ':', len) ? "[%.*s]:%u" : "%.*s:%u", (int)len,
+                connection, port);
+    if (len == 0 || rdt_addr_parse(&dialogue->client, text) < 0 || dialogue->client.port != port)
+        dialogue->client = rdt_addr_v4(127, 0, 0, 1, port);
+}
+
+/* If ssh came from an address of ours, that path is known to work.  Any other address belongs to a
+ * jump host or a NAT, and is the last resort. */
+static void invite(const struct ssh_job *job, const struct rdt_addr *client, char *line)
+{
+    struct invitation invitation = {.count = 0};
+    bool is_ours = false;
+
+    for (uint32_t i = 0; i < job->addresses.count; i++)
+        is_ours = is_ours || rdt_addr_equal(client, &job->addresses.list[i]);
+    if (is_ours)
+        invitation.addrs[invitation.count++] = *client;
+    for (uint32_t i = 0; i < job->addresses.count; i++)
+        if (!rdt_addr_equal(client, &job->addresses.list[i]))
+            invitation.addrs[invitation.count++] = job->addresses.list[i];
+    if (!is_ours)
+        invitation.addrs[invitation.count++] = *client;
+    memcpy(invitation.key, job->key, sizeof invitation.key);
+    invitation_encode(&invitation, line);
+    rdt_wipe(&invitation, sizeof invitation);
+}
+
+static void on_log(struct ssh_dialogue *dialogue, const char *line, struct ssh_reaction *out)
+{
+    const char *own = after("gradwire-node: ", line), *text = own ? own : line;
+    const char *warning = after("warning: ", text), *silent = after("no response from ", text);
+
+    if (warning) {
+        text_format(out->warning, sizeof out->warning, "%s", warning);
+    } else if (silent) {
+        text_format(out->warning, sizeof out->warning,
+                    "its node gets no response from %.*s; allow that UDP port on this machine, or "
+                    "choose an open one with --listen :PORT",
+                    (int)strcspn(silent, ";"), silent);
+    } else if (own) {
+        text_format(dialogue->error, sizeof dialogue->error, "%s", own);
+    }
+}
+
+/* Behind a jump host, ssh follows the cause of a failure with these. */
+static bool is_consequence(const char *line)
+{
+    return after("kex_exchange_identification: ", line) || after("stdio forwarding failed", line) ||
+           after("Connection closed by UNKNOWN", line);
+}
+
+void ssh_dialogue_on_line(struct ssh_dialogue *dialogue, const struct ssh_job *job,
+                          const char *line, struct ssh_reaction *out)
+{
+    const char *connection = after("gradwire-login ", line);
+    const char *version = after("gradwire-node ", line);
+    const bool is_version = version && version[0] >= '0' && version[0] <= '9';
+
+    out->answer[0] = out->warning[0] = '\0';
+    if (dialogue->phase == SSH_RUNNING) {
+        on_log(dialogue, line, out);
+    } else if (dialogue->phase == SSH_CONNECTING && connection) {
+        on_login(dialogue, connection, job->port);
+        text_format(out->answer, sizeof out->answer, "%s", job->program);
+    } else if (dialogue->phase == SSH_LOGGED_IN && is_version) {
+        dialogue->phase = SSH_RUNNING;
+        dialogue->error[0] = '\0';
+        text_format(dialogue->version, sizeof dialogue->version, "%s", version);
+        invite(job, &dialogue->client, out->answer);
+    } else if (line[0] && !(dialogue->error[0] && is_consequence(line))) {
+        text_format(dialogue->error, sizeof dialogue->error, "%s", line);
+        dialogue->needs_terminal =
+            dialogue->phase == SSH_CONNECTING &&
+            (strstr(line, "Permission denied (") || after("Host key verification failed", line));
+    }
+}
+
+void ssh_dialogue_explain(const struct ssh_dialogue *dialogue, int status, char out[SSH_TEXT_MAX])
+{
+    const bool has_run = dialogue->phase == SSH_RUNNING;
+    const bool is_other_release = has_run && strcmp(dialogue->version, release_name_here()) != 0;
+
+    /* A node that understands its options is refused by the coordinator, with both versions. */
+    if (is_other_release && after("--", dialogue->error)) {
+        text_format(out, SSH_TEXT_MAX,
+                    "version mismatch: the node has %s and the coordinator has %s; install the "
+                    "same release on both",
+                    dialogue->version, release_name_here());
+    } else if (dialogue->error[0]) {
+        text_format(out, SSH_TEXT_MAX, "%s", dialogue->error);
+    } else if (WIFSIGNALED(status)) {
+        text_format(out, SSH_TEXT_MAX, "killed by signal %d", WTERMSIG(status));
+    } else if (has_run && WEXITSTATUS(status) == EXIT_SSH_FAILED) {
+        text_format(out, SSH_TEXT_MAX, "the node was killed, or ssh has lost its connection");
+    } else {
+        text_format(out, SSH_TEXT_MAX, "%s exited with code %d",
+                    has_run ? "the node" : "no node started, and ssh", WEXITSTATUS(status));
+    }
+}

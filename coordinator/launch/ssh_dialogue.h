@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef COORDINATOR_LAUNCH_SSH_DIALOGUE_H
+#define COORDINATOR_LAUNCH_SSH_DIALOGUE_H
+
+/*
+ * What passes through one ssh to start a node.  It does no I/O.
+ *
+ *     the host's stderr                       its stdin
+ *     banners, and the messages of ssh
+ *     gradwire-login CLIENT_ADDRESS ...       the path of the node
+ *     gradwire-node VERSION                   the invitation, with the key
+ *     the node's log
+ *
+ * Nothing is sent before it is asked for, so a shell that does not run our command never sees the
+ * key.
+ */
+
+#include <cluster/proto/invitation.h>
+#include <coordinator/launch/host_list.h>
+
+#include <limits.h>
+
+enum { SSH_COMMAND_MAX = 1024, SSH_TEXT_MAX = 256, SSH_VERSION_MAX = 24 };
+
+/* What is the same for all hosts. */
+struct ssh_job {
+    char program[PATH_MAX];
+    bool may_search;  /* for the node, on a host that lacks that path */
+    uint32_t threads; /* 0: the host's slots, or all its CPUs */
+    bool tcp;
+    uint8_t key[RDT_KEY_BYTES];
+    uint16_t port;
+    struct addresses addresses; /* of the coordinator; may be empty */
+};
+
+/* It starts zeroed. */
+struct ssh_dialogue {
+    enum { SSH_CONNECTING, SSH_LOGGED_IN, SSH_RUNNING } phase;
+    struct rdt_addr client; /* this machine as the host sees it, or else loopback */
+    char version[SSH_VERSION_MAX];
+    char error[SSH_TEXT_MAX]; /* the line that best explains a failure */
+    bool needs_terminal;      /* a password or a confirmation may help */
+};
+
+/* Either may be empty. */
+struct ssh_reaction {
+    char answer[PATH_MAX];      /* a line for the host, without its newline; secret */
+    char warning[SSH_TEXT_MAX]; /* for the user */
+};
+
+/* The command for the host's login shell, which may also be csh or fish. */
+void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *host,
+                          char out[SSH_COMMAND_MAX]);
+
+void ssh_dialogue_on_line(struct ssh_dialogue *dialogue, const struct ssh_job *job,
+                          const char *line, struct ssh_reaction *out);
+
+/* Why the node is not running, after ssh has ended with this status of waitpid. */
+void ssh_dialogue_explain(const struct ssh_dialogue *dialogue, int status, char out[SSH_TEXT_MAX]);
+
+#endif
