@@ -72,8 +72,8 @@ static void compare_with_local(struct matmul *matmul)
 
     if (local_s >= load->seconds)
         return;
-    text_format(text, sizeof text, "computing locally would take about %.4g s (use --standalone 0)",
-                local_s);
+    text_format(text, sizeof text, "computing locally would take about %.4g s (%s)", local_s,
+                matmul->args->pool ? "leave out --pool" : "use --standalone 0");
     /* With order n, sending A and B takes 2 n^2 * 4 / link, and computing here 2 n^3 / speed.  In
      * float64 both take twice as long. */
     if (shape_op_of(block)->has_slices && load->seconds >= explained_s && load->link_rate > 0 &&

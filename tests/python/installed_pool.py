@@ -34,7 +34,7 @@ if __name__ == "__main__" and sys.argv[1:]:  # The imports below need the packag
 
 import numpy as np  # noqa: E402
 from builtin_case import MATMUL, NEAREST, BuiltinCase  # noqa: E402
-from join_case import LIMIT_S, wait_until  # noqa: E402
+from join_case import LIMIT_S  # noqa: E402
 from test_join_network import NAT, Machine  # noqa: E402
 from test_join_ssh import NO_UDP  # noqa: E402
 
@@ -103,8 +103,7 @@ class PoolTest(BuiltinCase):
         script = self.queued("run", *ALL, "--use-all-nodes", "--include", "a.npy", "script.py")
         joiners = {name: self.join(name, ticket) for name in ("plain", "hidden", "no-udp")}
 
-        training.wait_for("4/4 nodes joined")
-        wait_until(lambda: (self.home / "pooled/run.jsonl").stat().st_size, training.log)
+        training.wait_for("epoch 2/")
         processes = self.processes("plain")
         for number in (signal.SIGSTOP, signal.SIGKILL):  # None may react to the end of the others.
             for process in processes:

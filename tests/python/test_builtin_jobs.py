@@ -29,6 +29,9 @@ from gradwire._native import program
 from gradwire.cli import _pool_job
 from join_case import LIMIT_S, LISTEN, LOOPBACK, wait_until
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
+import manual  # noqa: E402
+
 POOL = ("--pool", "lab", *LOOPBACK, "--threads", 1)
 PATIENT = ("--wait", LIMIT_S)
 WAITS = "waiting for the pool's next run"
@@ -134,6 +137,31 @@ class QueueTest(PoolCase):
 
 
 class FaultTest(PoolCase):
+    def test_the_commands_of_the_readme_and_the_guide(self):
+        np.save(self.home / "rows.npy", np.load(self.home / "a.npy"))
+        np.save(self.home / "b.npy", np.load(self.home / "b.npy").T)
+        self.start("host", *manual.command("README", "gradwire train", {r"examples/\S+": "run.json"})[1:]).expect(0)
+        self.start("host", *manual.command("README", "gradwire matmul")[1:]).expect(0)
+        (self.home / "c.npy").unlink()
+        search = manual.command("pools", "gradwire nearest")
+        self.assertEqual(manual.command("README", "gradwire nearest"), search)
+        first = self.start("host", *search[1:], *LOOPBACK)
+        first.expect(0)
+        self.start("a", *manual.command("pools", "gradwire join", {r"gw1\S+": first.ticket()})[1:])
+        self.start("host", *manual.command("pools", "gradwire matmul")[1:], "--nodes", 2, *PATIENT).expect(0)
+        self.check_product()
+
+    def test_join_passes_idle_priority_to_its_node(self):
+        service = self.start("host", "serve", *POOL)
+        self.stay(service.ticket(), "--idle")
+
+        def has_idle_thread():
+            with contextlib.suppress(OSError):  # A process has just ended.
+                threads = [thread for process in self.processes("a") for thread in os.listdir(f"/proc/{process}/task")]
+                return os.SCHED_IDLE in [os.sched_getscheduler(int(thread)) for thread in threads]
+
+        wait_until(has_idle_thread, service.log)
+
     def test_killed_jobs_give_up_their_turns(self):
         self.write({"t.py": "import os; print('found', os.path.exists('c.npy'))"})
         with try_lock(self.home / ".local/state/gradwire/pools/lab"):
@@ -181,9 +209,8 @@ class FaultTest(PoolCase):
         endless = ("--set", "train.epochs=1000000", "--set", f"cluster.wait_s={LIMIT_S}", "--impair", "delay=20ms")
         training = self.start("host", "train", "run.json", *POOL, "--nodes", 2, *endless)
         joiner = self.stay(training.ticket())
-        wait_until(lambda: any(path.stat().st_size for path in self.home.glob("runs/*/run.jsonl")), training.log)
-        node = training.wait_for(r"joined node=(\S+)")[1]
-        self.start("host", "status").expect(0, f"\n{node}")
+        training.wait_for("epoch 2/")
+        self.start("host", "status").wait_for(r"(?s): running.*\n\S+-\d+ +active")
         training.process.send_signal(signal.SIGINT)
         training.expect(4)
         words = shlex.split(training.wait_for(r"gradwire (resume .*--pool lab.*)")[1])
@@ -197,9 +224,9 @@ class FaultTest(PoolCase):
 
     def test_a_service_uses_a_machine_over_tcp_until_that_is_drained(self):
         service = self.start("host", "serve", *POOL, "--nodes", 2, "--distribute", *PATIENT)
-        joiner = self.stay(service.ticket(), "--tcp", "--memory", "1G")
+        joiner = self.stay(service.ticket(), "--tcp", "--memory", "1G", "--data", self.home)
         service.wait_for("ready nodes=2")
-        with Cluster.connect(self.home / "gradwire.sock") as cluster:
+        with Cluster(self.home / "gradwire.sock") as cluster:
             product = cluster.matmul(np.load(self.home / "a.npy"), np.load(self.home / "b.npy").T)
         np.testing.assert_array_equal(product, self.product)
         names = re.findall(r"joined node=(\S+)", service.log())
