@@ -23,8 +23,9 @@ static const uint64_t deadline_margin_ns = 1000000000; /* covers the time betwee
 struct ssh_nodes {
     struct host_list list;
     struct ssh_job job;
-    uint32_t required; /* by --nodes; 0: whichever hosts work */
-    pid_t runner;      /* 0: none, and `fd` is unused */
+    uint32_t required;  /* by --nodes; 0: whichever hosts work */
+    const char *advice; /* for when too many hosts fail */
+    pid_t runner;       /* 0: none, and `fd` is unused */
     int fd;
 
     enum ssh_state states[HOST_LIST_MAX];
@@ -36,6 +37,11 @@ struct ssh_nodes {
     uint32_t warnings_count;
 };
 
+static const char *file_advice(const struct args *args)
+{
+    return args->hosts && access(args->hosts, F_OK) == 0 ? "; for a file, use --hostfile" : "";
+}
+
 static bool read_hosts(struct host_list *list, const struct args *args, char *why, size_t cap)
 {
     char reason[HOST_LIST_WHY_MAX];
@@ -43,8 +49,7 @@ static bool read_hosts(struct host_list *list, const struct args *args, char *wh
     if (args->hosts) {
         if (host_list_add_names(list, args->hosts, reason))
             return true;
-        text_format(why, cap, "--hosts: %s%s", reason,
-                    access(args->hosts, F_OK) == 0 ? "; for a file, use --hostfile" : "");
+        text_format(why, cap, "--hosts: %s%s", reason, file_advice(args));
         return false;
     }
     FILE *file = fopen(args->hostfile, "re");
@@ -115,6 +120,7 @@ int ssh_nodes_open(struct ssh_nodes **out, const struct args *args, char *why, s
         return EXIT_USAGE;
     }
     nodes->job.threads = args->threads;
+    nodes->advice = file_advice(args);
     nodes->job.tcp = args->tcp;
     if (getrandom(nodes->job.key, RDT_KEY_BYTES, 0) == RDT_KEY_BYTES && fork_runner(nodes))
         return 0;
@@ -225,8 +231,9 @@ void ssh_nodes_gather(struct ssh_nodes *nodes, struct lifecycle *life)
     if (life->phase != LIFECYCLE_GATHER)
         return;
     if (remaining < needed) {
-        text_format(text, sizeof text, "%u of %u hosts have failed, and the job needs at least %u",
-                    nodes->list.count - remaining, nodes->list.count, needed);
+        text_format(text, sizeof text,
+                    "%u of %u hosts have failed, and the job needs at least %u%s",
+                    nodes->list.count - remaining, nodes->list.count, needed, nodes->advice);
         lifecycle_fail(life, EXIT_NOT_STARTED, text);
         return;
     }

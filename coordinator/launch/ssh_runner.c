@@ -84,6 +84,10 @@ static _Noreturn void exec_ssh(const struct runner *runner, uint32_t idx, int fd
         setsid();
     ssh_dialogue_command(runner->job, host, command);
     if (strcmp(host->destination, "localhost") == 0) {
+        const char *home = getenv("HOME");
+
+        if (home && chdir(home) < 0)
+            errno = 0; /* sshd also goes on without it */
         unsetenv("SSH_CONNECTION");
         execl("/bin/sh", "sh", "-c", command, (char *)NULL);
     } else {

@@ -62,6 +62,17 @@ START_TEST(cgroup__missing_or_malformed_files_mean_no_limit)
 }
 END_TEST
 
+START_TEST(cgroup__the_lowest_weight_counts)
+{
+    put("proc/self/cgroup", "0::/a/b");
+    ck_assert_double_infinite(cgroup_cpu_weight(root));
+    put("sys/fs/cgroup/a/b/cpu.weight", "100");
+    ck_assert_double_eq_tol(cgroup_cpu_weight(root), 100, 1e-9);
+    put("sys/fs/cgroup/a/cpu.idle", "1");
+    ck_assert_double_eq_tol(cgroup_cpu_weight(root), 1, 1e-9);
+}
+END_TEST
+
 START_TEST(cgroup__v2_takes_the_tightest_ancestor)
 {
     put("proc/self/cgroup", "0::/a/b");
@@ -177,6 +188,7 @@ int main(void)
 
     tcase_add_checked_fixture(tcase, make_root, remove_root);
     tcase_add_test(tcase, cgroup__missing_or_malformed_files_mean_no_limit);
+    tcase_add_test(tcase, cgroup__the_lowest_weight_counts);
     tcase_add_test(tcase, cgroup__v2_takes_the_tightest_ancestor);
     tcase_add_test(tcase, cgroup__v1_has_a_group_per_controller);
     tcase_add_test(tcase, cgroup__a_container_sees_its_group_at_the_mount_point);

@@ -35,6 +35,7 @@ target_link_options(test_storage PRIVATE LINKER:--wrap=pwrite,--wrap=flock)
 gradwire_test(NAME test_product_members SOURCES test_product_members.c LIBS coordinator_core
   LABELS coordinator)
 gradwire_test(NAME test_status SOURCES test_status.c LIBS coordinator_status LABELS coordinator)
+gradwire_test(NAME test_hosts SOURCES test_hosts.c LIBS coordinator_run LABELS coordinator)
 gradwire_test(NAME test_launcher SOURCES test_launcher.c LIBS coordinator_run LABELS coordinator)
 set_source_files_properties(test_records.c PROPERTIES COMPILE_DEFINITIONS _GNU_SOURCE)
 gradwire_test(NAME test_records SOURCES test_records.c LIBS coordinator_run LABELS coordinator)

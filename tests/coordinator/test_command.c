@@ -135,6 +135,14 @@ static const char *const mistakes[][2] = {
     {"train r --set", "--set: missing value"},
     {"train r --standalone 0 --token-file f", "--standalone 0 does not use the network"},
     {"train r --standalone 1 --listen a:1", "cannot be used together"},
+    {"train r --hosts a --standalone 1", "add the host localhost"},
+    {"serve --hostfile f --token-file k", "--hostfile makes a new key"},
+    {"serve --hostfile f --hosts a", "cannot be used together"},
+    {"serve --remote-node n", "needs --hosts"},
+    {"launch matmul a -o c", "launch needs A.npy and B.npy"},
+    {"launch nearest a --hosts b", "--hosts: not an option of launch nearest"},
+    {"launch matmul a b --set x=1", "--set: not an option of launch matmul"},
+    {"launch --json nearest a --top 1", "nearest: must directly follow launch"},
     {"train r --standalone 1 --nodes 2", "cannot be used together"},
 };
 
@@ -178,7 +186,7 @@ static void expect_shared_options_exist(const struct command *command)
     for (const char *at = command->shared; at && *at; at += strspn(at, " ")) {
         const int len = (int)strcspn(at, " ");
 
-        text_format(line, sizeof line, "%s %.*s 1 --help", command->name, len, at);
+        text_format(line, sizeof line, "%s %.*s 3 --help", command->name, len, at);
         ck_assert_msg(parse(&args, line, why) == COMMAND_HELP, "%s", why);
         at += len;
     }

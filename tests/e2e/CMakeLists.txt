@@ -56,14 +56,32 @@ foreach(case runs_once resumes mistakes)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launch.py ${case})
 endforeach()
-foreach(case slurm mpirun mpich torchrun elastic)
+foreach(case matrices pods local_host)
+  gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/launch_matrices.py ${case})
+endforeach()
+foreach(case wrong_keys changed_data taken_port)
+  gradwire_script_test(NAME e2e_staying_${case} TIMEOUT 180 LABELS e2e
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/staying.py ${case})
+endforeach()
+# A node with --idle would get no CPU beside other tests.
+foreach(case idle owner_returns)
+  gradwire_script_test(NAME e2e_staying_${case} TIMEOUT 180 LABELS e2e serial
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/staying.py ${case})
+  set_property(TEST e2e_staying_${case} PROPERTY RUN_SERIAL ON)
+endforeach()
+foreach(case jobs shells_and_paths failing_hosts endings questions many)
+  gradwire_script_test(NAME e2e_hosts_${case} TIMEOUT 180 LABELS e2e integration
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts.py ${case})
+endforeach()
+foreach(case slurm mpirun mpich torchrun elastic matrices_slurm matrices_mpi matrices_torchrun)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 300 LABELS e2e integration
-    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()
 foreach(case finetune_srun finetune_mpirun finetune_torchrun finetune_shells
              finetune_slurm_gpus finetune_shared_gpus finetune_containers finetune_threads)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 600 LABELS e2e integration
-    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
+    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/launchers.py ${case})
 endforeach()
 foreach(case metrics_and_drain stop_kill_resume resumed_run_gathers drain_as_the_run_begins
              killed_while_stopping saved_runs top federated bottlenecks)

@@ -18,7 +18,7 @@ from gradwire import (
 )
 
 LAUNCHER_VARIABLES = ("SLURM_", "OMPI_", "PMIX_", "PMI_", "TORCHELASTIC_", "MASTER_", "RANK", "WORLD_SIZE",
-                      "LOCAL_WORLD_SIZE")
+                      "LOCAL_WORLD_SIZE", "JOB_COMPLETION_INDEX")
 
 
 def environment(**variables):

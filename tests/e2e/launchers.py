@@ -17,6 +17,7 @@ import sys
 import tempfile
 
 import manual
+import matrix_jobs
 from gradwire import (
     ALL_NODES,
     BIN,
@@ -197,6 +198,53 @@ def torchrun():
         check_steps(place, out, 4)
 
 
+def check_matrix_jobs(place, *launcher):
+    command = (*launcher, "gradwire-coordinator", "launch")
+    matrix_jobs.write_inputs(place)
+    for words, check_result in ((matrix_jobs.PRODUCT, matrix_jobs.check_product),
+                                (matrix_jobs.SEARCH, matrix_jobs.check_search)):
+        check(json.loads(run(place, *command, *words, "--json"))["nodes"] == 2, "a rank is missing")
+        check_result(place)
+    service = place.start(*command, *matrix_jobs.SERVICE, stdin=subprocess.DEVNULL)
+    matrix_jobs.use_service(place, service, 2)
+    finish(service)
+
+
+def matrices_slurm():
+    """Until it is requeued, the job has a link that is too slow for it to finish."""
+    require("slurmctld")
+    with Place() as place:
+        start_slurm(place)
+        check_matrix_jobs(place, "srun", "--nodes", 2)
+
+        matrix_jobs.write_inputs(place, rows=6000)
+        link, log = place.path / "link.csv", place.path / "batch.log"
+        link.write_text("time_s,rate_mbit\n0,8\n1,8\n")
+        job = run(place, "sbatch", "-o", log, ROOT / "examples/train.sbatch", *matrix_jobs.PRODUCT, "--json",
+                  "--threads", 1, "--impair", f"trace={link}").split()[-1]
+        matrix_jobs.wait_for_tile(log)
+        run(place, "scontrol", "requeue", job)
+        wait_until(lambda: run(place, "squeue", "-h", "-o", "%T") == "PENDING\n", "the job is requeued")
+        link.write_text("time_s,rate_mbit\n0,1000\n1,1000\n")
+        run(place, "scontrol", "update", f"JobId={job}", "StartTime=now+2")
+        wait_until(lambda: any("blocks_resumed" in line for line in matrix_jobs.json_lines(log)), "the job ends")
+        check(any(line.get("blocks_resumed") for line in matrix_jobs.json_lines(log)), log.read_text())
+        matrix_jobs.check_product(place)
+
+
+def matrices_mpi():
+    with Place() as place:
+        set_up_open_mpi(place)
+        check_matrix_jobs(place, "mpirun", "-n", 2, "--bind-to", "none")
+        check_matrix_jobs(place, require("mpiexec.hydra"), "-n", 2)
+
+
+def matrices_torchrun():
+    set_up_pytorch()
+    with Place() as place:
+        check_matrix_jobs(place, "torchrun", "--nproc-per-node", 2, "--no-python")
+
+
 def elastic():
     """tests/python/installed.py has the command for torchrun."""
     require("slurmctld")
@@ -372,7 +420,8 @@ def finetune_threads():
             check(all(text in output for text in expected), f"{words}: {output}")
 
 
-if __name__ == "__main__":
+def isolate():
+    """Runs the script again in its own namespaces, unless it is there."""
     if "GRADWIRE_LAUNCHERS_ISOLATED" not in os.environ:
         if subprocess.run([*UNSHARE, "true"], check=False).returncode != 0:
             print("needs root and namespaces: skipped")
@@ -380,7 +429,12 @@ if __name__ == "__main__":
         # The shell stays as process 1 and reaps orphans, which Slurm would otherwise wait for.
         os.execvpe("unshare", [*UNSHARE, "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *sys.argv],
                    environment(GRADWIRE_LAUNCHERS_ISOLATED=1, PATH=f"{BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"))
+
+
+if __name__ == "__main__":
+    isolate()
     set_up_host()
-    cases = (slurm, mpirun, mpich, torchrun, elastic, finetune_srun, finetune_mpirun, finetune_torchrun,
+    cases = (matrices_slurm, matrices_mpi, matrices_torchrun,
+             slurm, mpirun, mpich, torchrun, elastic, finetune_srun, finetune_mpirun, finetune_torchrun,
              finetune_shells, finetune_slurm_gpus, finetune_shared_gpus, finetune_containers, finetune_threads)
     main({case.__name__: case for case in cases})

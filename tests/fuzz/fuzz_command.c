@@ -13,8 +13,10 @@
 
 static void expect_within_limits(const struct args *args)
 {
-    assert(args->operands_count >= args->command->operands.min);
-    assert(args->operands_count <= args->command->operands.max);
+    const struct command *command = args->job ? args->job : args->command;
+
+    assert(args->operands_count >= command->operands.min);
+    assert(args->operands_count <= command->operands.max);
     assert((args->first != NULL) == (args->operands_count > 0));
     assert((args->second != NULL) == (args->operands_count > 1));
     assert(args->sets_count <= ARGS_SETS_MAX);
@@ -58,7 +60,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     if (request == COMMAND_RUN)
         expect_within_limits(&args);
     if (args.command)
-        empty_lists(args.command);
+        empty_lists(args.job ? args.job : args.command);
     free((void *)argv);
     free(text);
     return 0;

@@ -560,8 +560,12 @@ def command_lines():
     lines = {"train": "train r --standalone 2 --threads 1 --set a=1 --out d --json",
              "serve": "serve --model a=b --queue 9 --listen :1 --nodes 2 --http :2 --wait 0",
              "matmul": "matmul a b -o c --op avg --check", "foreign": "eval m r --label x",
+             "launch": "launch nearest a b --top 1 -o c", "hosts": "resume d --hosts a,b --remote-node n",
              "runs": "report" + " d" * 16, "sets": "plan r" + " --set a" * 64, "help": "top -h"}
     put("command", {name: line.replace(" ", "\n") for name, line in lines.items()})
+    put("hosts", {"names": "a,me@a,ssh://b:22,fd00::1," + "c" * 255, "file": "# x\na slots=2 max_slots=3\nb:4\nb\n",
+                  "invitation": "0f" * 32 + " 192.0.2.1:7 [fd00::1]:7",
+                  "output": "hello\ngradwire-login fd00::1 5\ngradwire-node 0.6.0\nwarning: w\ngradwire-node: --join"})
 
 
 def federated():

@@ -7,6 +7,7 @@
 
 struct bench bench;
 size_t bench_peers;
+bool bench_stays;
 
 struct problem_config bench_config = {.samples = 90,
                                       .test_samples = 300,
@@ -29,6 +30,7 @@ void open_bench(void)
     memset(bench.store.sets[0].digest.bytes, 1, sizeof bench.store.sets[0].digest.bytes);
     bench.store.sets[1].data = problem_set(bench_config.test_samples, 2);
     memset(bench.store.sets[1].digest.bytes, 2, sizeof bench.store.sets[1].digest.bytes);
+    node.worker.stays = bench_stays;
     node.worker.peers_count = bench_peers ? bench_peers : 1;
     for (size_t i = 0; i < node.worker.peers_count; i++)
         node.worker.peers[i] = rdt_addr_v4(10, 0, 0, (uint8_t)(1 + i), 7);

@@ -23,6 +23,7 @@ struct bench {
 
 extern struct bench bench;
 extern size_t bench_peers; /* addresses of the coordinator: 10.0.0.1, 10.0.0.2 ...; 0: one */
+extern bool bench_stays;
 extern struct problem_config bench_config; /* five leaves a step */
 
 void open_bench(void);

@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: MIT */
+/* One text as --hosts, as a host file, as an invitation and as the output of ssh. */
+#define _GNU_SOURCE /* fmemopen */
+
+#include "fuzz.h"
+
+#include <coordinator/launch/ssh_dialogue.h>
+
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const struct ssh_job job = {
+    .program = "node", .may_search = true, .tcp = true, .key = {1}, .port = 7};
+
+/* The command must stay one quoted word in every shell. */
+static void check_and_empty(struct host_list *list)
+{
+    char command[SSH_COMMAND_MAX];
+
+    for (const struct listed_host *host = list->hosts; host < list->hosts + list->count; host++) {
+        assert(host->destination[0] != '-');
+        assert(!strpbrk(host->destination, " \t\n'\"`$;&|<>()*\\"));
+        ssh_dialogue_command(&job, host, command);
+        const char *script = command + strlen("exec /bin/sh -c '");
+
+        assert(strcmp(script + strcspn(script, "'\\!\n"), "'") == 0);
+    }
+    memset(list->hosts, 0, list->count * sizeof *list->hosts);
+    list->count = 0;
+}
+
+static void converse(char *text)
+{
+    struct ssh_dialogue dialogue = {.phase = SSH_CONNECTING};
+    struct ssh_reaction reaction;
+    struct invitation invitation;
+    char why[SSH_TEXT_MAX];
+
+    for (const char *line; (line = strsep(&text, "\n"));) {
+        if (invitation_decode(&invitation, line))
+            assert(invitation.count >= 1 && invitation.count <= CANDIDATES_MAX);
+        ssh_dialogue_on_line(&dialogue, &job, line, &reaction);
+        if (dialogue.phase != SSH_RUNNING || !reaction.answer[0])
+            continue;
+        const bool is_valid = invitation_decode(&invitation, reaction.answer);
+
+        assert(is_valid);
+        assert(memcmp(invitation.key, job.key, sizeof job.key) == 0);
+    }
+    ssh_dialogue_explain(&dialogue, 0, why);
+    assert(why[0] && !strpbrk(why, "\r\n\033"));
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
+{
+    static struct host_list list;
+    char why[HOST_LIST_WHY_MAX];
+
+    if (len == 0)
+        return 0;
+    char *text = calloc(len + 1, 1);
+
+    assert(text);
+    FILE *file = fmemopen(memcpy(text, bytes, len), len, "r");
+
+    assert(file);
+    host_list_add_file(&list, file, why);
+    fclose(file);
+    check_and_empty(&list);
+    host_list_add_names(&list, text, why);
+    check_and_empty(&list);
+    converse(text);
+    free(text);
+    return 0;
+}
