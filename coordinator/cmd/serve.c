@@ -23,6 +23,11 @@ enum { DEFAULT_QUEUE = 128, QUEUE_MAX = 256 };
 static const char default_socket[] = "gradwire.sock", default_http[] = "127.0.0.1:8000";
 static const uint64_t drain_ns = UINT64_C(60000000000);
 
+/* A request that begins in this process stays there.  A pool's machines may still be joining, and
+ * this machine has a node too, so what takes each thread more than a few seconds goes to the nodes.
+ */
+static const double pool_local_cost_max = 0x1p38;
+
 static struct {
     const char *socket;
     const char *models[MODELS_MAX];
@@ -141,6 +146,8 @@ static int open_interfaces(struct server *server, const struct args *args, uint3
                                                .where = where,
                                                .check = args->check,
                                                .memory = (uint64_t)memory_here()};
+    if (args->pool)
+        server->matrices.local_cost_max = threads * pool_local_cost_max;
     server->models = (struct models){
         .loop = server->loop, .where = where, .threads = threads, .queue_max = given.queue};
     int code = models_open(&server->models, given.models, given.models_count, args->json, why);

@@ -119,6 +119,15 @@ static struct block block_of(const struct service_request *request)
                           .k = request->k};
 }
 
+static enum operation_where default_where(const struct matrix_service *service,
+                                          const struct block *block)
+{
+    const bool is_long = service->local_cost_max > 0 && block_has_factors(block) &&
+                         block_cost(block) > service->local_cost_max;
+
+    return is_long ? OPERATION_NODES : service->where;
+}
+
 static void start_call(struct client *client, const struct service_request *request,
                        const struct service_layout *layouts, struct service_reply *reply)
 {
@@ -143,12 +152,13 @@ static void start_call(struct client *client, const struct service_request *requ
     }
     while (call->is_pending)
         call++;
-    call->operation = (struct operation){
-        .block = block,
-        .where = request->where ? (enum operation_where)request->where : service->where,
-        .client = client->key,
-        .finished = on_finished,
-        .context = client};
+    call->operation =
+        (struct operation){.block = block,
+                           .where = request->where ? (enum operation_where)request->where
+                                                   : default_where(service, &block),
+                           .client = client->key,
+                           .finished = on_finished,
+                           .context = client};
     call->id = request->id;
     call->is_pending = true;
     client->pending++;

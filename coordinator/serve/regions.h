@@ -16,6 +16,7 @@
 struct matrix_service {
     struct dispatch_loop *loop;
     enum operation_where where; /* for requests that leave it open */
+    double local_cost_max;      /* costlier products and searches go to the nodes; 0: no limit */
     bool check;
     uint64_t memory;          /* of the machine */
     _Atomic uint64_t cached;  /* bytes of private copies in memory */
