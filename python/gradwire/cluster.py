@@ -137,13 +137,14 @@ class Cluster:
         self._set_up(_memory.Handle(pointer, api().gradwire_cluster_close), distribute)
 
     @classmethod
-    def start(cls, pool: str | None = None, *, nodes: int | None = None, threads: int | None = None,
-              distribute: bool | None = None, progress: bool | None = None) -> Self:
+    def start(cls, pool: str | None = None, *, nodes: int | None = None, listen: str | None = None,
+              threads: int | None = None, distribute: bool | None = None, progress: bool | None = None) -> Self:
         """Starts a service for this Cluster alone. It ends at `close()`, with the last reference, or with the process.
 
         Without `pool` it computes on this machine and opens no port. With the name of a pool, it waits for its turn,
         prints the ticket, and also uses the machines that ran `gradwire join --stay`. It then returns once `nodes`
-        machines are there, including this one. Others can join later.
+        machines are there, including this one. They have five minutes, and others can join later. `listen` is
+        the ADDR[:PORT] for them, which the pool remembers.
 
         `threads` limits the threads on this machine. The default is OMP_NUM_THREADS, or else all CPUs. Long calls show
         their progress on standard error, unless `progress` is False, or is None and GRADWIRE_PROGRESS is 0.
@@ -151,7 +152,7 @@ class Cluster:
         Raises InputError for an invalid argument, and PeerError if the service cannot start. If it dies later, calls
         raise PeerError.
         """
-        service = OwnService(pool, nodes, threads)
+        service = OwnService(pool, nodes, listen, threads)
         cluster = cls.__new__(cls)
         try:
             weakref.finalize(cluster, service.stop)

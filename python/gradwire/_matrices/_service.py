@@ -30,8 +30,10 @@ from ._memory import Handle
 
 _POLL_S = 0.1
 _EXIT_WAIT_S = 20  # for a pool's host to release its machines
+_NODES_WAIT_S = 300  # long enough to take a new ticket to them
 _READ_BYTES = 1 << 16
 _THREADS_MAX, _NODES_MAX = 256, 1024
+_ERROR_STARTS = ("gradwire: error: ", "gradwire-coordinator: ")
 
 # The package may be on this process's path alone. Its directory must not hide the standard library afterwards.
 _RUN_COMMAND = """import runpy, sys
@@ -75,23 +77,25 @@ def _default_threads() -> int | None:
     return int(text) if is_limit else None
 
 
-def _command(pool: str | None, nodes: int | None, threads: int | None) -> list[str]:
+def _command(pool: str | None, nodes: int | None, listen: str | None, threads: int | None) -> list[str]:
     options = _count_option("threads", _default_threads() if threads is None else threads, _THREADS_MAX)
     if pool is None:
-        if nodes not in (None, 1):
-            raise InputError(f"nodes is {nodes!r}, but other machines need a pool; pass pool='NAME'")
+        if nodes not in (None, 1) or listen is not None:
+            given = f"nodes is {nodes!r}" if listen is None else f"listen is {listen!r}"
+            raise InputError(f"{given}, but other machines need a pool; pass pool='NAME'")
         return [str(program("coordinator")), "serve", "--standalone", "0", *options]
     if not isinstance(pool, str) or not pool:
         raise InputError(f"pool is {pool!r}; expected the name of a pool, or None for this machine alone")
-    options += _count_option("nodes", nodes, _NODES_MAX)
-    return [sys.executable, "-P", "-c", _RUN_COMMAND, str(Path(__file__).parents[2]), "serve", "--pool", pool, *options]
+    options += _count_option("nodes", 1 if nodes is None else nodes, _NODES_MAX)
+    options += ["--wait", str(_NODES_WAIT_S), *([] if listen is None else [f"--listen={listen}"])]
+    return [sys.executable, "-P", "-c", _RUN_COMMAND, str(Path(__file__).parents[2]), "serve", f"--pool={pool}", *options]
 
 
 class OwnService:
     """Its messages go to a file in memory. Unlike a pipe, that never blocks the service and needs no thread."""
 
-    def __init__(self, pool: str | None, nodes: int | None, threads: int | None) -> None:
-        command = _command(pool, nodes, threads)
+    def __init__(self, pool: str | None, nodes: int | None, listen: str | None, threads: int | None) -> None:
+        command = _command(pool, nodes, listen, threads)
         self._has_pool = pool is not None
         self._owner: int | None = os.getpid()  # None once it is stopped
         self._connection: Handle | None = None
@@ -140,7 +144,9 @@ class OwnService:
 
     def _last_message(self) -> str:
         tail = os.pread(self._log, _READ_BYTES, max(os.fstat(self._log).st_size - _READ_BYTES, 0))
-        return plain(tail.decode(errors="replace").strip().rpartition("\n")[2])
+        lines = tail.decode(errors="replace").strip().split("\n")
+        errors = [line.removeprefix(start) for line in lines for start in _ERROR_STARTS if line.startswith(start)]
+        return plain((errors or lines)[-1])
 
     def _reap(self) -> int:
         try:

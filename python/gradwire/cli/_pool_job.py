@@ -3,13 +3,16 @@
 
 import argparse
 import itertools
+import select
 import subprocess
+import threading
 from collections.abc import Sequence
 
 from .._builtin_job._command import run_in_pool
 from .._hosting.host._options import HostOptions
 from .._hosting.host._pool import POOL_NAME
 from .._hosting.host._roster import MACHINES_MAX
+from .._hosting.local._session import SESSION
 from .._native import program
 from ..errors import InputError
 
@@ -82,6 +85,14 @@ def _check(name: str, arguments: Sequence[str], out: str | None) -> None:
         raise InputError(f"--nodes is {nodes}; a pool has at most {MACHINES_MAX} machines")
 
 
+def _stop_at_hang_up(client_fd: int) -> None:
+    """The coordinator watches its client too, but does not exist while the job waits for its turn."""
+    poller = select.poll()
+    poller.register(client_fd, 0)
+    if any(events & select.POLLHUP for _, events in poller.poll()):
+        SESSION.stop()
+
+
 def main(program_name: str, words: Sequence[str]) -> int:
     name = words[0]
     args, arguments = _parse(name, words[1:])
@@ -96,6 +107,8 @@ def main(program_name: str, words: Sequence[str]) -> int:
     )
     if name == "resume" and arguments and not arguments[0].startswith("-"):
         out = arguments[0]
+    if client_fd := _value_of(arguments, "--client-fd"):
+        threading.Thread(target=_stop_at_hang_up, args=[int(client_fd)], daemon=True).start()
     threads = _value_of(arguments, "--threads")
     command = [program_name, name, "--pool", args.pool, *arguments]
     return run_in_pool(command, options, out, ["--threads", threads] if threads else [])
