@@ -20,7 +20,7 @@ add_library(coordinator_core STATIC
   train/admission.c train/link_probe.c train/link_rates.c
   train/catch_up.c train/donors.c train/peer_probe.c
   train/placement.c train/segments.c train/service.c train/snapshot.c train/watchdog.c
-  train/contributions.c train/time_alone.c
+  train/contributions.c train/divergence.c train/time_alone.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
   federated/groups.c
   dispatch/ops/cutting.c dispatch/ops/dense.c dispatch/local_share.c dispatch/stages.c
@@ -78,10 +78,10 @@ add_library(coordinator_run STATIC
   launch/host_list.c launch/port_holder.c launch/ssh_dialogue.c launch/ssh_nodes.c launch/ssh_runner.c
   driver/driver.c driver/in_process.c driver/join_command.c driver/monitor.c driver/progress.c
   setup/assessment.c setup/class_weights.c setup/datasets.c setup/image_loading.c setup/setup.c setup/template.c
-  setup/tuning.c
+  setup/rarity.c setup/tuning.c setup/untrained.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
   serve/dispatch_budget.c serve/dispatch_loop.c inference/prediction.c
-  run/advice.c run/closing.c
+  run/advice.c run/closing.c run/safeguards.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c
   matmul/ops/matches.c matmul/ops/matrix.c matmul/ops/product.c matmul/ops/search.c matmul/ops/sum.c
@@ -106,7 +106,7 @@ add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_columns.c c
   cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
   cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c
   cmd/explain.c cmd/explain_document.c cmd/explain_print.c cmd/explain_replay.c cmd/explain_settings.c
-  cmd/describe.c cmd/init_pretrained.c)
+  cmd/describe.c cmd/explain_training.c cmd/init_pretrained.c)
 target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
 target_link_libraries(coordinator_cmd PUBLIC coordinator_serve coordinator_decisions PRIVATE gradwire_options PkgConfig::NCURSES)
 

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: MIT */
-/* `explain`: says why each member of an elastic group works or waits, from its log of decisions. */
+/* `explain`: says why each member of an elastic group works or waits, from its log of decisions.
+ * For a run of `train`, it shows the recorded events. */
 #include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
 #include <coordinator/cmd/explain_document.h>
 #include <coordinator/cmd/explain_print.h>
 #include <coordinator/cmd/explain_replay.h>
+#include <coordinator/cmd/explain_training.h>
 #include <coordinator/status/history.h>
 #include <coordinator/store/group_files.h>
+#include <coordinator/store/text_file.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -62,7 +65,8 @@ static int open_directory(const char *path)
 static const char *find_wrong_kind(int dir)
 {
     if (!is_of_group(dir))
-        return "no elastic group has started here; expected the --out of group, gradwire run "
+        return "no elastic group has started here; expected the --out of train, group, gradwire "
+               "run "
                "or gradwire finetune (for other jobs, status names the bottleneck)";
     json_t *status = history_load(dir);
     const bool is_split = strcmp(status_text(status, "strategy"), "split") == 0;
@@ -87,7 +91,7 @@ static int read_run(const char *path, struct explain_replay *replay, char why[CO
 
     if (dir < 0) {
         text_format(reason, sizeof reason,
-                    "%s; expected the --out of group, gradwire run or gradwire finetune",
+                    "%s; expected the --out of train, group, gradwire run or gradwire finetune",
                     strerror(errno));
         return refuse(path, reason, why);
     }
@@ -165,6 +169,8 @@ static int print_document(json_t *document, bool is_json, char why[COMMAND_WHY_M
         text_format(why, COMMAND_WHY_MAX, "not enough memory");
     else if (is_json)
         puts(text);
+    else if (strcmp(status_text(document, "job"), "train") == 0)
+        explain_training_print(document);
     else
         explain_print(document);
     free(text);
@@ -184,6 +190,40 @@ static int report(const struct explain_replay *replay, bool is_json, char why[CO
     return print_document(make_document(replay, &what_if), is_json, why);
 }
 
+/* NULL: the directory has no run of `train` with events. */
+static json_t *read_training(const char *path)
+{
+    const int dir = open_directory(path);
+
+    if (dir < 0)
+        return NULL;
+    json_t *config = is_of_group(dir) ? NULL : history_read_json(dir, "config.json");
+    const char *strategy = status_text(json_object_get(config, "train"), "strategy");
+    FILE *events = strategy[0] ? text_file_open(dir, "events.log") : NULL;
+    json_t *document = NULL;
+
+    if (events) {
+        document =
+            explain_training_read(events, strategy, given.has_step ? given.step : UINT64_MAX);
+        fclose(events);
+    }
+    json_decref(config);
+    close(dir);
+    return document;
+}
+
+/* Takes over the document. */
+static int report_training(json_t *document, const struct args *args, char why[COMMAND_WHY_MAX])
+{
+    if (!given.lists_thresholds && given.settings_count == 0)
+        return print_document(document, args->json, why);
+    json_decref(document);
+    return refuse(args->first,
+                  "this is a run of train, and --set and --thresholds are only for elastic groups "
+                  "(allowed: --step, --json)",
+                  why);
+}
+
 static int run_explain(struct args *args, char why[COMMAND_WHY_MAX])
 {
     static struct explain_replay replay;
@@ -194,6 +234,10 @@ static int run_explain(struct args *args, char why[COMMAND_WHY_MAX])
         return print_document(explain_document_thresholds(policy_default), args->json, why);
     if (!args->first)
         return command_misused("explain", " needs DIR", why);
+    json_t *training = read_training(args->first);
+
+    if (training)
+        return report_training(training, args, why);
     int code = read_run(args->first, &replay, why);
 
     if (code == EXIT_DONE)
@@ -204,7 +248,7 @@ static int run_explain(struct args *args, char why[COMMAND_WHY_MAX])
 
 const struct command explain_command = {
     .name = "explain",
-    .summary = "  explain DIR          say why each machine of a group works or waits\n",
+    .summary = "  explain DIR          say why each machine of a run works or waits\n",
     .operands = {0, 1, "DIR"},
     .shared = "--json",
     .options = options,

@@ -159,7 +159,12 @@ void progress_record(struct progress *progress, const struct record *record, uin
     case RECORD_SCORES:
     case RECORD_GROUPS:
     case RECORD_DECISION:
+        return;
     case RECORD_POSITION:
+        if (record->step == 0) {
+            progress->epoch_loss = 0;
+            progress->epoch_samples = 0;
+        }
         return;
     case RECORD_STEP:
         break;

@@ -5,10 +5,9 @@
 #include <coordinator/federated/federation.h>
 #include <coordinator/run/closing.h>
 #include <coordinator/run/ending.h>
-#include <coordinator/setup/class_weights.h>
+#include <coordinator/run/safeguards.h>
 #include <coordinator/setup/template.h>
 #include <train/optimizers.h>
-#include <train/round_rule.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -23,6 +22,7 @@ struct training {
     struct driver driver;
     struct ending ending;
     struct advice advice;
+    struct safeguards safeguards;
     struct checkpoint_figures earlier; /* of the processes before this one */
     pid_t pids[STANDALONE_MAX];        /* for nodes.csv: the children may be gone by then */
 };
@@ -242,16 +242,6 @@ static int open_federation(struct training *training, const struct coord_config 
     return err;
 }
 
-static struct learning learning_of(const struct setup *setup)
-{
-    const enum nn_rate rate = setup->optim.rate;
-
-    return (struct learning){.momentum = optimizer_momentum(&setup->optim),
-                             .rate_decays = rate == NN_RATE_LINEAR || rate == NN_RATE_COSINE,
-                             .has_batch_norm = round_rule_has_batch_norm(setup->model),
-                             .class_weight_ratio = class_weights_ratio(setup)};
-}
-
 static int open_coord(struct training *training, struct remote_config *remote)
 {
     struct session *session = training->session;
@@ -269,7 +259,9 @@ static int open_coord(struct training *training, struct remote_config *remote)
         .optim = setup->optim,
         .strategy = setup->strategy,
         .switching = {setup->config.train.switch_window, setup->config.train.switch_threshold},
-        .learning = learning_of(setup),
+        .learning = training->safeguards.learning,
+        .divergence = training->safeguards.divergence,
+        .initial_weights = training->safeguards.initial_weights,
         .rate_scales = optimizer_is_normalized(&setup->optim),
         .inner_vectors = setup->inner_vectors,
         .replay = session->replay,
@@ -326,7 +318,8 @@ static int start(struct training *training, struct remote_config *config, struct
         text_format(why, RUNDIR_WHY_MAX, "%s", setup->why);
         return code;
     }
-    const int err = open_coord(training, config);
+    const int err =
+        safeguards_open(&training->safeguards, session) ? open_coord(training, config) : NN_ENOMEM;
 
     if (err == NN_EFORMAT && setup->is_federated) {
         text_format(why, RUNDIR_WHY_MAX,
@@ -399,6 +392,7 @@ int training_run(struct session *session, struct remote_config *config, struct s
         rundir_discard(&session->dir);
     }
     coord_free(training.coord);
+    safeguards_close(&training.safeguards);
     federation_free(training.federation);
     return code;
 }

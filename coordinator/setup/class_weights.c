@@ -138,3 +138,12 @@ double class_weights_ratio(const struct setup *setup)
     }
     return smallest > 0 ? (double)(largest / smallest) : 0;
 }
+
+double class_weights_of_sample(const struct setup *setup, uint64_t id)
+{
+    if (!setup->tuning.weighs_classes || !setup->constants)
+        return 1;
+    const float *weights = setup->constants + nn_model_frozen(setup->model);
+
+    return (double)weights[datasets_class(setup->train, id)];
+}

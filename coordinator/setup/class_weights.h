@@ -11,4 +11,7 @@ int class_weights_resolve(const struct setup *setup, float *out, struct nn_error
 /* The largest of those weights over the smallest that is not zero.  0: the run has none. */
 double class_weights_ratio(const struct setup *setup);
 
+/* The weight of a training sample's class; 1 if the run has no such weights. */
+double class_weights_of_sample(const struct setup *setup, uint64_t id);
+
 #endif

@@ -8,6 +8,7 @@
 
 #include <cluster/util/text.h>
 
+#include <inttypes.h>
 #include <math.h>
 
 static const double worthwhile = 1.25; /* speed-up for which exact synchronous steps are given up */
@@ -60,22 +61,65 @@ static bool has_heavy_classes(const struct strategy_context *context)
     return context->learning.class_weight_ratio > class_weight_ratio_max;
 }
 
+static struct rare_limit rare_limit_of(const struct strategy_context *context)
+{
+    return round_plan_rare_limit(&context->learning.rarity, context->schedule.epochs);
+}
+
+static bool rounds_would_harm(const struct strategy_context *context)
+{
+    return context->has_diverged || has_heavy_classes(context) ||
+           rare_limit_of(context).workers < 2;
+}
+
+/* Whether it could use more of the nodes if nothing were rare. */
+static bool is_limited_by_rarity(const struct strategy_context *context,
+                                 const struct round_plan *plan)
+{
+    const uint32_t limit = rare_limit_of(context).workers;
+
+    return plan->mode.workers >= limit && limit < fmin(context->now.workers, context->now.nodes);
+}
+
+/* Begins a reason. */
+static void name_rarity(const struct strategy_context *context, struct decision *out)
+{
+    const struct rarity *rarity = &context->learning.rarity;
+    const struct rare_limit limit = rare_limit_of(context);
+    const uint64_t samples = limit.is_for_class ? rarity->class_samples : rarity->category_samples;
+
+    if (limit.is_for_class)
+        text_format(out->reason, sizeof out->reason, "%s has", rarity->class_name);
+    else
+        text_format(out->reason, sizeof out->reason, "some categories or words have");
+    text_append(out->reason, sizeof out->reason,
+                " only %" PRIu64 " training sample%s, too few for local steps", samples,
+                samples == 1 ? "" : "s");
+    if (limit.workers > 1)
+        text_append(out->reason, sizeof out->reason, " on more than %u workers", limit.workers);
+}
+
 bool auto_plan_rounds(const struct strategy_context *context, struct round_plan *out)
 {
     *out = round_plan_choose(context);
-    return has_enough_steps(context) && !has_heavy_classes(context) &&
+    return has_enough_steps(context) && !rounds_would_harm(context) &&
            worthwhile * out->step_ns < fmin(all_reduce_ns(context), context->now.alone_ns);
 }
 
-static void explain_sync(const struct strategy_context *context, struct decision *out)
+static void explain_sync(const struct strategy_context *context, const struct round_plan *plan,
+                         struct decision *out)
 {
     const struct conditions *now = &context->now;
 
-    if (has_heavy_classes(context)) {
+    if (context->has_diverged) {
+        text_format(out->reason, sizeof out->reason, "local steps were unstable in this run");
+    } else if (has_heavy_classes(context)) {
         text_format(out->reason, sizeof out->reason,
                     "local steps would learn the rare classes badly, since train.class_weights "
                     "differ by a factor of %.0f; the limit is %.0f",
                     context->learning.class_weight_ratio, class_weight_ratio_max);
+    } else if (rare_limit_of(context).workers < 2) {
+        name_rarity(context, out);
     } else if (schedule_epoch_steps(&context->schedule) < EPOCH_STEPS_MIN) {
         text_format(out->reason, sizeof out->reason,
                     "local steps need an epoch of at least %d steps; lower train.batch",
@@ -86,6 +130,9 @@ static void explain_sync(const struct strategy_context *context, struct decision
     } else if (!has_enough_steps(context)) {
         text_format(out->reason, sizeof out->reason,
                     "the run has too few steps to keep its accuracy with local steps");
+    } else if (is_limited_by_rarity(context, plan)) {
+        name_rarity(context, out);
+        text_append(out->reason, sizeof out->reason, ", and so few would gain little");
     } else {
         text_format(
             out->reason, sizeof out->reason,
@@ -113,6 +160,13 @@ static void adopt_plan(const struct strategy_context *context, const struct roun
                        struct decision *out)
 {
     out->mode = plan->mode;
+    if (is_limited_by_rarity(context, plan)) {
+        name_rarity(context, out);
+        out->standby = rare_limit_of(context).is_for_class
+                           ? "more workers would learn the rare classes badly"
+                           : "more workers would learn the rare categories or words badly";
+        return;
+    }
     text_format(out->reason, sizeof out->reason,
                 "a step computes for %.2f ms and an exchange %s %.1f ms", plan->compute_ns / 1e6,
                 plan->is_measured ? "takes" : "may take", plan->exchange_ns / 1e6);
@@ -130,7 +184,7 @@ static void adopt_plan(const struct strategy_context *context, const struct roun
 static void choose(const struct strategy_context *context, struct decision *out)
 {
     const bool is_local = context->last.mode.workers > 1;
-    const bool is_joining = context->now.newcomer_wait_ns > 0 && !has_heavy_classes(context);
+    const bool is_joining = context->now.newcomer_wait_ns > 0 && !rounds_would_harm(context);
     struct round_plan plan;
 
     if (context->auto_state.stay_ns > 0) {
@@ -140,7 +194,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
     const bool pays = auto_plan_rounds(context, &plan);
 
     if (!pays && !is_joining && !(is_local && context->now.workers > 1)) {
-        explain_sync(context, out);
+        explain_sync(context, &plan, out);
         return;
     }
     if (context->keeps_first_rule)
@@ -149,7 +203,7 @@ static void choose(const struct strategy_context *context, struct decision *out)
         adopt_plan(context, &plan, out);
     if (is_joining)
         text_append(out->reason, sizeof out->reason, "; a node is joining");
-    else if (!is_local)
+    else if (!is_local && !is_limited_by_rarity(context, &plan))
         text_append(out->reason, sizeof out->reason,
                     "; a step with all-reduce needs at least %.1f ms",
                     all_reduce_ns(context) / 1e6);

@@ -25,6 +25,16 @@ static const double cheap_update_flops = 24;
 static const double worth_other_workers = 1.15; /* speed-up, since their state restarts */
 static const double worth_another_period = 1.3; /* factor by which it changes at least */
 
+/* The mean divides what one worker has learned by their number, so each must meet a rare thing
+ * often enough itself.  A category needs less than a class, since it has weights of its own.
+ * docs/benchmarks/rare-classes.md has the measurements. */
+struct exposure {
+    double per_worker; /* samples in the whole run */
+    double epochs_max; /* that count; later ones add little, and the run may stop early */
+};
+
+static const struct exposure class_exposure = {100, 5}, category_exposure = {25, 10};
+
 enum { LOCAL_STEPS_MIN = 2, BATCH_SCALE_MIN = 2 };
 
 /* For each worker and round: enough for train/exchange/shares.c to divide them by speed. */
@@ -32,14 +42,19 @@ enum { BALANCED_BATCHES = 6 };
 
 /* A worker's steps are noisier than one node's by the inverse of its part of a batch.  So it takes
  * half of a batch, or a quarter if the further steps are cheap, and at least a leaf.  Plain SGD has
- * no momentum whose shortening would offset that noise. */
+ * no momentum whose shortening would offset that noise.
+ *
+ * A clip shortens the gradients of the batches that have a rare or heavy sample.  Smaller batches
+ * would lose more of those, which shifts the model towards the common classes. */
 static struct mode mode_of(const struct strategy_context *context, uint32_t workers)
 {
     const bool has_cheap_updates =
         context->sample_flops >= cheap_update_flops * (double)context->parameters;
     const bool is_plain_sgd = !context->rate_scales && context->learning.momentum == 0;
     const double leaf_part = (double)context->schedule.leaf / context->schedule.batch;
-    const double part = fmax(has_cheap_updates && !is_plain_sgd ? 0.25 : 0.5, leaf_part);
+    const double part = context->learning.needs_whole_batches
+                            ? 1
+                            : fmax(has_cheap_updates && !is_plain_sgd ? 0.25 : 0.5, leaf_part);
     const double scale =
         fmin(fmax(round(part * workers), BATCH_SCALE_MIN), fmin(workers, UINT8_MAX));
 
@@ -77,9 +92,11 @@ static double longest_period(const struct strategy_context *context, double roun
 
 uint32_t round_plan_workers_max(const struct strategy_context *context)
 {
+    /* With whole batches, the workers are as many as mode.batch_scale. */
+    const uint32_t most = context->learning.needs_whole_batches ? UINT8_MAX : STRATEGY_WORKERS_MAX;
     uint32_t workers = 2;
 
-    for (; workers <= STRATEGY_WORKERS_MAX; workers++) {
+    for (; workers <= most; workers++) {
         const struct mode mode = mode_of(context, workers);
         const double shortest = LOCAL_STEPS_MIN * steps_per_local_step(context, &mode);
 
@@ -87,6 +104,27 @@ uint32_t round_plan_workers_max(const struct strategy_context *context)
             break;
     }
     return workers - 1;
+}
+
+static uint32_t exposed_workers(struct exposure exposure, uint64_t samples, uint32_t epochs)
+{
+    const double workers =
+        (double)samples * fmin(epochs, exposure.epochs_max) / exposure.per_worker;
+
+    if (samples == 0)
+        return STRATEGY_WORKERS_MAX;
+    return (uint32_t)fmin(fmax(workers, 1), STRATEGY_WORKERS_MAX);
+}
+
+struct rare_limit round_plan_rare_limit(const struct rarity *rarity, uint32_t epochs)
+{
+    const uint32_t for_class = exposed_workers(class_exposure, rarity->class_samples, epochs);
+    const uint32_t for_categories =
+        exposed_workers(category_exposure, rarity->category_samples, epochs);
+
+    if (for_categories < for_class)
+        return (struct rare_limit){.workers = for_categories};
+    return (struct rare_limit){.workers = for_class, .is_for_class = true};
 }
 
 /* The updates and totals that a node sends in a round, in whole vectors. */
@@ -178,7 +216,9 @@ static double cost_ns(const struct strategy_context *context, const struct round
 struct round_plan round_plan_choose(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
-    const uint32_t workers_max = round_plan_workers_max(context);
+    const struct rare_limit rare =
+        round_plan_rare_limit(&context->learning.rarity, context->schedule.epochs);
+    const double workers_max = fmin(round_plan_workers_max(context), rare.workers);
     /* More workers than nodes balance unequal speeds only in the surveyed number. */
     const double most = now->workers <= workers_max ? now->workers : fmin(workers_max, now->nodes);
     struct round_plan best = plan_for(context, (uint32_t)fmax(most, 2));

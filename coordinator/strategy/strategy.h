@@ -10,7 +10,7 @@
 #include <cluster/proto/strategy.h>
 #include <cluster/schedule/schedule.h>
 
-enum { STRATEGY_REASON_MAX = 176 };
+enum { STRATEGY_REASON_MAX = 176, RARITY_NAME_MAX = 48 };
 
 /* The cluster now.  Times are estimates until steps have run. */
 struct conditions {
@@ -63,12 +63,20 @@ struct auto_state {
     char reason[STRATEGY_REASON_MAX]; /* for the last return */
 };
 
+/* Training samples of the rarest things that the model should learn; 0: none is rare. */
+struct rarity {
+    uint64_t class_samples, category_samples;
+    char class_name[RARITY_NAME_MAX]; /* the subject of a sentence, such as "class 3" */
+};
+
 /* What decides how well a run learns in rounds. */
 struct learning {
     double momentum;  /* of SGD */
     bool rate_decays; /* to zero */
     bool has_batch_norm;
     double class_weight_ratio; /* of the largest to the smallest that is not zero; 0: none */
+    struct rarity rarity;
+    bool needs_whole_batches; /* it clips gradients, and has rare or weighted classes */
 };
 
 struct strategy_context {
@@ -82,6 +90,7 @@ struct strategy_context {
     bool uses_all_nodes;
     bool rate_scales;      /* the optimizer's rate can safely follow the batch size */
     bool keeps_first_rule; /* it was resumed, and has used SERVER_RULE_DIVIDED or ROUND_RULE_MEAN */
+    bool has_diverged;     /* in rounds */
     struct conditions now;
     struct observation last;
     struct switch_state switch_state;

@@ -538,19 +538,62 @@ static bool is_common_pause(const struct coord *coord)
     return coord->activity == ACTIVITY_NONE && (coord->life.is_paused || coord->life.computing);
 }
 
+static void halt_all(struct coord *coord)
+{
+    coord->must_halt = coord->group.is_working = false;
+    for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
+        if (!node->background)
+            roster_halt(&coord->roster, node, coord->journal.position.step);
+    begin(coord, ACTIVITY_HALT);
+}
+
+static void reset_state(struct coord *coord)
+{
+    const struct coord_config *config = &coord->config;
+    struct snapshot *snapshot = &coord->snapshot;
+    const size_t len = coord->parameters * sizeof(float);
+
+    snapshot_clear(snapshot, &coord->roster);
+    if (config->initial_weights)
+        memcpy(snapshot->state, config->initial_weights, len);
+    else
+        nn_model_init(config->model, config->seed, snapshot->state);
+    snapshot->position = (struct position){.hash = nn_hash64(snapshot->state, len)};
+    journal_begin_restart(&coord->journal, &snapshot->position);
+    segments_restart(&coord->segments);
+    halt_all(coord);
+}
+
+/* true: the run is returning to step 0, since its rounds have diverged.  A checkpoint of that step
+ * replaces the others before the log is cut, so that the run can be resumed at any moment. */
+static bool is_restarting(struct coord *coord)
+{
+    const enum divergence_stage stage = coord->journal.divergence.stage;
+
+    if (stage != DIVERGENCE_FOUND && stage != DIVERGENCE_RESET)
+        return false;
+    if (coord->life.computing)
+        return true;
+    if (stage == DIVERGENCE_FOUND) {
+        reset_state(coord);
+        return true;
+    }
+    const bool may_have_checkpoints = coord->config.step > 0 || coord->save.weights;
+
+    if (may_have_checkpoints && (!has_checkpoint(coord) || coord->life.computing))
+        return true;
+    journal_finish_restart(&coord->journal);
+    return false;
+}
+
 void control_advance(void *job)
 {
     struct coord *coord = job;
     const struct tasks *tasks = &coord->evaluation.tasks;
 
     contributions_advance(&coord->contributions, is_common_pause(coord));
-    if (coord->must_halt) {
-        coord->must_halt = coord->group.is_working = false;
-        for (struct roster_node *node = NULL; (node = roster_next(&coord->roster, node));)
-            if (!node->background)
-                roster_halt(&coord->roster, node, coord->journal.position.step);
-        begin(coord, ACTIVITY_HALT);
-    }
+    if (coord->must_halt)
+        halt_all(coord);
     catch_up_advance(&coord->catch_up);
     if (coord->roster.awaited > 0 ||
         (coord->activity == ACTIVITY_EVALUATE && tasks->done < tasks->count))
@@ -560,6 +603,6 @@ void control_advance(void *job)
         return;
     if ((coord->life.phase == LIFECYCLE_RUN || coord->end_code != EXIT_DONE ||
          coord->any_leaving) &&
-        !awaits_holder(coord))
+        !is_restarting(coord) && !awaits_holder(coord))
         decide(coord);
 }

@@ -150,11 +150,14 @@ static void on_start(void *job)
     save_clock_start(&coord->save_clock, members->now);
 }
 
-static bool on_report(struct coord *coord, const struct roster_node *node,
-                      const struct input *input)
+static bool on_report(struct coord *coord, struct roster_node *node, const struct input *input)
 {
     const bool is_rank_0 = node->request == MSG_RUN && node == group_rank(&coord->group, 0);
 
+    if (node->request == MSG_HISTORY && journal_has_discarded(&coord->journal, input)) {
+        node->discarded_hash = node->status.hash;
+        return true;
+    }
     if ((!is_rank_0 && node->request != MSG_HISTORY) ||
         !journal_on_report(&coord->journal, input, coord->run_until))
         return false;
@@ -232,7 +235,12 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
     } else {
         return false;
     }
-    if (coord->end_code != EXIT_NUMERIC && coord->activity != ACTIVITY_RESULT)
+    if (coord->end_code == EXIT_NUMERIC || coord->activity == ACTIVITY_RESULT ||
+        head->view < coord->journal.restart_view)
+        return true;
+    if (divergence_on_fault(&coord->journal.divergence, head->step, &coord->segments.next.mode))
+        coord->must_halt |= coord->activity == ACTIVITY_RUN;
+    else
         control_interrupt(coord, EXIT_NUMERIC, text);
     return true;
 }
@@ -468,6 +476,7 @@ static void set_start(struct coord *coord)
                                       .position = snapshot->position,
                                       .mode = config->logged_mode,
                                       .settings = config->strategy,
+                                      .divergence = config->divergence,
                                       .replay = config->replay};
     if (config->logged_steps > config->step) {
         coord->journal.position.step = config->logged_steps;

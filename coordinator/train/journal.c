@@ -31,6 +31,8 @@ static void advance(struct journal *journal, const struct step_report *report)
     else if (journal->optimizer_from > journal->position.step)
         journal->optimizer_from = journal->position.step;
     journal->loss_sum += report->loss;
+    divergence_on_step(&journal->divergence, &journal->schedule, step, &journal->mode,
+                       report->loss);
     if (journal->differs_at == 0 && step < journal->replay.count &&
         journal->replay.steps[step].hash != report->hash)
         journal->differs_at = step + 1;
@@ -84,6 +86,46 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
     }
     journal->clock_ns = now;
     return true;
+}
+
+bool journal_has_discarded(const struct journal *journal, const struct input *input)
+{
+    struct wire_cursor r = wire_reader(input->body, input->body_len);
+
+    while (divergence_bars_rounds(&journal->divergence) && r.left > 0 && !r.failed) {
+        struct step_report report = {0};
+
+        wire_step_report(&r, &report);
+        if (report.note.mode.workers > 1)
+            return true;
+    }
+    return false;
+}
+
+void journal_begin_restart(struct journal *journal, const struct position *start)
+{
+    struct members *members = &journal->life->members;
+
+    if (journal->divergence.cause[0]) {
+        actions_event(members->out, EVENT_REWOUND,
+                      "step=0 from=%" PRIu64 " reason=\"local steps have diverged (%s), so the run "
+                      "starts again with synchronous steps\"" DIVERGENCE_MARKER,
+                      journal->position.step, journal->divergence.cause);
+    }
+    journal->divergence.stage = DIVERGENCE_RESET;
+    journal->restart_view = ++members->view;
+    journal->position = *start;
+    journal->previous_hash = 0;
+    journal->mode = no_note.mode;
+    journal->at_mode = false;
+    journal->optimizer_from = 0;
+    record_at_position(journal, (struct record){.kind = RECORD_SCORES});
+}
+
+void journal_finish_restart(struct journal *journal)
+{
+    journal->divergence.stage = DIVERGENCE_RESTARTED;
+    record_at_position(journal, (struct record){.kind = RECORD_POSITION, .step = 0});
 }
 
 void journal_evaluated(struct journal *journal, uint64_t samples)

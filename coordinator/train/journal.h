@@ -9,6 +9,7 @@
 
 #include <cluster/schedule/schedule.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/train/divergence.h>
 #include <coordinator/train/roster.h>
 
 /* The log of a run that is to be repeated. */
@@ -28,6 +29,8 @@ struct journal {
         optimizer_from; /* positions since then have a shared optimizer state; UINT64_MAX: none */
     double loss_sum;    /* of the steps reported since it was zeroed */
     struct strategy_settings settings;
+    struct divergence divergence;
+    uint64_t restart_view; /* earlier views belong to steps that were given up as diverged */
     struct replay replay;
     uint64_t
         differs_at;    /* the first step, from 1, whose weights differ from the replay's; 0: none */
@@ -37,6 +40,13 @@ struct journal {
 
 /* Records the steps of a REPORT.  false: they do not follow the position, or go beyond `until`. */
 bool journal_on_report(struct journal *journal, const struct input *input, uint64_t until);
+
+/* Whether a REPORT has rounds that the run has given up. */
+bool journal_has_discarded(const struct journal *journal, const struct input *input);
+
+/* Gives up all steps after a divergence.  They stay in the log until journal_finish_restart. */
+void journal_begin_restart(struct journal *journal, const struct position *start);
+void journal_finish_restart(struct journal *journal);
 
 /* Records the evaluation in position.scores.last. */
 void journal_evaluated(struct journal *journal, uint64_t samples);

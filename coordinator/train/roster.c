@@ -143,6 +143,8 @@ bool roster_covers(struct roster *roster, const struct position *position)
 
 bool roster_is_ahead(const struct roster_node *node, const struct position *position)
 {
+    if (node->discarded_hash != 0 && node->status.hash == node->discarded_hash)
+        return false;
     return node->request == 0 && node->status.has_state && node->status.step > position->step &&
            node->halted_at == position->step && node->status.asked_hash == position->hash;
 }

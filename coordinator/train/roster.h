@@ -106,6 +106,7 @@ struct roster_node {
     enum message_kind request; /* unanswered; 0: none */
     bool background;           /* the run does not wait for the answer */
     uint64_t halted_at;        /* the step that the last HALT named */
+    uint64_t discarded_hash;   /* of weights that it has from diverged rounds; 0: none */
     struct status status;      /* its last answer */
     uint64_t sample_wait_ns;   /* from the header of that */
     struct measurements measured;

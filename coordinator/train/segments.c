@@ -57,6 +57,7 @@ static void choose(struct segments *segments)
     }
     if (context->last.mode.exchange != journal->mode.exchange) /* it was resumed or interrupted */
         context->last = (struct observation){.mode = journal->mode};
+    context->has_diverged = divergence_bars_rounds(&journal->divergence);
     strategies[context->settings.kind]->choose(context, &segments->next);
     if (strategy_traits(context->settings.kind)->tunes_rounds)
         hand_over(segments);
@@ -298,4 +299,13 @@ void segments_on_done(struct segments *segments, uint32_t steps)
         group_forget_links(segments->group);
     if (strategies[context->settings.kind]->observe)
         strategies[context->settings.kind]->observe(context);
+}
+
+void segments_restart(struct segments *segments)
+{
+    segments->context.last = (struct observation){.steps = 0};
+    segments->context.auto_state = (struct auto_state){.returns = 0};
+    segments->workers_before = segments->workers_after = 0;
+    segments->has_logged = false;
+    segments->group->changes = 0;
 }

@@ -34,6 +34,9 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
 /* All ranks have finished them. */
 void segments_on_done(struct segments *segments, uint32_t steps);
 
+/* Forgets the earlier segments, when the run starts again. */
+void segments_restart(struct segments *segments);
+
 /* The number of workers at the journal's position; 0 unless idle nodes hold them all. */
 uint32_t segments_held_workers(const struct segments *segments);
 

@@ -57,6 +57,15 @@ static void reclaim(struct roster *roster, const float *buffer)
             member_drop(roster->members, node->member, MEMBER_CLOSED);
 }
 
+void snapshot_clear(struct snapshot *snapshot, struct roster *roster)
+{
+    assert(roster->saved_workers == 0);
+    reclaim(roster, snapshot->state);
+    memset(snapshot->state, 0, snapshot->floats * sizeof *snapshot->state);
+    snapshot->workers.rows = 0;
+    snapshot->replica_step = 0;
+}
+
 static double fastest_uplink_bps(struct roster *roster, const struct position *position)
 {
     double rate_bps = 0;

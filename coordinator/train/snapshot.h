@@ -34,6 +34,9 @@ struct snapshot {
 bool snapshot_open(struct snapshot *snapshot, size_t floats, size_t workers, size_t worker_floats);
 void snapshot_close(struct snapshot *snapshot);
 
+/* Sets the state to zeros and drops the workers, of an adaptive run. */
+void snapshot_clear(struct snapshot *snapshot, struct roster *roster);
+
 /* Asks nodes that hold `position` for `count` floats of their state.  false: out of memory. */
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count);

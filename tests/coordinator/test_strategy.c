@@ -152,6 +152,14 @@ START_TEST(auto__says_why_it_keeps_sync)
     context.learning.class_weight_ratio = 500;
     expect_sync(&context, 40, "train.class_weights");
     context.learning.class_weight_ratio = 0;
+    context.now.newcomer_wait_ns = ms; /* which would otherwise force rounds */
+    context.learning.rarity = (struct rarity){.class_samples = 9, .class_name = "class x"};
+    expect_sync(&context, 40, "class x has only 9 training samples");
+    context.learning.rarity.class_samples = 0;
+    context.has_diverged = true;
+    expect_sync(&context, 40, "unstable");
+    context.has_diverged = false;
+    context.now.newcomer_wait_ns = 0;
     context.checkpoint_every = 5;
     expect_sync(&context, 40, "train.checkpoint_every");
     context.schedule.samples = 960;
