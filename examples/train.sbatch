@@ -4,6 +4,9 @@
 #   sbatch examples/train.sbatch examples/fashion-cnn.json [launch options]
 #
 # The results go to runs/NAME-JOBID.  A requeued or preempted job resumes from there.
+# A product or a search works the same way:
+#
+#   sbatch examples/train.sbatch nearest rows.npy --top 10 -o top.npz
 #SBATCH --job-name=gradwire
 #SBATCH --nodes=2
 #SBATCH --ntasks-per-node=1
