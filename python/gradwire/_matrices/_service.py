@@ -112,7 +112,7 @@ class OwnService:
                 self._process = subprocess.Popen(
                     [*command, "--client-fd", str(other.fileno())],
                     stdin=subprocess.DEVNULL,
-                    stdout=subprocess.DEVNULL,
+                    stdout=self._log,
                     stderr=self._log,
                     pass_fds=[other.fileno()],
                     process_group=0,  # Ctrl-C is for the request, and not for the service.
