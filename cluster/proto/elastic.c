@@ -251,6 +251,7 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_u64(c, &report->work.steps);
     wire_quotable(c, report->repeated, sizeof report->repeated);
     wire_fitness(c, &report->fitness);
+    wire_u64(c, &report->good_rank);
 }
 
 void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result)

@@ -241,6 +241,10 @@ struct elastic_report {
     struct elastic_times times;
     struct elastic_work work;
     struct elastic_fitness fitness;
+    /* 0 unless an alarm has ended the rounds at the end of its history.  Then it ranks the state to
+     * which it returns.  1: it has none; 2: no calm rounds have followed it; otherwise 3 + its
+     * step. */
+    uint64_t good_rank;
     /* The samples that its caller is computing, if a lost member may have had them; otherwise "".
      */
     char repeated[ELASTIC_SAMPLES_TEXT_MAX];

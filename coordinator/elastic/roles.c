@@ -173,8 +173,12 @@ static void describe_group(const struct roles_config *config, struct plan_input 
                                  .lasted_steps = config->slowdown.lasted_steps,
                                  .idle_ns = config->idle_ns,
                                  .returns = config->returns};
+    /* An alarm has made a last round of an ordinary one. */
+    const bool ends_rounds = running->ends_rounds || config->leader->report.good_rank > 0;
+
+    input->running.ends_rounds = input->running.is_local && ends_rounds;
     input->must_be_local =
-        config->leader->report.totals.is_local || (running->is_local && !running->ends_rounds);
+        config->leader->report.totals.is_local || (running->is_local && !ends_rounds);
     for (const struct group_member *at = NULL; (at = table_next(config->table, at));) {
         struct plan_member *member = &input->members[table_index(config->table, at)];
 

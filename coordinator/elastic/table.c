@@ -131,6 +131,8 @@ static bool is_preferred(struct group_table *table, const struct group_member *w
 
     if (is_new_run && who->report.is_home != other->report.is_home)
         return who->report.is_home;
+    if (who->report.good_rank != other->report.good_rank)
+        return who->report.good_rank > other->report.good_rank;
     return support(table, who) > support(table, other);
 }
 

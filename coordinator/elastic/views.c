@@ -320,7 +320,9 @@ static void log_view(struct elastic *job, const struct plan *plan)
     }
     if (plan->is_local < job->running.is_local)
         actions_event(members_of(job)->out, EVENT_DECISION, "mode=sync reason=\"%s\"",
-                      plan_reason_text(REASON_ROUNDS_END));
+                      job->table.fitness.verdict == FITNESS_FAILED
+                          ? job->table.fitness.cause
+                          : plan_reason_text(REASON_ROUNDS_END));
 }
 
 static void note_decision(struct elastic *job, const struct plan_input *input,

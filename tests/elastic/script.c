@@ -89,6 +89,7 @@ static void open_trainer(struct script *script, const struct script_plan *plan, 
         .bucket_floats = plan->bucket_floats > 0 ? plan->bucket_floats : BUCKET_FLOATS,
         .is_alone = instance == 0,
         .uses_files = plan->uses_files,
+        .can_recover = plan->can_recover,
         .instance = instance | 1,
         .run = instance == 0 ? ALONE_RUN : 0,
         .planned_steps = plan->planned_steps,
@@ -207,6 +208,15 @@ static void check_total(struct script *script, const float *total)
     script->compressed_steps += error > 1e-6f * squares;
 }
 
+static double loss_of(const struct script *script, uint64_t step)
+{
+    const float damage = script->state.weights[SCRIPT_DAMAGED];
+
+    if (!script->plan->can_recover)
+        return 1 + 1 / (double)(step + 1);
+    return isnan(damage) ? HUGE_VAL : damage > 0.01f ? 2 : 1;
+}
+
 static void compute(struct script *script, struct gradwire_task *task)
 {
     const size_t others = floats_of(script) - SCRIPT_MARKS_MAX;
@@ -244,7 +254,7 @@ static void compute(struct script *script, struct gradwire_task *task)
     for (uint32_t top = task->depth; stacks && top > task->depth - task->adds; top--)
         for (size_t i = 0; i < floats_of(script); i++)
             script->sums[top - 1][i] += script->sums[top][i];
-    task->loss = 1 + 1 / (double)(task->step + 1);
+    task->loss = loss_of(script, task->step);
     script->computed += script->trainer.is_rehearsing ? 0 : task->samples_count;
     script->single_samples += task->samples_count == 1 && task->weight < 1;
 }
@@ -304,7 +314,7 @@ static void save(struct script *script, struct gradwire_task *task)
 
     memcpy(script->saved, script->state.momentum, len);
     memcpy(script->saved + floats_of(script), script->state.weights, len);
-    task->state_len = task->vector ? len : 2 * len;
+    task->state_len = task->vector || task->kind == GRADWIRE_TASK_KEEP ? len : 2 * len;
     if (!script->plan->uses_files)
         task->state = script->saved;
     else if (script->saves++ % 3 == 0 || /* as on a full disk */
@@ -336,6 +346,10 @@ static void carry_out(struct script *script, struct gradwire_task *task)
         task->state_len = sizeof script->state;
         script->results_saved++;
     }
+    if (task->kind == GRADWIRE_TASK_KEEP)
+        save(script, task);
+    if (task->kind == GRADWIRE_TASK_RESTORE)
+        load(script, task);
     switch (task->kind) {
     case GRADWIRE_TASK_NONE:
         break;

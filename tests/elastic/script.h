@@ -26,13 +26,14 @@
 enum { SCRIPT_PASSES = 2, SCRIPT_MARKS_MAX = 2048, SCRIPT_FLOATS_MAX = SCRIPT_SCALE * 20000 };
 enum { SCRIPT_SUMS_MAX = 10, SCRIPT_COLUMNS = 50 };
 enum { SCRIPT_EDITED = SCRIPT_MARKS_MAX - 1 /* the weight that it sets, and the value */ };
+enum { SCRIPT_DAMAGED = SCRIPT_EDITED - 1 /* with `can_recover`, this weight raises the loss */ };
 
 struct script_plan {
     struct elastic_model model;
     struct pass_settings passes[SCRIPT_PASSES];
     const float *costs[SCRIPT_PASSES]; /* of an epoch, as factors of `sample_ns`; NULL: none */
     size_t bucket_floats;              /* 0: the usual */
-    bool lists_tensors, uses_files, checks_totals;
+    bool lists_tensors, uses_files, checks_totals, can_recover;
     uint64_t stop_step;     /* at which scripts that may stop the run do so; 0: never */
     uint64_t planned_steps; /* as in the options */
     struct script_blank {

@@ -83,6 +83,9 @@ foreach(part home auto coordinator data device endings faulty guards guide linea
     newcomer overlap pace state steps stored)
   torch_test(elastic_${part} LABELS pytorch imports_torch)
 endforeach()
+torch_test(elastic_recovery_short FILE test_elastic_recovery.py
+  ARGS Recovery.test_a_resumed_run_takes_no_rounds_again LABELS pytorch imports_torch)
+torch_test(elastic_recovery LABELS integration)
 foreach(name elastic split_launch machine standin)
   torch_test(${name} LABELS pytorch imports_torch)
 endforeach()

@@ -134,6 +134,9 @@ struct gradwire_elastic_options {
      * sets it. */
     uint64_t is_fine_tuning;
     uint64_t optimizer; /* optional: an enum gradwire_optimizer; unknown if members differ */
+    /* Optional; 1: the caller carries out KEEP and RESTORE.  If rounds of mode auto go wrong, the
+     * run then returns to earlier weights, and shares gradients.  Give all members the same. */
+    uint64_t can_recover;
 };
 
 /* Returns at once; the member connects in the background, and again whenever it has to. */
@@ -242,6 +245,12 @@ enum gradwire_task_kind {
  * the bytes written; 0 is a failure.  Delete checkpoints only after DONE, and if `is_saved`. */
 #define GRADWIRE_TASK_SAVE_RESULT 10
 
+/* Only with `can_recover`: like SAVE and LOAD, for this member itself, and only for what bad steps
+ * damage besides the weights, such as the optimizer's moments.  The count of steps does not go
+ * back, so leave out the schedule.  SET_WEIGHTS follows RESTORE. */
+#define GRADWIRE_TASK_KEEP    11
+#define GRADWIRE_TASK_RESTORE 12
+
 /* Starts zeroed, apart from `size`.  What the library stores in it is valid until the next call. */
 struct gradwire_task {
     size_t size; /* sizeof(struct gradwire_task) */
@@ -288,6 +297,9 @@ struct gradwire_task {
     /* STEP: a SAVE task may follow, and the run promises no exact bits.  All members that apply the
      * step get this flag, so after it they may all round their optimizer's state, to shorten it. */
     uint32_t may_round_state;
+    /* COMPUTE: if the loss is not finite, set `loss` to infinity instead of failing.  The step is
+     * then dropped, and the run recovers. */
+    uint64_t may_recover;
 };
 
 /*
@@ -416,6 +428,8 @@ struct gradwire_elastic_status {
     uint64_t overlapped_steps, retractions;
     /* 1 while the coordinator is silent.  The others may then have left the view shown here. */
     uint64_t is_cut_off;
+    /* 1 while rounds may have gone wrong.  A checkpoint should not replace an earlier one then. */
+    uint64_t is_in_doubt;
 };
 
 /* Once the run is complete, exactly one member is active with rank 0, and can save the result. */

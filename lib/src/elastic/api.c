@@ -5,6 +5,7 @@
 #include "forecast.h"
 #include "local_steps.h"
 #include "options.h"
+#include "recovery.h"
 #include "runner.h"
 #include "sync_steps.h"
 #include "task.h"
@@ -74,6 +75,7 @@ static int open_member(struct gradwire_elastic *member,
                                     .bucket_floats = BUCKET_FLOATS,
                                     .is_alone = !options->coordinator,
                                     .uses_files = options->uses_files != 0,
+                                    .can_recover = options->can_recover != 0,
                                     .directory = getenv("TMPDIR"),
                                     .state_hash = options->state_hash,
                                     .planned_steps = options->planned_steps,
@@ -298,12 +300,12 @@ static int next_task(struct gradwire_elastic *member, int64_t wait_ms)
         is_limited ? runner_now_ns() + (uint64_t)wait_ms * NS_PER_MS : INT64_MAX;
     struct trainer *trainer = &member->trainer;
     struct gradwire_task *task = &member->task;
+    const bool saves = trainer->task == GRADWIRE_TASK_SAVE || trainer->task == GRADWIRE_TASK_KEEP;
 
     if (trainer->task == GRADWIRE_TASK_COMPUTE && !(task->count >= 0 && task->count <= count_max))
         return error_set(GRADWIRE_EINVAL, "next: task.count is %g (allowed: 0 to %g)", task->count,
                          count_max);
-    if (trainer->task == GRADWIRE_TASK_SAVE && !trainer->uses_files && !task->state &&
-        task->state_len > 0)
+    if (saves && !trainer->uses_files && !task->state && task->state_len > 0)
         return error_set(GRADWIRE_EINVAL, "next: task.state is NULL, but has a length");
     work(trainer, task);
     for (;;) {
@@ -535,6 +537,7 @@ int gradwire_elastic_status(struct gradwire_elastic *member, struct gradwire_ela
         .samples = totals.samples,
         .loss = trainer->loss,
         .run = trainer->run,
+        .is_in_doubt = recovery_is_in_doubt(trainer),
         .overlapped_steps = trainer->overlap.steps,
         .retractions = trainer->overlap.retractions,
         .is_stopped = trainer->progress.is_stopped,

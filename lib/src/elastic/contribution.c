@@ -49,6 +49,17 @@ void wire_pass_settings(struct wire_cursor *c, struct pass_settings *settings)
     wire_flags(c, flags, sizeof flags / sizeof *flags);
 }
 
+const char *rounds_alarm_text(enum rounds_alarm alarm)
+{
+    static const char *const texts[ALARMS] = {
+        [ALARM_LOSS] = "the loss rose far above its earlier level",
+        [ALARM_JUMP] = "a member's weights began to diverge",
+        [ALARM_NOT_FINITE] = "a member's loss or weights became NaN or infinite"};
+
+    assert(alarm > ALARM_NONE && alarm < ALARMS);
+    return texts[alarm];
+}
+
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
 {
     bool *const flags[] = {&contribution->is_local,   &contribution->ends_view,
@@ -73,6 +84,9 @@ void wire_contribution(struct wire_cursor *c, struct contribution *contribution)
     wire_u64(c, &contribution->surplus);
     wire_f64(c, &contribution->peak);
     wire_bool(c, &contribution->wants_tilt);
+    wire_narrow(c, &contribution->alarm, 1);
+    wire_check(c, contribution->alarm < ALARMS);
+    wire_check(c, contribution->alarm == ALARM_NONE || contribution->content == CONTENT_DELTA);
     wire_check(c, isfinite(contribution->peak) && contribution->peak >= 0);
     wire_check(c, isfinite(contribution->weight) && contribution->weight >= 0);
     wire_check(c, !contribution->waits || contribution->content == CONTENT_SETTINGS);
@@ -128,11 +142,20 @@ bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count
     return false;
 }
 
-bool contribution_all_end_rounds(const struct contribution *list, uint32_t count)
+enum rounds_alarm contribution_alarm(const struct contribution *list, uint32_t count)
+{
+    enum rounds_alarm alarm = ALARM_NONE;
+
+    for (uint32_t i = 0; i < count; i++)
+        alarm = list[i].alarm > alarm ? list[i].alarm : alarm;
+    return alarm;
+}
+
+bool contribution_is_last_round(const struct contribution *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
         if (!list[i].ends_rounds)
-            return false;
+            return contribution_alarm(list, count) != ALARM_NONE;
     return true;
 }
 

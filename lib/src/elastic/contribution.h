@@ -33,6 +33,12 @@ enum exchange_content {
     CONTENTS
 };
 
+/* What a member has seen go wrong in rounds (recovery.h). */
+enum rounds_alarm { ALARM_NONE, ALARM_LOSS, ALARM_JUMP, ALARM_NOT_FINITE, ALARMS };
+
+/* Returns a clause for the user. */
+const char *rounds_alarm_text(enum rounds_alarm alarm);
+
 struct contribution {
     enum exchange_content content;
     uint64_t instance; /* the member's process */
@@ -55,9 +61,10 @@ struct contribution {
     uint32_t unit;               /* samples of its local step */
     uint64_t own_left, own_size; /* as in own_data.h; an opening has its epoch's samples left */
     struct pass_settings settings;
+    enum rounds_alarm alarm; /* with any, no delta or sample of the exchange counts */
 };
 
-enum { CONTRIBUTION_LEN = 136 };
+enum { CONTRIBUTION_LEN = 137 };
 
 void wire_contribution(struct wire_cursor *c, struct contribution *contribution);
 
@@ -70,7 +77,12 @@ bool contribution_any_stops(const struct contribution *list, uint32_t count);
 bool contribution_any_ends_view(const struct contribution *list, uint32_t count);
 bool contribution_any_waits(const struct contribution *list, uint32_t count);
 bool contribution_any_wants_tilt(const struct contribution *list, uint32_t count);
-bool contribution_all_end_rounds(const struct contribution *list, uint32_t count);
+
+/* Returns the highest. */
+enum rounds_alarm contribution_alarm(const struct contribution *list, uint32_t count);
+
+/* Whether all are ready for synchronous steps, or any has an alarm. */
+bool contribution_is_last_round(const struct contribution *list, uint32_t count);
 
 /* The first of those that have the most equals. */
 const struct contribution *contribution_majority(const struct contribution *list, uint32_t count,

@@ -33,7 +33,7 @@ bool entry_can_be_replayed(const struct entry *entry)
 {
     if (entry->list->content == CONTENT_GRADIENT)
         return entry_has_total(entry);
-    return !contribution_all_end_rounds(entry->list, entry->count);
+    return !contribution_is_last_round(entry->list, entry->count);
 }
 
 static void wire_entry(struct wire_cursor *c, struct entry *entry)

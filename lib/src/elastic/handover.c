@@ -2,6 +2,7 @@
 #include "handover.h"
 
 #include "local_steps.h"
+#include "recovery.h"
 #include "task.h"
 
 #include <cluster/util/text.h>
@@ -73,6 +74,9 @@ enum trainer_result handover_start_load(struct trainer *t)
     if (!progress.is_local)
         local_close(t);
     step_close(&t->step);
+    recovery_close(t);
+    t->recovery.is_unproven = progress.is_local;
+    t->recovery.watch = (struct loss_watch){.count = 0};
     t->progress = progress;
     t->applied = t->snapshot.history.position;
     t->own.used = progress.passes == passes ? t->own.used : 0;
@@ -81,7 +85,7 @@ enum trainer_result handover_start_load(struct trainer *t)
     t->has_agreed = t->rounds.is_stale = progress.is_local;
     t->origin = progress.is_local ? t->snapshot.origin : 0;
     t->must_end_rounds = t->has_unchecked_steps = false;
-    t->must_load = true;
+    t->load = GRADWIRE_TASK_LOAD;
     t->work = WORK_LOAD;
     return TRAINER_WORK;
 }
@@ -94,17 +98,20 @@ void handover_read(struct trainer *t)
         return;
     failure_set(&t->failure, GRADWIRE_ESYS, "cannot read the group's state from its file: %s",
                 strerror(errno));
-    t->must_load = false;
+    t->load = GRADWIRE_TASK_NONE;
     t->has_lost_position = true;
 }
 
 enum trainer_result handover_load(struct trainer *t, struct gradwire_task *task)
 {
-    t->must_load = false;
+    const enum gradwire_task_kind kind = t->load;
+
+    t->load = GRADWIRE_TASK_NONE;
+    task->more_follow = kind == GRADWIRE_TASK_RESTORE;
     task->file = t->uses_files ? t->held->file : -1;
     task->state = t->mapped;
     task->state_len = t->snapshot.state_len;
-    return task_give(task, GRADWIRE_TASK_LOAD, NULL);
+    return task_give(task, kind, NULL);
 }
 
 /* If that fails, the entry stays in memory. */

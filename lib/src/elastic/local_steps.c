@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "local_steps.h"
 
+#include "recovery.h"
 #include "task.h"
 
 #include <math.h>
@@ -93,7 +94,7 @@ uint64_t local_available(const struct trainer *t)
     const uint64_t in_progress = t->rounds.offered + t->rounds.unsent;
 
     if (t->goal != GOAL_PASS || t->pass != t->progress.passes || !t->has_agreed || t->unit == 0 ||
-        !t->progress.is_open ||
+        !t->progress.is_open || t->recovery.alarm != ALARM_NONE ||
         (p->view_number != 0 && (!is_listed_as_active(p) || p->view.ends_rounds)))
         return 0;
     if (!t->settings.has_own_data)
@@ -266,6 +267,7 @@ void local_offer(struct trainer *t, uint64_t now_ns)
                           .codec = t->rounds.codec,
                           .ready = t->rounds.taken};
 
+    recovery_on_offer(t, t->progress.free.count == 0 && local_unused(t, 0) == 0);
     t->must_offer = false;
     t->times.merge_ns = timing_mean_ns(t->times.merge_ns, t->round_cpu_ns);
     t->round_cpu_ns = 0;
@@ -344,7 +346,7 @@ enum trainer_result local_ask_for_samples(struct trainer *t, uint64_t now_ns)
     /* The first round of a view frees the leases of the members that it has lost. */
     const bool is_urgent = t->progress.free.count > 0 || t->participant->exchanges == 0 ||
                            (t->settings.has_own_data && t->own.size == 0) ||
-                           t->participant->view.ends_rounds;
+                           t->participant->view.ends_rounds || t->recovery.alarm != ALARM_NONE;
     const uint64_t due_ns = is_urgent ? 0 : t->offered_ns + t->period_ns;
 
     if (t->goal != GOAL_PASS || !participant_is_due(t->participant))
@@ -497,6 +499,7 @@ enum trainer_result local_end(struct trainer *t)
 
 void local_close(struct trainer *t)
 {
+    recovery_close(t);
     rounds_close(&t->rounds);
     sweep_fini(&t->sweep);
     block_release(t->previewed);

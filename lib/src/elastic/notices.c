@@ -8,6 +8,8 @@ static void announce_rounds(struct participant *p)
     if (p->model.mode != ELASTIC_AUTO || p->view.size < 2 || p->view.batch == 0 ||
         p->view.is_local == p->has_announced_rounds)
         return;
+    if (p->caller.fitness.verdict == FITNESS_FAILED) /* the trainer says why they end */
+        return;
     p->has_announced_rounds = p->view.is_local;
     actions_event(p->uplink->out, EVENT_NOTE, "%s",
                   p->view.is_local

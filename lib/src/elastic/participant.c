@@ -87,14 +87,20 @@ static bool awaits_main(const struct participant *p)
 static void append(struct participant *p, struct block *block, const struct entry *entry)
 {
     const struct contribution *own = contribution_of(entry->list, entry->count, p->instance);
+    const enum rounds_alarm alarm = contribution_alarm(entry->list, entry->count);
 
     update_log_append(&p->log, block, entry);
-    p->is_local =
-        entry->list[0].is_local && !contribution_all_end_rounds(entry->list, entry->count);
+    p->is_local = entry->list[0].is_local && !contribution_is_last_round(entry->list, entry->count);
     if (entry->list[0].content == CONTENT_SETTINGS)
         p->opened = p->log.end.position;
     if (!own || own->serial == p->offer.contribution.serial || p->is_offer_bound)
         p->has_offer = false;
+    p->good_rank = alarm != ALARM_NONE ? 1 + p->caller.good_rank : 0;
+    if (alarm == ALARM_NONE)
+        return;
+    /* The coordinator plans the next view before the trainer has seen this entry. */
+    participant_note_alarm(p, alarm, p->caller.totals.steps);
+    p->has_offer = false;
 }
 
 static bool have_same_weights(const struct contribution *a, const struct contribution *b)
@@ -118,7 +124,7 @@ static void on_finished(struct participant *p, struct block *block, struct entry
 
     entry->before = p->log.end;
     entry->hash = hash_mix(hash_mix(entry->before.hash, p->uplink->run_id), p->view_number);
-    if (contribution_all_end_rounds(entry->list, entry->count)) {
+    if (contribution_is_last_round(entry->list, entry->count)) {
         entry->hash = hash_mix(entry->hash, p->instance);
         p->phase = VIEW_OVER;
     }
@@ -151,7 +157,7 @@ static bool on_snapshot(struct participant *p, struct block *block)
     p->is_local = progress.is_local;
     block_release(p->snapshot);
     p->snapshot = block_hold(block);
-    p->opened = 0;
+    p->opened = p->good_rank = 0;
     p->has_offer = false;
     return true;
 }
@@ -505,6 +511,8 @@ static void start_exchange(struct participant *p)
     }
     offer.contribution.instance = p->instance;
     offer.contribution.is_local = p->view.is_local;
+    if (offer.contribution.content == CONTENT_DELTA)
+        offer.contribution.alarm = p->caller.alarm;
     /* Rounds keep equal weights equal, but whatever came before the pass may not have. */
     if (p->view.is_local && !offer.contribution.stops && !offer.contribution.waits)
         offer.contribution.weights_hash = has_origin ? p->caller.origin : 0;
@@ -846,6 +854,17 @@ bool participant_is_main(const struct participant *participant)
     if (participant->is_released)
         return participant->is_main;
     return participant->view.is_main && (participant->view_number != 0 || participant->is_home);
+}
+
+void participant_note_alarm(struct participant *participant, enum rounds_alarm alarm, uint64_t step)
+{
+    char cause[ELASTIC_CAUSE_MAX];
+
+    if (participant->caller.fitness.verdict == FITNESS_FAILED)
+        return;
+    text_format(cause, sizeof cause, "in rounds, %s near step %" PRIu64, rounds_alarm_text(alarm),
+                step);
+    elastic_fitness_raise(&participant->caller.fitness, FITNESS_FAILED, cause);
 }
 
 bool participant_is_due(const struct participant *participant)

@@ -27,10 +27,12 @@ struct caller {
     uint64_t wanted; /* as in a contribution, for rounds to which it offers nothing */
     uint32_t unit;
     uint64_t own_left, own_size;
-    uint64_t origin;        /* as in struct trainer */
-    bool is_waiting;        /* for a task; otherwise it has been busy ... */
-    uint64_t busy_ns;       /* ... since this time */
-    bool is_moving_state;   /* which takes long for a large model */
+    enum rounds_alarm alarm; /* for its next contribution to a round */
+    uint64_t good_rank;      /* one less than a report would have after an alarm */
+    uint64_t origin;         /* as in struct trainer */
+    bool is_waiting;         /* for a task; otherwise it has been busy ... */
+    uint64_t busy_ns;        /* ... since this time */
+    bool is_moving_state;    /* which takes long for a large model */
     uint64_t computed_view; /* the latest of `views` in which it has computed its share of a step */
     bool is_in_pass;        /* in the one that its history has reached */
     bool is_idle;           /* in local mode: it has no samples, and nothing to offer */
@@ -68,6 +70,7 @@ struct participant {
     struct block *snapshot; /* received, and not yet loaded; the log begins after it */
     bool has_state;         /* its history has been that of the group */
     bool is_local;          /* at the end of the log */
+    uint64_t good_rank;     /* as in a report */
     bool has_offer;
     struct offer offer;
     uint64_t offer_view; /* of `views` */
@@ -149,6 +152,10 @@ void participant_note_activity(struct participant *participant, enum gradwire_ta
                                bool is_waiting, bool is_moving_state, uint64_t now_ns);
 
 bool participant_is_main(const struct participant *participant);
+
+/* Makes its reports rule out rounds, which have gone wrong at that step. */
+void participant_note_alarm(struct participant *participant, enum rounds_alarm alarm,
+                            uint64_t step);
 
 /* Whether the next exchange needs this member. */
 bool participant_is_due(const struct participant *participant);

@@ -232,21 +232,41 @@ static bool is_complete(const struct progress *progress, const struct contributi
     return progress->free.count + progress->leases.count == 0;
 }
 
+static void close_run(struct progress *progress)
+{
+    if (progress->is_open)
+        close_pass(progress);
+    progress->free.count = progress->leases.count = 0;
+    progress->is_stopped = true;
+}
+
 /* Deltas have been computed already, and count.  A gradient lacks the part of whoever stops. */
 static bool stop(struct progress *progress, const struct contribution *list, uint32_t count)
 {
     if (list->content == CONTENT_DELTA && !use_samples(progress, list, count))
         return false;
-    if (progress->is_open)
-        close_pass(progress);
-    progress->free.count = progress->leases.count = 0;
-    progress->is_stopped = true;
+    close_run(progress);
     return true;
+}
+
+static void abandon_rounds(struct progress *progress, const struct contribution *list,
+                           uint32_t count)
+{
+    const uint64_t step = progress_steps(progress, 0);
+
+    progress->setback = (struct setback){contribution_alarm(list, count), step, step};
+    progress_free_leases(progress);
+    if (contribution_any_stops(list, count))
+        close_run(progress);
 }
 
 bool progress_apply(struct progress *progress, const struct contribution *list, uint32_t count)
 {
     assert(count > 0);
+    if (contribution_alarm(list, count) != ALARM_NONE) {
+        abandon_rounds(progress, list, count);
+        return true;
+    }
     if (progress->is_stopped) /* a delta may have been on its way */
         return list->content == CONTENT_DELTA;
     if (progress->is_open == (list->content == CONTENT_SETTINGS))
@@ -260,7 +280,7 @@ bool progress_apply(struct progress *progress, const struct contribution *list, 
         open_pass(progress, list, count);
     else if (!use_samples(progress, list, count))
         return false;
-    if (contribution_all_end_rounds(list, count))
+    if (contribution_is_last_round(list, count))
         progress_free_leases(progress);
     else if (list->is_local)
         update_leases(progress, list, count);
@@ -446,12 +466,21 @@ static void wire_ranges(struct wire_cursor *c, struct sample_ranges *ranges, uin
     }
 }
 
+static void wire_setback(struct wire_cursor *c, struct setback *setback)
+{
+    wire_narrow(c, &setback->alarm, 1);
+    wire_u64(c, &setback->step);
+    wire_u64(c, &setback->good_step);
+    wire_check(c, setback->alarm > ALARM_NONE && setback->alarm < ALARMS);
+}
+
 void wire_progress(struct wire_cursor *c, struct progress *progress)
 {
     struct pass_settings *settings = &progress->settings;
     bool has_steps = !c->is_reading && settings->steps > 0;
+    bool has_setback = !c->is_reading && progress->setback.alarm != ALARM_NONE;
     bool *const flags[] = {&progress->is_open, &progress->is_local, &progress->is_stopped,
-                           &has_steps};
+                           &has_steps, &has_setback};
 
     wire_u32(c, &progress->passes);
     wire_flags(c, flags, sizeof flags / sizeof *flags);
@@ -469,6 +498,10 @@ void wire_progress(struct wire_cursor *c, struct progress *progress)
     wire_loss(c, &progress->loss);
     wire_ranges(c, &progress->free, settings->samples * settings->epochs, false);
     wire_ranges(c, &progress->leases, settings->samples * settings->epochs, true);
+    if (has_setback)
+        wire_setback(c, &progress->setback);
+    else
+        progress->setback = (struct setback){.alarm = ALARM_NONE};
     const uint32_t ranges = progress->free.count + progress->leases.count;
     const bool has_begun = progress->is_open || progress->passes > 0;
 

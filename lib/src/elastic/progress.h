@@ -37,6 +37,10 @@ struct progress {
     struct loss loss;
     struct sample_ranges free; /* sorted */
     struct sample_ranges leases;
+    struct setback {
+        enum rounds_alarm alarm;  /* ALARM_NONE: rounds have not gone wrong in this run */
+        uint64_t step, good_step; /* at the first, the run took the weights of the second */
+    } setback;
 };
 
 void wire_progress(struct wire_cursor *c, struct progress *progress);

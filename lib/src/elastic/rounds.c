@@ -243,8 +243,10 @@ bool rounds_merge_bucket(struct rounds *rounds, const struct merge *merge, size_
         split_tile(rounds, tile_at(whole, offset), before, merge->total,
                    weights ? weights + offset : NULL);
     }
-    if (weight > 0)
+    if (weight > 0) {
+        delta_guard_screen(&rounds->guard, whole.bucket, weights);
         merge_rule_apply(&rounds->rule, rounds->buckets, idx, weights);
+    }
     for (size_t offset = 0; weights && offset < whole.count; offset += TILE)
         is_finite &= join_tile(rounds, tile_at(whole, offset), after, weight, weights + offset);
     return is_finite;

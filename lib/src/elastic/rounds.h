@@ -28,6 +28,7 @@
  */
 
 #include "block.h"
+#include "delta_guard.h"
 #include "merge_rule.h"
 
 #include <cluster/proto/elastic.h>
@@ -55,6 +56,7 @@ struct rounds {
     struct loss offered_loss, unsent_loss;
     double unsent_count; /* what the losses of the unsent samples counted */
     uint32_t unsent_steps;
+    struct delta_guard guard;
 };
 
 /* What one pass over the buckets does.  If it is all zero, it only replaces stale weights. */

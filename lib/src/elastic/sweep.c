@@ -67,6 +67,7 @@ bool sweep_begin(struct sweep *sweep, enum sweep_kind kind, const struct rounds 
     sweep->sets = kind == SWEEP_MERGE && (sweep->sets || sweep->end < buckets->count);
     sweep->hash = 0;
     sweep->is_finite = true;
+    sweep->is_edited = false;
     go_to(sweep, rounds, 0);
     return true;
 }
@@ -96,6 +97,21 @@ bool sweep_describe(struct sweep *sweep, const struct rounds *rounds, struct gra
     return true;
 }
 
+static void start_bucket(struct sweep *sweep, struct rounds *rounds, size_t idx,
+                         const float *weights)
+{
+    const struct bucket *bucket = &rounds->buckets->list[idx];
+    const float *agreed = block_floats(rounds->agreed, 0) + bucket->first;
+    const size_t left =
+        rounds->guard.floats > bucket->first ? rounds->guard.floats - bucket->first : 0;
+    const size_t parameters = left < bucket->count ? left : bucket->count;
+    const uint64_t before = floats_hash(agreed, parameters);
+
+    rounds_start_bucket(rounds, idx, weights, sweep->kind == SWEEP_RESTART);
+    sweep->is_edited |= floats_hash(agreed, parameters) != before;
+    sweep->hash = hash_mix(sweep->hash, floats_hash(agreed, bucket->count));
+}
+
 static void work_on_bucket(struct sweep *sweep, struct rounds *rounds, size_t idx, float *weights)
 {
     const struct bucket *bucket = &rounds->buckets->list[idx];
@@ -106,10 +122,7 @@ static void work_on_bucket(struct sweep *sweep, struct rounds *rounds, size_t id
     switch (sweep->kind) {
     case SWEEP_START:
     case SWEEP_RESTART:
-        rounds_start_bucket(rounds, idx, weights, sweep->kind == SWEEP_RESTART);
-        sweep->hash =
-            hash_mix(sweep->hash,
-                     floats_hash(block_floats(rounds->agreed, 0) + bucket->first, bucket->count));
+        start_bucket(sweep, rounds, idx, weights);
         break;
     case SWEEP_MERGE:
         sweep->is_finite &=

@@ -32,7 +32,8 @@ struct sweep {
     size_t end;            /* after the last that it works on */
     struct block *weights; /* on their way from or to the caller */
     bool is_finite;
-    uint64_t hash; /* of the agreed weights, after a start */
+    bool is_edited; /* a restart has changed parameters, as far as the guard is on */
+    uint64_t hash;  /* of the agreed weights, after a start */
 };
 
 /* Set `merge` and `sets` first, for SWEEP_MERGE.  false: no memory. */

@@ -3,6 +3,7 @@
 
 #include "handover.h"
 #include "local_steps.h"
+#include "recovery.h"
 #include "rehearsal.h"
 #include "result.h"
 #include "sync_steps.h"
@@ -65,11 +66,16 @@ int trainer_init(struct trainer *t, struct participant *participant,
         participant->run = config->run;
     t->run = participant->run;
     t->has_matched = t->progress.samples > 0;
+    t->recovery.is_enabled = config->can_recover && config->model.mode == ELASTIC_AUTO;
+    t->recovery.is_announced = t->progress.setback.alarm != ALARM_NONE;
     participant_init(participant, &config->model, config->instance,
                      (struct history){t->applied, hash_mix(config->state_hash, t->progress.samples),
                                       t->progress.samples});
     participant->caller.totals.steps = progress_totals(&t->progress).steps;
-    return !config->resumed || read_done(config->resumed) ? 0 : GRADWIRE_EINVAL;
+    if (config->resumed && !read_done(config->resumed))
+        return GRADWIRE_EINVAL;
+    recovery_publish(t);
+    return 0;
 }
 
 void trainer_fini(struct trainer *t)
@@ -183,6 +189,8 @@ void trainer_leave(struct trainer *t)
 
 static void fail_not_finite(struct trainer *t, const char *what)
 {
+    if (recovery_raise_alarm(t, ALARM_NOT_FINITE))
+        return;
     failure_set(&t->failure, GRADWIRE_ENUMERIC,
                 "this member's %s NaN or infinity at step %" PRIu64
                 "; lower the learning rate, or check its data and hardware",
@@ -210,6 +218,8 @@ static void take_leaf(struct trainer *t, const struct gradwire_task *task, uint6
 
     if (!step_add_leaf(&t->step, task->loss, task->count))
         fail_not_finite(t, "gradient has");
+    if (isinf(task->loss) && task->count > 0)
+        recovery_raise_alarm(t, ALARM_NOT_FINITE);
     timing_on_leaf(&t->timing, &t->times, leaf);
     t->unapplied_compute_ns += taken_ns;
 }
@@ -251,6 +261,8 @@ void trainer_take(struct trainer *t, const struct gradwire_task *task, uint64_t 
         take_bucket(t);
     if (t->task == GRADWIRE_TASK_SAVE_RESULT)
         result_take(t, task);
+    if (t->task == GRADWIRE_TASK_KEEP)
+        recovery_take_state(t, task, taken_ns);
     switch (t->task) {
     case GRADWIRE_TASK_COMPUTE:
         if (t->is_rehearsing)
@@ -290,6 +302,9 @@ static void work_on_sweep(struct trainer *t)
         t->has_agreed = true;
         t->origin = t->sweep.hash | 1;
     }
+    if (completed == SWEEP_RESTART && t->sweep.is_edited)
+        recovery_on_edit(t);
+    recovery_raise_alarm(t, t->rounds.guard.alarm);
     const bool has_offer = completed == SWEEP_MERGE && t->sweep.merge.weight > 0;
 
     t->must_offer |= has_offer;
@@ -422,12 +437,17 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
         get_position(t, &t->before_merge);
     task->step = progress_steps(&t->progress, 0);
     t->own.used += settles ? own->samples : 0;
+    recovery_on_entry(t, &entry, settles);
     if (!record(t, entry.list, entry.count))
         return task_fail_history(t);
+    t->must_end_rounds = t->has_agreed && !t->progress.is_local;
+    if (contribution_alarm(entry.list, entry.count) != ALARM_NONE) {
+        local_discard(t);
+        return recovery_restore(t);
+    }
     follow_own_data(t, &entry, own);
     count_work(t, own);
     t->may_spill = true;
-    t->must_end_rounds = t->has_agreed && !t->progress.is_local;
     if (!own || t->progress.is_stopped)
         local_discard(t);
     if (was_stopped)
@@ -639,6 +659,8 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
         return handover_start_load(t);
     if (sync_is_handing_in(t) && !is_leaving(t))
         return sync_hand_in(t, task);
+    if (t->recovery.alarm != ALARM_NONE)
+        step_close(&t->step);
     if (t->step.is_open && t->has_agreed)
         return local_continue_step(t, task);
     if (t->must_end_rounds)
@@ -658,6 +680,8 @@ static enum trainer_result choose(struct trainer *t, struct gradwire_task *task,
     /* A snapshot between passes includes what the caller does there. */
     if (donor_needs_snapshot(&p->donor) && (t->goal == GOAL_JOIN || !has_reached_goal(t)))
         return handover_save(t, task);
+    if (recovery_must_keep(t, now_ns))
+        return recovery_keep(t, task);
     return next_for_goal(t, task, now_ns);
 }
 
@@ -670,7 +694,8 @@ static void publish(struct trainer *t, enum trainer_result result, uint64_t now_
     const bool has_work = t->rounds.unsent + t->rounds.offered > 0 || p->has_offer;
     const bool is_moving_state = t->task == GRADWIRE_TASK_SAVE || t->task == GRADWIRE_TASK_LOAD ||
                                  t->task == GRADWIRE_TASK_SAVE_RESULT || t->work == WORK_LOAD ||
-                                 t->work == WORK_SPILL;
+                                 t->work == WORK_SPILL || t->task == GRADWIRE_TASK_KEEP ||
+                                 t->task == GRADWIRE_TASK_RESTORE;
 
     count_own_data(t);
     caller->totals = task_totals(t);
@@ -748,7 +773,7 @@ static enum trainer_result resume_or_choose(struct trainer *t, struct gradwire_t
 {
     if (t->update.decoded)
         return sync_apply_decoded(t, task);
-    if (t->must_load)
+    if (t->load != GRADWIRE_TASK_NONE)
         return handover_load(t, task);
     if (t->sweep.kind != SWEEP_NONE && sweep_describe(&t->sweep, &t->rounds, task))
         return TRAINER_TASK;
@@ -783,6 +808,8 @@ enum trainer_result trainer_poll(struct trainer *t, struct gradwire_task *task, 
     t->task_ns = now_ns;
     publish(t, result, now_ns);
     publish_repeat(t, task);
+    recovery_publish(t);
+    task->may_recover = recovery_is_armed(t);
     participant_take_change(t->participant); /* the trainer has seen all of it, and caused some */
     return result;
 }

@@ -26,10 +26,12 @@
  *     sweep.weights         1      local, without a list of tensors; otherwise a bucket
  *     exchange.scratch, and the log's recent entries: 4 and 2 buckets
  *     saved, held, spilled  files, for a transfer
+ *     recovery              files, in the rounds of mode auto: two states
  */
 
 #include "../error.h"
 #include "division.h"
+#include "loss_watch.h"
 #include "overlap.h"
 #include "own_data.h"
 #include "pacing.h"
@@ -45,7 +47,7 @@ struct trainer_config {
     struct elastic_model model;
     const struct gradwire_tensor *tensors;
     size_t tensors_count, bucket_floats;
-    bool is_alone, uses_files;
+    bool is_alone, uses_files, can_recover;
     const char *directory; /* for temporary files; may be NULL */
     uint64_t instance, state_hash;
     uint64_t planned_steps; /* as in the options */
@@ -57,6 +59,24 @@ struct trainer_config {
 struct run_position {
     uint64_t applied, own_used;
     struct progress progress;
+};
+
+/* See recovery.h. */
+struct recovery {
+    bool is_enabled;
+    struct kept_state {
+        struct block *block; /* the caller's state, and then the agreed weights; NULL: none */
+        uint64_t state_len, step;
+        uint32_t calm_windows; /* since */
+    } good, candidate;
+    bool is_unproven;      /* the good state is, or will be, a snapshot from the middle of rounds */
+    uint32_t failed_keeps; /* in a row */
+    uint64_t next_keep_ns;
+    struct loss_watch watch;
+    uint64_t data_hash; /* of the pass that the watch has last seen */
+    bool is_excused;    /* the script may have raised the loss of the open window */
+    enum rounds_alarm alarm;
+    bool is_announced; /* the run's setback */
 };
 
 struct trainer {
@@ -113,6 +133,7 @@ struct trainer {
     struct rounds rounds;
     struct sweep sweep;
     struct pacing pacing;
+    struct recovery recovery;
     struct block *previewed; /* holds rounds.preview; NULL: none */
     uint32_t unit; /* samples of a local step; this and the next three from the last active view */
     uint64_t group_len; /* samples of one step of each member */
@@ -135,8 +156,9 @@ struct trainer {
 
     /* The entry or snapshot that a task, the work or a sweep points into. */
     struct block *held;
-    uint8_t *mapped; /* its bytes, if those are in use */
-    bool must_load, may_spill, has_failed_to_save;
+    uint8_t *mapped;              /* its bytes, if those are in use */
+    enum gradwire_task_kind load; /* the next task, which takes the state in `held`, or NONE */
+    bool may_spill, has_failed_to_save;
     struct block *saved, *spilled; /* for the donor: a snapshot, and a copy of `held` */
     struct snapshot snapshot;      /* that is being saved or loaded */
 

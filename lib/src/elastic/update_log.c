@@ -65,8 +65,9 @@ void update_log_append(struct update_log *log, struct block *block, const struct
     log->entries[log->end.position++ % UPDATE_LOG_ENTRIES_MAX] =
         (struct logged){block, entry->before, log->appended_len};
     log->end.hash = entry->hash;
-    for (uint32_t i = 0; i < entry->count; i++)
-        log->end.samples += entry->list[i].samples;
+    if (contribution_alarm(entry->list, entry->count) == ALARM_NONE)
+        for (uint32_t i = 0; i < entry->count; i++)
+            log->end.samples += entry->list[i].samples;
     log->count++;
     log->appended_len += block->len;
     if (!entry_can_be_replayed(entry))

@@ -36,6 +36,8 @@ class Kind(enum.IntEnum):
     LOAD = 8
     GET_GRADIENT = 9
     SAVE_RESULT = 10
+    KEEP = 11
+    RESTORE = 12
 
 
 class Verdict(enum.IntEnum):
@@ -62,7 +64,7 @@ class Task(ctypes.Structure):
                 ("is_synchronous", c_uint32), ("depth", c_uint32), ("adds", c_uint32), ("part", c_uint32),
                 ("more_follow", c_uint32), ("file", c_int), ("overhead_seconds", c_double),
                 ("is_repeated", c_uint32), ("is_rehearsal", c_uint32), ("may_hand_in", c_uint32),
-                ("may_round_state", c_uint32)]
+                ("may_round_state", c_uint32), ("may_recover", c_uint64)]
 
 
 class Status(ctypes.Structure):
@@ -75,7 +77,7 @@ class Status(ctypes.Structure):
                 ("is_refused", c_uint64),
                 ("run", c_uint64), ("is_main", c_uint64), ("substitute", ctypes.c_char * 128),
                 ("gradient_bits", c_uint64), ("overlapped_steps", c_uint64), ("retractions", c_uint64),
-                ("is_cut_off", c_uint64)]
+                ("is_cut_off", c_uint64), ("is_in_doubt", c_uint64)]
 
 
 @functools.cache

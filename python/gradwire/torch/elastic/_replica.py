@@ -129,9 +129,10 @@ class Replica:
             self.leftovers.check_accumulation()
         is_finite, may_overflow = loss is None or math.isfinite(loss), self.update.may_overflow()
         is_masked = count == 0 or (not is_finite and self._gradients.are_zero())  # a mean over nothing is NaN
-        if not (is_finite or is_masked or may_overflow):
+        has_diverged = not (is_finite or is_masked or may_overflow)
+        if has_diverged and not task.may_recover:
             raise NumericError(f"this member's loss at step {task.step + 1} is {NOT_FINITE}")
-        task.loss = math.nan if loss is None else loss
+        task.loss = math.inf if has_diverged else loss if is_finite and loss is not None else math.nan
         task.count = 0 if is_masked else task.count if count is None else count
         tally = self._gradients.tally(task.weight, count, self.factor, is_masked)
         if task.leaf == 0:  # without samples, it is handed in before the script has caught up with the last step
@@ -227,6 +228,13 @@ class Replica:
         return {"follows_steps": self.drift.follows_steps, "platform": self._comparison.platform(),
                 "probes": torch.tensor(list(self._comparison.recent), dtype=torch.float64, device="cpu"),
                 "has_mixed_platforms": self._comparison.is_mixed, "findings": self.warnings.encode().decode()}
+
+    def restore_moments(self, state: StateDict) -> None:
+        self.state.restore_moments(state)
+        self._sample = []
+        self.leftovers.note_schedule()
+        self.drift.forget()
+        self.has_computed = False
 
     def restore(self, state: StateDict, origin: Origin) -> None:
         self.state.restore(state, origin)

@@ -178,7 +178,7 @@ class Session:
             options.state_hash = checksum({**self._capture(), "state_on_device": None})
 
     def join(self, options: Options) -> None:
-        options.uses_files = 1
+        options.uses_files = options.can_recover = 1
         self.member, self.is_open = Member(options, log), True
 
     def close(self) -> None:
@@ -232,6 +232,10 @@ class Session:
             reason = "the weights, perhaps for an evaluation"
         elif self._held and (part := self._held.changed_part()):
             reason = f"{part} after its loop"
+        elif self.status().is_in_doubt:
+            if self.checkpoints:
+                log("no checkpoint is written, since the latest rounds may have damaged the weights")
+            return False
         if reason and self.checkpoints:
             log(f"no checkpoint is written, since the script has changed {reason}")
         is_foreign = isinstance(error, MismatchError) and not self.status().is_refused
@@ -340,7 +344,8 @@ class Session:
 
     def _capture_if_new(self, *, is_leaving: bool = False) -> StateDict | None:
         """None unless the state is sound, and newer than the checkpoint. Leaving frees the agreed weights."""
-        is_needed = self.checkpoints and self.checkpoints.is_needed(self.status().steps)
+        status = self.status()
+        is_needed = self.checkpoints and self.checkpoints.is_needed(status.steps) and not status.is_in_doubt
         if not (is_needed and self.replica.leftovers.is_schedule_intact() and self.replica.weights.are_finite()):
             return None
         address = None if self._held else self.member.progress()[1]
@@ -417,6 +422,20 @@ class Session:
             if status.realignments > 1:
                 self.replica.warnings.note_realignments(f"the weights keep differing, and are aligned again; {cause}")
 
+    def _keep_moments(self) -> None:
+        task = self.member.task
+        try:
+            task.state_len = write_state(task.file, self.replica.state.capture_moments())
+        except (OSError, InputError):
+            task.file = -1  # The library asks once more, and then ends the rounds.
+
+    def _restore_moments(self) -> None:
+        task = self.member.task
+        self.replica.restore_moments(read_state(OpenFile(task.file, "the state to return to", task.state_len)))
+        self._held = None
+        if self.checkpoints:  # The latest one would lead into the same rounds again.
+            self.checkpoints.timer.expire()
+
     def _use_loaded_state(self, is_in_loop: bool) -> bool:
         """Returns whether an extra body follows. The script then stays behind, so that its changes can be undone."""
         self._checkpoint_without_share(has_loaded=True)
@@ -452,6 +471,10 @@ class Session:
                 task.state_len = self.checkpoints.save_result(self._capture_checkpoint())
             case Kind.LOAD:
                 self._load()
+            case Kind.KEEP:
+                self._keep_moments()
+            case Kind.RESTORE:
+                self._restore_moments()
             case Kind.NONE:
                 self._placement.report_failure()
                 self._read_bulletin()

@@ -132,6 +132,20 @@ class State:
         state["model"].update(held.state["model"])
         return {**held.state, "model": state["model"]}
 
+    def capture_moments(self) -> StateDict:
+        """Returns what bad steps damage besides the weights."""
+        scaler = self._update.scaler
+        return {"optimizers": self._optimizers(), "scaler": scaler.state_dict() if scaler else None}
+
+    @torch.no_grad()
+    def restore_moments(self, state: StateDict) -> None:
+        """The run's steps do not go back, so the rates and other settings stay as they are now."""
+        filler = Filler(self._of_model())
+        for optimizer, saved in zip(self._update.optimizers, state["optimizers"], strict=True):
+            filler.load_optimizer(optimizer, {**saved, "param_groups": plain(optimizer.state_dict())["param_groups"]})
+        if self._update.scaler:
+            self._update.scaler.load_state_dict(loaded(state["scaler"]))
+
     def load_script_objects(self, contents: StateDict) -> None:
         self._script.load_contents(contents, self._of_model())
 

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: MIT */
+#include "loss_watch.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+enum {
+    WINDOW_STEPS = 4,
+    /* Gains count from here.  Before, a model learns little more than the mean of its targets, and
+     * a collapsed one still knows that. */
+    EARLY_WINDOWS = 5,
+    ALARMING_WINDOWS = 3
+};
+
+static const double noise_factor = 4, level_part = 0.25, gain_part = 0.5;
+
+/* In margins: for most members, and for one, which may only have met an unusual sample. */
+static const double explosion = 10, own_explosion = 100;
+
+static int by_value(const void *left, const void *right)
+{
+    const double *a = left, *b = right;
+
+    return (*a > *b) - (*a < *b);
+}
+
+static double mean_of(struct loss loss)
+{
+    return loss.sum / (double)loss.samples;
+}
+
+static void pool(struct open_window *open, const struct contribution *list, uint32_t count)
+{
+    double means[ELASTIC_MEMBERS_MAX], squares = 0;
+    struct loss total = {0, 0};
+    uint32_t members = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        open->samples += list[i].samples;
+        loss_add(&total, list[i].loss);
+    }
+    if (total.samples == 0)
+        return;
+    for (uint32_t i = 0; i < count; i++) {
+        if (list[i].loss.samples == 0)
+            continue;
+        const double mean = mean_of(list[i].loss), deviation = mean - mean_of(total);
+
+        squares += (double)list[i].loss.samples * deviation * deviation;
+        means[members++] = mean;
+    }
+    qsort(means, members, sizeof *means, by_value);
+    loss_add(&open->loss, total);
+    open->majority_sum += means[(members - 1) / 2] * (double)total.samples;
+    open->sum_variance += members > 1 ? squares / (members - 1) * (double)total.samples : 0;
+    open->has_lone_member |= members == 1;
+}
+
+/* Returns a window's standard deviation.  Only rises count towards the noise between windows, since
+ * a fall may be progress. */
+static double noise_of(const struct loss_watch *watch)
+{
+    double within = 0, between = 0;
+
+    for (uint32_t i = 0; i < watch->count; i++) {
+        const double rise = i > 0 ? fmax(watch->recent[i].mean - watch->recent[i - 1].mean, 0) : 0;
+
+        within += watch->recent[i].variance;
+        between += rise * rise;
+    }
+    return sqrt(fmax(within, between) / watch->count);
+}
+
+static double level_of(const struct loss_watch *watch)
+{
+    double means[LOSS_WATCH_WINDOWS];
+
+    for (uint32_t i = 0; i < watch->count; i++)
+        means[i] = watch->recent[i].mean;
+    qsort(means, watch->count, sizeof *means, by_value);
+    return means[watch->count / 2];
+}
+
+static void learn(struct loss_watch *watch, struct loss_window window)
+{
+    const bool is_full = watch->count == LOSS_WATCH_WINDOWS;
+
+    if (is_full)
+        memmove(watch->recent, watch->recent + 1, --watch->count * sizeof *watch->recent);
+    watch->recent[watch->count++] = window;
+    watch->level = level_of(watch);
+    watch->best = is_full ? fmin(watch->best, watch->level) : watch->level;
+    if (watch->count == EARLY_WINDOWS)
+        watch->early = fmax(watch->early, watch->level);
+    const double by_level = level_part * fabs(watch->best);
+    const double by_gain = gain_part * (watch->early - watch->best);
+
+    watch->margin = fmax(noise_factor * noise_of(watch), fmax(by_level, by_gain));
+}
+
+static double limit_of(const struct loss_watch *watch, double margins)
+{
+    return watch->best + margins * watch->margin;
+}
+
+static enum loss_verdict judge(struct loss_watch *watch, const struct open_window *closed)
+{
+    const double counted = (double)closed->loss.samples, majority = closed->majority_sum / counted;
+    struct loss_window window = {mean_of(closed->loss), closed->sum_variance / (counted * counted)};
+    const bool has_level = watch->count > 0 && watch->margin > 0;
+    const bool is_raised = has_level && window.mean > watch->level + watch->margin / 2;
+
+    if (has_level && fmin(majority, window.mean) > limit_of(watch, 1)) {
+        watch->high_count++;
+        watch->has_exploded |= !closed->has_lone_member && majority > limit_of(watch, explosion);
+        return LOSS_HIGH;
+    }
+    /* The first member that diverges must not widen the margin enough to hide the others. */
+    if (has_level) {
+        window.mean = fmin(window.mean, limit_of(watch, 1));
+        window.variance = fmin(window.variance, watch->margin * watch->margin);
+    }
+    watch->high_count = 0;
+    watch->has_exploded = false;
+    learn(watch, window);
+    return is_raised ? LOSS_RAISED : LOSS_CALM;
+}
+
+enum loss_verdict loss_watch_add(struct loss_watch *watch, const struct contribution *list,
+                                 uint32_t count, uint32_t batch, struct loss earlier)
+{
+    if (watch->count == 0 && watch->open.samples == 0)
+        watch->early = earlier.samples > 0 ? mean_of(earlier) : -HUGE_VAL;
+    pool(&watch->open, list, count);
+    const struct open_window closed = watch->open;
+
+    if (closed.samples < (uint64_t)WINDOW_STEPS * batch)
+        return LOSS_PENDING;
+    watch->open = (struct open_window){.samples = 0};
+    return closed.loss.samples > 0 ? judge(watch, &closed) : LOSS_CALM;
+}
+
+bool loss_watch_is_alarming(const struct loss_watch *watch, struct loss own, bool is_last_round)
+{
+    if (watch->has_exploded || watch->high_count >= ALARMING_WINDOWS)
+        return true;
+    if (!is_last_round || watch->margin == 0 || own.samples == 0)
+        return false;
+    return mean_of(own) > limit_of(watch, watch->high_count > 0 ? 1 : own_explosion);
+}

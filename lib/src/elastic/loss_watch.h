@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef LIB_ELASTIC_LOSS_WATCH_H
+#define LIB_ELASTIC_LOSS_WATCH_H
+
+/*
+ * DESIGN: tells a loss that has gone wrong from one that is noisy.  Pure arithmetic.
+ *
+ * The losses of exchanges are pooled into *windows* of a few steps.  The *level* is the median of
+ * the recent windows.  A window is *high* if it exceeds the best level so far by a *margin*, which
+ * is the largest of three: several times the noise, a part of the level, and a part of what the run
+ * has gained.  So it works at any scale, and for losses that are negative or close to zero.
+ *
+ * Damaged weights reach every member with the next merge, but an unusual sample reaches only one.
+ * A window is therefore high only if the losses of most members are.
+ */
+
+#include "contribution.h"
+
+enum { LOSS_WATCH_WINDOWS = 12 };
+
+/* Starts zeroed. */
+struct loss_watch {
+    struct open_window {
+        struct loss loss;
+        double majority_sum; /* like loss.sum, from the loss that most members reach */
+        double sum_variance; /* of loss.sum, judged by how the members differ */
+        uint64_t samples;
+        bool has_lone_member; /* in one of its exchanges, so there was no majority */
+    } open;
+    struct loss_window {
+        double mean, variance;
+    } recent[LOSS_WATCH_WINDOWS]; /* the oldest first, without the high ones */
+    uint32_t count;
+    double early, best, level, margin; /* valid if count > 0 */
+    uint32_t high_count;               /* windows in a row */
+    bool has_exploded;                 /* one of those was many margins too high */
+};
+
+enum loss_verdict {
+    LOSS_PENDING, /* the window is still open */
+    LOSS_CALM,    /* or the members report none */
+    LOSS_RAISED,  /* above the level, but not high */
+    LOSS_HIGH
+};
+
+/* `earlier` is the run's loss before this exchange.  It shows a new watch what has been gained. */
+enum loss_verdict loss_watch_add(struct loss_watch *watch, const struct contribution *list,
+                                 uint32_t count, uint32_t batch, struct loss earlier);
+
+/* Whether the run has gone wrong, given this member's loss since the latest exchange.  Less
+ * evidence suffices if no later round could show it. */
+bool loss_watch_is_alarming(const struct loss_watch *watch, struct loss own, bool is_last_round);
+
+#endif

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: MIT */
+/* The watch on curves of losses that are drawn sample by sample. */
+#include "tests/cluster/random.h"
+
+#include <lib/src/elastic/loss_watch.h>
+
+#include <check.h>
+#include <math.h>
+
+enum { BATCH = 32, ROUND_SAMPLES = 6 * BATCH, ROUNDS = 100, RUNS = 60 };
+
+enum curve {
+    CLASSIFIER,
+    REGRESSION, /* it first learns a large mean */
+    NEGATIVE,
+    TINY,
+    NEAR_ZERO, /* with bursts of twenty times its level */
+    WARM_RESTARTS,
+    RARE_POSITIVES,
+    HEAVY_TAIL,
+    ADVERSARIAL,
+    CURVES
+};
+
+static double uniform(uint64_t *random)
+{
+    return ((double)(random_next(random) >> 11) + 0.5) * 0x1p-53;
+}
+
+static double draw_loss(enum curve curve, int round, uint64_t *random)
+{
+    const double noise = -log(uniform(random)), left = 1 / (1 + round / 2.0);
+    const double usual = (0.3 + 2 * left) * noise;
+
+    switch (curve) {
+    case REGRESSION:
+        return usual + 1e4 * pow(0.01, round);
+    case NEGATIVE:
+        return usual - 1;
+    case TINY:
+        return 1e-9 * usual;
+    case NEAR_ZERO:
+        return (2.3 * left * left + (round % 40 > 34 ? 0.1 : 0.005)) * noise;
+    case WARM_RESTARTS:
+        return usual * (1.5 - (round % 30) / 60.0);
+    case RARE_POSITIVES:
+        return 0.7 * left * left + (uniform(random) < 0.01 ? 4 : 0.01);
+    case HEAVY_TAIL:
+        return usual * exp(0.7 * noise);
+    case ADVERSARIAL:
+        return 1.4 + 0.2 * sin(round / 2.0) + 0.3 * noise;
+    case CLASSIFIER:
+    case CURVES:
+        break;
+    }
+    return usual;
+}
+
+struct fault {
+    int round;
+    double growth; /* of the loss in each round from there on; 0: the model forgets everything */
+};
+
+/* Returns the round of the alarm, or ROUNDS.  Member i has a share in proportion to i + 1. */
+static int watch_run(enum curve curve, uint64_t seed, struct fault fault)
+{
+    const uint32_t members = 2 + (uint32_t)(seed % 3) * 2;
+    struct loss_watch watch = {.count = 0};
+
+    for (int round = 0; round < ROUNDS; round++) {
+        const bool is_faulty = round >= fault.round, has_forgotten = is_faulty && fault.growth == 0;
+        const double factor =
+            is_faulty && !has_forgotten ? pow(fault.growth, round - fault.round + 1) : 1;
+        const int age = !has_forgotten ? round : curve == REGRESSION ? 2 : 0;
+        struct contribution list[6] = {{.samples = 0}};
+
+        for (uint32_t i = 0; i < members; i++) {
+            list[i].samples = 2 * ROUND_SAMPLES * (i + 1) / (members * (members + 1));
+            for (uint64_t sample = 0; sample < list[i].samples; sample++)
+                loss_add(&list[i].loss, (struct loss){factor * draw_loss(curve, age, &seed), 1});
+        }
+        loss_watch_add(&watch, list, members, BATCH, (struct loss){0, 0});
+        if (loss_watch_is_alarming(&watch, (struct loss){0, 0}, false))
+            return round;
+    }
+    return ROUNDS;
+}
+
+START_TEST(loss_watch__ordinary_losses_raise_no_alarm)
+{
+    for (uint64_t seed = 0; seed < RUNS; seed++)
+        ck_assert_int_eq(watch_run((enum curve)_i, seed, (struct fault){ROUNDS, 0}), ROUNDS);
+}
+END_TEST
+
+START_TEST(loss_watch__a_collapse_shows_in_its_third_round)
+{
+    for (int round = 20; round < 20 + RUNS; round++)
+        ck_assert_int_eq(watch_run((enum curve)_i, (uint64_t)round, (struct fault){round, 0}),
+                         round + 2);
+}
+END_TEST
+
+START_TEST(loss_watch__an_explosion_shows_at_once)
+{
+    for (int round = 1; round < RUNS; round++)
+        ck_assert_int_eq(watch_run(CLASSIFIER, (uint64_t)round, (struct fault){round, 100}), round);
+}
+END_TEST
+
+/* After 32 rounds it would be back at its first value. */
+START_TEST(loss_watch__a_slow_rise_does_not_become_the_level)
+{
+    for (uint64_t seed = 0; seed < RUNS; seed++)
+        ck_assert_int_lt(watch_run(CLASSIFIER, seed, (struct fault){40, 1.06}), 40 + 32);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("loss_watch");
+    TCase *tcase = tcase_create("loss_watch");
+
+    tcase_set_timeout(tcase, 120);
+    tcase_add_loop_test(tcase, loss_watch__ordinary_losses_raise_no_alarm, 0, CURVES);
+    tcase_add_loop_test(tcase, loss_watch__a_collapse_shows_in_its_third_round, 0, HEAVY_TAIL);
+    tcase_add_test(tcase, loss_watch__an_explosion_shows_at_once);
+    tcase_add_test(tcase, loss_watch__a_slow_rise_does_not_become_the_level);
+    suite_add_tcase(suite, tcase);
+    SRunner *runner = srunner_create(suite);
+
+    srunner_run_all(runner, CK_NORMAL);
+    const int failed = srunner_ntests_failed(runner);
+
+    srunner_free(runner);
+    return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,131 @@
+# SPDX-License-Identifier: MIT
+"""Rounds damage a model on real members, and the run must still end as well as a plain loop does.
+
+A step has one micro-batch and the coordinator must use both members, so rounds do not depend on any timing.
+"""
+
+import math
+import subprocess
+import unittest
+from pathlib import Path
+
+import torch
+from children import Child
+from elastic_case import GroupCase
+from gradwire._native import program
+from gradwire.errors import NumericError
+from gradwire.torch import Elastic
+from torch import nn
+from torch.nn import functional
+from torch.testing import assert_close
+
+BATCH, EPOCH_STEPS, EPOCHS, DAMAGE_STEP = 32, 150, 2, 60
+NOTICE = "the run returned to the weights of step"
+torch.set_num_threads(1)
+torch.optim.SGD([torch.zeros(1)]).step()  # This loads, once for all members, what optimizers import on first use.
+
+
+class Job:
+    def __init__(self):
+        torch.manual_seed(0)
+        self.inputs = torch.randn(BATCH * EPOCH_STEPS, 16)
+        self.labels = (self.inputs[:, :4] + 0.3 * torch.randn(len(self.inputs), 4)).argmax(1)
+        self.model = nn.Sequential(nn.Linear(16, 32), nn.ReLU(), nn.Linear(32, 4))
+        self.optimizer = torch.optim.Adam(self.model.parameters(), 0.01)
+        self.scheduler = torch.optim.lr_scheduler.ExponentialLR(self.optimizer, 0.995)
+
+    def loss(self, rows):
+        return functional.cross_entropy(self.model(self.inputs[rows]), self.labels[rows])
+
+    def result(self):
+        rate = self.optimizer.param_groups[0]["lr"]
+        return {"loss": self.loss(slice(None)).item(), "rate": rate, "weights": self.model.state_dict()}
+
+
+def train_plainly():
+    job = Job()
+    for _ in range(EPOCHS):
+        for rows in torch.randperm(len(job.inputs)).split(BATCH):
+            job.optimizer.zero_grad()
+            job.loss(rows).backward()
+            job.optimizer.step()
+            job.scheduler.step()
+    return job.result()
+
+
+def collapse(job, loss):
+    """No unit is active any more, so no gradient can undo this."""
+    job.model[0].weight.data.zero_()
+    job.model[0].bias.data.fill_(-0.3)
+    return loss
+
+
+def overflow(_job, loss):
+    return loss * math.nan
+
+
+def spoil_moments(job, _loss):
+    """The script reports no loss, so only the weights can show this."""
+    job.model[0].weight.grad.fill_(math.inf)
+
+
+def train(damage, last_step=math.inf, checkpoint=False, **options):
+    job, modes = Job(), []
+    run = Elastic(job.model, job.optimizer, scheduler=job.scheduler, checkpoint=checkpoint, progress=False, **options)
+    try:
+        with run:
+            for _ in run.epochs(EPOCHS):
+                for rows in run.batches(torch.arange(len(job.inputs)), batch=BATCH):
+                    loss = job.loss(rows)
+                    loss.backward()
+                    modes += [run.mode] * (modes[-1:] != [run.mode])
+                    run.step(damage(job, loss) if run.mode == "local" and run.steps >= DAMAGE_STEP else loss)
+                    if run.steps >= last_step:
+                        raise InterruptedError
+    except (InterruptedError, NumericError) as error:
+        return {"error": type(error).__name__}
+    return {**job.result(), "modes": modes}
+
+
+class Recovery(GroupCase):
+    def run_group(self, damage, **options):
+        address = self.coordinator(2)
+        members = [Child(self, train, damage, join=address, **options) for _ in range(2)]
+        return [{**member.result(), "log": member.log()} for member in members]
+
+    def check_like_plain_loop(self, results):
+        expected = train_plainly()
+        assert_close(results[0]["weights"], results[1]["weights"], rtol=0, atol=0)
+        self.assertLess(results[0]["loss"], 1.05 * expected["loss"])
+        self.assertAlmostEqual(results[0]["rate"], expected["rate"], 12)
+
+    def test_the_run_returns_to_a_good_state_and_says_so_once(self):
+        for damage in collapse, overflow, spoil_moments:
+            with self.subTest(damage.__name__):
+                results = self.run_group(damage)
+                self.check_like_plain_loop(results)
+                for result in results:
+                    self.assertEqual(result["log"].count(NOTICE), 1, result["log"])
+                    self.assertNotIn("learning rate", result["log"])
+        for directory in Path().glob("*/run"):
+            text = subprocess.check_output([program("coordinator"), "explain", directory], text=True)
+            self.assertRegex(" ".join(text.split()), r"in rounds, .* near step \d+")
+
+    def test_a_resumed_run_takes_no_rounds_again(self):
+        self.run_group(overflow, checkpoint="checkpoints", last_step=250)
+        results = self.run_group(overflow, checkpoint="checkpoints")
+        self.check_like_plain_loop(results)
+        self.assertEqual({mode for result in results for mode in result["modes"]}, {"sync"})
+        self.assertNotIn(NOTICE, results[0]["log"])
+
+    def test_healthy_rounds_go_on(self):
+        for result in self.run_group(lambda _, loss: loss):
+            self.assertIn("local", result["modes"])
+            self.assertNotIn(NOTICE, result["log"])
+
+    def test_mode_local_is_honoured(self):
+        self.assertEqual([each["error"] for each in self.run_group(overflow, mode="local")], ["NumericError"] * 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
