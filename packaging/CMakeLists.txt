@@ -36,7 +36,8 @@ document_program(gradwire-net-study "measure the effect of packet loss on traini
 install(FILES completion.bash RENAME rdt-cat
   DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 
-install(DIRECTORY ${source}/examples DESTINATION ${data} PATTERN __pycache__ EXCLUDE)
+install(DIRECTORY ${source}/examples DESTINATION ${data} PATTERN __pycache__ EXCLUDE
+  REGEX "/examples/containers/(key|work)$" EXCLUDE)
 install(FILES ${source}/tools/wireshark/rdt.lua DESTINATION ${data}/wireshark)
 set(manual ${CMAKE_CURRENT_BINARY_DIR}/doc)
 add_custom_target(manual ALL

@@ -13,5 +13,7 @@ gradwire_script_test(NAME packaging_shells LABELS integration
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shells.py)
 gradwire_script_test(NAME packaging_pip_settings LABELS integration
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/pip_settings.py)
+gradwire_script_test(NAME packaging_containers LABELS integration TIMEOUT 300
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/containers.py)
 gradwire_script_test(NAME packaging_debian LABELS integration TIMEOUT 600
   COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/debian_root.py)
