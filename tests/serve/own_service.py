@@ -2,6 +2,8 @@
 """gradwire.matmul, gradwire.nearest and Cluster.start, which manage their own service."""
 
 import contextlib
+import io
+import ipaddress
 import multiprocessing
 import os
 import pty
@@ -16,6 +18,7 @@ import unittest
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 os.environ["OMP_NUM_THREADS"] = "1"
 
@@ -24,6 +27,7 @@ from service import ROOT, e2e, main
 
 # isort: split
 import gradwire
+from gradwire._matrices import _progress
 
 expect = unittest.TestCase()
 X = np.random.default_rng(1).integers(-9, 10, (300, 20)).astype("f4")  # Sums are exact.
@@ -194,6 +198,27 @@ gradwire.{ENDLESS}
             assert text in e2e.finish(place.coordinator("serve", "--standalone", 0, "--client-fd", *words), 2)[1]
 
 
+def own_service_progress():
+    def shown_on(**attributes):
+        stream = type("Stream", (io.StringIO,), attributes)()
+        with contextlib.redirect_stderr(stream), mock.patch.object(_progress, "time") as clock:
+            clock.monotonic.return_value = 0
+            with _progress.ProgressLine("matmul", 0) as line, _progress.ProgressLine("other", 0) as other:
+                for now, share in ((0.5, 0), (20, 0.25), (21, 0.25)):
+                    clock.monotonic.return_value = now
+                    line.update(share)
+                    other.update(share)
+        return stream.getvalue()
+
+    first = "gradwire: matmul: 25 % after 0:20, about 1:00 left"
+    drawn = f"\r{first}\rgradwire: matmul: 25 % after 0:21, about 0:59 left\r"
+    assert shown_on() == first + "\n"
+    assert shown_on(isatty=lambda _: True) == drawn + " " * len(first) + "\r"
+    assert (
+        shown_on(__module__="ipykernel.iostream") == drawn + "gradwire: matmul: done in 0:21".ljust(len(first)) + "\n"
+    )
+
+
 LONG_SEARCH = "x = np.random.default_rng(1).random((120_000, 128), 'f4')\n{}"
 UNDER_WAY = r"\rgradwire: nearest: [1-9]\d? % after \d+:\d\d, about [\d:]+ left"
 
@@ -250,12 +275,61 @@ def progress_in_jupyter():
             manager.shutdown_kernel(now=True)
 
 
+def own_service_in_a_pool():
+    address = ipaddress.IPv4Address("127.64.0.0") + os.getpid()  # Its port stays free between the jobs.
+    start = f"cluster = gradwire.Cluster.start('lab', listen='{address}:0')\n"
+    script = """
+future = cluster.nearest_async(np.random.default_rng(1).random((400_000, 64), "f4"), top=1)
+print("sent", file=sys.stderr)
+input()
+assert future.cancel()
+assert (cluster.matmul(np.eye(3), np.ones((3, 3)), distribute=True) == 1).all()
+print("remote", cluster.last_report.remote_blocks, file=sys.stderr)
+input()
+"""
+
+    def kill(client):
+        started = descendants(client.pid)
+        client.kill()
+        await_end(started)
+
+    with clean_place() as place:
+        os.environ["GRADWIRE_CACHE"] = str(place.path / "cache")
+        expect.assertRaisesRegex(gradwire.InputError, "not a pool's name", gradwire.Cluster.start, "-a/b")
+        owner = start_script(place, start + script)
+        ticket = e2e.wait_for(owner, r"gradwire join .*?(gw1\S+)")[1]
+        e2e.wait_for(owner, "sent\n")
+        joiner = place.start(sys.executable, "-m", "gradwire", "join", "--stay", "--threads", 1, ticket)
+        e2e.wait_for(owner, r"(?s)measured node.*measured node")
+        nodes = [pid for pid in descendants(joiner.pid) if Path(f"/proc/{pid}/comm").read_text() == "gradwire-node\n"]
+        await_work(*nodes)  # It takes part in the request that began before it joined.
+        os.write(owner.stdin.fileno(), b"\n")
+        e2e.wait_for(owner, "remote 1\n")
+
+        queued = start_script(place, start)
+        e2e.wait_for(queued, "waiting for its turn")
+        kill(queued)
+        kill(owner)
+        with gradwire.Cluster.start("lab", nodes=2, distribute=True) as cluster:
+            check_product(1, cluster.matmul)
+            (host,) = children() - {process.pid for process in place.running}
+            started = {host, *descendants(host)}
+        await_end(started)
+        kept = {path.name for path in (place.path / "state").rglob("*") if not path.is_dir()}
+        assert kept == {"pool.json", "lock"}, kept
+        assert joiner.poll() is None
+        joiner.terminate()
+        joiner.wait(e2e.PATIENCE)
+
+
 if __name__ == "__main__":
     main(
         own_service_calls,
         own_service_dies,
         own_service_forks,
         own_service_signals,
+        own_service_progress,
+        own_service_in_a_pool,
         progress_in_a_terminal,
         progress_in_jupyter,
     )

@@ -88,7 +88,16 @@ def _command(pool: str | None, nodes: int | None, listen: str | None, threads: i
         raise InputError(f"pool is {pool!r}; expected the name of a pool, or None for this machine alone")
     options += _count_option("nodes", 1 if nodes is None else nodes, _NODES_MAX)
     options += ["--wait", str(_NODES_WAIT_S), *([] if listen is None else [f"--listen={listen}"])]
-    return [sys.executable, "-P", "-c", _RUN_COMMAND, str(Path(__file__).parents[2]), "serve", f"--pool={pool}", *options]
+    return [
+        sys.executable,
+        "-P",
+        "-c",
+        _RUN_COMMAND,
+        str(Path(__file__).parents[2]),
+        "serve",
+        f"--pool={pool}",
+        *options,
+    ]
 
 
 class OwnService:
