@@ -179,7 +179,10 @@ def matmul():
 
 
 def matrix_service():
-    (serve,), (program,) = manual.commands("matrix-service"), manual.blocks("matrix-service", "python")
+    shared = (ROOT / "docs/guide/matrix-service.md").read_text().partition("## A shared service")[2]
+    serve = manual.fenced(shared, "sh")[0].split()
+    program = manual.blocks("matrix-service", "python")[0] + "assert np.allclose(gram, x.T @ x, rtol=1e-4)\n"
+    program += manual.fenced(shared, "python")[0]
     with checkout() as place:
         service = start_service(place, serve)
         finish(place.start(sys.executable, "-B", "-c", f"{program}assert np.allclose(c[0], a[:, 0] @ b, rtol=1e-4)",
