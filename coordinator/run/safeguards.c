@@ -28,12 +28,9 @@ static bool measure_learning(const struct session *session, struct learning *out
     *out = (struct learning){.momentum = optimizer_momentum(&setup->optim),
                              .rate_decays = rate == NN_RATE_LINEAR || rate == NN_RATE_COSINE,
                              .has_batch_norm = round_rule_has_batch_norm(setup->model),
+                             .clips = setup->optim.clip > 0,
                              .class_weight_ratio = class_weights_ratio(setup)};
-    if (!rarity_measure(setup, setup->strategy.kind == STRATEGY_AUTO || may_advise, &out->rarity))
-        return false;
-    out->needs_whole_batches =
-        setup->optim.clip > 0 && (out->rarity.class_samples > 0 || out->class_weight_ratio > 1);
-    return true;
+    return rarity_measure(setup, setup->strategy.kind == STRATEGY_AUTO || may_advise, &out->rarity);
 }
 
 /* A run may be resumed without the file of train.init.  Its checkpoint then takes that place. */
@@ -55,14 +52,13 @@ static bool keep_initial_weights(struct safeguards *safeguards, const struct ses
 }
 
 /* Only a release up to 0.6.0 has logged such a mode, and its run keeps the rules of that. */
-static bool ignores_rarity(const struct learning *learning, uint32_t epochs,
+static bool ignores_rarity(const struct learning *learning, const struct schedule *schedule,
                            const struct mode *mode)
 {
     if (mode->workers < 2)
         return false;
     return !mode_equalizes(mode) ||
-           mode->workers > round_plan_rare_limit(&learning->rarity, epochs).workers ||
-           (learning->needs_whole_batches && mode->batch_scale < mode->workers);
+           mode->workers > round_plan_rare_limit(learning, schedule).workers;
 }
 
 static bool read_steps(struct safeguards *safeguards, struct session *session)
@@ -75,10 +71,8 @@ static bool read_steps(struct safeguards *safeguards, struct session *session)
     if (!log.file)
         return false;
     while (run_log_next(&log) == RUN_LOG_STEP) {
-        if (ignores_rarity(learning, schedule->epochs, &log.last.note.mode)) {
+        if (ignores_rarity(learning, schedule, &log.last.note.mode))
             learning->rarity = (struct rarity){.class_samples = 0};
-            learning->needs_whole_batches = false;
-        }
         divergence_on_step(divergence, schedule, log.last.step, &log.last.note.mode, log.last.loss);
         /* Only a release up to 0.6.0 has saved a checkpoint after such a step, and that is kept. */
         if (divergence->stage == DIVERGENCE_FOUND && log.last.step < session->start.step) {

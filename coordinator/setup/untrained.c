@@ -69,6 +69,15 @@ static double unit_loss(const struct probe *probe, const float *weights)
     return scale > 0 && isfinite(loss) ? loss / scale : 0;
 }
 
+/* The loss of equal probabilities.  Random weights beat it if they happen to favour a common class.
+ */
+static double chance_loss(const struct nn_model *model)
+{
+    if (nn_model_loss(model) == NN_CROSS_ENTROPY)
+        return log((double)nn_model_classes(model));
+    return nn_model_loss(model) == NN_BCE ? log(2) : 0;
+}
+
 static struct untrained_loss estimate(const struct probe *probe, const float *initial)
 {
     const struct setup *setup = probe->setup;
@@ -76,8 +85,9 @@ static struct untrained_loss estimate(const struct probe *probe, const float *in
     double sum = 0, largest = 0;
 
     nn_model_init(setup->model, setup->config.train.seed, probe->random);
-    const double unit =
+    const double measured =
         fmax(unit_loss(probe, probe->random), initial ? unit_loss(probe, initial) : 0);
+    const double unit = fmax(measured, chance_loss(setup->model));
 
     for (uint64_t id = 0; id < samples; id++) {
         const double scale = scale_of(probe, id);

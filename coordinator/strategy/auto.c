@@ -63,7 +63,7 @@ static bool has_heavy_classes(const struct strategy_context *context)
 
 static struct rare_limit rare_limit_of(const struct strategy_context *context)
 {
-    return round_plan_rare_limit(&context->learning.rarity, context->schedule.epochs);
+    return round_plan_rare_limit(&context->learning, &context->schedule);
 }
 
 static bool rounds_would_harm(const struct strategy_context *context)
@@ -86,15 +86,18 @@ static void name_rarity(const struct strategy_context *context, struct decision 
 {
     const struct rarity *rarity = &context->learning.rarity;
     const struct rare_limit limit = rare_limit_of(context);
-    const uint64_t samples = limit.is_for_class ? rarity->class_samples : rarity->category_samples;
+    const bool is_class = limit.cause != RARE_CATEGORIES;
+    const uint64_t samples = is_class ? rarity->class_samples : rarity->category_samples;
 
-    if (limit.is_for_class)
+    if (is_class)
         text_format(out->reason, sizeof out->reason, "%s has", rarity->class_name);
     else
         text_format(out->reason, sizeof out->reason, "some categories or words have");
     text_append(out->reason, sizeof out->reason,
                 " only %" PRIu64 " training sample%s, too few for local steps", samples,
                 samples == 1 ? "" : "s");
+    if (limit.cause == RARE_CLIPPED_CLASS)
+        text_append(out->reason, sizeof out->reason, " with train.optimizer.clip");
     if (limit.workers > 1)
         text_append(out->reason, sizeof out->reason, " on more than %u workers", limit.workers);
 }
@@ -162,7 +165,7 @@ static void adopt_plan(const struct strategy_context *context, const struct roun
     out->mode = plan->mode;
     if (is_limited_by_rarity(context, plan)) {
         name_rarity(context, out);
-        out->standby = rare_limit_of(context).is_for_class
+        out->standby = rare_limit_of(context).cause == RARE_CLASS
                            ? "more workers would learn the rare classes badly"
                            : "more workers would learn the rare categories or words badly";
         return;

@@ -35,6 +35,10 @@ struct exposure {
 
 static const struct exposure class_exposure = {100, 5}, category_exposure = {25, 10};
 
+/* If a batch has fewer samples of a rare class, a worker's smaller batch often has none.  A clip
+ * then shortens just the gradients that do have one, which favours the common classes. */
+static const double clipped_per_batch_min = 8;
+
 enum { LOCAL_STEPS_MIN = 2, BATCH_SCALE_MIN = 2 };
 
 /* For each worker and round: enough for train/exchange/shares.c to divide them by speed. */
@@ -42,19 +46,14 @@ enum { BALANCED_BATCHES = 6 };
 
 /* A worker's steps are noisier than one node's by the inverse of its part of a batch.  So it takes
  * half of a batch, or a quarter if the further steps are cheap, and at least a leaf.  Plain SGD has
- * no momentum whose shortening would offset that noise.
- *
- * A clip shortens the gradients of the batches that have a rare or heavy sample.  Smaller batches
- * would lose more of those, which shifts the model towards the common classes. */
+ * no momentum whose shortening would offset that noise. */
 static struct mode mode_of(const struct strategy_context *context, uint32_t workers)
 {
     const bool has_cheap_updates =
         context->sample_flops >= cheap_update_flops * (double)context->parameters;
     const bool is_plain_sgd = !context->rate_scales && context->learning.momentum == 0;
     const double leaf_part = (double)context->schedule.leaf / context->schedule.batch;
-    const double part = context->learning.needs_whole_batches
-                            ? 1
-                            : fmax(has_cheap_updates && !is_plain_sgd ? 0.25 : 0.5, leaf_part);
+    const double part = fmax(has_cheap_updates && !is_plain_sgd ? 0.25 : 0.5, leaf_part);
     const double scale =
         fmin(fmax(round(part * workers), BATCH_SCALE_MIN), fmin(workers, UINT8_MAX));
 
@@ -92,11 +91,9 @@ static double longest_period(const struct strategy_context *context, double roun
 
 uint32_t round_plan_workers_max(const struct strategy_context *context)
 {
-    /* With whole batches, the workers are as many as mode.batch_scale. */
-    const uint32_t most = context->learning.needs_whole_batches ? UINT8_MAX : STRATEGY_WORKERS_MAX;
     uint32_t workers = 2;
 
-    for (; workers <= most; workers++) {
+    for (; workers <= STRATEGY_WORKERS_MAX; workers++) {
         const struct mode mode = mode_of(context, workers);
         const double shortest = LOCAL_STEPS_MIN * steps_per_local_step(context, &mode);
 
@@ -116,15 +113,22 @@ static uint32_t exposed_workers(struct exposure exposure, uint64_t samples, uint
     return (uint32_t)fmin(fmax(workers, 1), STRATEGY_WORKERS_MAX);
 }
 
-struct rare_limit round_plan_rare_limit(const struct rarity *rarity, uint32_t epochs)
+struct rare_limit round_plan_rare_limit(const struct learning *learning,
+                                        const struct schedule *schedule)
 {
+    const struct rarity *rarity = &learning->rarity;
+    const uint32_t epochs = schedule->epochs;
+    const double per_batch =
+        (double)rarity->class_samples * schedule->batch / (double)schedule->samples;
     const uint32_t for_class = exposed_workers(class_exposure, rarity->class_samples, epochs);
     const uint32_t for_categories =
         exposed_workers(category_exposure, rarity->category_samples, epochs);
 
+    if (learning->clips && per_batch > 0 && per_batch < clipped_per_batch_min)
+        return (struct rare_limit){.workers = 1, .cause = RARE_CLIPPED_CLASS};
     if (for_categories < for_class)
-        return (struct rare_limit){.workers = for_categories};
-    return (struct rare_limit){.workers = for_class, .is_for_class = true};
+        return (struct rare_limit){.workers = for_categories, .cause = RARE_CATEGORIES};
+    return (struct rare_limit){.workers = for_class, .cause = RARE_CLASS};
 }
 
 /* The updates and totals that a node sends in a round, in whole vectors. */
@@ -216,8 +220,7 @@ static double cost_ns(const struct strategy_context *context, const struct round
 struct round_plan round_plan_choose(const struct strategy_context *context)
 {
     const struct conditions *now = &context->now;
-    const struct rare_limit rare =
-        round_plan_rare_limit(&context->learning.rarity, context->schedule.epochs);
+    const struct rare_limit rare = round_plan_rare_limit(&context->learning, &context->schedule);
     const double workers_max = fmin(round_plan_workers_max(context), rare.workers);
     /* More workers than nodes balance unequal speeds only in the surveyed number. */
     const double most = now->workers <= workers_max ? now->workers : fmin(workers_max, now->nodes);

@@ -29,11 +29,12 @@ uint64_t round_plan_segment_max(const struct strategy_context *context);
 uint32_t round_plan_workers_max(const struct strategy_context *context);
 
 struct rare_limit {
-    uint32_t workers;  /* 1 to STRATEGY_WORKERS_MAX */
-    bool is_for_class; /* and not for categories */
+    uint32_t workers; /* 1 to STRATEGY_WORKERS_MAX */
+    enum { RARE_CLASS, RARE_CLIPPED_CLASS, RARE_CATEGORIES } cause;
 };
 
 /* The most workers that learn what is rare about as well as one node. */
-struct rare_limit round_plan_rare_limit(const struct rarity *rarity, uint32_t epochs);
+struct rare_limit round_plan_rare_limit(const struct learning *learning,
+                                        const struct schedule *schedule);
 
 #endif

@@ -76,7 +76,7 @@ struct learning {
     bool has_batch_norm;
     double class_weight_ratio; /* of the largest to the smallest that is not zero; 0: none */
     struct rarity rarity;
-    bool needs_whole_batches; /* it clips gradients, and has rare or weighted classes */
+    bool clips; /* its gradients */
 };
 
 struct strategy_context {

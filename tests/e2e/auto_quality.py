@@ -71,12 +71,12 @@ def rare_data():
             check(reason in explain(place, out)[0], f"{table}: {place.events(out)}")
         place.train("sync", *ALONE)
         check(place.hash(out) == place.hash("sync"), "the last run lacks the weights of one node")
-        for positives, has_whole_batches in ((300, True), (1500, False)):
+        for positives, workers in ((300, 0), (1500, 8)):
             out = f"clipped{positives}"
             write_table(place, positives)
             finish(start(place, *TRAIN, out, *ALONE, "--set", "train.optimizer.clip=1"))
-            first = place.steps(out)[0]
-            check((first["batch_scale"] == first["workers"]) == has_whole_batches, place.events(out))
+            check(most_workers(place, out) == workers, place.events(out))
+        check("with train.optimizer.clip" in place.events("clipped300"), place.events("clipped300"))
 
 
 def interrupt_at(place, out, step):
@@ -145,7 +145,8 @@ def divergence():
         check_recovered(place, "killed", "before training")
 
         # A rate that one node cannot take either is still reported.
-        _, error = finish(start(place, *TRAIN, "wild", *ALONE, "--set", "train.optimizer.lr=1e30"), expect=5)
+        wild = ("--set", "train.optimizer.lr=1000", "--set", "data.normalize.scale=1e9")
+        _, error = finish(start(place, *TRAIN, "wild", *ALONE, *wild), expect=5)
         check(re.search(r"was not finite.*strategy=sync.*lower train.optimizer.lr", error, re.S), error)
 
 
@@ -166,6 +167,16 @@ def divergence_on_nodes():
         run.wait()
         finish(start(place, "resume", "auto", *where))
         check_recovered(place, "auto", "before training")
+
+        # Several nodes report a step that is not finite, and none of that may end the new start.
+        wild = ("--set", "data.normalize.scale=1e9")
+        port = free_port()
+        run = start(place, *TRAIN, "wild", "--listen", f"127.0.0.1:{port}", *where[2:], *wild)
+        wait_for(run, "0/3 nodes joined")
+        for _ in range(3):
+            place.node(port, "--wait", 300)
+        _, error = finish(run, expect=5)
+        check(re.search(r"was not finite.*strategy=sync.*, leaf ", error, re.S), error)
 
 
 def explanation():
