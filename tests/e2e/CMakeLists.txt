@@ -357,3 +357,8 @@ gradwire_label(portability e2e_photos_pixels e2e_photos_bad_files)
 add_executable(assumed_cluster assumed_cluster.c $<TARGET_OBJECTS:coordinator>)
 target_link_libraries(assumed_cluster PRIVATE coordinator_cmd gradwire_options)
 target_link_options(assumed_cluster PRIVATE LINKER:--wrap=strategy_auto)
+set_target_properties(assumed_cluster PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+foreach(case rare_data stored_rules divergence divergence_on_nodes explanation)
+  gradwire_script_test(NAME e2e_auto_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/auto_quality.py ${case})
+endforeach()
