@@ -257,8 +257,8 @@ const struct command explain_command = {
             "                       last before the run's end)\n"
             "  --set KEY=VALUE      also plan with a different link (e.g. 1gbit), delay\n"
             "                       (one way, e.g. 5ms), NAME.link, NAME.delay, batch,\n"
-            "                       micro_batch, steps, mode, codec, optimizer, parameters\n"
-            "                       or threshold; repeatable, and changes no run\n"
+            "                       micro_batch, steps, mode, codec, optimizer, parameters,\n"
+            "                       members or threshold; repeatable, and changes no run\n"
             "  --thresholds         list the planner's thresholds with values and units:\n"
             "                       those of the run, or without DIR the defaults\n",
     .run = run_explain,

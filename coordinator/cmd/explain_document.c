@@ -106,6 +106,27 @@ json_t *explain_document_plan(const struct plan_input *input, const struct plan 
                      measured(seconds > 0 ? plan->score_ns / 1e9 : 0), "text", text);
 }
 
+/* Adds what the general text of the reason leaves open. */
+static void describe_reason(const struct logged_decision *entry, char text[SENTENCE_MAX])
+{
+    const struct plan *running = &entry->input.running, *next = &entry->decision.winner;
+    const enum plan_reason reason = entry->decision.reason;
+    const bool leaves_rounds =
+        running->is_local && (reason == REASON_ROUNDS_END || reason == REASON_QUALITY);
+    const bool has_failed = entry->input.job.fitness.verdict == FITNESS_FAILED;
+    /* The last member of a group may be the one that finds the damage. */
+    const uint32_t members = has_failed && running->size == 1 ? 2 : running->size;
+    char why[BODY_TEXT_MAX];
+
+    if (leaves_rounds && explain_no_rounds(&entry->policy, &entry->input.job, members, why))
+        text_format(text, SENTENCE_MAX, "the running rounds had to end: %s", why);
+    else
+        text_format(text, SENTENCE_MAX, "%s", plan_reason_text(reason));
+    if (reason == REASON_UNMEASURED && entry->decision.runner_up.is_local &&
+        quality_awaits_fitness(&entry->input.job, next->size))
+        text_format(text, SENTENCE_MAX, "the members are measuring whether rounds suit the job");
+}
+
 json_t *explain_document_summary(const struct logged_decision *entry)
 {
     const struct plan_decision *decision = &entry->decision;
@@ -114,7 +135,7 @@ json_t *explain_document_summary(const struct logged_decision *entry)
                                      decision->runner_up.score_ns < decision->winner.score_ns;
     char reason[SENTENCE_MAX];
 
-    text_format(reason, sizeof reason, "%s", plan_reason_text(decision->reason));
+    describe_reason(entry, reason);
     if (is_runner_up_faster && decision->reason == REASON_FASTER)
         text_append(reason, sizeof reason, "; the runner-up's lead is too small or too uncertain");
     return json_pack("{ss so so so ss ss so}", "time", entry->time, "view",
@@ -236,55 +257,50 @@ static json_t *member_document(const struct logged_decision *entry, uint32_t idx
 
 /* ---------- quality ---------- */
 
-/* Returns NULL if rounds are allowed. */
-static const char *verdict_text(const struct plan_job *job, enum rounds_verdict verdict)
+/* Says what the permission rests on, since no run compares its own result with exact steps. */
+static void add_evidence(json_t *rules, const struct plan_job *job, uint32_t members)
 {
-    switch (verdict) {
-    case ROUNDS_ALLOWED:
-        break;
-    case ROUNDS_NOT_WANTED:
-        return "the run has named mode sync, or a codec for gradients";
-    case ROUNDS_UNFIT:
-        return job->fitness.cause;
-    case ROUNDS_FEW_MICRO_BATCHES:
-        return "a step has fewer micro-batches than that; set a smaller micro_batch";
-    case ROUNDS_FINE_TUNING:
-        return "the run is fine-tuning, or its script acts on single steps, which rounds skip";
-    case ROUNDS_OPTIMIZER:
-        return "they may raise the loss with this optimizer";
-    case ROUNDS_PLAIN_MEAN:
-        return "most of this model would be merged by a plain mean, which raises the loss";
-    case ROUNDS_MANY_MEMBERS:
-        return "they may raise the loss with so many members";
-    case ROUNDS_SMALL_BATCH:
-        return "the batch is too small to give each member steps of its own";
-    case ROUNDS_TOO_FEW:
-        return "the run is too short to merge the weights often enough";
+    const bool is_measured = job->fitness.verdict == FITNESS_PASSED && job->fitness.cause[0];
+    char text[SENTENCE_MAX] = "Rounds of local steps are allowed";
+
+    if (quality_awaits_fitness(job, members)) {
+        json_array_append_new(rules,
+                              json_string("Rounds of local steps have to wait until the members "
+                                          "have measured whether they suit the job."));
+        return;
     }
-    return NULL;
+    if (is_measured)
+        text_append(text, sizeof text, ": %s", job->fitness.cause);
+    else if (job->codec != STRATEGY_CODEC_AUTO)
+        text_append(text, sizeof text, ": the run has named codec %s",
+                    decision_codec_name(job->codec));
+    else if (job->use_all && members > plan_job_parts(job))
+        text_append(text, sizeof text, ": --use-all-nodes needs them for so many members");
+    text_append(
+        text, sizeof text,
+        ". Whether they reach the final loss of exact steps has not been measured for this run.");
+    json_array_append_new(rules, json_string(text));
 }
 
 static void add_rounds_rule(json_t *rules, const struct logged_decision *entry, uint32_t members)
 {
     const struct plan_job *job = &entry->input.job;
     const uint32_t longest = quality_round_steps_max(&entry->policy, job, members);
-    const char *verdict =
-        verdict_text(job, quality_judge_rounds(&entry->policy, job, members, longest));
-    char text[SENTENCE_MAX];
+    char why[BODY_TEXT_MAX];
 
-    if (verdict) {
-        text_format(text, sizeof text,
-                    "Rounds of local steps are not allowed for %" PRIu32 " members: %s.", members,
-                    verdict);
-    } else if (longest > 0 && longest < UINT32_MAX) {
-        text_format(text, sizeof text,
-                    "Rounds of more than %" PRIu32
-                    " steps are not allowed: they may raise the loss.",
-                    longest);
-    } else {
+    if (explain_no_rounds(&entry->policy, job, members, why)) {
+        json_array_append_new(rules,
+                              json_sprintf("Rounds of local steps are not allowed for %" PRIu32
+                                           " members: %s.",
+                                           members, why));
         return;
     }
-    json_array_append_new(rules, json_string(text));
+    add_evidence(rules, job, members);
+    if (longest > 0 && longest < UINT32_MAX)
+        json_array_append_new(rules,
+                              json_sprintf("Rounds of more than %" PRIu32
+                                           " steps are not allowed: they may raise the loss.",
+                                           longest));
 }
 
 static void add_bits_rule(json_t *rules, const struct logged_decision *entry, uint32_t members)
@@ -298,7 +314,9 @@ static void add_bits_rule(json_t *rules, const struct logged_decision *entry, ui
         least--;
     if (least == fewest)
         return;
-    if (job->mode != ELASTIC_AUTO) {
+    if (explain_is_sync_imposed(job)) {
+        text_format(why, sizeof why, "%s", job->fitness.cause);
+    } else if (job->mode != ELASTIC_AUTO) {
         text_format(why, sizeof why, "the run has named mode %s", decision_mode_name(job->mode));
     } else if (job->codec != STRATEGY_CODEC_AUTO) {
         text_format(why, sizeof why, "the run has named codec %s", decision_codec_name(job->codec));
@@ -363,6 +381,16 @@ static void append_baseline(const struct logged_decision *logged, char text[SENT
                     " Without any change, the same estimate for a new run gives %.2fx.", speedup);
 }
 
+static bool is_inexact(const struct plan *plan)
+{
+    return plan->size > 1 && (plan->is_local || plan_compresses_gradients(plan));
+}
+
+static bool may_change_loss(const struct plan *before, const struct plan *after)
+{
+    return before->batch != after->batch || is_inexact(before) || is_inexact(after);
+}
+
 json_t *explain_document_what_if(const struct logged_decision *logged,
                                  const struct what_if *what_if)
 {
@@ -384,6 +412,8 @@ json_t *explain_document_what_if(const struct logged_decision *logged,
     }
     if (speedup > 0 && what_if->is_new_run)
         append_baseline(logged, text);
+    if (speedup > 0 && may_change_loss(&logged->decision.winner, &what_if->entry.decision.winner))
+        text_append(text, sizeof text, " The loss after those samples may differ.");
     if (what_if->is_new_run)
         json_object_set_new(document, "reason_text",
                             json_string("it is the best plan for a new run"));

@@ -17,7 +17,7 @@ static const uint64_t count_max = (UINT64_C(1) << 40) - 1;
 /* These depend on each other, so they are applied after all settings have been read.  0: not set.
  */
 struct sizes {
-    uint64_t batch, micro_batch, steps, parameters;
+    uint64_t batch, micro_batch, steps, parameters, members;
 };
 
 /* ---------- links ---------- */
@@ -81,6 +81,67 @@ static bool set_link(struct plan_input *input, uint64_t members, bool is_delay, 
     return true;
 }
 
+/* ---------- members ---------- */
+
+/* One that has not been measured, or takes no more work, counts as the slowest. */
+static double batch_ns(const struct plan_job *job, const struct plan_member *member)
+{
+    if (job->batch == 0 || member->times.sample_ns == 0 || plan_member_is_done(member))
+        return HUGE_VAL;
+    return elastic_compute_ns(&member->times, job->batch, job->micro_batch);
+}
+
+/* Lists the members: the working ones first, and of those the fastest.  Returns their number. */
+static uint32_t rank_members(const struct logged_decision *entry,
+                             uint32_t ranked[ELASTIC_MEMBERS_MAX])
+{
+    const struct plan_input *input = &entry->input;
+    const uint64_t working = plan_members(&entry->decision.winner);
+    uint32_t count = 0;
+
+    for (int works = 1; works >= 0; works--) {
+        const uint32_t first = count;
+
+        for (uint32_t i = 0; i < ELASTIC_MEMBERS_MAX; i++) {
+            if (!input->members[i].is_present || member_set_has(working, i) != works)
+                continue;
+            const double own_ns = batch_ns(&input->job, &input->members[i]);
+            uint32_t at = count++;
+
+            for (; at > first && batch_ns(&input->job, &input->members[ranked[at - 1]]) > own_ns;
+                 at--)
+                ranked[at] = ranked[at - 1];
+            ranked[at] = i;
+        }
+    }
+    return count;
+}
+
+/* Further members are copies of the present ones in turn. */
+static void set_members(struct logged_decision *entry, uint32_t wanted)
+{
+    struct plan_member *members = entry->input.members;
+    uint32_t ranked[ELASTIC_MEMBERS_MAX];
+    const uint32_t count = rank_members(entry, ranked);
+
+    assert(count > 0);
+    for (uint32_t i = wanted; i < count; i++) {
+        if (members[ranked[i]].is_leader)
+            members[ranked[0]].is_leader = members[ranked[0]].has_state = true;
+        members[ranked[i]] = (struct plan_member){.is_present = false};
+    }
+    for (uint32_t slot = 0, present = count; present < wanted; slot++) {
+        const struct plan_member *original = &members[ranked[present % count]];
+
+        if (members[slot].is_present)
+            continue;
+        members[slot] = (struct plan_member){
+            .is_present = true, .times = original->times, .has_exchanged = original->has_exchanged};
+        text_format(members[slot].name, sizeof members[slot].name, "%.55s-copy%" PRIu32,
+                    original->name, present++ / count);
+    }
+}
+
 /* ---------- the job and the policy ---------- */
 
 static bool set_count(uint64_t *out, uint64_t max, const char *value, char why[EXPLAIN_WHY_MAX])
@@ -119,6 +180,8 @@ static bool set_job(struct plan_job *job, struct sizes *sizes, const char *key, 
         return set_count(&sizes->steps, count_max, value, why);
     if (strcmp(key, "parameters") == 0)
         return set_count(&sizes->parameters, count_max, value, why);
+    if (strcmp(key, "members") == 0)
+        return set_count(&sizes->members, ELASTIC_MEMBERS_MAX, value, why);
     if (strcmp(key, "mode") == 0)
         return set_choice(&job->mode, decision_mode_name, value, why);
     if (strcmp(key, "codec") == 0)
@@ -127,7 +190,7 @@ static bool set_job(struct plan_job *job, struct sizes *sizes, const char *key, 
         return set_choice(&job->optimizer, decision_optimizer_name, value, why);
     text_format(why, EXPLAIN_WHY_MAX,
                 "unknown key; expected link, rate or delay (each also as NAME.KEY), batch, "
-                "micro_batch, steps, mode, codec, optimizer, parameters, or a name from "
+                "micro_batch, steps, members, mode, codec, optimizer, parameters, or a name from "
                 "'explain --thresholds'");
     return false;
 }
@@ -210,6 +273,10 @@ bool explain_settings_apply(const struct logged_decision *logged, const char *co
         text_format(why, EXPLAIN_WHY_MAX, "--set: %s", fault);
         return false;
     }
+    if (sizes.members > 0)
+        set_members(entry, (uint32_t)sizes.members);
+    if (entry->input.job.mode == ELASTIC_SYNC && logged->input.job.mode != ELASTIC_SYNC)
+        entry->input.job.fitness.verdict = FITNESS_UNSTATED; /* the setting is the cause */
     if (out->is_new_run)
         explain_plan_new_run(entry);
     else

@@ -125,6 +125,52 @@ def plans_with_different_settings():
     assert "fewer than 8" not in str(what_if("optimizer=adaptive", "steps=50")["quality"])
 
 
+def plans_with_a_different_number_of_members():
+    """A step has eight micro-batches, so more members than that gain nothing."""
+    for count, working in ((1, 1), (2, 2), (4, 4), (8, 8), (64, 8)):
+        changed = what_if(f"members={count}", "link=100gbit", "parameters=1000")
+        assert len({member["name"] for member in changed["members"]}) == count, changed
+        assert len(changed["plan"]["members"]) == working, changed
+        assert 0.9 * working < changed["speedup"] < 1.01 * working, changed
+    assert what_if("members=4")["plan"]["members"] == ["desk-41", "desk-41-copy1"]
+    other_leader = decision(
+        {"input.members.0.is_leader": False, "input.members.1.is_leader": True, "input.members.1.has_state": True}
+    )
+    assert explain(other_leader, "--set", "members=1")["what_if"]["plan"]["members"] == ["desk-41"]
+
+
+def names_the_cause_of_each_rule():
+    suited = {"is_fine_tuning": False, "optimizer": "sgd", "matrix_parameters": 20_000_000}
+    for job, cause in (
+        ({"fitness": {"verdict": "unsuited", "cause": "state['losses'] changes"}}, ": state['losses'] changes."),
+        ({"fitness": {"verdict": "unsuited", "cause": "it has eval()"}, "mode": "sync"}, ": it has eval()."),
+        ({"fitness": {"verdict": "pending"}}, "wait until the members have measured"),
+        ({"fitness": {"verdict": "passed", "cause": "it is dense"}}, "allowed: it is dense. Whether"),
+        ({}, "has not been measured for this run"),
+        ({"mode": "sync"}, "has named mode sync."),
+        ({"codec": "rot6"}, "has named codec rot6"),
+        ({"merge": "mean"}, "has named merge mean"),
+        ({"matrix_parameters": 5_000_000}, "75% of the parameters"),
+        ({"optimizer": "orthogonal"}, "as Muon does"),
+        ({"steps_total": 100}, "has 100 steps, and needs 128"),
+    ):
+        log = decision({f"input.job.{key}": value for key, value in {**suited, **job}.items()})
+        rule = explain(log)["decision"]["quality"][0]
+        assert cause in rule, (cause, rule)
+    assert "loss" not in explain(decision({"decision.reason": "faster"}))["decision"]["reason_text"]
+    failed = decision({"input.job.fitness": {"verdict": "failed", "cause": "the loss rose"}})
+    assert "mode=local" in str(explain(decision())) and "mode=local" not in str(explain(failed))
+    assert "may differ" in what_if("batch=8192")["text"]
+
+
+def opens_the_logs_of_earlier_releases():
+    logs = list((Path(__file__).parents[1] / "compat/fixtures").glob("*/groups/*/decisions.jsonl"))
+    assert logs
+    for log in logs:
+        found = explain(log.read_text(), "--set", "members=5")
+        assert found["skipped"] == 0 and len(found["what_if"]["members"]) == 5, found
+
+
 def replays_with_a_different_threshold():
     uneven = {
         "input.members.1": member("laptop-7", "active", 1_250_000_000, "has_state", "is_ready"),
@@ -187,6 +233,8 @@ def refuses_bad_settings_and_directories():
     for setting, message in (
         ("speed=2", "expected link, rate or delay"),
         ("batch", "KEY=VALUE"),
+        ("members=0", "from 1 to 64"),
+        ("members=65", "from 1 to 64"),
         ("batch=-1", "an integer from 1"),
         ("batch=100000", "1 to 4096 micro-batches"),
         ("link=fast", "mbit or gbit"),
@@ -206,6 +254,9 @@ def refuses_bad_settings_and_directories():
 if __name__ == "__main__":
     says_why_each_machine_works_or_waits()
     plans_with_different_settings()
+    plans_with_a_different_number_of_members()
+    names_the_cause_of_each_rule()
+    opens_the_logs_of_earlier_releases()
     replays_with_a_different_threshold()
     selects_the_last_real_decision_of_the_latest_run()
     reports_differences_and_damage()

@@ -15,8 +15,8 @@
     X(REASON_MEMBERS, "members", true,                                                             \
       "a member has to start or stop working, whatever its speed")                                 \
     X(REASON_QUALITY, "quality", true,                                                             \
-      "the running plan costs more loss than this run can bear or its link justifies")             \
-    X(REASON_FASTER, "faster", true, "it reaches the same loss sooner than the running plan")      \
+      "the running plan risks more loss than the rules allow or its link justifies")               \
+    X(REASON_FASTER, "faster", true, "it is estimated to be faster than the running plan")         \
     X(REASON_FOLLOWER, "follower", true,                                                           \
       "a member without a share starts or stops receiving updates")                                \
     X(REASON_REBALANCE, "rebalance", true,                                                         \

@@ -5,6 +5,9 @@
 #include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/plan/quality.h>
 
+#include <inttypes.h>
+#include <math.h>
+
 static void explain_miss(const struct plan_member *who, char why[BODY_TEXT_MAX])
 {
     const char *cause = "its script held up the group";
@@ -71,7 +74,8 @@ static enum standby_reason explain_lack_of_gain(const struct estimates *estimate
     const double step_ms = plan->step_ns / 1e6,
                  fixed_ms = (double)(times->leaf_ns + times->apply_ns) / 1e6;
 
-    if (!plan->is_local && plan->size == plan_job_parts(job)) {
+    if ((!plan->is_local || plan_job_keeps_micro_batches(job)) &&
+        plan->size == plan_job_parts(job)) {
         text_format(why, BODY_TEXT_MAX, "every %s of a step already has a member", part);
         return STANDBY_SURPLUS;
     }
@@ -142,4 +146,89 @@ enum standby_reason explain_standby(const struct policy *policy, const struct pl
     }
     estimates_init(&estimates, policy, input);
     return explain_lack_of_gain(&estimates, plan, member, why);
+}
+
+bool explain_is_sync_imposed(const struct plan_job *job)
+{
+    return job->mode == ELASTIC_SYNC && job->fitness.verdict == FITNESS_UNSUITED &&
+           job->fitness.cause[0];
+}
+
+static void explain_unwanted_rounds(const struct plan_job *job, char why[BODY_TEXT_MAX])
+{
+    if (explain_is_sync_imposed(job))
+        text_format(why, BODY_TEXT_MAX, "%s", job->fitness.cause);
+    else if (job->mode == ELASTIC_SYNC)
+        text_format(why, BODY_TEXT_MAX, "the run has named mode sync");
+    else
+        text_format(why, BODY_TEXT_MAX, "the run has named codec %s, which is for gradients",
+                    codec_name((enum codec_kind)job->codec));
+}
+
+static void explain_plain_mean(const struct plan_job *job, char why[BODY_TEXT_MAX])
+{
+    if (job->merge == MERGE_MEAN)
+        text_format(why, BODY_TEXT_MAX, "the run has named merge mean, which may raise the loss");
+    else
+        text_format(why, BODY_TEXT_MAX,
+                    "%.0f%% of the parameters, such as embeddings and vectors, would be merged by "
+                    "a plain mean; more than a third may raise the loss",
+                    100 * (1 - (double)job->matrix_parameters / (double)job->parameters));
+}
+
+bool explain_no_rounds(const struct policy *policy, const struct plan_job *job, uint32_t members,
+                       char why[BODY_TEXT_MAX])
+{
+    const bool has_too_many = members > policy->round_members_max;
+
+    switch (quality_judge_rounds(policy, job, members, 1)) {
+    case ROUNDS_ALLOWED:
+        return false;
+    case ROUNDS_NOT_WANTED:
+        explain_unwanted_rounds(job, why);
+        break;
+    case ROUNDS_UNFIT:
+        text_format(why, BODY_TEXT_MAX, "%s",
+                    job->fitness.cause[0] ? job->fitness.cause
+                                          : "a member has ruled them out, and given no cause");
+        break;
+    case ROUNDS_FEW_MICRO_BATCHES:
+        text_format(why, BODY_TEXT_MAX,
+                    "batch=%" PRIu32 " with micro_batch=%" PRIu32
+                    " has too few micro-batches to give each member one; set a smaller micro_batch",
+                    job->batch, job->micro_batch);
+        break;
+    case ROUNDS_FINE_TUNING:
+        text_format(why, BODY_TEXT_MAX,
+                    "a member has stated that the run is fine-tuning, or that its script acts on "
+                    "single steps; the log does not say which");
+        break;
+    case ROUNDS_OPTIMIZER:
+        text_format(why, BODY_TEXT_MAX, "they may raise the loss with an optimizer that %s",
+                    job->optimizer == OPTIMIZER_ORTHOGONAL
+                        ? "transforms whole matrices, as Muon does"
+                        : "is not known to be like SGD or Adam");
+        break;
+    case ROUNDS_PLAIN_MEAN:
+        explain_plain_mean(job, why);
+        break;
+    case ROUNDS_MANY_MEMBERS:
+        text_format(why, BODY_TEXT_MAX, "they may raise the loss with more than %.0f members%s",
+                    floor(policy->round_members_max / (has_too_many ? 1 : 2)),
+                    has_too_many ? "" : ", since the model has one output");
+        break;
+    case ROUNDS_SMALL_BATCH:
+        text_format(why, BODY_TEXT_MAX,
+                    "a batch of %" PRIu32 " is too small to give each member %.0f samples%s",
+                    job->batch, quality_share_min(policy, job),
+                    job->has_batch_norm ? " for batch norm" : "");
+        break;
+    case ROUNDS_TOO_FEW:
+        text_format(why, BODY_TEXT_MAX,
+                    "the run has %" PRIu64
+                    " steps, and needs %.0f to merge the weights often enough",
+                    job->steps_total, ceil(policy->rounds_min * policy->round_min_steps));
+        break;
+    }
+    return true;
 }

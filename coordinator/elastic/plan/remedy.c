@@ -103,6 +103,8 @@ static bool apply(const struct question *question, struct change change, struct 
         return false;
     if (job->mode == ELASTIC_LOCAL && codec_is_rotated(job->codec))
         return false;
+    if (change.to_local && job->fitness.verdict == FITNESS_FAILED)
+        return false;
     return factor > 1 || change.parameter_halvings > 0 || job->mode != before->mode ||
            job->micro_batch != before->micro_batch;
 }
