@@ -23,7 +23,7 @@ add_library(coordinator_core STATIC
   train/contributions.c train/divergence.c train/time_alone.c
   train/save.c federated/aggregation.c federated/federation.c federated/round.c federated/sites.c
   federated/groups.c
-  dispatch/ops/cutting.c dispatch/ops/dense.c dispatch/local_share.c dispatch/stages.c
+  dispatch/ops/cutting.c dispatch/ops/dense.c dispatch/local_share.c dispatch/receiver_limit.c dispatch/stages.c
   dispatch/ops/inference.c dispatch/ops/product.c dispatch/ops/search.c dispatch/ops/sum.c
   dispatch/freivalds.c dispatch/partial_sums.c dispatch/search_io.c dispatch/tile_io.c dispatch/tile_load.c
   dispatch/affinity.c dispatch/balance.c dispatch/forecast.c dispatch/link_meter.c dispatch/panel_supply.c

@@ -17,6 +17,20 @@ static const double memory_ns = 3e9; /* of the throughput */
 static const double alarm_memory_ns = 10e9;
 static const double busy_link_share = 0.8; /* of its highest rate */
 
+static bool awaits_panels(const struct node_queue *node)
+{
+    return !TAILQ_EMPTY(&node->supply.transfers);
+}
+
+/* A slow receiver leaves most of the link unused, so it does not count. */
+static bool is_link_the_limit(const struct panel_network *network)
+{
+    const struct link_meter *link = &network->link;
+    const bool is_near_peak = link->peak > 0 && link->rate.now >= busy_link_share * link->peak;
+
+    return forecast_is_link_full(network) || (network->receivers > 1 && is_near_peak);
+}
+
 void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns)
 {
     const double decay = exp(-(double)elapsed_ns / memory_ns);
@@ -25,7 +39,13 @@ void balance_on_time(struct scheduler *scheduler, uint64_t elapsed_ns)
     for (uint32_t i = 0; i < scheduler->end; i++) {
         struct node_queue *node = scheduler->nodes[i];
 
-        if (node && node->count > 0) {
+        if (!node || node->count == 0)
+            continue;
+        if (awaits_panels(node) && is_link_the_limit(&scheduler->network)) {
+            /* Any other node would have waited too, so this time says nothing about this one. */
+            node->throughput.finished_ns = node->members->now;
+            node->throughput.cost = node->throughput.ns = 0;
+        } else {
             node->throughput.cost *= decay;
             node->throughput.ns = node->throughput.ns * decay + (double)elapsed_ns;
         }
@@ -43,11 +63,6 @@ static double throughput_of(const struct node_queue *node, const struct operatio
     if (node->count == 0 && seen->operation != operation->serial)
         return arithmetic;
     return fmin(arithmetic, (seen->cost + block_cost(&slice)) / (seen->ns + 1));
-}
-
-static bool awaits_panels(const struct node_queue *node)
-{
-    return !TAILQ_EMPTY(&node->supply.transfers);
 }
 
 /* A result that has begun to arrive is expected to continue at its pace.  Otherwise, a node that
@@ -126,15 +141,6 @@ static void move(struct node_queue *from, struct node_queue *to,
     operation->tasks.repeated++;
     if (!assignment_is_ending(assignment))
         queue_cancel(from, operation, moved->idx);
-}
-
-/* A slow receiver leaves most of the link unused, so it does not count. */
-static bool is_link_the_limit(const struct panel_network *network)
-{
-    const struct link_meter *link = &network->link;
-    const bool is_near_peak = link->peak > 0 && link->rate.now >= busy_link_share * link->peak;
-
-    return forecast_is_link_full(network) || (network->receivers > 1 && is_near_peak);
 }
 
 /* 0: too little is known of the node, or any other would wait for the coordinator as it does. */

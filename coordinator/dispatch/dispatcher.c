@@ -558,6 +558,7 @@ static void on_tick(void *job)
 {
     struct dispatcher *d = job;
 
+    panel_network_on_tick(&d->scheduler.network);
     for (uint32_t i = 0; i < d->scheduler.end; i++)
         if (d->scheduler.nodes[i])
             tick_node(d, d->scheduler.nodes[i]);

@@ -14,8 +14,6 @@ enum {
     SAMPLE_NS = 250000000
 };
 
-static const double widening_gain_min = 1.4, used_share_min = 0.6;
-
 /* Returns what the endpoint has delivered since the previous sample began. */
 static struct deliveries begin_sample(struct link_meter *link, const struct rdt_endpoint *ep,
                                       uint64_t now_ns)
@@ -43,6 +41,7 @@ void link_on_delivered(struct link_meter *link, const struct rdt_endpoint *ep, u
     const bool is_enough = ++link->delivered >= SAMPLE_PARTS_MIN;
     const bool is_due = is_enough && (taken_ns >= SAMPLE_NS || link->peak <= 0);
 
+    link->all_delivered++;
     if (--link->in_flight > 0 && !is_due)
         return;
     const struct deliveries sample = begin_sample(link, ep, now_ns);
@@ -63,16 +62,6 @@ bool link_has_capacity(const struct link_meter *link, uint32_t in_flight, uint64
         return true;
     return link->peak > 0 && in_flight < WINDOW_MAX &&
            queued_ns < WINDOW_SLACK_NS + WINDOW_ROUND_TRIPS * (double)rtt_ns;
-}
-
-bool link_wants_more_receivers(struct link_meter *link)
-{
-    const bool has_gained = link->peak > widening_gain_min * link->widened_peak;
-
-    if (!has_gained && link->rate.now >= used_share_min * link->peak)
-        return false;
-    link->widened_peak = link->peak;
-    return true;
 }
 
 double link_transfer_ns(const struct link_meter *link, size_t len)

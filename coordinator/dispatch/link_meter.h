@@ -11,12 +11,11 @@
 /* It starts zeroed, except for a guess of the rate. */
 struct link_meter {
     struct rate rate;
-    double peak;         /* the highest rate that was measured; 0: none */
-    double widened_peak; /* when link_wants_more_receivers last agreed */
-    uint64_t in_flight;
-    uint64_t delivered, since_ns; /* of the sample that is being taken */
-    struct deliveries reading;    /* of the endpoint, when that sample began */
-    uint64_t busy_ns;             /* in all earlier samples */
+    double peak;                       /* the highest rate that was measured; 0: none */
+    uint64_t in_flight, all_delivered; /* parts */
+    uint64_t delivered, since_ns;      /* of the sample that is being taken */
+    struct deliveries reading;         /* of the endpoint, when that sample began */
+    uint64_t busy_ns;                  /* in all earlier samples */
 };
 
 void link_on_sent(struct link_meter *link, const struct rdt_endpoint *ep, uint64_t now_ns);
@@ -24,10 +23,6 @@ void link_on_delivered(struct link_meter *link, const struct rdt_endpoint *ep, u
 
 /* Whether a node with this many parts in flight and this round trip may be sent another. */
 bool link_has_capacity(const struct link_meter *link, uint32_t in_flight, uint64_t rtt_ns);
-
-/* Whether the receivers' own links may be the limit: the previous increase has raised the rate, or
- * the present receivers leave much of it unused.  If so, the caller must add some. */
-bool link_wants_more_receivers(struct link_meter *link);
 
 /* What the bytes take if they have the link to themselves, and no slow node holds it back. */
 double link_transfer_ns(const struct link_meter *link, size_t len);

@@ -228,6 +228,14 @@ static bool is_only_operation(const struct assignment *assignment)
     return assignment->load->count == assignment->queue->count;
 }
 
+static bool advances_with(const struct assignment *one, const struct assignment *older)
+{
+    const bool is_later =
+        one->queue->supply.network->is_staged && one->stages.tile > older->stages.tile;
+
+    return one->region == older->region && !is_later;
+}
+
 static struct assignment *next_to_reserve(const struct node_queue *queue)
 {
     struct assignment *one, *best = NULL;
@@ -235,12 +243,12 @@ static struct assignment *next_to_reserve(const struct node_queue *queue)
     if (!has_unreserved(queue))
         return NULL;
     TAILQ_FOREACH (one, &queue->assignments, link) {
-        if (best && is_only_operation(best) && (best->reserved == 0 || one->region != best->region))
+        if (best && is_only_operation(best) && (best->reserved == 0 || !advances_with(one, best)))
             break;
         if (!is_running(one) || one->reserved == one->slices)
             continue;
         if (!best || goes_before(queue, one->load, best->load) ||
-            (one->region == best->region && one->reserved < best->reserved))
+            (advances_with(one, best) && one->reserved < best->reserved))
             best = one;
     }
     return best;
@@ -287,8 +295,8 @@ static bool reserve_slice(struct node_queue *queue, struct assignment *assignmen
         return false;
     }
     for (enum block_side side = BLOCK_A; side <= BLOCK_B; side++) {
-        reserved->operands[side] =
-            panel_supply_acquire(&queue->supply, operation, side, &slice.panels[side]);
+        reserved->operands[side] = panel_supply_acquire(
+            &queue->supply, operation, side, &slice.panels[side], assignment->stages.bands[side]);
         if (!reserved->operands[side])
             operation->error = operation_no_memory;
     }

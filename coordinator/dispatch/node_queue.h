@@ -11,12 +11,14 @@
  *
  * The tiles of one region are reserved slice by slice: the first of each, then the second of each.
  * So a panel serves the whole region at once, and all nodes need it at about the same time.
+ * While the link is the limit, that holds only among the tiles with the same place in stages.h.
  *
  * Messages own their bodies, so an operation can end while a node still works on it.
  */
 
 #include <coordinator/dispatch/panel_supply.h>
 #include <coordinator/dispatch/row_bounds.h>
+#include <coordinator/dispatch/stages.h>
 #include <coordinator/dispatch/tile_load.h>
 
 struct reserved_slice {
@@ -34,6 +36,7 @@ struct assignment {
     uint64_t serial, region;
     struct tile tile;
     struct tiling tiling;
+    struct stages stages; /* 0 unless its region is in their order */
     uint64_t slice_cost;
     struct bounded_tile bounded;
     uint32_t moves; /* from one node to another, before this one */

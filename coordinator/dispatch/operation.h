@@ -125,6 +125,7 @@ struct operation {
     struct ranking *ranking;     /* NULL: no tile is waiting for a node */
     struct row_bounds *bounds;   /* NULL: its tiles have none */
     struct region_survey survey;
+    double staged_rate_max;                      /* on a slower link, its panels leave in stages */
     LIST_HEAD(tile_copies, assignment) * copies; /* (blocks): on nodes, and not cancelled */
     uint32_t local_tasks, local_tiles; /* waiting or running: all, and those that compute a tile */
     uint32_t threads[OPERATION_TASK_KINDS_MAX]; /* that run its tasks, by enum local_kind */

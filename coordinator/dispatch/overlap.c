@@ -8,14 +8,10 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum {
-    RUN_TILES = 64,      /* that stay together, so that regions remain compact */
-    STAGED_NODES_MIN = 4 /* fewer have regions whose parts are stages already */
-};
+enum { RUN_TILES = 64 }; /* that stay together, so that regions remain compact */
 
 static const double sending_share_min = 0.1; /* of the arithmetic's time */
-static const double staged_share_max = 0.95; /* of the time without stages */
-static const double rate_noise = 1.4;
+static const double hidden_share = 0.75; /* of the results, which return before the last stage */
 
 static size_t operands_len(const struct block *block)
 {
@@ -59,61 +55,31 @@ void overlap_order_tiles(const struct scheduler *scheduler, struct operation *op
 
 /* ---------- the stages of a product ---------- */
 
-/* The first quarter of the tiles needs half of the operands, and the second a further quarter.
- * Their results return while the rest is sent.  No stage is shorter than a node's own download. */
-static bool stages_pay(const struct node_queue *node, const struct operation *operation,
-                       double speed)
+double overlap_staged_rate_max(const struct node_queue *node, const struct operation *operation,
+                               double speed)
 {
-    const struct link_meter *link = &node->supply.network->link;
     const struct block *block = &operation->block, tile = operation_typical_tile(operation).block;
     const double share = speed_for(&node->speed, block) * node->threads / speed;
     const double tiles = fmax(1, share * (double)operation->blocks);
     const double panels_len = sqrt(tiles) * (double)operands_len(&tile);
-    const size_t tile_len = block_len(&tile, BLOCK_C);
+    const double tile_len = (double)block_len(&tile, BLOCK_C);
+    const bool is_grid = stages_form_grid(operation);
 
-    /* Later stages pull panels from earlier ones.  Several rounds of regions overlap anyway. */
-    if (share * STAGED_NODES_MIN > 1 || panels_len > (double)node->working_memory / 2 ||
-        tiles * (double)tile_len > (double)region_bytes_max(node))
-        return false;
-    const double sending_ns = link_transfer_ns(link, operands_len(block));
-    const double returning_ns = link_transfer_ns(link, operation->blocks * tile_len);
-    const double download_ns = link_transfer_ns(link, (size_t)panels_len);
-    const double computing_ns = fmax(block_cost(block) / speed, forecast_block_ns(node, &tile));
-    const double last_stage_ns = fmax(sending_ns / 4, fmax(download_ns, computing_ns));
-    const double hidden_ns = fmin(returning_ns, sending_ns) / 2;
-    const double staged_ns = 0.75 * sending_ns + last_stage_ns + returning_ns - hidden_ns;
+    if (!block_has_factors(block) || dispatch_op_of(block)->is_adaptive ||
+        operation_is_quick(operation) || node->shares_cpu)
+        return 0;
+    /* Later stages need the panels of earlier ones.  Several rounds of regions overlap anyway. */
+    if (is_grid && (panels_len > (double)node->working_memory / 2 ||
+                    tiles * tile_len > (double)region_bytes_max(node)))
+        return 0;
+    const double stages = is_grid ? sqrt((double)tiling_per_matrix(block, operation->tiling))
+                                  : (double)operation->blocks;
+    const double sent_len = (double)operands_len(block);
+    const double hidden_len = hidden_share * fmin(sent_len, (double)operation->blocks * tile_len);
+    const double computing_ns = block_cost(block) / speed;
 
-    return staged_ns < staged_share_max * (fmax(sending_ns, computing_ns) + returning_ns);
-}
-
-bool overlap_delays_region(struct scheduler *scheduler, const struct node_queue *node,
-                           const struct operation *operation, double speed)
-{
-    const struct link_meter *link = &scheduler->network.link;
-    const uint32_t receivers = scheduler->network.turns[TURN_SEND].count;
-    const struct tasks *tasks = &operation->tasks;
-    const bool is_one_grid =
-        operation_shares_panels(operation, BLOCK_A) &&
-        operation_shares_panels(operation, BLOCK_B) &&
-        tiling_per_matrix(&operation->block, operation->tiling) == operation->blocks;
-
-    /* A stage must not wait for receivers that may belong to a different operation. */
-    if (receivers == 0 || scheduler->is_shared)
-        return false;
-    if (tasks->taken == tasks->done || tasks->repeated > 0 || !is_one_grid || node->shares_cpu ||
-        !stages_pay(node, operation, speed))
-        return false;
-    /* A stage has few receivers.  They fill the link only if one alone is as fast as several. */
-    if (link->peak <= 0) {
-        scheduler->times_one_receiver = receivers == 1;
-        return scheduler->times_one_receiver;
-    }
-    if (scheduler->times_one_receiver)
-        scheduler->one_receiver_rate = link->peak;
-    scheduler->times_one_receiver = false;
-    if (link->peak > rate_noise * fmin(scheduler->one_receiver_rate, link->rate.now))
-        return false;
-    const double sent = (double)operation->bytes_sent / (double)operands_len(&operation->block);
-    const double admitted = sent < 0.5 ? 0.25 : sent < 0.75 ? 0.5 : 1;
-    return (double)tasks->taken >= admitted * (double)operation->blocks;
+    /* Sending must take longer than the arithmetic.  And a tile of the last stage starts late, so
+     * the time by which it outlasts that stage must be less than what the early results save. */
+    return fmin(sent_len / computing_ns,
+                (sent_len / stages + hidden_len) / forecast_block_ns(node, &tile));
 }

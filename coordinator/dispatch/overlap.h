@@ -15,10 +15,9 @@
 void overlap_order_tiles(const struct scheduler *scheduler, struct operation *operation,
                          double speed);
 
-/* If all tiles of a product start at once, no result can return until the last panel has left.  So
- * if that is quicker, they start in three stages.  true: the node's region belongs to a later one.
- */
-bool overlap_delays_region(struct scheduler *scheduler, const struct node_queue *node,
-                           const struct operation *operation, double speed);
+/* The rate of the link, in bytes per ns, below which the order of stages.h saves time.  0: the
+ * node's region should not be in that order. */
+double overlap_staged_rate_max(const struct node_queue *node, const struct operation *operation,
+                               double speed);
 
 #endif

@@ -4,17 +4,14 @@
 #include <blocks/panel_hash.h>
 #include <coordinator/dispatch/panel_source.h>
 
+#include <math.h>
 #include <stdlib.h>
 
 enum {
     UNSENT_LEN_MAX = 512 << 10, /* the next panel is chosen and read while these bytes leave */
     PULLS_MAX = 6,
     DISK_READS_MAX = 6,
-    /* With few receivers, panels become complete one after the other, and nodes can start. */
-    RECEIVERS_MIN = 8,
-    RECEIVERS_MAX = 64,
-    RESCUED_MAX = 8,
-    WIDENING_NS = 300000000 /* longer than a sample of the link's rate */
+    RESCUED_MAX = 8
 };
 
 static uint64_t now_of(const struct panel_supply *supply)
@@ -194,16 +191,30 @@ static void review_turns(struct panel_supply *supply)
     }
 }
 
-static void review_receivers(struct panel_network *network)
+static void apply_limit(struct panel_network *network)
 {
-    struct send_turns *turns = &network->turns[TURN_SEND];
+    network->turns[TURN_SEND].limit = receiver_limit_of(&network->limit);
+    begin_turns(&network->turns[TURN_SEND]);
+}
 
-    if (TAILQ_EMPTY(&turns->waiting) || network->members->now - network->widened_ns < WIDENING_NS)
+void panel_network_set_staged(struct panel_network *network, bool is_staged)
+{
+    if (network->is_staged == is_staged)
         return;
-    network->widened_ns = network->members->now;
-    if (turns->limit < RECEIVERS_MAX && link_wants_more_receivers(&network->link))
-        turns->limit *= 2;
-    begin_turns(turns);
+    network->is_staged = is_staged;
+    receiver_limit_restart(&network->limit, &network->link, network->members->now);
+    apply_limit(network);
+}
+
+void panel_network_on_tick(struct panel_network *network)
+{
+    const bool has_queue = !TAILQ_EMPTY(&network->turns[TURN_SEND].waiting);
+
+    if (network->is_staged)
+        receiver_limit_narrow(&network->limit, &network->link, has_queue, network->members->now);
+    if (has_queue)
+        receiver_limit_widen(&network->limit, &network->link, network->members->now);
+    apply_limit(network);
 }
 
 /* ---------- nodes ---------- */
@@ -214,7 +225,8 @@ void panel_network_init(struct panel_network *network, struct members *members,
     network->members = network->peers.members = network->disks.members = members;
     network->reads = reads;
     TAILQ_INIT(&network->woken);
-    send_turns_init(&network->turns[TURN_SEND], RECEIVERS_MIN);
+    receiver_limit_init(&network->limit);
+    send_turns_init(&network->turns[TURN_SEND], receiver_limit_of(&network->limit));
     send_turns_init(&network->turns[TURN_RESCUE], RESCUED_MAX);
 }
 
@@ -387,7 +399,8 @@ static bool choose_route(struct panel_supply *supply, struct panel_transfer *tra
 }
 
 struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct operation *operation,
-                                         enum block_side side, const struct panel *panel)
+                                         enum block_side side, const struct panel *panel,
+                                         double stage)
 {
     struct cache_entry *entry = cache_find(&supply->cache, operation->keys[side], panel);
 
@@ -398,6 +411,7 @@ struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct ope
     struct panel_transfer *transfer = add_transfer(supply, operation, side, panel);
     if (!transfer)
         return NULL;
+    transfer->stage = stage;
     choose_route(supply, transfer);
     return transfer->entry;
 }
@@ -484,6 +498,32 @@ static bool awaits_turn(const struct panel_transfer *transfer)
            !operation_is_quick(transfer->operation);
 }
 
+static bool needs_turn(const struct panel_transfer *transfer)
+{
+    return transfer->route == ROUTE_COORDINATOR && !transfer->operation->error &&
+           awaits_turn(transfer);
+}
+
+/* A node waits with the stage of its earliest panel. */
+static void ask_for_turn(struct panel_supply *supply)
+{
+    struct panel_network *network = supply->network;
+    struct panel_transfer *transfer;
+    double stage = (double)INFINITY;
+
+    TAILQ_FOREACH (transfer, &supply->transfers, link) {
+        if (needs_turn(transfer))
+            stage = fmin(stage, network->is_staged ? transfer->stage : 0);
+    }
+    if (isinf(stage))
+        return;
+    send_turn_set_stage(&network->turns[TURN_SEND], &supply->turns[TURN_SEND], stage);
+    TAILQ_FOREACH (transfer, &supply->transfers, link) {
+        if (needs_turn(transfer))
+            take_turn(supply, transfer, TURN_SEND);
+    }
+}
+
 /* Does all that needs no window.  No transfer of this node ends here. */
 static void review_transfers(struct panel_supply *supply, bool reviews_pulls)
 {
@@ -498,9 +538,8 @@ static void review_transfers(struct panel_supply *supply, bool reviews_pulls)
             choose_route(supply, transfer);
         if (transfer->route == ROUTE_DISK)
             review_disk_read(supply, transfer);
-        if (transfer->route == ROUTE_COORDINATOR && awaits_turn(transfer))
-            take_turn(supply, transfer, TURN_SEND);
     }
+    ask_for_turn(supply);
     review_turns(supply);
 }
 
@@ -678,7 +717,6 @@ void panel_supply_watch(struct panel_supply *supply, bool is_starved)
 {
     supply->is_starved = is_starved;
     peer_links_on_tick(&supply->links);
-    review_receivers(supply->network);
     if (member_is_able(supply->member))
         review_transfers(supply, true);
 }

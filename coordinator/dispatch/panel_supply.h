@@ -21,6 +21,7 @@
 #include <coordinator/dispatch/node_disk.h>
 #include <coordinator/dispatch/operand_cache.h>
 #include <coordinator/dispatch/peer_links.h>
+#include <coordinator/dispatch/receiver_limit.h>
 #include <coordinator/dispatch/send_turns.h>
 
 enum { PANEL_ROUTED_LEN_MIN = 32 << 10 }; /* a shorter panel is not worth further round trips */
@@ -38,12 +39,13 @@ struct panel_network {
     struct peer_graph peers;
     struct disk_index disks;
     struct send_turns turns[TURN_KINDS];
-    struct local_queue *reads; /* takes LOCAL_READ tasks */
-    uint64_t due_bytes;        /* of the tiles whose last slice is sent */
-    uint32_t receivers;        /* nodes with parts in flight from the coordinator */
-    uint32_t disk_readers;     /* nodes with transfers from their disks */
-    bool has_probed_link;      /* a panel that was on a disk has been sent, to compare the two */
-    uint64_t widened_ns;       /* when the number of turns was last reviewed */
+    struct receiver_limit limit; /* of TURN_SEND */
+    struct local_queue *reads;   /* takes LOCAL_READ tasks */
+    uint64_t due_bytes;          /* of the tiles whose last slice is sent */
+    uint32_t receivers;          /* nodes with parts in flight from the coordinator */
+    uint32_t disk_readers;       /* nodes with transfers from their disks */
+    bool has_probed_link;        /* a panel that was on a disk has been sent, to compare the two */
+    bool is_staged;              /* panels leave in the order of stages.h */
 };
 
 /* A panel on its way to the node. */
@@ -52,6 +54,7 @@ struct panel_transfer {
     struct cache_entry *entry;
     struct operation *operation; /* one that needs it, and from which it is read */
     enum block_side side;
+    double stage;
     enum panel_route route;
     uint64_t begun_ns;     /* on that route */
     uint32_t attempts;     /* PULLs and READs that were sent */
@@ -109,6 +112,10 @@ void panel_supply_init(struct panel_supply *supply, struct panel_network *networ
 /* Sends nothing.  No slice may use its panels any more, and their readers get new sources. */
 void panel_supply_close(struct panel_supply *supply);
 
+/* Both adapt the number of nodes to which the coordinator sends. */
+void panel_network_set_staged(struct panel_network *network, bool is_staged);
+void panel_network_on_tick(struct panel_network *network);
+
 /* Takes the figures of CAPACITY. */
 void panel_supply_set_memory(struct panel_supply *supply, uint64_t memory, uint64_t working_memory);
 
@@ -134,7 +141,8 @@ bool panel_supply_can_start(struct panel_supply *supply, const struct operation 
 /* Starts a transfer, unless the node has the panel.  Returns the entry with one more user, or NULL
  * without memory. */
 struct cache_entry *panel_supply_acquire(struct panel_supply *supply, struct operation *operation,
-                                         enum block_side side, const struct panel *panel);
+                                         enum block_side side, const struct panel *panel,
+                                         double stage);
 
 /* Frees the slot of a panel that no slice uses. */
 void panel_supply_discard(struct panel_supply *supply, struct cache_entry *entry);

@@ -197,10 +197,8 @@ uint64_t region_part_size(const struct node_queue *node, const struct operation 
         ceil(sqrt((double)tiles)) * (double)(block_len(&tile, BLOCK_A) + block_len(&tile, BLOCK_B));
     const double least = fmax(PART_TILES_MIN, node->threads);
     const double parts = fmin(floor((double)tiles / least), PARTS_MAX);
-    const bool is_grid =
-        operation_shares_panels(operation, BLOCK_A) && operation_shares_panels(operation, BLOCK_B);
 
-    if (parts < 2 || !is_grid || panels_len > (double)node->working_memory / 2)
+    if (parts < 2 || !stages_form_grid(operation) || panels_len > (double)node->working_memory / 2)
         return tiles;
     return (uint64_t)ceil((double)tiles / parts);
 }

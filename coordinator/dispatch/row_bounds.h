@@ -13,7 +13,8 @@
  * which a few nodes never reach.
  *
  * Bounds change ever more slowly, and would soon outweigh the matches.  So a node keeps them, and
- * gets them again only when its matches have cost more than that does.
+ * gets them again only when they have seen twice as many tiles, or when its matches have cost
+ * several times as many bytes.
  *
  * An old bound is still a lower bound, so none of this affects the result.
  */

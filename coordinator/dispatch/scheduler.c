@@ -153,23 +153,59 @@ void scheduler_on_change(const struct scheduler *scheduler, struct operation *op
     operation->ranking = NULL;
 }
 
-static void assign_region(struct node_queue *node, struct operation *operation, uint64_t count)
+struct staged_tile {
+    struct stages stages;
+    uint64_t idx;
+};
+
+static int compare_stages(const void *a, const void *b)
+{
+    const struct staged_tile *left = a, *right = b;
+    const int by_stage =
+        (left->stages.tile > right->stages.tile) - (left->stages.tile < right->stages.tile);
+
+    return by_stage != 0 ? by_stage : (left->idx > right->idx) - (left->idx < right->idx);
+}
+
+static void sort_by_stage(const struct operation *operation, struct staged_tile *tiles,
+                          size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        tiles[i].stages = stages_of(operation, tiles[i].idx);
+    qsort(tiles, count, sizeof *tiles, compare_stages);
+}
+
+static void assign_region(struct node_queue *node, struct operation *operation, uint64_t wanted)
 {
     const struct assignment *latest = TAILQ_LAST(&node->assignments, assignment_list);
     /* Tiles that will run on different threads need their panels at the same time. */
-    const bool extends =
-        count == 1 && latest && latest->operation == operation && latest->reserved < latest->slices;
-    const uint64_t part_size = region_part_size(node, operation, count);
-    uint64_t idx;
+    const bool extends = wanted == 1 && latest && latest->operation == operation &&
+                         latest->reserved < latest->slices;
+    const uint64_t part_size = region_part_size(node, operation, wanted);
+    struct staged_tile tiles[BLOCK_DEPTH_MAX];
+    uint64_t count = 0, idx;
 
-    for (uint64_t i = 0; i < count && tasks_peek(&operation->tasks, &idx); i++) {
+    assert(wanted <= BLOCK_DEPTH_MAX);
+    while (count < wanted && tasks_take(&operation->tasks, node->member->id, &idx))
+        tiles[count++] = (struct staged_tile){.idx = idx};
+    if (operation->staged_rate_max > 0)
+        sort_by_stage(operation, tiles, count);
+    for (uint64_t i = 0; i < count; i++) {
         node->regions += !extends && i % part_size == 0;
-        queue_assign(node, operation, idx);
+        struct assignment *assignment = queue_assign(node, operation, tiles[i].idx);
+
+        if (assignment)
+            assignment->stages = tiles[i].stages;
     }
 }
 
 enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct operation *operation)
 {
+    const double rate = scheduler->network.link.peak;
+
+    /* The stages of different operations cannot be compared. */
+    panel_network_set_staged(&scheduler->network, !scheduler->is_shared && rate > 0 &&
+                                                      rate < operation->staged_rate_max);
     if (operation->tasks.taken == operation->blocks ||
         (!operation->ranking && !open_ranking(scheduler, operation)))
         return SCHEDULER_WAIT;
@@ -186,11 +222,10 @@ enum scheduler_result scheduler_assign(struct scheduler *scheduler, struct opera
         struct standing own = standing_of(node, operation);
         const bool is_due = own.fitness == all.fitness && !isinf(own.best_ns);
 
-        if (is_due && overlap_delays_region(scheduler, node, operation, all.speed))
-            return SCHEDULER_WAIT;
         const uint64_t count = is_due ? region_size(scheduler, node, operation) : 0;
 
         if (is_due && (count > 0 || node->count == 0)) {
+            operation->staged_rate_max = overlap_staged_rate_max(node, operation, all.speed);
             assign_region(node, operation, count > 0 ? count : 1);
             return SCHEDULER_ASSIGNED;
         }

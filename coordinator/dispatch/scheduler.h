@@ -11,10 +11,8 @@ struct scheduler {
     struct node_queue *nodes[MEMBERS_MAX]; /* by member index; NULL: none */
     uint32_t end;
     struct panel_network network;
-    double alarms;            /* nodes that have recently been late; it fades */
-    bool is_shared;           /* several operations are unfinished */
-    bool times_one_receiver;  /* the link's first sample is being taken with a single node */
-    double one_receiver_rate; /* its result, in bytes per ns; 0: unknown */
+    double alarms;  /* nodes that have recently been late; it fades */
+    bool is_shared; /* several operations are unfinished */
     struct speed local;
     uint32_t threads, cpus; /* the coordinator's compute threads, and its machine's CPUs */
 };

@@ -2,6 +2,7 @@
 #include <coordinator/dispatch/send_turns.h>
 
 #include <assert.h>
+#include <math.h>
 #include <stddef.h>
 
 void send_turns_init(struct send_turns *turns, uint32_t limit)
@@ -10,17 +11,41 @@ void send_turns_init(struct send_turns *turns, uint32_t limit)
     TAILQ_INIT(&turns->waiting);
 }
 
+static void enqueue(struct send_turns *turns, struct send_turn *turn)
+{
+    struct send_turn *ahead = TAILQ_LAST(&turns->waiting, send_turn_list);
+
+    while (ahead && ahead->stage > turn->stage)
+        ahead = TAILQ_PREV(ahead, send_turn_list, link);
+    if (ahead)
+        TAILQ_INSERT_AFTER(&turns->waiting, ahead, turn, link);
+    else
+        TAILQ_INSERT_HEAD(&turns->waiting, turn, link);
+}
+
+void send_turn_set_stage(struct send_turns *turns, struct send_turn *turn, double stage)
+{
+    const bool moves = turn->state == TURN_WAITING && islessgreater(turn->stage, stage);
+
+    turn->stage = stage;
+    if (moves) {
+        TAILQ_REMOVE(&turns->waiting, turn, link);
+        enqueue(turns, turn);
+    }
+}
+
 bool send_turn_add_panel(struct send_turns *turns, struct send_turn *turn)
 {
-    const bool has_queue = !TAILQ_EMPTY(&turns->waiting);
+    const struct send_turn *next = TAILQ_FIRST(&turns->waiting);
+    const bool must_yield = turns->count > turns->limit || (next && next->stage <= turn->stage);
 
     if (turn->state == TURN_NONE) {
         turn->state = TURN_WAITING;
-        TAILQ_INSERT_TAIL(&turns->waiting, turn, link);
-        if (!has_queue)
+        enqueue(turns, turn);
+        if (!next)
             send_turns_next(turns);
     }
-    if (turn->state == TURN_WAITING || (turn->state == TURN_RUNNING && has_queue))
+    if (turn->state == TURN_WAITING || (turn->state == TURN_RUNNING && must_yield))
         return false;
     turn->panels++;
     return true;

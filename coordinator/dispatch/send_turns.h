@@ -4,8 +4,9 @@
 
 /*
  * Limits the number of nodes to which the coordinator sends at a time.  Nodes get their turns in
- * the order in which they asked.  A turn covers the panels that the node needs when it begins, and
- * further ones only while no other node is waiting.  It ends when they are acknowledged.
+ * the order of their stages, and then in the order in which they asked.  A turn covers the panels
+ * that the node needs when it begins, and further ones only while no waiting node would go before
+ * it.  It ends when they are acknowledged.
  */
 
 #include <stdbool.h>
@@ -22,16 +23,20 @@ struct send_turn {
         TURN_BEGINNING, /* until the next send_turn_review */
         TURN_RUNNING
     } state;
+    double stage;       /* of its next panel */
     uint32_t panels;    /* that it covers, and that are not all sent */
     uint64_t last_part; /* the node's count of sent parts after the latest of the others */
 };
 
 struct send_turns {
-    TAILQ_HEAD(, send_turn) waiting;
+    TAILQ_HEAD(send_turn_list, send_turn) waiting;
     uint32_t count, limit; /* of the turns that have begun */
 };
 
 void send_turns_init(struct send_turns *turns, uint32_t limit);
+
+/* A waiting node moves behind the others of that stage. */
+void send_turn_set_stage(struct send_turns *turns, struct send_turn *turn, double stage);
 
 /* Adds a panel to the node's turn.  false: it must wait, and ask again. */
 bool send_turn_add_panel(struct send_turns *turns, struct send_turn *turn);

@@ -27,8 +27,10 @@ add_library(matmul_model OBJECT model/fabric.c model/heap.c model/model.c model/
 target_compile_definitions(matmul_model PUBLIC _GNU_SOURCE)
 target_link_libraries(matmul_model PUBLIC coordinator_core m PRIVATE gradwire_options)
 target_link_options(matmul_model INTERFACE
-  LINKER:--wrap=rdt_endpoint_stats,--wrap=rdt_conn_stats,--wrap=rdt_silence_ns,--wrap=rdt_unreached_peers)
+  LINKER:--wrap=rdt_endpoint_stats,--wrap=rdt_conn_stats,--wrap=rdt_silence_ns,--wrap=rdt_unreached_peers
+  LINKER:--wrap=nn_hash64)
 add_executable(sim_matmul_model model/main.c)
 target_link_libraries(sim_matmul_model PRIVATE matmul_model gradwire_options)
 set_target_properties(sim_matmul_model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 gradwire_test(NAME test_many_nodes SOURCES test_many_nodes.c LIBS matmul_model LABELS sim heavy TIMEOUT 300)
+gradwire_script_test(NAME sim_many_nodes_all_products COMMAND test_many_nodes all LABELS sim long TIMEOUT 900)

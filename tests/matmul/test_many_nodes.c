@@ -2,9 +2,13 @@
 /* Virtual times and traffic in large clusters of modelled nodes. */
 #include "model/model.h"
 
+#include <cluster/proto/panels.h>
+#include <coordinator/dispatch/receiver_limit.h>
+
 #include <check.h>
 #include <math.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { TOP = 10 };
 
@@ -70,14 +74,12 @@ START_TEST(many_nodes__keep_their_bounds)
 }
 END_TEST
 
-START_TEST(many_nodes__are_not_slower_when_the_link_is_the_limit)
+START_TEST(many_nodes__do_not_slow_a_search_whose_link_is_the_limit)
 {
-    const struct block blocks[] = {search_of(60000, 64),
-                                   {.batch = 1, .m = 8192, .n = 8192, .k = 2048}};
     double best_s = (double)INFINITY;
 
     for (uint32_t nodes = 1; nodes <= 256; nodes *= 4) {
-        const double seconds = run(model_scenario(nodes, 1, blocks[_i])).seconds;
+        const double seconds = run(model_scenario(nodes, 1, search_of(60000, 64))).seconds;
 
         ck_assert_msg(seconds < 1.1 * best_s, "%u nodes take %g s, and fewer %g s", nodes, seconds,
                       best_s);
@@ -86,15 +88,57 @@ START_TEST(many_nodes__are_not_slower_when_the_link_is_the_limit)
 }
 END_TEST
 
-START_TEST(many_nodes__that_do_not_divide_the_tiles_are_not_much_slower)
-{
-    const struct block square = {.batch = 1, .m = 4096, .n = 4096, .k = 4096};
-    const struct block deep = {.batch = 1, .m = 2048, .n = 2048, .k = 32768};
+static const struct {
+    uint32_t threads;
+    struct block block;
+} products[] = {
+    {4, {.m = 4096, .n = 4096, .k = 4096}},
+    {4, {.m = 8192, .n = 8192, .k = 8192}},
+    {1, {.m = 8192, .n = 8192, .k = 2048}},
+    {4, {.m = 2048, .n = 2048, .k = 32768}},
+    {4, {.m = 5000, .n = 3000, .k = 6000}},
+    {4, {.m = 30000, .n = 1000, .k = 2000}},
+    {4, {.m = 6144, .n = 6144, .k = 6144, .symmetric = true}},
+};
 
-    ck_assert_double_lt(run(model_scenario(7, 4, square)).seconds,
-                        1.1 * run(model_scenario(4, 4, square)).seconds);
-    ck_assert_double_lt(run(model_scenario(8, 4, deep)).seconds,
-                        1.1 * run(model_scenario(4, 4, deep)).seconds);
+/* It takes every count up to a thread for each tile, and then doubles the count. */
+START_TEST(many_nodes__do_not_slow_a_product_whose_link_is_the_limit)
+{
+    const uint32_t threads = products[_i].threads;
+    struct block block = products[_i].block;
+    double best_s = (double)INFINITY;
+
+    block.batch = 1;
+    block.exact = block.transposed[BLOCK_B] = true;
+    for (uint32_t nodes = 1; nodes <= 256;) {
+        const struct model_outcome outcome = run(model_scenario(nodes, threads, block));
+
+        ck_assert_msg(outcome.seconds < 1.08 * best_s, "%u nodes take %g s, and fewer %g s", nodes,
+                      outcome.seconds, best_s);
+        best_s = fmin(best_s, outcome.seconds);
+        nodes += (uint64_t)nodes * threads < outcome.tiles ? 1 : nodes;
+    }
+}
+END_TEST
+
+/* The link takes 800 parts in a tick.  One receiver takes as many, or else an eighth of that. */
+START_TEST(many_nodes__wait_for_two_receivers_only_if_those_fill_the_link)
+{
+    const uint64_t ticks = 100, tick_ns = second / 10, link_parts = 800;
+    const uint64_t receiver_parts = _i == 0 ? link_parts : link_parts / 8;
+    struct link_meter link = {.peak = (double)(link_parts * PANEL_PART_LEN) / (double)tick_ns};
+    struct receiver_limit limit;
+
+    receiver_limit_init(&limit);
+    receiver_limit_restart(&limit, &link, 0);
+    for (uint64_t tick = 1; tick <= ticks; tick++) {
+        const uint64_t parts = receiver_limit_of(&limit) * receiver_parts;
+
+        link.all_delivered += parts < link_parts ? parts : link_parts;
+        receiver_limit_narrow(&limit, &link, true, tick * tick_ns);
+    }
+    ck_assert_uint_eq(receiver_limit_of(&limit), _i == 0 ? 2 : 8);
+    ck_assert_uint_ge(link.all_delivered, ticks * link_parts * 95 / 100);
 }
 END_TEST
 
@@ -138,8 +182,11 @@ START_TEST(many_nodes__many_threads_share_little_memory)
 }
 END_TEST
 
-int main(void)
+/* With the argument "all", it takes all the products instead of the first. */
+int main(int argc, char **argv)
 {
+    const int products_count =
+        argc > 1 && strcmp(argv[1], "all") == 0 ? sizeof products / sizeof *products : 1;
     Suite *suite = suite_create("many_nodes");
     TCase *tcase = tcase_create("many_nodes");
     SRunner *runner = srunner_create(suite);
@@ -148,8 +195,11 @@ int main(void)
                         0, 3);
     tcase_add_test(tcase, many_nodes__large_tiles_have_bounds);
     tcase_add_test(tcase, many_nodes__keep_their_bounds);
-    tcase_add_loop_test(tcase, many_nodes__are_not_slower_when_the_link_is_the_limit, 0, 2);
-    tcase_add_test(tcase, many_nodes__that_do_not_divide_the_tiles_are_not_much_slower);
+    tcase_add_test(tcase, many_nodes__do_not_slow_a_search_whose_link_is_the_limit);
+    tcase_add_loop_test(tcase, many_nodes__do_not_slow_a_product_whose_link_is_the_limit, 0,
+                        products_count);
+    tcase_add_loop_test(tcase, many_nodes__wait_for_two_receivers_only_if_those_fill_the_link, 0,
+                        2);
     tcase_add_test(tcase, many_nodes__repeat_few_tiles_when_all_slow_down);
     tcase_add_test(tcase, many_nodes__wait_for_an_overloaded_coordinator);
     tcase_add_test(tcase, many_nodes__many_threads_share_little_memory);

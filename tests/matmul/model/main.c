@@ -4,7 +4,6 @@
 #include "model.h"
 
 #include <inttypes.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -123,10 +122,6 @@ int main(int argc, char **argv)
     if (count_of(SLOWED) > 0)
         scenario_add_fault(&scenario, (struct fault_plan){MISHAP_SLOW_DOWN, .progress = 0.3,
                                                           .victim = count_of(SLOWED) - 1});
-#ifdef M_TOP_PAD
-    mallopt(M_TOP_PAD, 1 << 30); /* page faults would take most of the time */
-    mallopt(M_TRIM_THRESHOLD, INT32_MAX);
-#endif
     print_outcome(model_run(&scenario, &costs));
     return 0;
 }

@@ -8,6 +8,7 @@
 #include <coordinator/dispatch/dispatcher.h>
 
 #include <inttypes.h>
+#include <malloc.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@
 #include <sys/param.h>
 
 enum { NODE_GFLOPS = 100, HUB_THREADS = 4, TASK_NS = 50000, SLOW_DOWN = 10, STALL_S = 600 };
+enum { HASHED_LEN_MAX = 1024 };
 
 static const double read_byte_ns = 0.5;
 
@@ -35,13 +37,14 @@ static struct {
     bool has_struck, is_finished;
 } model;
 
-/* ---------- the transport's statistics, in place of librdt's ---------- */
+/* ---------- the transport's statistics, and the hash of panels ---------- */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 __typeof__(rdt_endpoint_stats) __wrap_rdt_endpoint_stats;
 __typeof__(rdt_conn_stats) __wrap_rdt_conn_stats;
 __typeof__(rdt_silence_ns) __wrap_rdt_silence_ns;
 __typeof__(rdt_unreached_peers) __wrap_rdt_unreached_peers;
+__typeof__(nn_hash64) __wrap_nn_hash64, __real_nn_hash64;
 
 void __wrap_rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out)
 {
@@ -74,14 +77,23 @@ size_t __wrap_rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_addr
     (void)cap;
     return 0;
 }
+
+/* Hashing the panels would take most of a run's real time, so only a timed run does that. */
+uint64_t __wrap_nn_hash64(const void *bytes, size_t len)
+{
+    return model.costs->now_ns || len <= HASHED_LEN_MAX ? __real_nn_hash64(bytes, len) : len;
+}
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 
 /* ---------- the coordinator's files and threads ---------- */
 
 static const char *read_zeros(void *context, const struct panel *panel, void *out)
 {
+    const size_t len = panel_len(panel);
+    const size_t hashed_len = model.costs->now_ns ? len : MIN(len, HASHED_LEN_MAX);
+
     (void)context;
-    memset(out, 0, panel_len(panel));
+    memset((uint8_t *)out + len - hashed_len, 0, hashed_len); /* only the last part can be short */
     return NULL;
 }
 
@@ -358,6 +370,10 @@ struct scenario model_scenario(uint32_t nodes, uint32_t threads, struct block bl
 
 struct model_outcome model_run(const struct scenario *scenario, const struct model_costs *costs)
 {
+#ifdef M_TOP_PAD
+    mallopt(M_TOP_PAD, 1 << 30); /* page faults would take most of the time */
+    mallopt(M_TRIM_THRESHOLD, INT32_MAX);
+#endif
     require_set_seed(scenario->seed);
     memset(&model, 0, sizeof model);
     model.scenario = scenario;
