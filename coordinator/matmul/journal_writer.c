@@ -160,12 +160,17 @@ int journal_writer_add(struct journal_writer *writer, uint64_t idx, uint64_t fla
     return err;
 }
 
-int journal_writer_close(struct journal_writer *writer, uint64_t *recorded)
+void journal_writer_finish(struct journal_writer *writer)
 {
     pthread_mutex_lock(&writer->mutex);
     writer->is_closing = true;
     pthread_cond_signal(&writer->closing);
     pthread_mutex_unlock(&writer->mutex);
+}
+
+int journal_writer_close(struct journal_writer *writer, uint64_t *recorded)
+{
+    journal_writer_finish(writer);
     pthread_join(writer->thread, NULL);
 
     const int err = writer->err;

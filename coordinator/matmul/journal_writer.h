@@ -26,6 +26,9 @@ int journal_writer_open(struct journal_writer **out, const struct product_dir *d
 /* For any thread, after it has written the tile.  Each tile may be added once. */
 int journal_writer_add(struct journal_writer *writer, uint64_t idx, uint64_t flags);
 
+/* Optional, after the last tile: starts the work of journal_writer_close without waiting for it. */
+void journal_writer_finish(struct journal_writer *writer);
+
 /* Records the remaining tiles, and adds the number of all that it has recorded to *recorded. */
 int journal_writer_close(struct journal_writer *writer, uint64_t *recorded);
 

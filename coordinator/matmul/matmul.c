@@ -322,8 +322,7 @@ bool matmul_publish(struct matmul *matmul)
 {
     const uint64_t begun_ns = dispatch_loop_now_ns();
 
-    matmul->product.run_s = (double)(matmul->outcome.end_ns - matmul->outcome.begun_ns) * 1e-9;
-    if (!stored_product_save(&matmul->product) || !stored_product_publish(&matmul->product))
+    if (!stored_product_publish(&matmul->product))
         return false;
     const double closing_s = (double)(dispatch_loop_now_ns() - begun_ns) * 1e-9;
     tracker_on_end(&matmul->tracker, &matmul->outcome, closing_s);
@@ -335,15 +334,19 @@ int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     struct stored_product *product = &matmul->product;
     struct product_status *status = &matmul->tracker.status;
     const int code = matmul->failure.code;
-    /* If two nodes disagreed, the journal may hold the wrong copy. */
-    const bool is_useless = matmul->outcome.disagreed || matmul->failure.blames_input;
+    const bool is_disputed = matmul->outcome.disagreed;
+    /* Without the mark, the next run would accept the tiles of the faulty node. */
+    const bool is_useless =
+        matmul->failure.blames_input || (is_disputed && !stored_product_dispute(product));
 
     stored_product_close(product, code != EXIT_DONE && !is_useless);
     text_format(why, MATMUL_WHY_MAX, "%s", matmul->failure.text);
     if (product->saved > 0) {
-        text_append(why, MATMUL_WHY_MAX,
-                    "; run the same command to resume from %" PRIu64 " of %" PRIu64 " tiles in %s",
-                    product->saved, product->tiles, matmul->dir.path);
+        if (!is_disputed)
+            text_append(why, MATMUL_WHY_MAX,
+                        "; run the same command to resume from %" PRIu64 " of %" PRIu64
+                        " tiles in %s",
+                        product->saved, product->tiles, matmul->dir.path);
         status->done = product->saved;
         status->progress = (double)product->saved / (double)product->tiles;
     } else if (code == EXIT_STOPPED) {

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -156,8 +157,19 @@ int result_files_verify(struct result_files *files, const struct stored_tiles *s
     return err;
 }
 
+/* The result is published by its name, which a program that rewrites files gives to a new one. */
+static bool is_replaced(const struct result_files *files)
+{
+    struct stat own, named;
+
+    return fstat(files->c.fd, &own) == 0 && own.st_nlink == 0 &&
+           fstatat(files->dir->fd, PRODUCT_RESULT, &named, 0) == 0 && named.st_ino != own.st_ino;
+}
+
 int result_files_read_back(struct result_files *files)
 {
+    if (is_replaced(files))
+        return EBADMSG;
     const uint64_t tiles = tiling_count(&files->block, files->tiling);
     void *buffer = malloc(files->tiles.tile_rows * files->tiles.tile_row_len);
     int err = buffer ? 0 : ENOMEM;

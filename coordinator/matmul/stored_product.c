@@ -10,6 +10,7 @@
 #include <coordinator/store/room.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <math.h>
 #include <string.h>
@@ -227,12 +228,24 @@ static void take_tiles(struct stored_product *product, uint64_t damaged)
     progress_say(product->progress, text);
 }
 
+static bool check_undisputed(const struct stored_product *product)
+{
+    if (faccessat(product->dir->fd, PRODUCT_SUSPECT, F_OK, 0) < 0)
+        return stored_product_check(product, errno == ENOENT ? 0 : errno);
+    return failure_set(product->failure, EXIT_NOT_STARTED,
+                       "%.400s: two nodes computed one of its tiles differently, so any unchecked "
+                       "tile may be wrong; add --check, or delete it",
+                       product->dir->path);
+}
+
 /* An error may pass, unlike damage, so it ends the run and leaves the journal as it is. */
 static bool open_earlier(struct stored_product *product, int *tiles_fd)
 {
     const struct earlier_work *earlier = &product->earlier;
     uint64_t damaged = earlier->recorded;
 
+    if (!product->checks && !check_undisputed(product))
+        return false;
     product->saved = earlier->recorded;
     if (product_dir_bytes(product->dir) >= ANNOUNCED_LEN)
         progress_say(product->progress, "reading the finished tiles to verify them");
@@ -287,7 +300,7 @@ bool stored_product_open(struct stored_product *product)
            stored_product_check(product, start_recording(product, tiles_fd));
 }
 
-bool stored_product_save(struct stored_product *product)
+static bool save(struct stored_product *product)
 {
     const int err = product->writer ? journal_writer_close(product->writer, &product->saved) : 0;
 
@@ -297,15 +310,27 @@ bool stored_product_save(struct stored_product *product)
 
 bool stored_product_publish(struct stored_product *product)
 {
+    const struct result_op *op = result_op(product);
+
+    journal_writer_finish(product->writer); /* it syncs the tiles while they are read */
+    if ((op->read_back && !stored_product_check(product, op->read_back(product))) || !save(product))
+        return false;
     for (size_t i = 0; i < product->operands->files_count; i++)
         if (!input_file_check_unchanged(&product->operands->files[i]))
             return false;
-    return stored_product_check(product, result_op(product)->publish(product));
+    return stored_product_check(product, op->publish(product));
+}
+
+bool stored_product_dispute(const struct stored_product *product)
+{
+    const int fd = product_dir_file(product->dir, PRODUCT_SUSPECT, O_CREAT);
+
+    return fd >= 0 && close(fd) == 0 && product_dir_sync(product->dir);
 }
 
 void stored_product_close(struct stored_product *product, bool keeps)
 {
-    stored_product_save(product);
+    save(product);
     if (product->request)
         result_op(product)->close(product);
     earlier_work_close(&product->earlier);

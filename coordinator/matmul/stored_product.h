@@ -23,11 +23,10 @@ struct stored_product {
     struct progress *progress;
     struct failure *failure;
     bool checks;
-    double run_s; /* that the operation has taken; set before stored_product_publish */
 
     struct operation operation;
     uint64_t tiles;
-    uint64_t resumed, saved; /* tiles in the journal at the start; after stored_product_save */
+    uint64_t resumed, saved; /* tiles in the journal at the start; and at the end */
     _Atomic bool rounded;    /* integer arithmetic may have been exact where this is not */
 
     struct earlier_work earlier;
@@ -43,11 +42,11 @@ struct stored_product {
 /* After nn_blas_open.  Makes the operation ready to submit.  Close it even after a failure. */
 bool stored_product_open(struct stored_product *product);
 
-/* Once the operation has ended in any way: brings the journal up to date. */
-bool stored_product_save(struct stored_product *product);
-
-/* After that, if the operation has succeeded: replaces the output. */
+/* If the operation has succeeded: verifies the work on the disk, and replaces the output. */
 bool stored_product_publish(struct stored_product *product);
+
+/* Two nodes have disagreed, so only a run with --check may resume.  false: that is not recorded. */
+bool stored_product_dispute(const struct stored_product *product);
 
 /* Clears the directory, unless it holds tiles and `keeps` is set. */
 void stored_product_close(struct stored_product *product, bool keeps);

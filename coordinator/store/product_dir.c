@@ -24,9 +24,17 @@ enum {
 };
 
 static const char suffix[] = ".partial";
-static const char *const data_files[] = {
-    PRODUCT_RESULT, PRODUCT_SUMS, PRODUCT_DIGESTS, PRODUCT_MATCHES,   PRODUCT_CHECKED,
-    PRODUCT_PACKED, PRODUCT_PLAN, "status.json",   "status.json.tmp", NULL};
+static const char *const data_files[] = {PRODUCT_RESULT,
+                                         PRODUCT_SUMS,
+                                         PRODUCT_DIGESTS,
+                                         PRODUCT_MATCHES,
+                                         PRODUCT_CHECKED,
+                                         PRODUCT_PACKED,
+                                         PRODUCT_PLAN,
+                                         PRODUCT_SUSPECT,
+                                         "status.json",
+                                         "status.json.tmp",
+                                         NULL};
 static const char *const temporary_files[] = {PRODUCT_SCRATCH, PRODUCT_SORTED, PRODUCT_TABLE_A,
                                               PRODUCT_TABLE_B, NULL};
 

@@ -18,6 +18,7 @@
 #define PRODUCT_DIGESTS "digests"
 #define PRODUCT_MATCHES "matches" /* what a search has instead of a result and sums */
 #define PRODUCT_CHECKED "checked" /* empty; only runs with --check have written the matches */
+#define PRODUCT_SUSPECT "suspect" /* empty; two nodes have disagreed on a tile */
 
 /* These last for one run.  They keep their names while they are open, as SMB and NFS require. */
 #define PRODUCT_SCRATCH "scratch" /* the output, while it is printed */

@@ -6,10 +6,14 @@
  *   product  one element of each matrix product is far too low
  *   hang     the second tile never ends, so that a test can act in the middle of a search
  *   die      SIGKILL in the second tile, for the one node that can then remove the file "victim"
+ * Two more are for a product of `matmul` with the inner dimension MARKED_INNER:
+ *   late     it creates the file "waiting", and returns wrong tiles once the file "go" exists
+ *   stall    the second tile never ends
  */
 #include <blocks/search_tile.h>
 #include <nn/blas.h>
 
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +23,8 @@ __typeof__(search_tile) real_search_tile __asm__("__real_search_tile");
 __typeof__(search_tile) faulty_search_tile __asm__("__wrap_search_tile");
 __typeof__(nn_multiply) real_nn_multiply __asm__("__real_nn_multiply");
 __typeof__(nn_multiply) faulty_nn_multiply __asm__("__wrap_nn_multiply");
+
+enum { MARKED_INNER = 23, POLL_US = 10000 };
 
 static _Atomic unsigned started_tiles;
 
@@ -58,12 +64,28 @@ bool faulty_search_tile(struct scratch *scratch, const struct block *block,
     return true;
 }
 
+static void spoil_marked_product(float *first_row)
+{
+    const bool is_second = ++started_tiles == 2;
+
+    while (is_second && has_fault("stall"))
+        pause();
+    if (!has_fault("late"))
+        return;
+    close(open("waiting", O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+    while (access("go", F_OK) != 0)
+        usleep(POLL_US);
+    first_row[0] += 1000;
+}
+
 /* The products before the first tile are the node's fingerprint. */
 void faulty_nn_multiply(const struct nn_products *products)
 {
     float *first_row = products->first.c;
 
     real_nn_multiply(products);
+    if (products->first.k == MARKED_INNER && (has_fault("late") || has_fault("stall")))
+        spoil_marked_product(first_row);
     if (has_fault("product") && started_tiles > 0)
         first_row[products->first.n - 1] -= 1000;
 }

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-from matrix_files import HEAD_LEN, Files, assert_equal, integers
+from matrix_files import HEAD_LEN, RECORD_LEN, Files, assert_equal, integers
 
-from gradwire import BIN, SANITIZERS, finish, main, one_line, wait_for
+from gradwire import BIN, SANITIZERS, finish, main, one_line, wait_for, wait_until
 
 
 def imitate_share() -> None:
@@ -29,6 +29,7 @@ class Job(Files):
         self.journal = self.partial / "matmul.journal"
         shape, self.words = {
             "product": ((140, 150), "matmul a.npy b.npy --transpose-b"),
+            "marked": ((140, 23), "matmul a.npy b.npy --transpose-b"),  # See faulty_node.c.
             "gram": ((150, 20), "matmul a.npy a.npy --transpose-b"),
             "sums": ((5000, 130), "matmul a.npy a.npy --transpose-a"),
             "add": ((200, 200), "matmul a.npy b.npy --op add"),
@@ -106,14 +107,15 @@ def check_damage(kinds: str, *, is_packed: bool = False) -> None:
 
 
 def damaged_while_running() -> None:
-    for kind in ("gram", "sums"):
+    for kind in ("gram", "sums", "add"):
         with Job(kind) as job:
-            job.words += " --check"
             tiles = job.store_all_tiles()
             overwrite(job.journal, HEAD_LEN + 9, b"AAAA")  # The run then waits for a node to repeat this tile.
             run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
             port = wait_for(run, r"listening at 127.0.0.1:(\d+)\D")[1]
             data = job.tiles_file()
+            if kind == "add":  # The open file stays intact, but loses its name.
+                shutil.copy(data, job.path / "copy").replace(data)
             overwrite(data, data.stat().st_size - 4, b"AAAA")
             job.node(port)
             one_line(finish(run, 1)[1], "damaged on disk")
@@ -144,7 +146,31 @@ def read_errors() -> None:
             assert job.complete() == tiles
 
 
+def check_disagreement() -> None:
+    """A late node returns a wrong copy of a tile that a different node has repeated."""
+    with Job("marked") as job:
+        job.words += " --check"
+        tiles = job.store_all_tiles()
+        job.words = job.words.removesuffix(" --check")
+        os.truncate(job.journal, HEAD_LEN + (tiles - 2) * RECORD_LEN)
+        run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
+        address = wait_for(run, r"listening at (127.0.0.1:\d+)\D")[1]
+        node = BIN.parent / "bin-tests/faulty_node", "--join", address, "--threads", 1
+        job.start(*node, env={**os.environ, "SEARCH_FAULT": "late"})
+        wait_until((job.path / "waiting").exists, "the late node's first tile")
+        job.start(*node, env={**os.environ, "SEARCH_FAULT": "stall"})
+        wait_until(lambda: job.recorded() == tiles - 1, "the repeated tile")
+        (job.path / "go").touch()
+        one_line(finish(run, 1)[1], "differently; use --check")
+
+        job.run(expect=3)
+        one_line(job.log, "add --check, or delete it")
+        assert job.recorded() >= tiles - 1
+        assert job.complete("--check") == tiles - 2, job.log
+
+
 def mismatches() -> None:
+    check_disagreement()
     for kind in ("product", "top"):
         with Job(kind) as job:
             tiles = job.store_all_tiles()

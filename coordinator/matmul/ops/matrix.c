@@ -118,20 +118,14 @@ static uint64_t summarize(const struct stored_product *product, uint64_t idx)
     return result_files_summary(&product->files, idx);
 }
 
-/* The longer a run, the likelier is damage, and the less a second reading adds to its time. */
-static bool should_read_back(const struct stored_product *product)
+static int read_back(struct stored_product *product)
 {
-    const double slow_disk_bytes_per_s = 100e6, time_share_max = 0.05;
-    const double reading_s = (double)tile_file_len(&product->files.tiles) / slow_disk_bytes_per_s;
-
-    return product->checks || reading_s <= time_share_max * product->run_s;
+    return result_files_read_back(&product->files);
 }
 
 static int publish(struct stored_product *product)
 {
-    const int err = should_read_back(product) ? result_files_read_back(&product->files) : 0;
-
-    return err ? err : result_files_publish(&product->files);
+    return result_files_publish(&product->files);
 }
 
 static void close_files(struct stored_product *product)
@@ -172,6 +166,7 @@ const struct result_op result_op_matrix = {
     .verify = verify,
     .prepare = reserve,
     .summarize = summarize,
+    .read_back = read_back,
     .publish = publish,
     .close = close_files,
     .print = print_arithmetic,

@@ -37,6 +37,7 @@ struct result_op {
     bool (*prepare)(struct stored_product *product);
     /* What `verify` will need of a tile that has just been stored.  For any thread. */
     uint64_t (*summarize)(const struct stored_product *product, uint64_t idx);
+    int (*read_back)(struct stored_product *product); /* NULL: `publish` notices damage itself */
     int (*publish)(struct stored_product *product);
     void (*close)(struct stored_product *product);
 
