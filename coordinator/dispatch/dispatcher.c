@@ -5,6 +5,7 @@
 #include <blocks/ops/op.h>
 #include <cluster/util/text.h>
 #include <coordinator/dispatch/affinity.h>
+#include <coordinator/dispatch/audit.h>
 #include <coordinator/dispatch/balance.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/local_share.h>
@@ -42,9 +43,8 @@ struct dispatcher {
     bool changed;          /* there may be work to hand out */
     bool has_held_results; /* some nodes may be waiting for unstored_bytes to fall */
     bool has_warned_of_kernel;
-    bool mixed;                      /* some node rounds differently */
-    uint64_t late_ns;                /* no node is late before this */
-    uint64_t wrong[COORD_NODES_MAX]; /* instances that failed the check */
+    uint64_t late_ns; /* no node is late before this */
+    struct audit audit;
     struct dispatcher_status status;
 };
 
@@ -60,44 +60,6 @@ static struct local_task *add_task(struct dispatcher *d, struct operation *opera
         task->idx = idx;
     }
     return task;
-}
-
-static bool is_blamed(const struct dispatcher *d, uint64_t instance)
-{
-    for (uint32_t i = 0; i < d->status.wrong; i++)
-        if (d->wrong[i] == instance)
-            return true;
-    return false;
-}
-
-static void reopen_tiles(struct operation *operation, uint64_t instance)
-{
-    if (!operation->origins || operation->state != OPERATION_RUNNING)
-        return;
-    for (uint64_t idx = 0; idx < operation->blocks; idx++) {
-        if (operation->origins[idx].instance != instance)
-            continue;
-        operation->origins[idx].instance = 0;
-        tasks_reopen(&operation->tasks, idx);
-        operation->done--;
-    }
-}
-
-static void blame(struct dispatcher *d, const struct local_task *task, const struct tile *tile)
-{
-    struct members *members = &d->life.members;
-
-    if (is_blamed(d, task->instance))
-        return;
-    actions_event(members->out, EVENT_WRONG,
-                  "node=%s rows=%" PRIu64 "..%" PRIu64
-                  " reason=\"incorrect result; recomputed by the coordinator\"",
-                  task->name, tile->first, tile->last);
-    if (d->status.wrong < COORD_NODES_MAX)
-        d->wrong[d->status.wrong++] = task->instance;
-    for (uint32_t i = 0; i < members->end; i++)
-        if (member_is_ready(&members->all[i]) && members->all[i].instance == task->instance)
-            member_drop(members, &members->all[i], MEMBER_WRONG);
 }
 
 static void count_done(struct dispatcher *d, struct operation *operation)
@@ -129,22 +91,6 @@ static void start_running(struct dispatcher *d, struct operation *operation)
 {
     operation->state = OPERATION_RUNNING;
     affinity_open(&d->scheduler, operation);
-}
-
-static void on_stored(struct dispatcher *d, const struct local_task *task, const struct tile *tile)
-{
-    struct operation *operation = task->operation;
-
-    count_done(d, operation);
-    if (operation->origins)
-        operation->origins[task->idx] =
-            (struct tile_origin){task->wrong ? 0 : task->instance, true};
-    if (task->wrong)
-        blame(d, task, tile);
-    if (task->instance == 0 || !is_blamed(d, task->instance))
-        return;
-    for (struct operation *other = d->first; other; other = other->next)
-        reopen_tiles(other, task->instance);
 }
 
 static void on_task_done(struct dispatcher *d, struct local_task *task)
@@ -182,7 +128,8 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
         d->unstored_bytes -= task->len;
         row_bounds_on_merged(operation->bounds, task->idx, task->len);
         operation->usage.check_ns += task->checks ? computing_ns : 0;
-        on_stored(d, task, &tile);
+        count_done(d, operation);
+        audit_on_stored(&d->audit, task, d->first);
         break;
     case LOCAL_FINISH:
     case LOCAL_KINDS:
@@ -575,30 +522,6 @@ static void on_tick(void *job)
 
 /* ---------- results ---------- */
 
-/* Remembers the hash of an exact tile's first result, and compares any later one with it. */
-static void compare_copies(struct dispatcher *d, const struct member *member,
-                           const struct assignment *assignment)
-{
-    const struct tile *tile = &assignment->tile;
-    char text[ACTION_TEXT_MAX];
-
-    if (!assignment->operation->hashes || d->config.check || d->mixed ||
-        assignment->operation->tasks.repeated == 0)
-        return;
-    const uint64_t hash = nn_hash64(assignment->result, assignment->received);
-    uint64_t *first = &assignment->operation->hashes[assignment->idx];
-    if (*first == 0)
-        *first = hash;
-    if (*first == hash)
-        return;
-    text_format(text, sizeof text,
-                "two nodes, one of them %s, computed rows %" PRIu64 "..%" PRIu64
-                " differently; use --check to find the faulty one",
-                member->name, tile->first, tile->last);
-    d->status.disagreed = true;
-    lifecycle_finish(&d->life, EXIT_OTHER, text);
-}
-
 static void store(struct dispatcher *d, const struct member *member, struct assignment *assignment)
 {
     struct operation *operation = assignment->operation;
@@ -640,7 +563,8 @@ static bool on_result(struct dispatcher *d, struct node_queue *node, const struc
     if (operation && !operation->error) {
         operation->usage.result_bytes += ended->received;
         operation->recent_result_len = (3 * operation->recent_result_len + ended->received) / 4;
-        compare_copies(d, node->member, ended);
+        if (!d->config.check)
+            audit_compare_copies(&d->audit, node->member, ended);
         if (!operation->tasks.all[idx].done)
             store(d, node->member, ended);
     }
@@ -775,7 +699,7 @@ static bool on_member_up(void *job, struct member *member, const struct body_rea
                       member->name);
     }
     details[0] = '\0';
-    d->mixed |= differs;
+    d->audit.mixed |= differs;
     d->status.helped++;
     return true;
 }
@@ -873,6 +797,7 @@ int dispatcher_open(struct dispatcher **out, const struct dispatcher_config *con
         return NN_ENOMEM;
     d->config = *config;
     d->end = &d->first;
+    d->audit.life = &d->life;
     panel_network_init(&d->scheduler.network, &d->life.members, &d->waiting[LOCAL_READ]);
     d->scheduler.network.link.rate = (struct rate){loopback_rate, loopback_rate};
     d->scheduler.local = speed_from_probe(config->probe_ns);
@@ -1001,6 +926,8 @@ struct dispatcher_status dispatcher_status(const struct dispatcher *d)
 {
     struct dispatcher_status status = d->status;
 
+    status.wrong = d->audit.wrong_count;
+    status.disagreed = d->audit.disagreed;
     status.ready = d->life.members.able;
     status.link_busy_ns = d->scheduler.network.link.busy_ns;
     status.link_rate = d->scheduler.network.link.peak;
