@@ -73,7 +73,10 @@ class LocalTest(PoolCase):
         self.check_product()
         service = self.start("host", "serve", "--out", "service", environment=environment)
         service.wait_for("ready nodes=0")
-        targets = " ".join(os.path.realpath(path) for path in Path(f"/proc/{service.process.pid}/fd").iterdir())
+        targets = ""
+        for path in Path(f"/proc/{service.process.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # The service has closed it since.
+                targets += os.readlink(path)
         sockets = set(re.findall(r"socket:\[(\d+)\]", targets))
         tables = [path.read_text() for path in Path("/proc/net").glob("[tu][cd]p*")]
         self.assertTrue(sockets)
