@@ -2,6 +2,7 @@
 """The coordinator's commands through `gradwire`: on this machine, in a pool, and in the pool's queue."""
 
 import contextlib
+import errno
 import io
 import json
 import os
@@ -24,9 +25,11 @@ from gradwire._hosting.host._options import HostOptions
 from gradwire._hosting.joiner import _stay
 from gradwire._hosting.local._machine import own_version
 from gradwire._hosting.local._processes import try_lock
-from gradwire._hosting.net._ticket import Ticket
+from gradwire._hosting.net._dialling import NotReached
+from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire._native import program
 from gradwire.cli import _pool_job
+from gradwire.rdt import Unreachable
 from join_case import LIMIT_S, LISTEN, LOOPBACK, wait_until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "e2e"))
@@ -129,6 +132,21 @@ class QueueTest(PoolCase):
         self.assertEqual(list(self.home.glob("best.npz*")), [])
         self.assertEqual(list(self.home.glob(".local/**/queue/[0-9]*")), [])
         self.assertIsNone(joiner.process.poll())
+
+    def test_only_a_long_wait_behind_a_tunnel_has_pauses(self):
+        def pause_after(waited_s, tcp_errno):
+            error, ticket = Unreachable(), Ticket.fresh([Address("127.0.0.1", 1)])
+            error.udp_errno, error.tcp_errno = errno.ECONNREFUSED, tcp_errno
+            answers = [NotReached(ticket, {ticket.addresses[0]: error}), {"attempt": "new"}]
+            with mock.patch.object(_stay, "_describe", side_effect=answers), mock.patch.object(_stay, "time") as clock:
+                clock.monotonic.side_effect = lambda: waited_s * _stay._describe.call_count
+                _stay._next_attempt(ticket, Path(), "old")
+            return clock.sleep.call_args.args[0]
+
+        self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+        self.assertEqual(pause_after(2, errno.ECONNRESET), 0)
+        self.assertEqual(pause_after(3600, errno.ECONNREFUSED), 0)
+        self.assertEqual(pause_after(3600, errno.ECONNRESET), 5)
 
     def test_neither_a_bad_description_nor_a_bug_ends_a_machine_that_stays(self):
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=str(self.root / "cache")))

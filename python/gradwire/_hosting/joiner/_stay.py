@@ -24,6 +24,7 @@ from ._route import announced_in
 # Questions to the host begin at least this far apart. One that gets no answer takes longer and repeats its handshake,
 # so the next follows without a pause, in which a new job would go unnoticed.
 _QUESTION_S = 0.5
+_EAGER_S, _LOGGED_PAUSE_S = 900, 5  # After the first of these times, attempts that fill a log get a pause.
 _FAULTS_MIN = 3  # in a row before a message, since a host that is just closing also refuses
 
 
@@ -43,6 +44,7 @@ def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Mes
     log("waiting for the pool's next run. Press Ctrl-C to leave")
     is_first = last_attempt is None  # Once the network has worked, silence probably means that nothing runs.
     faults, was_refused = 0, False
+    eager_until = time.monotonic() + _EAGER_S
     while True:
         next_time = time.monotonic() + _QUESTION_S
         try:
@@ -57,6 +59,8 @@ def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Mes
             if is_first or faults == _FAULTS_MIN:
                 log(f"{error}\nThis machine keeps trying.")
             is_first = False
+            if error.is_logged and time.monotonic() > eager_until:
+                next_time = time.monotonic() + _LOGGED_PAUSE_S
         except Disconnected:  # The host's command has just ended.
             pass
         except Error as error:

@@ -29,6 +29,8 @@ class NotReached(PeerError):
         self.is_refused_everywhere = all(isinstance(error, _Refused) for error in errors.values())
         lacks_tunnel = all(address.is_loopback() and _tcp_errno(error) == errno.ECONNREFUSED
                            for address, error in errors.items())
+        # A different run records each attempt, and so does a tunnel that leads to a closed port.
+        self.is_logged = is_refused or any(_tcp_errno(error) == errno.ECONNRESET for error in errors.values())
         self.may_need_user = is_refused or lacks_tunnel  # Otherwise it looks like a host that has no run.
 
 
