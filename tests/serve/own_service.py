@@ -31,6 +31,7 @@ from gradwire._matrices import _progress
 
 expect = unittest.TestCase()
 X = np.random.default_rng(1).integers(-9, 10, (300, 20)).astype("f4")  # Sums are exact.
+PRODUCT = X @ X.T
 # The survey of these repeated rows takes many minutes, and no memory.
 ENDLESS = "nearest(np.ones(2048, 'i1'), np.broadcast_to(np.ones(2048, 'i1'), (1 << 30, 2048)), top=1)"
 PRELUDE = "import gradwire, numpy as np, os, signal, sys\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
@@ -77,7 +78,8 @@ def start_script(place, script):
 
 
 def check_product(factor=1, multiply=gradwire.matmul):
-    np.testing.assert_array_equal(multiply(factor * X, X.T), factor * X @ X.T)
+    """It neither imports np.testing nor calls BLAS, whose locks a fork in a different thread would copy."""
+    assert np.array_equal(multiply(factor * X, X.T), factor * PRODUCT)
 
 
 def check_in_worker(factor):
