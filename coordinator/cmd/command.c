@@ -100,11 +100,12 @@ static int check_hosts(const struct args *args, char why[COMMAND_WHY_MAX])
                    : 0;
     if (args->hosts && args->hostfile)
         return command_misused("--hosts and --hostfile", " cannot be used together", why);
-    if (args->where == WHERE_STANDALONE)
+    if (args->where == WHERE_STANDALONE) {
         return command_misused(option,
                                " and --standalone cannot be used together; to compute here too, "
                                "add the host localhost",
                                why);
+    }
     if (args->port_fd != 0 || args->ready_fd != 0)
         return command_misused(option, " cannot be used with --pool, --port-fd or --ready-fd", why);
     if (args->token_file)
