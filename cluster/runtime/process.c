@@ -12,7 +12,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <malloc.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -114,7 +113,7 @@ void process_unwatch_stop(void)
 
 /* ---------- restarting ---------- */
 
-enum { RESTART_PAUSE_MS = 1000 }; /* the cause may still be there */
+enum { RESTART_PAUSE_S = 1 }; /* the cause may still be there */
 
 /* The thread that restarts may lack the main thread's mask and parent-death signal. */
 static struct {
@@ -146,7 +145,7 @@ void process_restart(void)
         errno = 0;
     prctl(PR_SET_PDEATHSIG, restart.death_signal);
     sigprocmask(SIG_SETMASK, &restart.signal_mask, NULL);
-    poll(NULL, 0, RESTART_PAUSE_MS);
+    sleep(RESTART_PAUSE_S);
     execv(restart.program, restart.argv);
     execv("/proc/self/exe", restart.argv); /* an upgrade may have removed the file */
 }
