@@ -413,6 +413,43 @@ START_TEST(rounds__of_a_model_with_one_output_are_the_shortest)
 }
 END_TEST
 
+static void report_fitness(uint32_t member, enum fitness_verdict verdict)
+{
+    table.all[member].report.fitness.verdict = verdict;
+    table_note_fitness(&table, &table.all[member]);
+}
+
+/* On this link, one member is faster than two that share gradients. */
+START_TEST(rounds__wait_until_every_member_has_measured_the_job)
+{
+    plan_compressible_adapter((struct adapter_run){2, 9000, 2700, 3});
+    running = (struct plan){.size = 0};
+    report_fitness(0, FITNESS_PENDING);
+    report_fitness(1, FITNESS_PENDING);
+    report_fitness(0, FITNESS_PASSED);
+    install();
+    measure_wait(3000);
+    install();
+    ck_assert(!running.is_local);
+    ck_assert_uint_eq(running.size, 2);
+    report_fitness(1, _i == 0 ? FITNESS_PASSED : FITNESS_UNSUITED);
+    report_fitness(0, FITNESS_PASSED);
+    measure_wait(3000);
+    install();
+    ck_assert_int_eq(running.is_local, _i == 0);
+}
+END_TEST
+
+START_TEST(rounds__have_steps_of_whole_micro_batches_and_no_tiny_ones)
+{
+    ck_assert_uint_eq(elastic_whole_step_len(2, 4, 64, 16), 16);
+    ck_assert_uint_eq(elastic_whole_step_len(2, 4, 64, 1), 8);
+    ck_assert_uint_eq(elastic_whole_step_len(29, 4, 64, 16), 32);
+    ck_assert_uint_eq(elastic_whole_step_len(32, 2, 64, 64), 64);
+    ck_assert_uint_eq(elastic_whole_step_len(32, 2, 64, 100), 64);
+}
+END_TEST
+
 START_TEST(gradients__stay_exact_in_mode_sync_and_with_a_codec_for_deltas)
 {
     plan_compressible_adapter((struct adapter_run){2, 30, 2700, 50});
@@ -679,6 +716,8 @@ int main(void)
     tcase_add_loop_test(tcase, gradients__of_fine_tuning_never_give_way_to_rounds, 0, 2);
     tcase_add_test(tcase, gradients__keep_eight_bits_if_members_differ_in_their_optimizer);
     tcase_add_test(tcase, rounds__of_a_model_with_one_output_are_the_shortest);
+    tcase_add_loop_test(tcase, rounds__wait_until_every_member_has_measured_the_job, 0, 2);
+    tcase_add_test(tcase, rounds__have_steps_of_whole_micro_batches_and_no_tiny_ones);
     tcase_add_test(tcase, follower__is_not_taken_for_faster_by_a_noisy_fixed_cost);
     tcase_add_test(tcase, follower__that_turns_out_equal_gives_the_work_back_to_the_home_member);
     tcase_add_test(tcase, follower__gets_no_share_while_totals_are_on_their_way);

@@ -80,7 +80,7 @@ torch_test(torch FILE backend.py LABELS pytorch imports_torch)
 # It gives the hub's client the address of a mock, which that reads when it is imported.
 torch_test(finetune_host LABELS pytorch imports_torch)
 foreach(part home auto coordinator data device endings faulty guards guide lineage main_state merge
-    newcomer overlap pace state steps stored)
+    fitness newcomer overlap pace state steps stored)
   torch_test(elastic_${part} LABELS pytorch imports_torch)
 endforeach()
 torch_test(elastic_recovery_short FILE test_elastic_recovery.py

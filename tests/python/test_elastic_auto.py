@@ -23,18 +23,20 @@ def train(is_done, sample_s=SAMPLE_S, is_pretrained=False, batch=12, micro_batch
     """Until `is_done(run, modes)`, where those are the modes of its steps without repetitions."""
     torch.manual_seed(0)
     model, data, modes = nn.Sequential(nn.Linear(320, 320), nn.BatchNorm1d(320)), torch.randn(6000, 320), []
-    optimizer = torch.optim.AdamW(model.parameters())
+    optimizer, sizes = torch.optim.AdamW(model.parameters()), set()
     for tensor in (model[1].weight, model[1].bias, model[1].running_mean) if is_pretrained else ():
         nn.init.uniform_(tensor)
     with Elastic(model, optimizer, checkpoint=False, progress=False, **options) as run:
         for rows in run.batches(data, batch=batch, micro_batch=micro_batch):
             time.sleep(sample_s * len(rows))
+            sizes.add(len(rows))
             model(rows).pow(3).mean().backward()
             if run.step() and modes[-1:] != [run.mode]:
                 modes.append(run.mode)
             if is_done(run, modes):
                 run.stop()
-    return {"modes": modes, "weights": model.state_dict(), "optimizer": optimizer.state_dict()["state"]}
+    return {"modes": modes, "weights": model.state_dict(), "optimizer": optimizer.state_dict()["state"],
+            "sizes": sizes}
 
 
 class Auto(GroupCase):
@@ -44,6 +46,7 @@ class Auto(GroupCase):
                 train(None, mode=mode, codec="rot4")
 
     def test_a_fast_link_keeps_synchronous_steps(self):
+        """A starved member's probe makes any link look slow, so the probe alone must not begin rounds."""
         address = self.coordinator(2)
         members = [Child(self, train, lambda run, _: run.steps >= 6, join=address) for _ in range(2)]
         self.assertEqual([member.result()["modes"] for member in members], [["sync"]] * 2)
@@ -58,13 +61,35 @@ class Auto(GroupCase):
         self.assertRegex(members[0].log(), "gradients now travel in [468] bits")
         assert_close(first["weights"], second["weights"], rtol=0, atol=0)
 
-    def test_a_new_model_gets_rounds_unless_the_script_has_state(self):
-        for state, mode in ((None, "local"), ({"counters": {}}, "sync")):
-            address = self.coordinator(2, use_all=False)
-            members = [Child(self, train, lambda run, _: run.steps >= 3, batch=16, micro_batch=16, join=address,
-                             state=state) for _ in range(2)]
-            self.assertEqual({each for member in members for each in member.result()["modes"]}, {mode})
-            self.assertEqual("about 8 samples instead of 16" in members[0].log(), mode == "local")
+    def test_rounds_follow_a_measurement_and_keep_whole_micro_batches(self):
+        """The round trip makes rounds the fastest plan, also on a busy machine."""
+        def member(address, sample_s):
+            torch.manual_seed(0)
+            model, data, sizes, local_steps = nn.Linear(64, 64), torch.randn(48000, 64), set(), []
+            with Elastic(model, torch.optim.Adam(model.parameters()), state={"losses": []}, join=address,
+                         impair="rate=1mbit,delay=100ms", checkpoint=False, progress=False) as run:
+                for rows in run.batches(data, batch=48, micro_batch=16):
+                    time.sleep(sample_s * len(rows))
+                    sizes.add(len(rows))
+                    model(rows).square().mean().backward()
+                    run.step()
+                    local_steps += [run.steps] * (run.mode == "local")
+                    if len(set(local_steps)) > 2:
+                        run.stop()
+            return sizes, local_steps[0]
+
+        address = self.coordinator(2)
+        for child in [Child(self, member, address, sample_s) for sample_s in (0.0005, 0.002)]:
+            sizes, first_local_step = child.result()
+            self.assertEqual(sizes, {16})
+            self.assertGreaterEqual(first_local_step, 8)
+
+    def test_a_batch_without_micro_batches_is_never_divided(self):
+        for use_all in (False, True):
+            address = self.coordinator(2, use_all=use_all)
+            members = [Child(self, train, lambda run, _: run.steps >= 12, 0.001, micro_batch=None, join=address)
+                       for _ in range(2)]
+            self.assertEqual(set().union(*(member.result()["sizes"] for member in members)), {12})
 
     def test_a_slow_link_never_carries_an_exact_gradient(self):
         address = self.coordinator(2)

@@ -161,7 +161,7 @@ class Rounds(GroupCase):
     """The option is_fine_tuning keeps mode auto from rounds, as test_elastic_auto.py shows."""
 
     @forked
-    def test_state_and_optimizers_that_follow_the_steps_get_none(self):
+    def test_optimizers_that_follow_the_steps_get_none(self):
         def avoids_rounds(make_options, kind=optim.SGD):
             optimizer = kind(model.parameters(), 0.1)
             return script_options(model, optimizer, **make_options(optimizer)).is_fine_tuning
@@ -172,10 +172,6 @@ class Rounds(GroupCase):
 
         model = nn.Linear(2, 2)
         one_cycle = functools.partial(lr_scheduler.OneCycleLR, max_lr=1, total_steps=200)
-        self.assertTrue(avoids_rounds(lambda _: {"state": {"ema": optim.swa_utils.AveragedModel(model)}}))
-        self.assertTrue(avoids_rounds(lambda _: {"state": {"counters": {"steps": 0}}}))
-        self.assertFalse(avoids_rounds(lambda _: {"state": {"best": {"loss": 9.0}, "other": {"best_epoch": 0}}}))
-        self.assertTrue(avoids_rounds(lambda each: {"state": {"schedule": one_cycle(each)}}))
         self.assertTrue(avoids_rounds(with_hook))
         self.assertTrue(avoids_rounds(lambda _: {}, optim.ASGD))
         self.assertFalse(avoids_rounds(lambda each: {"state": {"schedule": lr_scheduler.StepLR(each, 1)}}))

@@ -49,6 +49,12 @@ static bool is_mostly_equalized(const struct plan_job *job)
     return job->merge != MERGE_MEAN && 3 * job->matrix_parameters >= 2 * job->parameters;
 }
 
+/* This guess protects the C programs that measure nothing. */
+static bool is_taken_for_regression(const struct plan_job *job)
+{
+    return job->fitness.verdict == FITNESS_UNSTATED && job->has_one_output;
+}
+
 static bool needs_rounds_for_all(const struct plan_job *job, uint32_t members)
 {
     return job->use_all && members > plan_job_parts(job);
@@ -76,7 +82,7 @@ enum rounds_verdict quality_judge_rounds(const struct policy *policy, const stru
         return ROUNDS_OPTIMIZER;
     if (may_choose_compression(job) && !is_mostly_equalized(job))
         return ROUNDS_PLAIN_MEAN;
-    const double members_max = policy->round_members_max / (job->has_one_output ? 2 : 1);
+    const double members_max = policy->round_members_max / (is_taken_for_regression(job) ? 2 : 1);
 
     if (may_choose_compression(job) && members > members_max)
         return ROUNDS_MANY_MEMBERS;
@@ -109,7 +115,7 @@ uint32_t quality_round_steps_max(const struct policy *policy, const struct plan_
         return 0;
     /* Regressions bear only the shortest rounds. */
     const double harmless_steps =
-        job->has_one_output ? policy->round_min_steps : policy->round_max_steps;
+        is_taken_for_regression(job) ? policy->round_min_steps : policy->round_max_steps;
     double steps = may_choose_compression(job) ? harmless_steps : UINT32_MAX;
 
     if (job->steps_total > 0)

@@ -6,6 +6,9 @@
 
 #include <cluster/proto/elastic.h>
 
+/* Asks for leases of whole micro-batches, whose size the member may not know yet. */
+#define UNIT_MICRO_BATCH UINT32_MAX
+
 struct pass_settings {
     uint64_t samples; /* of an epoch; 0 where members compare settings for data of their own */
     uint64_t data_hash;
@@ -58,7 +61,7 @@ struct contribution {
     uint64_t weights_hash;       /* 0: not compared in this exchange */
     uint64_t wanted;             /* samples that it asks to hold; 0: it returns all that it holds */
     uint64_t surplus;            /* samples at the end of its leases that it returns */
-    uint32_t unit;               /* samples of its local step */
+    uint32_t unit;               /* samples of its local step, or UNIT_MICRO_BATCH */
     uint64_t own_left, own_size; /* as in own_data.h; an opening has its epoch's samples left */
     struct pass_settings settings;
     enum rounds_alarm alarm; /* with any, no delta or sample of the exchange counts */

@@ -125,6 +125,15 @@ static void lease(struct progress *progress, uint64_t owner, uint64_t count)
 
 /* ---------- exchanges ---------- */
 
+static uint64_t lease_unit(const struct pass_settings *settings, uint32_t asked)
+{
+    const uint64_t leaf_len =
+        settings->has_costs ? 1 : smaller(settings->micro_batch, settings->batch);
+    const uint64_t unit = asked == UNIT_MICRO_BATCH ? leaf_len : asked;
+
+    return unit > 0 ? unit : 1;
+}
+
 /* When too few samples are left for all wishes, each member gets the same fraction of its own, so
  * that all finish together.  Grants are whole local steps, and never leave a single sample over.  A
  * member that has just returned samples gets none. */
@@ -138,7 +147,7 @@ static void grant_leases(struct progress *progress, const struct contribution *l
     }
     for (uint32_t i = 0; i < count; i++) {
         const uint64_t held = progress_leased(progress, list[i].instance);
-        const uint64_t unit = list[i].unit > 0 ? list[i].unit : 1;
+        const uint64_t unit = lease_unit(&progress->settings, list[i].unit);
         const uint64_t target =
             list[i].wanted > 0 && list[i].surplus == 0
                 ? (uint64_t)ceil((double)list[i].wanted * fmin(unused / wanted, 1))

@@ -58,6 +58,11 @@ uint32_t task_local_len(const struct trainer *t)
     return elastic_whole_step_len(t->unit, members, t->settings.batch, t->settings.micro_batch);
 }
 
+uint32_t task_lease_unit(const struct trainer *t)
+{
+    return task_keeps_micro_batches(t) ? UNIT_MICRO_BATCH : t->unit;
+}
+
 uint64_t task_seed(const struct trainer *t, uint64_t first_sample)
 {
     return hash_mix(hash_mix(t->pass, first_sample),
@@ -104,7 +109,7 @@ void task_offer(struct trainer *t, struct offer *offer, uint64_t now_ns)
         offer->contribution.own_left = own_data_left(&t->own, &t->progress, t->rounds.offered);
         offer->contribution.own_size = t->own.size;
     }
-    offer->contribution.unit = task_local_len(t);
+    offer->contribution.unit = task_lease_unit(t);
     offer->contribution.ends_rounds = offer->contribution.content == CONTENT_DELTA &&
                                       !offer->contribution.stops && t->rounds.unsent == 0 &&
                                       t->participant->view.ends_rounds;

@@ -20,6 +20,9 @@ bool task_keeps_micro_batches(const struct trainer *t);
 /* Returns the samples of a local step.  With whole micro-batches they may differ from the share. */
 uint32_t task_local_len(const struct trainer *t);
 
+/* Returns the `unit` of its contributions. */
+uint32_t task_lease_unit(const struct trainer *t);
+
 uint64_t task_seed(const struct trainer *t, uint64_t first_sample);
 
 /* The next leaf of the open step. */

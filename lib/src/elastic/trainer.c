@@ -762,7 +762,7 @@ static void describe_needs(struct trainer *t)
 
     local_follow_plan(t);
     caller->wanted = local_wanted(t, t->rounds.offered + t->rounds.unsent);
-    caller->unit = task_local_len(t);
+    caller->unit = task_lease_unit(t);
     caller->own_left = t->settings.has_own_data ? own_data_left(&t->own, &t->progress, 0) : 0;
     caller->own_size = t->own.size;
 }

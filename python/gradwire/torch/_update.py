@@ -85,6 +85,7 @@ class Update:
             raise InputError(f"clip is {clip}; expected a positive norm, or None")
         self.clip = clip
         self.is_clipped: Callable[[Tensor], bool] = lambda _: True
+        self.limit_gradient: Callable[[list[Tensor]], None] | None = None  # replaces `clip_gradient`
         self.scaler = scaler if scaler and scaler.is_enabled() else None
         self.scheduled = 0  # steps of the run that the schedulers have taken
         self.is_stepping = False
@@ -135,6 +136,10 @@ class Update:
         return [optimizer for optimizer in self.optimizers
                 if any(tensor.grad is not None for group in optimizer.param_groups for tensor in group["params"])]
 
+    def clip_gradient(self, parameters: list[Tensor]) -> None:
+        if self.clip is not None:
+            self.norm = _clip(list(filter(self.is_clipped, parameters)), self.clip)
+
     def apply(self, parameters: list[Tensor], step: int) -> None:
         """`step` counts the group's steps, of which this member may have missed some in local mode."""
         self.catch_up(step)
@@ -143,8 +148,7 @@ class Update:
             scaler.scale(torch.zeros((), device=parameters[0].device))  # creates the scale on a new member
             for optimizer in scaled:
                 scaler.unscale_(optimizer)
-        if self.clip is not None:
-            self.norm = _clip(list(filter(self.is_clipped, parameters)), self.clip)
+        (self.limit_gradient or self.clip_gradient)(parameters)
         self.is_stepping = True
         try:
             for optimizer in self.optimizers:

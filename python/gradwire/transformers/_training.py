@@ -36,6 +36,16 @@ def _follows_steps(callback: object) -> bool:
     return not all(str(module).startswith(("transformers.", "gradwire.")) for module in modules)
 
 
+def _find_objection(trainer: Any, total_steps: int, *, is_pretrained: bool) -> str | None:
+    """Returns why mode auto should take no rounds."""
+    if is_pretrained:
+        return "the run is fine-tuning a pretrained model"
+    if _saves_by_steps(trainer.args, total_steps):
+        return "the Trainer saves at exact steps, which they would skip"
+    callback = next(filter(_follows_steps, trainer.callback_handler.callbacks), None)
+    return None if callback is None else f"the callback {type(callback).__name__} acts on single steps"
+
+
 class _FirstCallback(TrainerCallback):
     """The trainer has made its optimizer by now, and the other callbacks are to see the run's state."""
 
@@ -119,10 +129,9 @@ class Training(contextlib.ExitStack):
         self._data = Data(trainer, loader, is_own=bool(self._options.get("own_data")))
         self._division = Division(trainer, self._data, is_allowed=self._may_divide)
         self.record, start = Record(trainer, self._data, self._division), self._start()
-        avoids_rounds = (self._is_pretrained or _saves_by_steps(trainer.args, self._data.total_steps)
-                         or any(map(_follows_steps, trainer.callback_handler.callbacks)))
+        objection = _find_objection(trainer, self._data.total_steps, is_pretrained=self._is_pretrained)
         run = Run(trainer.model, trainer.optimizer, trainer.args.output_dir, data=self._data,
-                  division=self._division, start=start, avoids_rounds=avoids_rounds, **self._elastic_options())
+                  division=self._division, start=start, objection=objection, **self._elastic_options())
         try:
             self._run = self._block.enter_context(run)
         except MismatchError as error:

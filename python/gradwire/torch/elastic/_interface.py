@@ -55,7 +55,7 @@ class ElasticEngine(Elastic):
         optimizer: Optimizer,
         *,
         display: Progress | None = None,
-        avoids_rounds: bool = True,
+        objection: str | None = "the run is fine-tuning",
         planned_steps: int = 0,
         checkpoint_parent: Path = RUNS,
         writes_copies: bool = False,
@@ -68,7 +68,7 @@ class ElasticEngine(Elastic):
         """`options` are those of Elastic.
 
         display: Replaces the progress lines. It is also called while this member waits.
-        avoids_rounds: Whether mode auto should take no local steps, as for a pretrained model.
+        objection: Why mode auto should take no local steps, or None if measurements are to decide.
         planned_steps: The steps of all loops together, if they are known.
         checkpoint_parent: Holds the default directory for checkpoints.
         writes_copies: Whether checkpoints get a copy for torch.load.
@@ -78,7 +78,7 @@ class ElasticEngine(Elastic):
         body_changes_state: Whether `state` needs the loop's body for a step that only other members have computed.
         """
         super().__init__(model, optimizer, **options)
-        self._loop_avoids_rounds = avoids_rounds
+        self._loop_objection = objection
         self._options.ends_passes = False
         self._options.planned_steps = planned_steps
         self._progress = display or self._progress
@@ -91,8 +91,8 @@ class ElasticEngine(Elastic):
             of_model = set(map(id, model.parameters()))
             self._update.is_clipped = lambda parameter: id(parameter) in of_model
 
-    def _avoids_rounds(self, _caller: object) -> bool:
-        return self._loop_avoids_rounds
+    def _find_objection(self, _caller: object) -> str | None:
+        return self._loop_objection
 
     def _resume(self, session: Session) -> None:
         self._prepared = session

@@ -32,6 +32,7 @@ from .._internals import require_torch
 from .._update import Update
 from ._checkpoints import Checkpoints
 from ._description import describe, describe_member
+from ._fitness import Fitness
 from ._member import MERGES, MODES, ROLES, Kind, Options, Status
 from ._optimizer_kind import most_sensitive_kind
 from ._pretrained import has_frozen_base, has_trained_weights
@@ -39,7 +40,7 @@ from ._replica import Replica
 from ._run_length import planned_steps
 from ._sampler import Arguments, MicroBatch, Sampler, describe_samples
 from ._session import Session
-from ._shared_steps import awaits_exact_steps, needs_shared_steps
+from ._shared_steps import find_optimizer_objection, find_test_of_steps
 
 _COUNT_MAX = 1e12
 _GRADIENT_CODECS = (b"rot8", b"rot6", b"rot4")  # the others are for the deltas of local steps
@@ -132,7 +133,9 @@ class Elastic:
         self._workers = 0  # that load ahead in this loop
         self._is_batch_open = False  # likewise, but it outlasts a loop that an exception ends
         self._must_stop = False  # once that has been handed in
-        self._has_noted_shares = False  # that are smaller than a micro-batch
+        self._objection: str | None = None  # to rounds, which is known without measuring
+        self._fitness: Fitness | None = None  # only in a group
+        self._step_len = 1  # the library's `batch` in this loop
         self._gives_counts = False  # in this loop, so numbers of samples must not be added to them
 
     # ---------- what a script can ask ----------
@@ -196,6 +199,8 @@ class Elastic:
         is_due = session.loops.has_crossed(period, self.steps) or is_missed
         if is_due:  # The script may have asked for its role only once, before the loop.
             session.tell_role()
+            if self._fitness:
+                self._fitness.excuse_state(period)
         return is_due
 
     # ---------- joining and leaving ----------
@@ -220,6 +225,8 @@ class Elastic:
             session.join(self._options)
             cleanup.callback(session.close)
             self._session = session
+            if session.is_in_group:
+                self._watch_gradients(session, cleanup)
             try:
                 session.advance()
             except Stopped as stop:
@@ -254,9 +261,10 @@ class Elastic:
                     "members' models will differ after its eval(); use mode sync")
         options.optimizer = most_sensitive_kind(self._update.optimizers)
         if placement.address:  # A checkpoint would make any model look pretrained, so this comes first.
-            options.is_fine_tuning = (has_frozen_base(self._model, replica.weights.frozen)
-                                      or needs_shared_steps(self._update, replica.script.objects)
-                                      or self._avoids_rounds(caller))
+            self._objection = self._find_objection(caller) or find_optimizer_objection(self._update.optimizers)
+            if not self._objection and has_frozen_base(self._model, replica.weights.frozen):
+                self._objection = "the run is fine-tuning, since much of its model is frozen"
+            options.is_fine_tuning = bool(self._objection)
         self._resume(session)
         options.coordinator, options.name = _encoded(placement.address), _encoded(name)
         options.wait_ms, options.threads = 1000 * placement.wait_s, torch.get_num_threads()
@@ -271,8 +279,17 @@ class Elastic:
         options.description = description.encode()
         return session
 
-    def _avoids_rounds(self, caller: FrameType | None) -> bool:
-        return has_trained_weights(self._model) or bool(caller and awaits_exact_steps(caller))
+    def _find_objection(self, caller: FrameType | None) -> str | None:
+        if has_trained_weights(self._model):
+            return "the run is fine-tuning, since its model comes from from_pretrained or has trained norm layers"
+        return find_test_of_steps(caller, self) if caller else None
+
+    def _watch_gradients(self, session: Session, cleanup: contextlib.ExitStack) -> None:
+        self._fitness = Fitness(session.replica, session.member.judge_rounds)
+        self._update.limit_gradient = self._fitness.limit_gradient
+        cleanup.callback(setattr, self._update, "limit_gradient", None)  # A cycle would keep the model's memory.
+        if MODES[self._options.mode] == "auto" and not self._options.codec:
+            self._fitness.start(self._objection)
 
     def _resume(self, session: Session) -> None:
         session.resume(self._options)
@@ -410,20 +427,18 @@ class Elastic:
         session.member.begin(settings)
         self._loop = loop = object()
         self._gives_counts, self._workers = False, arguments.num_workers
-        return self._micro_batches(session, loop, arguments)
+        self._step_len = settings.batch
+        if self._fitness:
+            self._fitness.excuse_state()
+        return self._micro_batches(session, loop)
 
-    def _note_small_shares(self, session: Session, arguments: Arguments) -> None:
-        """Call it in a local step. A synchronous one never divides a micro-batch, on which a script may rely."""
-        batch, is_auto = arguments.batch, MODES[self._options.mode] == "auto"
-        if self._has_noted_shares or not (is_auto and session.is_in_group and batch and arguments.costs is None):
-            return
-        asked, share = min(arguments.micro_batch or batch, batch), -(-batch // max(self.members, 1))
-        if share < asked:
-            self._has_noted_shares = True
-            log(f"in rounds, a forward pass has about {share} samples instead of {asked}; if batch norm or a "
-                f'contrastive loss needs all {asked}, pass mode="sync"')
+    def _start_micro_batch(self, session: Session) -> None:
+        task = session.member.task
+        session.replica.start_micro_batch(task, session.status)
+        if self._fitness and task.depth == 0:
+            self._fitness.begin_step(task, self.members)
 
-    def _micro_batches(self, session: Session, loop: object, arguments: Arguments) -> Iterator[Any]:
+    def _micro_batches(self, session: Session, loop: object) -> Iterator[Any]:
         task = session.member.task
         self._check_current(loop)
         with self._sampler.explaining():
@@ -438,9 +453,7 @@ class Elastic:
                     if session.has_dry_run:
                         session.replica.start_dry_run(task)
                     else:
-                        session.replica.start_micro_batch(task, session.status)
-                if not task.is_synchronous:
-                    self._note_small_shares(session, arguments)
+                        self._start_micro_batch(session)
                 self._started, self._is_batch_open = time.perf_counter(), True
                 self._batch = self._sampler.fetch()
                 self._fetch_s = time.perf_counter() - self._started
@@ -496,7 +509,7 @@ class Elastic:
         session.advance(is_in_loop=True)
         while task.kind == Kind.COMPUTE and self._sampler.is_empty():
             with self._signals:
-                session.replica.start_micro_batch(task, session.status)
+                self._start_micro_batch(session)
                 self._hand_in_nothing(session)
             session.advance(is_in_loop=True)
         self._is_after_step = task.kind == Kind.STEP and not session.has_dry_run
@@ -515,6 +528,9 @@ class Elastic:
         if count is None and samples is not None and not self._gives_counts:
             session.replica.leftovers.check_micro_batch(data, has_count=False)
             count = samples
+        if self._fitness:
+            positions = task.samples_count
+            self._fitness.add_micro_batch(positions / self._step_len, loss, positions if count is None else count)
         session.replica.hand_in(task, data, loss, count, share)
         task.seconds, self._started, self._batch = time.perf_counter() - self._started, None, MicroBatch(None)
         if task.is_rehearsal and self._workers:  # with a share, they would have loaded it meanwhile
@@ -585,7 +601,7 @@ class Elastic:
         """Hands in the gradient of the micro-batch. Returns whether the optimizer has run since.
 
         `count` is the number of things that the loss is a mean over, such as the tokens that are not masked. By default
-        those are the samples. `loss` is only shown: in the progress lines, `status` and the dashboard.
+        those are the samples. `loss` is shown in the progress lines, `status` and the dashboard, and guards rounds.
         """
         session = self._joined()
         updates = session.updates

@@ -137,6 +137,7 @@ class ScriptState:
         if not isinstance(given, Mapping | None):
             raise InputError(f"state is a {type(given).__name__}; expected a dict of names and objects")
         self.objects = dict(given or {})
+        self.loads = 0  # the times that Elastic itself has changed them
         for name, value in self.objects.items():
             if not isinstance(name, str):
                 raise InputError(f"state has the key {name!r}; expected a string")
@@ -188,6 +189,7 @@ class ScriptState:
     @torch.no_grad()
     def load_contents(self, contents: StateDict, of_model: list[Tensor]) -> None:
         """Changes only the objects that it names."""
+        self.loads += 1
         loader = _Loader({}, None, of_model, Filler(of_model))
         for name, saved in contents.items():
             loader.load(self.objects[name], saved, f"state[{name!r}]")
@@ -212,6 +214,7 @@ class ScriptState:
     @torch.no_grad()
     def restore(self, state: StateDict, origin: Origin, of_model: list[Tensor], filler: Filler) -> None:
         """After the model."""
+        self.loads += 1
         saved, loader = state.get("state", {}), _Loader(state, origin, of_model, filler)
         if saved.keys() != self.objects.keys():
             raise mismatch(origin, *(f"state: {', '.join(sorted(side)) or None}" for side in (saved, self.objects)))

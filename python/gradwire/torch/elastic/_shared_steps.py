@@ -2,20 +2,19 @@
 """Finds the signs that a script relies on steps that all members share, so that mode auto takes no rounds.
 
 In rounds each member takes its own number of steps, from its own gradients. A wrong yes costs only speed.
+These are the signs that _fitness.py cannot measure. Each function returns the one that it has found, as a clause.
 """
 
 import ast
 import linecache
 import warnings
-from collections.abc import Mapping
+from collections.abc import Sequence
+from pathlib import Path
 from types import FrameType
 
 from torch.optim import ASGD, Optimizer
-from torch.optim.lr_scheduler import LRScheduler
 
 from .._internals import has_step_hooks
-from .._update import Update
-from ._script_state import Uncompared
 
 
 def _copies_weights(optimizer: Optimizer) -> bool:
@@ -23,25 +22,13 @@ def _copies_weights(optimizer: Optimizer) -> bool:
     return isinstance(optimizer, ASGD) or bool(getattr(optimizer, "master_weights", False))
 
 
-def _steps_one_cycle_itself(update: Update) -> bool:
-    """OneCycleLR leaves this key, and raises an error on a member that takes more steps than the run."""
-    groups = [group for optimizer in update.optimizers for group in optimizer.param_groups]
-    return not update.schedulers and any("max_lr" in group for group in groups)
-
-
-def _may_follow_steps(name: str, value: object) -> bool:
-    """Schedulers and best results change with epochs or evaluations. Anything else may be a counter or an average."""
-    if isinstance(value, LRScheduler | Uncompared) or "best" in name.lower():
-        return False
-    return not (isinstance(value, dict) and value and all("best" in str(key).lower() for key in value))
-
-
-def needs_shared_steps(update: Update, state: Mapping[str, object]) -> bool:
-    if any(_may_follow_steps(name, value) for name, value in state.items()):
-        return True
-    if any(has_step_hooks(optimizer) or _copies_weights(optimizer) for optimizer in update.optimizers):
-        return True
-    return _steps_one_cycle_itself(update)
+def find_optimizer_objection(optimizers: Sequence[Optimizer]) -> str | None:
+    for optimizer in optimizers:
+        if has_step_hooks(optimizer):
+            return f"{type(optimizer).__name__} has a step hook, which would see only one member's steps"
+        if _copies_weights(optimizer):
+            return f"{type(optimizer).__name__} keeps a copy of the weights, which they would not merge"
+    return None
 
 
 def _nodes_of_file(frame: FrameType) -> list[ast.AST]:
@@ -69,16 +56,20 @@ def _exact_operands(node: ast.AST) -> list[ast.expr]:
     return []
 
 
-def awaits_exact_steps(frame: FrameType) -> bool:
-    """Returns whether that frame's file has a test such as `run.steps % 100`, whose step a round would skip.
+def find_test_of_steps(frame: FrameType, run: object) -> str | None:
+    """Searches that frame's file for a test such as `run.steps % 100`, whose step a round would skip.
 
     It reads the source, because rounds can begin before the script first asks for the steps.
     """
     nodes = _nodes_of_file(frame)
     runs = [node.optional_vars for node in nodes if isinstance(node, ast.withitem) and node.optional_vars]
-    counters = {"run.steps", *(f"{ast.unparse(run)}.steps" for run in runs)}
+    names = [name for name, value in {**frame.f_globals, **frame.f_locals}.items() if value is run]
+    counters = {f"{name}.steps" for name in ("run", *names, *map(ast.unparse, runs))}
     copies = [node for node in nodes if isinstance(node, ast.Assign) and _has_any(node.value, counters)]
     counters |= {ast.unparse(target) for node in copies for target in node.targets}
     asserted = {part for node in nodes if isinstance(node, ast.Assert) for part in ast.walk(node)}
     tests = [node for node in nodes if node not in asserted]
-    return any(_has_any(operand, counters) for node in tests for operand in _exact_operands(node))
+    lines = [operand.lineno for node in tests for operand in _exact_operands(node) if _has_any(operand, counters)]
+    if not lines:
+        return None
+    return f"line {min(lines)} of {Path(frame.f_code.co_filename).name} awaits an exact step; use run.every instead"
