@@ -21,6 +21,7 @@ import yaml
 
 sys.path.insert(0, str(container_image.ROOT / "tests/e2e"))
 import gradwire as e2e
+import manual
 
 EXAMPLES = container_image.ROOT / "examples/containers"
 SETTINGS = dict(container_image.instructions())
@@ -165,6 +166,13 @@ def check_job(engine):
 
 
 def check_image(engine):
+    build, search = manual.commands("containers")
+    assert build[build.index("-f") + 1] == "packaging/Containerfile" and build[-1] == "."
+    command = search[search.index(build[build.index("-t") + 1]) + 1 :]
+    work = engine.folder(0o755, 1234, 1234)
+    np.save(work / "vectors.npy", VECTORS)
+    mount = work, search[search.index("-v") + 1].removeprefix("$PWD:"), "rw"
+    check_search([engine.start("alone", command, "1234:1234", [mount])], work)
     script = """import gradwire, importlib.util
 assert gradwire.matmul([1, 2], [3, 4]) == 11 and not importlib.util.find_spec("torch")"""
     assert "nearest" in e2e.finish(engine.start("help", json.loads(SETTINGS["CMD"])))[0]
