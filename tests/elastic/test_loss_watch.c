@@ -116,6 +116,29 @@ START_TEST(loss_watch__a_slow_rise_does_not_become_the_level)
 }
 END_TEST
 
+/* Four real members with SGD had these losses, and their model never learned again. */
+START_TEST(loss_watch__an_early_and_noisy_collapse_is_never_calm)
+{
+    enum { LAST_SOUND = 9 };
+    const double losses[] = {2.30, 2.28, 2.07, 1.71, 1.22, 1.26, 1.22, 1.53, 0.82, 0.99,
+                             1.62, 1.52, 2.08, 1.78, 1.50, 1.71, 1.69, 2.45, 1.53, 1.79,
+                             2.01, 2.23, 1.89, 1.85, 2.06, 1.98, 2.39, 2.40, 2.48};
+    struct loss_watch watch = {.count = 0};
+    int calm_in_a_row = 0;
+
+    for (size_t round = 0; round < sizeof losses / sizeof *losses; round++) {
+        const struct contribution list[] = {{.samples = 100, .loss = {90 * losses[round], 100}},
+                                            {.samples = 100, .loss = {110 * losses[round], 100}}};
+        const enum loss_verdict verdict =
+            loss_watch_add(&watch, list, 2, BATCH, (struct loss){0, 0});
+
+        calm_in_a_row = verdict == LOSS_CALM && round > LAST_SOUND ? calm_in_a_row + 1 : 0;
+        ck_assert_int_lt(calm_in_a_row, 2);
+    }
+    ck_assert(loss_watch_is_alarming(&watch, (struct loss){0, 0}, false));
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("loss_watch");
@@ -126,6 +149,7 @@ int main(void)
     tcase_add_loop_test(tcase, loss_watch__a_collapse_shows_in_its_third_round, 0, HEAVY_TAIL);
     tcase_add_test(tcase, loss_watch__an_explosion_shows_at_once);
     tcase_add_test(tcase, loss_watch__a_slow_rise_does_not_become_the_level);
+    tcase_add_test(tcase, loss_watch__an_early_and_noisy_collapse_is_never_calm);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
 

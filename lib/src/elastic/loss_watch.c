@@ -6,13 +6,17 @@
 
 enum {
     WINDOW_STEPS = 4,
+    LEVEL_WINDOWS = 5,
+    /* A loss that stays raised for so long, and never gets high, is not on its way to a collapse.
+     */
+    RAISED_WINDOWS_MAX = 24,
     /* Gains count from here.  Before, a model learns little more than the mean of its targets, and
      * a collapsed one still knows that. */
     EARLY_WINDOWS = 5,
     ALARMING_WINDOWS = 3
 };
 
-static const double noise_factor = 4, level_part = 0.25, gain_part = 0.5;
+static const double noise_factor = 4, level_part = 0.3, gain_part = 0.5, whole_gain_part = 0.7;
 
 /* In margins: for most members, and for one, which may only have met an unusual sample. */
 static const double explosion = 10, own_explosion = 100;
@@ -73,29 +77,42 @@ static double noise_of(const struct loss_watch *watch)
 
 static double level_of(const struct loss_watch *watch)
 {
-    double means[LOSS_WATCH_WINDOWS];
+    const uint32_t count = watch->count < LEVEL_WINDOWS ? watch->count : LEVEL_WINDOWS;
+    double means[LEVEL_WINDOWS];
 
-    for (uint32_t i = 0; i < watch->count; i++)
-        means[i] = watch->recent[i].mean;
-    qsort(means, watch->count, sizeof *means, by_value);
-    return means[watch->count / 2];
+    for (uint32_t i = 0; i < count; i++)
+        means[i] = watch->recent[watch->count - 1 - i].mean;
+    qsort(means, count, sizeof *means, by_value);
+    return means[count / 2];
+}
+
+/* A run becomes noisy as it diverges, so noise cannot excuse the loss of most of what it has
+ * learned. */
+static void set_margin(struct loss_watch *watch)
+{
+    const double by_level = level_part * fabs(watch->best);
+    const double by_gain = gain_part * (watch->early - watch->best);
+    const double whole_gain = watch->first - watch->best;
+    double by_noise = noise_factor * noise_of(watch);
+
+    watch->has_learned |= watch->count >= LEVEL_WINDOWS && watch->first - watch->level > by_noise;
+    if (watch->has_learned)
+        by_noise = fmin(by_noise, whole_gain_part * whole_gain);
+    watch->margin = fmax(by_noise, fmax(by_level, by_gain));
 }
 
 static void learn(struct loss_watch *watch, struct loss_window window)
 {
-    const bool is_full = watch->count == LOSS_WATCH_WINDOWS;
-
-    if (is_full)
+    if (watch->count == LOSS_WATCH_WINDOWS)
         memmove(watch->recent, watch->recent + 1, --watch->count * sizeof *watch->recent);
     watch->recent[watch->count++] = window;
     watch->level = level_of(watch);
-    watch->best = is_full ? fmin(watch->best, watch->level) : watch->level;
+    watch->best = watch->count > LEVEL_WINDOWS ? fmin(watch->best, watch->level) : watch->level;
+    if (watch->count == 1)
+        watch->first = fmax(watch->early, window.mean);
     if (watch->count == EARLY_WINDOWS)
         watch->early = fmax(watch->early, watch->level);
-    const double by_level = level_part * fabs(watch->best);
-    const double by_gain = gain_part * (watch->early - watch->best);
-
-    watch->margin = fmax(noise_factor * noise_of(watch), fmax(by_level, by_gain));
+    set_margin(watch);
 }
 
 static double limit_of(const struct loss_watch *watch, double margins)
@@ -108,8 +125,12 @@ static enum loss_verdict judge(struct loss_watch *watch, const struct open_windo
     const double counted = (double)closed->loss.samples, majority = closed->majority_sum / counted;
     struct loss_window window = {mean_of(closed->loss), closed->sum_variance / (counted * counted)};
     const bool has_level = watch->count > 0 && watch->margin > 0;
-    const bool is_raised = has_level && window.mean > watch->level + watch->margin / 2;
+    const bool is_above_best = has_level && window.mean > limit_of(watch, 0.5);
+    const bool is_above_level = window.mean > watch->level + watch->margin / 2;
+    const bool is_raised =
+        is_above_best && (is_above_level || watch->raised_count < RAISED_WINDOWS_MAX);
 
+    watch->raised_count = is_above_best ? watch->raised_count + 1 : 0;
     if (has_level && fmin(majority, window.mean) > limit_of(watch, 1)) {
         watch->high_count++;
         watch->has_exploded |= !closed->has_lone_member && majority > limit_of(watch, explosion);

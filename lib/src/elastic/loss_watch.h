@@ -31,15 +31,16 @@ struct loss_watch {
         double mean, variance;
     } recent[LOSS_WATCH_WINDOWS]; /* the oldest first, without the high ones */
     uint32_t count;
-    double early, best, level, margin; /* valid if count > 0 */
-    uint32_t high_count;               /* windows in a row */
-    bool has_exploded;                 /* one of those was many margins too high */
+    bool has_learned; /* the level has been clearly below the first window */
+    double first, early, best, level, margin; /* valid if count > 0 */
+    uint32_t raised_count, high_count;        /* windows in a row */
+    bool has_exploded;                        /* one of the high ones was so by many margins */
 };
 
 enum loss_verdict {
     LOSS_PENDING, /* the window is still open */
     LOSS_CALM,    /* or the members report none */
-    LOSS_RAISED,  /* above the level, but not high */
+    LOSS_RAISED,  /* half a margin above the best level, but not high */
     LOSS_HIGH
 };
 

@@ -68,7 +68,8 @@ static enum loss_verdict judge_loss(struct trainer *t, const struct entry *entry
     const enum loss_verdict verdict =
         loss_watch_add(&recovery->watch, entry->list, entry->count, pass->batch, t->progress.loss);
 
-    if (verdict > LOSS_CALM && (recovery->is_excused || !recovery_is_armed(t)))
+    if ((verdict > LOSS_CALM && recovery->is_excused) ||
+        (verdict == LOSS_HIGH && !recovery_is_armed(t)))
         recovery->watch = (struct loss_watch){.count = 0};
     recovery->is_excused &= verdict == LOSS_PENDING;
     return verdict;
