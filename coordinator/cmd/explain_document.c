@@ -112,7 +112,7 @@ static void describe_reason(const struct logged_decision *entry, char text[SENTE
     const struct plan *running = &entry->input.running, *next = &entry->decision.winner;
     const enum plan_reason reason = entry->decision.reason;
     const bool leaves_rounds =
-        running->is_local && (reason == REASON_ROUNDS_END || reason == REASON_QUALITY);
+        running->is_local && (!next->is_local || next->ends_rounds || reason == REASON_QUALITY);
     const bool has_failed = entry->input.job.fitness.verdict == FITNESS_FAILED;
     /* The last member of a group may be the one that finds the damage. */
     const uint32_t members = has_failed && running->size == 1 ? 2 : running->size;
