@@ -79,12 +79,14 @@ def train(damage, last_step=math.inf, checkpoint=False, **options):
                     loss = job.loss(rows)
                     loss.backward()
                     modes += [run.mode] * (modes[-1:] != [run.mode])
-                    run.step(damage(job, loss) if run.mode == "local" and run.steps >= DAMAGE_STEP else loss)
+                    is_damaged = run.mode == "local" and run.steps >= DAMAGE_STEP
+                    if run.step(damage(job, loss) if is_damaged else loss) and "state" in options:
+                        options["state"]["average"].lerp_(job.model[0].weight.detach(), 0.2)
                     if run.steps >= last_step:
                         raise InterruptedError
     except (InterruptedError, NumericError) as error:
         return {"error": type(error).__name__}
-    return {**job.result(), "modes": modes}
+    return {**job.result(), "modes": modes, "state": options.get("state")}
 
 
 class Recovery(GroupCase):
@@ -117,6 +119,11 @@ class Recovery(GroupCase):
         self.check_like_plain_loop(results)
         self.assertEqual({mode for result in results for mode in result["modes"]}, {"sync"})
         self.assertNotIn(NOTICE, results[0]["log"])
+
+    def test_a_moving_average_loses_the_damage_too(self):
+        for result in self.run_group(spoil_moments, state={"average": torch.zeros(32, 16)}):
+            self.assertIn(NOTICE, result["log"])
+            assert_close(result["state"]["average"], result["weights"]["0.weight"], rtol=0, atol=0.05)
 
     def test_healthy_rounds_go_on(self):
         for result in self.run_group(lambda _, loss: loss):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """What a member needs to continue, as ordinary state dicts. Frozen parameters are left out unless they have moved."""
 import itertools
+import math
 from typing import Any
 
 import torch
@@ -16,10 +17,11 @@ from ._fingerprints import is_quantized_by_bitsandbytes
 from ._held import Held, Holder, set_aside
 from ._loading import Filler, copy_into, load_module, loaded
 from ._script_state import ScriptState
-from ._serialization import Origin, StateDict, mismatch, plain
+from ._serialization import Origin, StateDict, mismatch, plain, tensors_of
 from ._weights import Weights, optimized_by, plain_name
 
 _MOMENTS = ("exp_avg", "exp_avg_sq", "max_exp_avg_sq")
+_DAMAGE_FACTOR = 8  # by which the values of an object in state= grow if diverging weights reach it
 _ROUNDED_MIN_BYTES = 1 << 20  # of all moments; fewer travel quickly as they are
 
 
@@ -29,6 +31,16 @@ def _packed(states: list[Any]) -> Any:
 
 def _unpacked(states: Any, count: int) -> list[Any]:
     return states if count > 1 else [states][:count]
+
+
+def _arrays(contents: Any) -> list[Any]:
+    return [each for each in tensors_of(contents) if each.dtype.is_floating_point and each.shape.numel() > 1]
+
+
+def _peak(contents: Any) -> float:
+    """Returns the largest magnitude in its arrays, where NaN counts as infinity."""
+    arrays = filter(is_dense, map(loaded, _arrays(contents)))
+    return max((float(each.abs_().max().nan_to_num(math.inf, math.inf)) for each in arrays), default=0)
 
 
 class State:
@@ -135,7 +147,8 @@ class State:
     def capture_moments(self) -> StateDict:
         """Returns what bad steps damage besides the weights."""
         scaler = self._update.scaler
-        return {"optimizers": self._optimizers(), "scaler": scaler.state_dict() if scaler else None}
+        objects = {name: each for name, each in self._script.contents(self._script.objects).items() if _arrays(each)}
+        return {"optimizers": self._optimizers(), "scaler": scaler.state_dict() if scaler else None, "objects": objects}
 
     @torch.no_grad()
     def restore_moments(self, state: StateDict) -> None:
@@ -145,6 +158,9 @@ class State:
             filler.load_optimizer(optimizer, {**saved, "param_groups": plain(optimizer.state_dict())["param_groups"]})
         if self._update.scaler:
             self._update.scaler.load_state_dict(loaded(state["scaler"]))
+        for name, saved in state["objects"].items():  # A moving average would never forget such weights.
+            if _peak(self._script.contents([name])) > _DAMAGE_FACTOR * max(_peak(saved), 1):
+                self.load_script_objects({name: saved})
 
     def load_script_objects(self, contents: StateDict) -> None:
         self._script.load_contents(contents, self._of_model())
