@@ -51,9 +51,9 @@ bool worker_config_set_coordinator(struct worker_config *config, const char *tex
 
 void worker_config_follow_address_file(struct worker_config *config)
 {
-    const char *joined = getenv("GRADWIRE_JOIN"), *path = getenv("GRADWIRE_JOIN_FILE");
+    const char *path = lookup_address_file(config->coordinator);
 
-    if (!joined || !path || !path[0] || strcmp(joined, config->coordinator) != 0)
+    if (!path)
         return;
     text_format(config->address_file, sizeof config->address_file, "%s", path);
     config->resolver = &file_resolver;

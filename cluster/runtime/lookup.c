@@ -101,3 +101,10 @@ static bool poll_lookup(struct lookup *lookup, struct lookup_result *out)
 
 const struct resolver system_resolver = {open_lookup, poll_lookup, release};
 const struct resolver file_resolver = {open_file_lookup, poll_lookup, release};
+
+const char *lookup_address_file(const char *coordinator)
+{
+    const char *joined = getenv("GRADWIRE_JOIN"), *path = getenv("GRADWIRE_JOIN_FILE");
+
+    return joined && path && path[0] && strcmp(joined, coordinator) == 0 ? path : NULL;
+}

@@ -28,4 +28,7 @@ extern const struct resolver system_resolver;
 /* The same, but its text is the path of a file that holds "HOST:PORT". */
 extern const struct resolver file_resolver;
 
+/* The file that the environment names for this coordinator, or NULL. */
+const char *lookup_address_file(const char *coordinator);
+
 #endif
