@@ -296,11 +296,12 @@ static void add_rounds_rule(json_t *rules, const struct logged_decision *entry, 
         return;
     }
     add_evidence(rules, job, members);
-    if (longest > 0 && longest < UINT32_MAX)
+    if (longest > 0 && longest < UINT32_MAX) {
         json_array_append_new(rules,
                               json_sprintf("Rounds of more than %" PRIu32
                                            " steps are not allowed: they may raise the loss.",
                                            longest));
+    }
 }
 
 static void add_bits_rule(json_t *rules, const struct logged_decision *entry, uint32_t members)

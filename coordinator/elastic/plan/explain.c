@@ -167,13 +167,14 @@ static void explain_unwanted_rounds(const struct plan_job *job, char why[BODY_TE
 
 static void explain_plain_mean(const struct plan_job *job, char why[BODY_TEXT_MAX])
 {
-    if (job->merge == MERGE_MEAN)
+    if (job->merge == MERGE_MEAN) {
         text_format(why, BODY_TEXT_MAX, "the run has named merge mean, which may raise the loss");
-    else
-        text_format(why, BODY_TEXT_MAX,
-                    "%.0f%% of the parameters, such as embeddings and vectors, would be merged by "
-                    "a plain mean; more than a third may raise the loss",
-                    100 * (1 - (double)job->matrix_parameters / (double)job->parameters));
+        return;
+    }
+    text_format(why, BODY_TEXT_MAX,
+                "%.0f%% of the parameters, such as embeddings and vectors, would be merged by "
+                "a plain mean; more than a third may raise the loss",
+                100 * (1 - (double)job->matrix_parameters / (double)job->parameters));
 }
 
 bool explain_no_rounds(const struct policy *policy, const struct plan_job *job, uint32_t members,

@@ -134,6 +134,7 @@ class Elastic:
         self._is_batch_open = False  # likewise, but it outlasts a loop that an exception ends
         self._must_stop = False  # once that has been handed in
         self._objection: str | None = None  # to rounds, which is known without measuring
+        self._sync_cause: str | None = None  # why mode auto has become mode sync
         self._fitness: Fitness | None = None  # only in a group
         self._step_len = 1  # the library's `batch` in this loop
         self._gives_counts = False  # in this loop, so numbers of samples must not be added to them
@@ -256,6 +257,7 @@ class Elastic:
         if placement.address and any(map(_keeps_own_weights, self._update.optimizers)):
             if MODES[options.mode] == "auto" and not options.codec and MERGES[options.merge] != "equalize":
                 options.mode = MODES.index("sync")
+                self._sync_cause = "the optimizer has eval() and train(), so it keeps weights of its own"
             elif MODES[options.mode] != "sync" and options.codec not in _GRADIENT_CODECS:
                 log("warning: this optimizer keeps weights of its own, which local steps do not average, so the "
                     "members' models will differ after its eval(); use mode sync")
@@ -290,6 +292,8 @@ class Elastic:
         cleanup.callback(setattr, self._update, "limit_gradient", None)  # A cycle would keep the model's memory.
         if MODES[self._options.mode] == "auto" and not self._options.codec:
             self._fitness.start(self._objection)
+        elif self._sync_cause:
+            self._fitness.start(self._sync_cause)
 
     def _resume(self, session: Session) -> None:
         session.resume(self._options)
