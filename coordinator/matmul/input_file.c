@@ -47,6 +47,24 @@ static bool is_same_version(const struct stat *a, const struct stat *b)
            a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
+/* As fstat.  SMB's client may report a time of its own even after a read, so only the server's
+ * answer shows a change. */
+static int read_status(const struct input_file *file, struct stat *now)
+{
+    if (fstat(file->fd, now) < 0)
+        return -1;
+#ifdef STATX_MTIME
+    struct statx server;
+
+    if (!is_same_version(now, &file->opened) &&
+        statx(file->fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &server) == 0) {
+        now->st_mtim = (struct timespec){server.stx_mtime.tv_sec, server.stx_mtime.tv_nsec};
+        now->st_ctim = (struct timespec){server.stx_ctime.tv_sec, server.stx_ctime.tv_nsec};
+    }
+#endif
+    return 0;
+}
+
 static bool report_change(const struct input_file *file)
 {
     return failure_set(file->failure, EXIT_USAGE, "%.400s: changed while it was being read",
@@ -73,6 +91,7 @@ bool input_file_open(struct input_file *file, const char *path,
                         : nn_npy_read_layout(&file->layout, path, &error);
     if (err)
         return refuse(file, err, &error);
+    nn_file_settle(path);
     if (stat(path, &parsed) < 0 || !is_same_version(&parsed, &file->opened))
         return report_change(file);
     if (file->is_table)
@@ -154,7 +173,7 @@ bool input_file_check_unchanged(const struct input_file *file)
 {
     struct stat now;
 
-    if (fstat(file->fd, &now) < 0)
+    if (read_status(file, &now) < 0)
         return failure_set(file->failure, EXIT_OTHER, "%.400s: %s", file->path, strerror(errno));
     return is_same_version(&now, &file->opened) || report_change(file);
 }
@@ -195,7 +214,7 @@ int input_file_extend_digest(const struct input_file *file, struct input_digest 
             return err;
     }
     /* The digest must describe the bytes from which the earlier tiles were computed. */
-    if (fstat(file->fd, &now) < 0)
+    if (read_status(file, &now) < 0)
         return errno;
     if (identity_of(&now) != input_file_identity(file))
         return ESTALE;

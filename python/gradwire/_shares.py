@@ -18,6 +18,7 @@ from typing import IO, Any
 _SMB_TYPES = (0xFF534D42, 0xFE534D42)  # of statfs(2)
 _LOCKED_BYTE = 1 << 62
 _READER_S, _POLL_S = 5, 0.01
+_AT_FDCWD, _AT_STATX_FORCE_SYNC, _STATX_BASIC_STATS, _STATX_LEN = -100, 0x2000, 0x7FF, 256  # of statx(2)
 _LIBC = ctypes.CDLL(None)
 
 
@@ -31,6 +32,14 @@ def is_on_smb(place: Path | int) -> bool:
             if _LIBC.statfs(os.fsencode(path), fields) == 0:
                 break
     return fields[0] & 0xFFFFFFFF in _SMB_TYPES
+
+
+def settled_status(path: Path) -> os.stat_result:
+    """Returns the server's status of the file. After a write or even a read, SMB's client reports a time of its own."""
+    if is_on_smb(path) and hasattr(_LIBC, "statx"):
+        ignored = ctypes.create_string_buffer(_STATX_LEN)
+        _LIBC.statx(_AT_FDCWD, os.fsencode(path), _AT_STATX_FORCE_SYNC, _STATX_BASIC_STATS, ignored)
+    return path.stat()
 
 
 def lock_file(file: IO[Any], *, is_shared: bool = False, waits: bool = False) -> bool:

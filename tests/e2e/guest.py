@@ -28,7 +28,7 @@ mount -t tmpfs none /dev/shm
 mount -t overlay none -o "lowerdir=$1/usr:/usr" /usr
 truncate -s 4G disk
 "$1/sbin/mkfs.ext4" -q disk
-TMPDIR=/dev/shm setsid -w linux.uml mem=2000M rootfstype=hostfs rootflags=/ ro ubdb=disk "init=$PWD/init" \
+TMPDIR=/dev/shm setsid -w linux.uml mem=4000M rootfstype=hostfs rootflags=/ ro ubdb=disk "init=$PWD/init" \
     con=null con0=null,fd:1 quiet "uml_dir=$PWD"
 """
 

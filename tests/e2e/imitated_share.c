@@ -167,7 +167,7 @@ int share_statx(int dir, const char *path, int flags, unsigned mask, struct stat
     return status;
 }
 
-/* A file's time keeps changing until the server has been asked for it. */
+/* A file's time keeps changing until the server has been asked for it since the last read. */
 static int guess_time(int status, struct stat *info)
 {
     if (status == 0 && !is_settled[info->st_ino % INODE_SLOTS])
@@ -187,6 +187,10 @@ int share_fstat(int fd, struct stat *out)
 
 ssize_t share_pread(int fd, void *out, size_t len, off_t at)
 {
+    struct stat info;
+
+    if (fstatat(fd, "", &info, AT_EMPTY_PATH) == 0)
+        is_settled[info.st_ino % INODE_SLOTS] = false;
     return is_named(fd, getenv("UNREADABLE")) ? fail(EIO) : REAL(pread)(fd, out, len, at);
 }
 

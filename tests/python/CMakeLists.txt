@@ -52,12 +52,11 @@ foreach(mount smb nfs)
   gradwire_script_test(NAME python_shares_${mount} LABELS python integration TIMEOUT 400
     COMMAND ${with_package} python3 tests/e2e/guest.py env TMPDIR=/mnt/${mount}
       python3 tests/python/test_shares.py Files Script)
+  # With PyTorch's build for GPUs, a process in the guest exceeds what the host can map.
+  gradwire_script_test(NAME python_shares_${mount}_training LABELS python integration TIMEOUT 400
+    COMMAND ${with_package} python3 tests/e2e/guest.py env TMPDIR=/mnt/${mount}
+      build/conda/bin/python tests/python/test_shares.py Finetune Checkpoints)
 endforeach()
-# In the guest, a process with transformers exceeds what the host can map.
-gradwire_script_test(NAME python_shares_finetune LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/test_shares.py Finetune)
-gradwire_script_test(NAME python_shares_checkpoints LABELS python integration TIMEOUT 400
-  COMMAND ${with_torch} tests/python/test_shares.py Checkpoints)
 
 # torch_test(NAME [FILE file] [ARGS a...] LABELS l...) registers test_NAME.py as python_NAME.
 function(torch_test name)

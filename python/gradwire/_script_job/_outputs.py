@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from .._json_files import read_object
+from .._shares import settled_status
 from ..errors import InputError
 
 _FILE = re.compile(r"(finished-)?step-\d+\.(safetensors|pt)|events\.out\.tfevents\..*|nohup\.out|slurm-\d+\.out")
@@ -44,7 +45,7 @@ def stamps_of(paths: Iterable[Path]) -> Stamps:
     for path in paths:
         if has_output_suffix(path):
             with contextlib.suppress(OSError, ValueError):
-                stamps[str(path)] = path.stat().st_mtime_ns
+                stamps[str(path)] = settled_status(path).st_mtime_ns
     return stamps
 
 

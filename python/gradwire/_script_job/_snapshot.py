@@ -12,6 +12,7 @@ from typing import Any
 
 from .._hosting.local._processes import POLL_S
 from .._hosting.local._session import SESSION
+from .._shares import settled_status
 from ._imports import startup_variables
 from .startup.sitecustomize import read_journal
 
@@ -40,7 +41,7 @@ class Snapshot:
                 previous.rename(copy)
                 continue
             is_same = False
-            status = path.stat()  # An edit during the copying then leaves the two with different times.
+            status = settled_status(path)  # An edit during the copying then leaves the two with different times.
             shutil.copyfile(path, copy)
             with contextlib.suppress(PermissionError):  # Some file systems do not let a user set times.
                 os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns))

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ..._shares import settled_status
 from .._options import FinetuneOptions
 from .._settings import DEFAULT_RANK, DEFAULT_VALIDATION, SMALLEST_BATCH
 from ..data._sources import file_hash, sources_of
@@ -21,7 +22,7 @@ _ADDED_OPTIONS = ("system", "template", "seed", "alpha", "targets")  # since rel
 
 
 def local_model(files: Iterable[Path]) -> list[Any]:
-    return [[str(path.resolve()), path.stat().st_size, path.stat().st_mtime_ns] for path in files]
+    return [[str(path.resolve()), path.stat().st_size, settled_status(path).st_mtime_ns] for path in files]
 
 
 def hub_model(name: str, commit: str) -> dict[str, str]:

@@ -20,7 +20,7 @@ import torch
 
 from ... import _lineage
 from ..._finished import resume_advice
-from ..._shares import hard_link
+from ..._shares import hard_link, settled_status
 from ...errors import InputError
 from .._common._checkpointing import PICKLED, STORED, SUFFIXES, Timer, replacing
 from .._common._console import log
@@ -55,7 +55,7 @@ def _read(path: Path) -> Any:
 def _stamp(path: Path) -> tuple[int, int] | None:
     """Returns something that changes when the file is replaced."""
     with contextlib.suppress(OSError):
-        status = path.stat()
+        status = settled_status(path)
         return status.st_ino, status.st_mtime_ns
     return None
 

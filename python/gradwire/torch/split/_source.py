@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ..._cache import cache_path
+from ..._shares import settled_status
 from ...errors import InputError
 from .._common._hashing import checksum
 from .._common._safetensors import Spec, Stored, file_pieces, read_header, write
@@ -39,7 +40,7 @@ class _Copy(NamedTuple):
 def _file_id(path: Path) -> list[int] | None:
     """Without the device, whose number differs among the machines that mount a file system."""
     try:
-        status = Path(os.path.realpath(path)).stat()  # stat alone fails on "a/new/..", which mkdir would create
+        status = settled_status(Path(os.path.realpath(path)))  # stat alone fails on "a/new/..", which mkdir would create
     except OSError:
         return None
     return [status.st_ino, status.st_size, status.st_mtime_ns]
