@@ -10,15 +10,15 @@
 
 enum { LAST_STEP = 1000 };
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    FILE *file = fmemopen(NULL, size + 1, "w+");
+    FILE *file = fmemopen(NULL, len + 1, "w+");
 
     assert(file);
-    const size_t written = size > 0 ? fwrite(data, 1, size, file) : 0;
+    const size_t written = len > 0 ? fwrite(bytes, 1, len, file) : 0;
     const int err = fseek(file, 0, SEEK_SET);
 
-    assert(written == size && err == 0);
+    assert(written == len && err == 0);
     json_t *document = explain_training_read(file, "auto", LAST_STEP);
     const json_t *timeline = json_object_get(document, "timeline");
     char *text = status_dump(document);
