@@ -318,11 +318,12 @@ static void log_view(struct elastic *job, const struct plan *plan)
             "mode=local reason=\"a step takes %.1f ms in rounds, and an exchange %.1f ms\"",
             plan->step_ns / 1e6, plan->exchange_ns / 1e6);
     }
-    if (plan->is_local < job->running.is_local)
+    if (plan->is_local < job->running.is_local) {
         actions_event(members_of(job)->out, EVENT_DECISION, "mode=sync reason=\"%s\"",
                       job->table.fitness.verdict == FITNESS_FAILED
                           ? job->table.fitness.cause
                           : plan_reason_text(REASON_ROUNDS_END));
+    }
 }
 
 static void note_decision(struct elastic *job, const struct plan_input *input,
