@@ -12,7 +12,7 @@ from unittest import mock
 
 from gradwire import InputError
 from gradwire._hosting.local._session import Session
-from gradwire._hosting.net._ticket import Address, Ticket
+from gradwire._hosting.net._ticket import ANY_RUN, Address, Ticket
 from gradwire.cli._pool_job import pool_name
 from gradwire.cli.host import Host
 from join_case import LISTEN, LOOPBACK, JoinCase
@@ -187,6 +187,29 @@ class RestartTest(PoolCase):
         joiner.wait_for("Run it")
         os.write(keyboard, b"no\n")
         self.assertEqual(joiner.wait_for("nothing was run|first runs")[0], "nothing was run")
+
+    def test_an_unusable_cache_is_reported_before_any_run(self):
+        self.write({"file": ""}, below="a")
+        single = Ticket.fresh([Address.parse(LISTEN, 0)._replace(port=7171)])
+        staying = ("--stay", single._replace(run=ANY_RUN).word())
+        unreadable = "x" * 300  # Unlike permissions, a name that is too long also stops root.
+        for cache, words in (("file/cache", staying), (unreadable, staying), (unreadable, [single.word()])):
+            joiner = self.start("a", "join", *words, environment={"GRADWIRE_CACHE": cache})
+            joiner.expect(2, f"error: cannot write to {self.root / 'a' / cache}")
+
+    def test_a_machine_stays_while_its_cache_is_unreadable(self):
+        self.write({"stored/file": ""}, below="a")
+        link = self.root / "a/cache"
+        link.symlink_to("stored")
+        host = self.host("first")
+        ticket = host.ticket()
+        self.finish(host, "first")
+        joiner = self.start("a", "join", "--stay", "--yes", ticket, environment={"GRADWIRE_CACHE": str(link)})
+        joiner.wait_for("waiting for the pool")
+        link.unlink()
+        link.symlink_to("x" * 300)
+        self.host("second")
+        joiner.wait_for("(?s)stays in the pool: cannot write to .*waiting for the pool")
 
     def test_the_ticket_of_a_single_run_cannot_stay(self):
         ticket = Ticket.fresh([Address.parse(LISTEN, 0)._replace(port=7171)])

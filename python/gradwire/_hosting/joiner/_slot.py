@@ -33,17 +33,29 @@ def holding_slots(run: str) -> list[Path]:
     return [slot for slot in slots if read_phase(slot) is JoinerPhase.HOLDING]
 
 
-def lock_slot(run: str) -> tuple[Path, IO[str]]:
-    """Several commands on one machine can join the same run. A slot with an undelivered result is taken first."""
+@contextlib.contextmanager
+def _writing_cache() -> Iterator[None]:
     try:
-        with exclusively():  # `gradwire clean` may be removing one.
-            numbered = (_records.run_directory(run) / str(index) for index in itertools.count())
-            slots = itertools.chain(holding_slots(run), numbered)
-            return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
+        with exclusively():  # `gradwire clean` may be removing a slot.
+            yield
     except OSError as error:
         raise InputError(
             f"cannot write to {cache_directory()}: {error.strerror}; GRADWIRE_CACHE chooses a different directory"
         ) from None
+
+
+def check_cache() -> None:
+    """Raises InputError if the cache cannot hold a slot."""
+    with _writing_cache():
+        (cache_directory() / "runs").mkdir(mode=0o700, exist_ok=True)
+
+
+def lock_slot(run: str) -> tuple[Path, IO[str]]:
+    """Several commands on one machine can join the same run. A slot with an undelivered result is taken first."""
+    with _writing_cache():
+        numbered = (_records.run_directory(run) / str(index) for index in itertools.count())
+        slots = itertools.chain(holding_slots(run), numbered)
+        return next((slot, lock) for slot in slots if (lock := try_lock(slot)))
 
 
 class Slot:

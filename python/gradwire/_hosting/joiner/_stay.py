@@ -20,6 +20,7 @@ from ..net._messages import Disconnected, Message
 from ..net._ticket import Ticket
 from ._leftovers import trim_cache
 from ._route import announced_in
+from ._slot import check_cache
 
 # Questions to the host begin at least this far apart. One that gets no answer takes longer and repeats its handshake,
 # so the next follows without a pause, in which a new job would go unnoticed.
@@ -92,6 +93,7 @@ def _discard_typed_input() -> None:
 def stay(pool: Ticket, join_run: Callable[[Ticket, Message], int]) -> NoReturn:
     """Calls `join_run` once for each command of the host, however that ends, until the user stops this process."""
     cache_limit()  # A bad value is reported now, and not after the first run.
+    check_cache()
     last_attempt, given = None, pool.addresses
     while True:
         with temporary_key_file(pool) as key_file:
@@ -108,6 +110,7 @@ def stay(pool: Ticket, join_run: Callable[[Ticket, Message], int]) -> NoReturn:
             log(f"this machine skips this run, and stays in the pool: {error}")
         except Exception:  # Even a job that provokes a bug must not cost the pool a machine.
             log(f"this machine skips this run, and stays in the pool:\n{traceback.format_exc()}")
-        if announced := announced_in(description["run"]):  # The host may have moved during the run.
-            pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))
+        with contextlib.suppress(OSError):  # trim_cache reports a cache that has become unusable.
+            if announced := announced_in(description["run"]):  # The host may have moved during the run.
+                pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))
         trim_cache()

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """What this machine remembers of the runs that it has taken part in."""
 import contextlib
+import os
 from pathlib import Path
 
 from ..._cache import cache_directory
@@ -11,7 +12,7 @@ def run_directory(run: str) -> Path:
 
 
 def has_finished(run: str) -> bool:
-    return (run_directory(run) / "finished").exists()
+    return os.path.exists(run_directory(run) / "finished")  # Path.exists raises in an unreadable cache.
 
 
 def note_finished(run: str) -> None:
