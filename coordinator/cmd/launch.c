@@ -172,6 +172,7 @@ int launch_on_hosts(const struct args *args, char why[COMMAND_WHY_MAX])
     int code = ssh_nodes_open(&launch.ssh, args, why, COMMAND_WHY_MAX);
 
     if (code == 0) {
+        launch.local_nodes = ssh_nodes_local_count(launch.ssh);
         job.launch = &launch;
         job.nodes = args->has_nodes ? args->nodes : ssh_nodes_count(launch.ssh);
         job.has_nodes = true;

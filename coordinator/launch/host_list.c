@@ -44,6 +44,11 @@ static bool is_destination(const char *text)
            !has_count(text);
 }
 
+bool listed_host_is_local(const struct listed_host *host)
+{
+    return strcmp(host->destination, "localhost") == 0;
+}
+
 static bool has_name(const struct host_list *list, const char *name)
 {
     for (uint32_t i = 0; i < list->count; i++)

@@ -24,6 +24,9 @@ struct host_list {
     struct listed_host hosts[HOST_LIST_MAX];
 };
 
+/* Whether its node starts on this machine, without ssh. */
+bool listed_host_is_local(const struct listed_host *host);
+
 /* Adds destinations that are separated by commas. */
 bool host_list_add_names(struct host_list *list, const char *names, char why[HOST_LIST_WHY_MAX]);
 

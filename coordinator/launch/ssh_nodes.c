@@ -133,6 +133,15 @@ uint32_t ssh_nodes_count(const struct ssh_nodes *nodes)
     return nodes->list.count;
 }
 
+uint32_t ssh_nodes_local_count(const struct ssh_nodes *nodes)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < nodes->list.count; i++)
+        count += listed_host_is_local(&nodes->list.hosts[i]);
+    return count;
+}
+
 const uint8_t *ssh_nodes_key(const struct ssh_nodes *nodes)
 {
     return nodes->job.key;

@@ -20,6 +20,7 @@ struct ssh_nodes; /* opaque */
 int ssh_nodes_open(struct ssh_nodes **out, const struct args *args, char *why, size_t cap);
 
 uint32_t ssh_nodes_count(const struct ssh_nodes *nodes);
+uint32_t ssh_nodes_local_count(const struct ssh_nodes *nodes);
 const uint8_t *ssh_nodes_key(const struct ssh_nodes *nodes); /* RDT_KEY_BYTES */
 
 /* Starts them for a coordinator that is bound to `local`.  Negative: with errno. */

@@ -2,6 +2,7 @@
 #include <coordinator/launch/ssh_runner.h>
 
 #include <cluster/runtime/interfaces.h>
+#include <cluster/util/machine.h>
 #include <cluster/util/text.h>
 #include <rdt/key.h>
 
@@ -83,12 +84,13 @@ static _Noreturn void exec_ssh(const struct runner *runner, uint32_t idx, int fd
     if (!may_ask)
         setsid();
     ssh_dialogue_command(runner->job, host, command);
-    if (strcmp(host->destination, "localhost") == 0) {
+    if (listed_host_is_local(host)) {
         const char *home = getenv("HOME");
 
         if (home && chdir(home) < 0)
             errno = 0; /* sshd also goes on without it */
         unsetenv("SSH_CONNECTION");
+        setenv(MACHINE_LOCAL_NODES, "1", 0); /* it leaves memory for the coordinator */
         execl("/bin/sh", "sh", "-c", command, (char *)NULL);
     } else {
         execlp("ssh", "ssh", "-T", "-x", "-o", may_ask ? "BatchMode=no" : "BatchMode=yes", "-o",

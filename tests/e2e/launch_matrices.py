@@ -4,7 +4,7 @@
 
 import json
 
-from gradwire import Place, check, finish, free_port, main, one_line, wait_for
+from gradwire import NODE, Place, check, finish, free_port, main, one_line, wait_for
 from launch import environment, finish_all
 from matrix_jobs import PRODUCT, SEARCH, check_product, check_search, write_inputs
 
@@ -57,6 +57,9 @@ def local_host():
         )
         check("host other.invalid has failed: cannot run ssh" in error, error)
         check_product(place)
+        (node := place.path / "node").write_text(f'#!/bin/sh\n[ "$GRADWIRE_LOCAL_NODES" = 1 ] && exec "{NODE}" "$@"\n')
+        node.chmod(0o755)  # It starts only if it is told to leave memory for the coordinator.
+        finish(place.coordinator(*SEARCH, "--hosts", "localhost", "--listen", "127.0.0.1:0", "--remote-node", node))
         for words, message in (
             (("--hosts", "a;b"), "expected HOST"),
             (("--hostfile", "."), "Is a directory"),
