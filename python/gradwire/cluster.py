@@ -149,8 +149,8 @@ class Cluster:
         `threads` limits the threads on this machine. The default is OMP_NUM_THREADS, or else all CPUs. Long calls show
         their progress on standard error, unless `progress` is False, or is None and GRADWIRE_PROGRESS is 0.
 
-        Raises InputError for an invalid argument, and PeerError if the service cannot start. If it dies later, calls
-        raise PeerError.
+        Raises InputError for an invalid argument, or if a Cluster that this thread started still has the pool.
+        Raises PeerError if the service cannot start. If it dies later, calls raise PeerError.
         """
         service = OwnService(pool, nodes, listen, threads)
         cluster = cls.__new__(cls)

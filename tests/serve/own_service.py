@@ -313,6 +313,7 @@ input()
         kill(queued)
         kill(owner)
         with gradwire.Cluster.start("lab", nodes=2, distribute=True) as cluster:
+            expect.assertRaisesRegex(gradwire.InputError, "still has the pool lab", gradwire.Cluster.start, "lab")
             check_product(1, cluster.matmul)
             (host,) = children() - {process.pid for process in place.running}
             started = {host, *descendants(host)}

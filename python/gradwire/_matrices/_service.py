@@ -9,6 +9,7 @@ The parent-death signal would not do, because it comes when the starting thread 
 import contextlib
 import ctypes
 import fcntl
+import gc
 import numbers
 import os
 import select
@@ -100,12 +101,29 @@ def _command(pool: str | None, nodes: int | None, listen: str | None, threads: i
     ]
 
 
+def _check_not_held(pool: str) -> None:
+    """A notebook's cell that runs again would wait forever for the Cluster that it is about to replace."""
+
+    def is_held() -> bool:
+        return any(service.holds_for_this_thread(pool) for service in _services.copy())
+
+    if is_held():
+        gc.collect()  # Only a cycle may be keeping it.
+    if is_held():
+        raise InputError(
+            f"an earlier Cluster of this thread still has the pool {pool}, which runs one job at a time; "
+            "use that Cluster, or call its close() first"
+        )
+
+
 class OwnService:
     """Its messages go to a file in memory. Unlike a pipe, that never blocks the service and needs no thread."""
 
     def __init__(self, pool: str | None, nodes: int | None, listen: str | None, threads: int | None) -> None:
         command = _command(pool, nodes, listen, threads)
-        self._has_pool = pool is not None
+        if pool is not None:
+            _check_not_held(pool)
+        self._pool, self._starter = pool, threading.current_thread()
         self._owner: int | None = os.getpid()  # None once it is stopped
         self._connection: Handle | None = None
         self._read_bytes = 0
@@ -144,7 +162,7 @@ class OwnService:
         data = data[: data.rfind(b"\n") + 1]
         self._read_bytes += len(data)
         for line in data.decode(errors="replace").splitlines():
-            if self._has_pool or "warning" in line:
+            if self._pool or "warning" in line:
                 write(plain(line) + "\n")
 
     def _relay_messages(self) -> None:
@@ -176,7 +194,7 @@ class OwnService:
         with _fork_lock:
             check(api().gradwire_cluster_open_fd(pointer, self._socket.fileno()))
         self._connection = connection
-        if self._has_pool:
+        if self._pool:
             relay = threading.Thread(target=self._relay_messages, name="gradwire-pool", daemon=True)
             relay.start()
             self._relay = relay
@@ -185,6 +203,9 @@ class OwnService:
     @property
     def is_connected(self) -> bool:
         return not self._events()
+
+    def holds_for_this_thread(self, pool: str) -> bool:
+        return self._pool == pool and self._starter is threading.current_thread() and self.is_connected
 
     def death(self) -> Error | None:
         """Returns an error that says why the service has ended, unless it runs or this process has ended it."""
@@ -208,7 +229,7 @@ class OwnService:
         _services.discard(self)
         with self._socket:
             self._socket.shutdown(socket.SHUT_RDWR)
-            if not self._has_pool:
+            if not self._pool:
                 self._process.kill()
             if self._connection:  # This frees its spare buffers, even if results outlive it.
                 api().gradwire_cluster_disconnect(self._connection)
