@@ -396,6 +396,7 @@ json_t *explain_document_what_if(const struct logged_decision *logged,
                                  const struct what_if *what_if)
 {
     const struct plan_job *job = &logged->input.job;
+    const struct plan *next = &what_if->entry.decision.winner;
     const double before_ns = sample_ns(logged), after_ns = sample_ns(&what_if->entry);
     const double samples = fmax(1, (double)job->steps_total) * job->batch;
     const double speedup = before_ns > 0 && after_ns > 0 ? before_ns / after_ns : 0;
@@ -411,9 +412,12 @@ json_t *explain_document_what_if(const struct logged_decision *logged,
         append_time(text, samples * before_ns);
         text_append(text, sizeof text, ".");
     }
+    if (speedup > 0 && next->is_local &&
+        quality_awaits_fitness(&what_if->entry.input.job, next->size))
+        text_append(text, sizeof text, " This assumes that rounds turn out to suit the job.");
     if (speedup > 0 && what_if->is_new_run)
         append_baseline(logged, text);
-    if (speedup > 0 && may_change_loss(&logged->decision.winner, &what_if->entry.decision.winner))
+    if (speedup > 0 && may_change_loss(&logged->decision.winner, next))
         text_append(text, sizeof text, " The loss after those samples may differ.");
     if (what_if->is_new_run)
         json_object_set_new(document, "reason_text",

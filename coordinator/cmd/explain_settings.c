@@ -303,5 +303,10 @@ void explain_plan_new_run(struct logged_decision *entry)
         member->wants_state = member->is_needed = member->is_stopping = member->is_stale = false;
         member->obstacle_ns = member->backlog = member->times.wait_ns = member->exchanges = 0;
     }
+    const enum fitness_verdict verdict = input->job.fitness.verdict;
+
+    /* The plan in which members measure the job lasts only a few steps. */
+    input->job.fitness.verdict = verdict == FITNESS_PENDING ? FITNESS_PASSED : verdict;
     plan_choose(&entry->policy, input, &entry->decision);
+    input->job.fitness.verdict = verdict;
 }

@@ -163,6 +163,17 @@ def names_the_cause_of_each_rule():
     assert "may differ" in what_if("batch=8192")["text"]
 
 
+def predicts_the_plan_that_follows_the_measurement():
+    def changed(verdict):
+        job = {"is_fine_tuning": False, "optimizer": "sgd", "matrix_parameters": 20_000_000}
+        log = decision({f"input.job.{key}": value for key, value in {**job, "fitness": {"verdict": verdict}}.items()})
+        return explain(log, "--set", "link=10gbit", "--set", "delay=1s")["what_if"]
+
+    pending, passed = changed("pending"), changed("passed")
+    assert pending["plan"] == passed["plan"] and "in rounds" in passed["plan"]["text"], (pending, passed)
+    assert "assumes" in pending["text"] and "assumes" not in passed["text"], (pending, passed)
+
+
 def opens_the_logs_of_earlier_releases():
     logs = list((Path(__file__).parents[1] / "compat/fixtures").glob("*/groups/*/decisions.jsonl"))
     assert logs
@@ -256,6 +267,7 @@ if __name__ == "__main__":
     plans_with_different_settings()
     plans_with_a_different_number_of_members()
     names_the_cause_of_each_rule()
+    predicts_the_plan_that_follows_the_measurement()
     opens_the_logs_of_earlier_releases()
     replays_with_a_different_threshold()
     selects_the_last_real_decision_of_the_latest_run()
