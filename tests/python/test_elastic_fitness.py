@@ -137,6 +137,12 @@ class LocalSteps(unittest.TestCase):
         for _ in range(3):
             self.assertAlmostEqual(member.step(is_local=True, part=1).norm().item(), 0.01, places=6)
 
+    def test_a_finite_gradient_whose_norm_overflows_is_clipped(self):
+        member = Member(nn.Linear(4, 1, bias=False), optim.SGD, clip=1)
+        huge, usual = (member.step(size * member.model.weight.sum(), is_local=True) for size in (1e30, 0.25))
+        self.assertLessEqual(huge.max().item(), 1)
+        assert_close(usual, torch.full([1, 4], 0.25))
+
     def test_a_rate_that_suits_the_batch_is_stable_on_a_small_share(self):
         def final_error(samples, is_local):
             member = Member(nn.Linear(32, 1, bias=False), optim.SGD, lr=0.03, momentum=0.9)

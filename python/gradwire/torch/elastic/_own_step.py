@@ -73,7 +73,8 @@ class OwnStep:
         if not any(each.grad is not None for each in parameters):
             return torch.ones(())
         self._norms = [*self._norms, norm.float().nan_to_num(0, 0)][-steps:]
-        batch_norm = torch.stack([each.to(norm.device) for each in self._norms]).square().mean().sqrt()
+        norms = [*self._norms[:-1], norm.float()]  # A norm that overflows counts only for its own step.
+        batch_norm = torch.stack([each.to(norm.device) for each in norms]).square().mean().sqrt()
         # Noise averages out in a batch. Other optimizers keep the larger norm, since it bounds their steps.
         if self._is_adaptive:
             batch_norm /= math.sqrt(len(self._norms))
