@@ -113,6 +113,23 @@ class Recovery(GroupCase):
             text = subprocess.check_output([program("coordinator"), "explain", directory], text=True)
             self.assertRegex(" ".join(text.split()), r"in rounds, .* near step \d+")
 
+    def test_it_also_says_so_if_no_step_follows(self):
+        def member(address):
+            job = Job()
+            with Elastic(job.model, job.optimizer, join=address, checkpoint=False, progress=False) as run:
+                for rows in run.batches(torch.arange(len(job.inputs)), batch=BATCH):
+                    loss, is_last = job.loss(rows), run.steps >= DAMAGE_STEP
+                    loss.backward()
+                    run.step(spoil_moments(job, loss) if is_last and run.mode == "local" else loss)
+                    if is_last:
+                        break
+            return job.result()["loss"]
+
+        address = self.coordinator(2)
+        for child in [Child(self, member, address) for _ in range(2)]:
+            self.assertTrue(math.isfinite(child.result()))
+            self.assertEqual(child.log().count(NOTICE), 1, child.log())
+
     def test_a_resumed_run_takes_no_rounds_again(self):
         self.run_group(overflow, checkpoint="checkpoints", last_step=250)
         results = self.run_group(overflow, checkpoint="checkpoints")

@@ -245,14 +245,21 @@ static void note_end(struct gradwire_elastic *member)
                 "%s", member->runner.exit_text);
 }
 
-static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct gradwire_task *task,
-                                        uint64_t until_ns)
+static void deliver_note(struct gradwire_elastic *member)
 {
     struct trainer *trainer = &member->trainer;
 
     if (trainer->note[0] && member->runner.log)
         member->runner.log(member->runner.context, trainer->note);
     trainer->note[0] = '\0';
+}
+
+static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct gradwire_task *task,
+                                        uint64_t until_ns)
+{
+    struct trainer *trainer = &member->trainer;
+
+    deliver_note(member);
     pthread_mutex_lock(&member->runner.mutex);
     runner_deliver_lines(&member->runner);
     note_end(member);
@@ -267,6 +274,7 @@ static enum trainer_result poll_or_wait(struct gradwire_elastic *member, struct 
         member->wait_ns += runner_now_ns() - trainer->task_ns;
     }
     pthread_mutex_unlock(&member->runner.mutex);
+    deliver_note(member); /* This poll may have been the last. */
     return result;
 }
 

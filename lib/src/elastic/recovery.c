@@ -232,11 +232,12 @@ void recovery_publish(struct trainer *t)
     if (setback->alarm == ALARM_NONE)
         return;
     participant_note_alarm(t->participant, setback->alarm, setback->step);
-    /* Only a further step shows whose good state the group has taken. */
+    /* Only a further step, or the end, shows whose good state the group has taken. */
     const bool has_gone_on =
         !t->progress.is_open || progress_steps(&t->progress, 0) > setback->step;
+    const bool has_ended = t->goal >= GOAL_FINISH && t->task == GRADWIRE_TASK_DONE;
 
-    if (recovery->is_announced || !has_gone_on || t->note[0])
+    if (recovery->is_announced || !(has_gone_on || has_ended) || t->note[0])
         return;
     recovery->is_announced = true;
     text_format(t->note, sizeof t->note,
