@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <strings.h>
 
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
@@ -49,6 +50,15 @@ bool listed_host_is_local(const struct listed_host *host)
     return strcmp(host->destination, "localhost") == 0;
 }
 
+/* The list may leave out this machine's domain.  With a different domain it means another one. */
+static bool is_own_name(const struct host_list *list, const char *text)
+{
+    const size_t len = strlen(text);
+
+    return strcasecmp(text, list->own_name) == 0 ||
+           (len == strcspn(list->own_name, ".") && strncasecmp(text, list->own_name, len) == 0);
+}
+
 static bool has_name(const struct host_list *list, const char *name)
 {
     for (uint32_t i = 0; i < list->count; i++)
@@ -57,11 +67,11 @@ static bool has_name(const struct host_list *list, const char *name)
     return false;
 }
 
-static void choose_name(const struct host_list *list, struct listed_host *host)
+static void choose_name(const struct host_list *list, struct listed_host *host, const char *text)
 {
     char stem[NAME_STEM_MAX];
 
-    text_format(stem, sizeof stem, "%s", without_user(host->destination));
+    text_format(stem, sizeof stem, "%s", without_user(text));
     for (char *at = stem; *at; at++)
         if (!strchr(NAME_CHARACTERS, *at))
             *at = '_';
@@ -79,10 +89,15 @@ static struct listed_host *add(struct host_list *list, const char *text,
                     "\"%.100s\": expected HOST, USER@HOST or ssh://USER@HOST:PORT, with up to %d "
                     "letters, digits, '.', '_' or '-'",
                     text, HOST_LIST_TEXT_MAX - 1);
+        if (strchr(text, '[') && !strchr(text, ':'))
+            text_append(why, HOST_LIST_WHY_MAX,
+                        "; for a range from Slurm, use --hosts \"$(scontrol show hostnames)\"");
         return NULL;
     }
+    const char *destination = is_own_name(list, text) ? "localhost" : text;
+
     for (uint32_t i = 0; i < list->count; i++)
-        if (strcmp(list->hosts[i].destination, text) == 0)
+        if (strcmp(list->hosts[i].destination, destination) == 0)
             return &list->hosts[i];
     if (list->count == HOST_LIST_MAX) {
         text_format(why, HOST_LIST_WHY_MAX, "too many hosts; the maximum is %d", HOST_LIST_MAX);
@@ -90,8 +105,8 @@ static struct listed_host *add(struct host_list *list, const char *text,
     }
     struct listed_host *host = &list->hosts[list->count];
 
-    text_format(host->destination, sizeof host->destination, "%s", text);
-    choose_name(list, host);
+    text_format(host->destination, sizeof host->destination, "%s", destination);
+    choose_name(list, host, text);
     list->count++;
     return host;
 }
@@ -119,6 +134,24 @@ bool host_list_add_names(struct host_list *list, const char *names, char why[HOS
     return has_hosts(list, why);
 }
 
+/* Open MPI also accepts "slots = 2". */
+static void remove_spaces_around_equals(char *line)
+{
+    char *end = line;
+
+    for (const char *at = line; *at;) {
+        const size_t gap = strspn(at, spaces);
+        const bool follows_equals = end > line && end[-1] == '=';
+
+        if (gap > 0 && !follows_equals && at[gap] != '=')
+            *end++ = ' ';
+        at += gap;
+        if (*at)
+            *end++ = *at++;
+    }
+    *end = '\0';
+}
+
 static bool add_line(struct host_list *list, char *line, char why[HOST_LIST_WHY_MAX])
 {
     uint32_t slots = 1;
@@ -127,6 +160,7 @@ static bool add_line(struct host_list *list, char *line, char why[HOST_LIST_WHY_
     char *rest;
 
     line[strcspn(line, "#")] = '\0';
+    remove_spaces_around_equals(line);
     char *destination = strtok_r(line, spaces, &rest);
 
     if (!destination)

@@ -20,6 +20,7 @@ struct listed_host {
 
 /* It starts zeroed, and has each destination once. */
 struct host_list {
+    char own_name[HOST_LIST_TEXT_MAX]; /* if the caller sets it, it stands for localhost */
     uint32_t count;
     struct listed_host hosts[HOST_LIST_MAX];
 };

@@ -46,6 +46,7 @@ static bool read_hosts(struct host_list *list, const struct args *args, char *wh
 {
     char reason[HOST_LIST_WHY_MAX];
 
+    gethostname(list->own_name, sizeof list->own_name - 1);
     if (args->hosts) {
         if (host_list_add_names(list, args->hosts, reason))
             return true;

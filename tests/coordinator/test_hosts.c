@@ -17,6 +17,10 @@ static const char *const files[][2] = {
     {"a\nb\na\na slots=2\nc slots=0\n", "a=a*4 b=b "},
     {"fd00::1 slots=1\nssh://me@a:2222", "fd00::1=fd00__1*1 ssh://me@a:2222=a_2222 "},
     {"a-3\na\nme@a", "a-3=a-3 a=a me@a=a-4 "},
+    {"a slots = 2 max_slots =4 \nb\tslots=\t3", "a=a*2 b=b*3 "},
+    {"Head\nhead.lab\nlocalhost", "localhost=Head*3 "},
+    {"hea\nhead2\nhead.b\nme@head", "hea=hea head2=head2 head.b=head.b me@head=head "},
+    {"ssh://head", "ssh://head=head "},
     {"# nothing", "expected at least one host"},
     {"a\n192.0.2.1 b", "line 2: \"b\": expected one host on a line"},
     {"a:2222", "line 1: slots 2222: expected an integer from 0 to 1024; for a port"},
@@ -53,6 +57,7 @@ START_TEST(host_list__refuses_what_ssh_or_a_shell_would_interpret)
 
     ck_assert(!host_list_add_names(&list, bad_names[_i], why));
     ck_assert_ptr_nonnull(strstr(why, bad_names[_i]));
+    ck_assert_int_eq(strstr(why, "scontrol") != NULL, strcmp(bad_names[_i], "n[1-4]") == 0);
 }
 END_TEST
 
@@ -101,6 +106,7 @@ END_TEST
 static void empty_list(void)
 {
     memset(&list, 0, sizeof list);
+    text_format(list.own_name, sizeof list.own_name, "head.lab");
 }
 
 int main(void)

@@ -13,6 +13,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import termios
 from pathlib import Path
@@ -58,7 +59,7 @@ CLIENT = f"""Host b
 Host c behind-*
     HostName 192.0.2.4
     ProxyJump a
-Host refusing
+Host refusing head
     Port 23
 Host silent
     HostName 192.0.2.99
@@ -113,6 +114,7 @@ def set_up_users():
 def set_up_lab():
     sshd = shutil.which(require("sshd"))
     shell("mount -t tmpfs -o mode=755 none /run; mkdir /run/sshd")
+    socket.sethostname("head.lab")
     set_up_users()
     write(LAB / "root/.ssh/config", CLIENT)
     write(LAB / "server", SERVER)
@@ -160,7 +162,7 @@ def jobs():
         assert json.loads(out)["nodes"] == 3 and "Authorized" not in error, error
         assert all(json.loads(line) for line in error.splitlines())
         check_search(place)
-        service = start(place, *SERVICE, "--hosts", "a,localhost", "--nodes", 2)
+        service = start(place, *SERVICE, "--hosts", "a,head", "--nodes", 2)  # This machine has no sshd.
         use_service(place, service, 2)
         finish(service)
         wait_for_no_processes()
