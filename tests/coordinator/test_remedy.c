@@ -3,6 +3,7 @@
 #include <check.h>
 #include <stdlib.h>
 
+#include <coordinator/elastic/plan/remedy.h>
 #include <coordinator/elastic/roles.h>
 
 enum { VALUES_PER_RANK = 2621440, RANK = 8 }; /* as for an 8B model */
@@ -157,6 +158,32 @@ START_TEST(remedy__promises_two_equal_members_at_most_twice_the_speed)
 }
 END_TEST
 
+START_TEST(remedy__names_no_rounds_after_a_measured_objection)
+{
+    const bool is_fine_tuning = _i;
+    char why[BODY_TEXT_MAX] = "";
+
+    start(cases[0].run);
+    roles.input.job.fitness.verdict = FITNESS_UNSUITED;
+    roles.input.job.is_fine_tuning = is_fine_tuning;
+    remedy_append(&policy_default, &roles.input, &running, 1, &table.finetune, why);
+    ck_assert_msg((strstr(why, "mode=local") != NULL) == is_fine_tuning, "%s", why);
+}
+END_TEST
+
+START_TEST(remedy__is_a_whole_sentence_after_a_reason_of_any_length)
+{
+    start(cases[0].run);
+    for (size_t len = 0; len < BODY_TEXT_MAX; len++) {
+        char why[BODY_TEXT_MAX] = "";
+
+        memset(why, 'x', len);
+        remedy_append(&policy_default, &roles.input, &running, 1, &table.finetune, why);
+        ck_assert_msg(why[len] == ';' || why[len] == '\0', "%s", why + len);
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("remedy");
@@ -166,6 +193,8 @@ int main(void)
     tcase_add_loop_test(tcase, remedy__gives_the_member_work_at_the_promised_speed, 0,
                         sizeof cases / sizeof *cases);
     tcase_add_test(tcase, remedy__promises_two_equal_members_at_most_twice_the_speed);
+    tcase_add_loop_test(tcase, remedy__names_no_rounds_after_a_measured_objection, 0, 2);
+    tcase_add_test(tcase, remedy__is_a_whole_sentence_after_a_reason_of_any_length);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);

@@ -70,6 +70,13 @@ bool remedy_applies(const struct plan_input *input, uint32_t member)
            !plan_input_is_stopping(input);
 }
 
+/* Fine-tuning is denied rounds as a precaution, without a measurement. */
+static bool would_rounds_harm(const struct plan_job *job)
+{
+    return job->fitness.verdict == FITNESS_FAILED ||
+           (job->fitness.verdict == FITNESS_UNSUITED && !job->is_fine_tuning);
+}
+
 /* false: the user cannot make this change, or it would change nothing. */
 static bool apply(const struct question *question, struct change change, struct trial *out)
 {
@@ -103,7 +110,7 @@ static bool apply(const struct question *question, struct change change, struct 
         return false;
     if (job->mode == ELASTIC_LOCAL && codec_is_rotated(job->codec))
         return false;
-    if (change.to_local && job->fitness.verdict == FITNESS_FAILED)
+    if (change.to_local && would_rounds_harm(job))
         return false;
     return factor > 1 || change.parameter_halvings > 0 || job->mode != before->mode ||
            job->micro_batch != before->micro_batch;
@@ -235,6 +242,7 @@ void remedy_append(const struct policy *policy, const struct plan_input *input,
     struct plan_input restarted = *input;
     struct estimates estimates;
     struct question question = {&estimates, plan, member_set_of(member), member, finetune};
+    const size_t reason_len = strlen(why);
     bool has_found = false;
     struct trial trial;
 
@@ -249,7 +257,8 @@ void remedy_append(const struct policy *policy, const struct plan_input *input,
     for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
         if ((kinds[i].is_fallback && has_found) || !find_smallest(&question, &kinds[i], &trial))
             continue;
-        append_trial(&question, &trial, !has_found, why);
+        /* An earlier clause may have been too long to fit. */
+        append_trial(&question, &trial, strlen(why) == reason_len, why);
         has_found = true;
     }
     if (!has_found) {
