@@ -123,6 +123,35 @@ class Measurements(unittest.TestCase):
         member.replica.script.adopt_schedulers([scheduler], member.update)
         self.assertRegex(member.finding(lambda *_: (member.step(), scheduler.step())), "UNSUITED.* OneCycleLR")
 
+    def test_a_counter_in_a_buffer_is_found(self):
+        def finding(increment):
+            model = nn.BatchNorm1d(32)
+            model.register_buffer("updates", torch.tensor(0))
+            return Member(model).finding(lambda member, _: (member.step(), model.updates.add_(increment)))
+
+        self.assertRegex(finding(1), "UNSUITED.* buffer updates")
+        self.assertRegex(finding(0), "PASSED")
+
+    def test_plateau_schedulers_that_disagree_are_found(self):
+        def member_after(metrics):
+            member = Member()
+            member.scheduler = optim.lr_scheduler.ReduceLROnPlateau(member.update.optimizer, patience=0)
+            member.replica.script.objects["plateau"] = member.scheduler
+            for metric in metrics:
+                member.scheduler.step(metric)
+            member.step(is_local=True)
+            self.assertTrue(member.replica.warnings.has_news)
+            return member
+
+        def finding(own, theirs):
+            member = member_after(own)
+            member.replica.warnings.receive(member_after(theirs).replica.warnings.encode() + b"\nrates\nrates 2 x")
+            return member.finding(lambda *_: member.step(is_local=True))
+
+        self.assertRegex(finding([2, 1], [2, 3]), "UNSUITED.* 0.001 on one member and 0.0001 on another")
+        self.assertRegex(finding([2, 4], [2, 3]), "PASSED")
+        self.assertRegex(finding([2], [2, 3]), "PASSED")
+
 
 class LocalSteps(unittest.TestCase):
     def test_a_heavy_sample_is_clipped_as_in_the_whole_batch(self):

@@ -40,6 +40,13 @@ class BufferGroup:
     def tensors(self) -> list[Tensor]:
         return [getattr(slot.module, slot.attribute) for slot in self._slots]
 
+    def counters(self) -> dict[str, int]:
+        """Returns the single integers by name, except batch norm's, which does not affect training."""
+        if not self._is_integer or self._now.dtype == torch.bool:
+            return {}
+        return {slot.name: int(tensor) for slot, tensor in zip(self._slots, self.tensors(), strict=True)
+                if tensor.numel() == 1 and slot.attribute != "num_batches_tracked"}
+
     def _checked(self) -> list[Tensor]:
         tensors = as_real(self.tensors())
         for slot, tensor, shape in zip(self._slots, tensors, self._packing.shapes, strict=True):

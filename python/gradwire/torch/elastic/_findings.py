@@ -2,7 +2,11 @@
 """Brings a member's warnings about the run's result to the main member, whose output the user reads.
 
 They travel as a bulletin, and with the state for a member that joins later. Both are lines of "TOPIC TEXT".
+One such line has the sender's learning rates, for the others to compare.
 """
+
+import contextlib
+from typing import NamedTuple
 
 from ..._terminal import plain
 from .._common._console import Warnings, log
@@ -11,6 +15,13 @@ _MAGIC = b"findings\n"  # A stored state, which is the other kind of bulletin, b
 _NOTE_TOPIC = "realigned"
 _TOPICS = ("accountant", "assigned", "drift", "edited", "gradient", "labels", "noise", "state", _NOTE_TOPIC)
 _TEXT_MAX = 1000
+_RATES_TOPIC = "rates"
+_RATES_MAX = 64
+
+
+class Rates(NamedTuple):
+    decisions: int  # that the schedulers have made
+    values: list[float]
 
 
 class Findings(Warnings):
@@ -20,6 +31,7 @@ class Findings(Warnings):
         self.has_news = False  # for the other members
         self._texts: dict[str, str] = {}  # of all members, by topic
         self._unshown: list[str] = []  # topics of other members
+        self._rates = self.received_rates = Rates(0, [])
 
     def _keep(self, topic: str, line: str) -> None:
         if topic in _TOPICS and topic not in self._texts:
@@ -38,8 +50,15 @@ class Findings(Warnings):
         """Returns whether any member has warned of it."""
         return topic in self._texts
 
+    def share_rates(self, rates: Rates) -> None:
+        self.has_news |= rates.decisions != self._rates.decisions
+        self._rates = rates
+
     def encode(self) -> bytes:
-        return _MAGIC + "\n".join(map(" ".join, self._texts.items())).encode(errors="replace")
+        lines = list(map(" ".join, self._texts.items()))
+        if self._rates.decisions:
+            lines.append(" ".join(map(str, [_RATES_TOPIC, self._rates.decisions, *self._rates.values[:_RATES_MAX]])))
+        return _MAGIC + "\n".join(lines).encode(errors="replace")
 
     def receive(self, data: bytes) -> bool:
         """Returns False if those are not findings. Unknown topics are dropped."""
@@ -47,7 +66,11 @@ class Findings(Warnings):
             return False
         for line in data.removeprefix(_MAGIC).decode(errors="replace").split("\n"):
             topic, _, text = line.partition(" ")
-            if topic in _TOPICS and topic not in self._texts:
+            if topic == _RATES_TOPIC:
+                with contextlib.suppress(ValueError):
+                    decisions, *values = text.split()
+                    self.received_rates = Rates(int(decisions), list(map(float, values)))
+            elif topic in _TOPICS and topic not in self._texts:
                 self._texts[topic] = plain(text)[:_TEXT_MAX]
                 self._unshown.append(topic)
         return True

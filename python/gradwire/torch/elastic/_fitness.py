@@ -14,6 +14,7 @@ from torch import Tensor
 from ._gradient_window import BEFORE_ROUNDS, IN_ROUNDS, GradientWindow, Limits
 from ._member import Task, Verdict
 from ._own_step import OwnStep, gradient_norm
+from ._plateaus import compare_rates
 from ._replica import Replica
 
 _PAUSE_WINDOWS_MAX = 3
@@ -67,8 +68,16 @@ class Fitness:
         self._state = {f"state[{name!r}]": value for name, value in script.fingerprints().items()}
         for name, scheduler in script.schedulers.items():
             self._state[f"its scheduler {name}"] = getattr(scheduler, "last_epoch", 0)
+        for group in self._replica.weights.buffers:
+            self._state.update({f"the buffer {name}": value for name, value in group.counters().items()})
         if changed := [name for name, value in self._state.items() if before.get(name, value) != value]:
             self._object(f"the script changes {changed[0]} from step to step, and members' steps differ in rounds")
+
+    def _check_rates(self) -> None:
+        if objection := compare_rates(self._replica.script, self._replica.warnings):
+            self._replica.warnings.once("assigned", f"{objection}, so rounds end and one member's rate holds. "
+                                        "Give it a metric that is the same on all members")
+            self._object(objection)
 
     # ---------- gradients ----------
 
@@ -120,6 +129,8 @@ class Fitness:
         self._steps += 1
         if self._window and (self._is_measured or self._steps <= BEFORE_ROUNDS.steps):
             self._check_state()
+        if self._window and self._own.is_local:
+            self._check_rates()
         if self._window and self._is_measured and self._own.count:
             self._end_step(self._window)
         elif self._pause and self._own.is_local:
