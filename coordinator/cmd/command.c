@@ -38,6 +38,7 @@ static enum command_request read_options(struct args *args, char *const *words,
 {
     const struct command *command = args->job ? args->job : args->command;
     bool help = false, standalone = false;
+    size_t hosts_count = 0, hostfile_count = 0;
     struct option shared[] = {
         {"--help", .given = &help, .is_final = true},
         {"-h", .given = &help, .is_final = true},
@@ -49,8 +50,8 @@ static enum command_request read_options(struct args *args, char *const *words,
         {"--nodes", .number = &args->nodes, .min = 1, .max = COORD_NODES_MAX,
          .given = &args->has_nodes},
         {"--standalone", .number = &args->standalone, .max = STANDALONE_MAX, .given = &standalone},
-        {"--hosts", .text = &args->hosts},
-        {"--hostfile", .text = &args->hostfile},
+        {"--hosts", .text = &args->hosts, .count = &hosts_count, .max = 1},
+        {"--hostfile", .text = &args->hostfile, .count = &hostfile_count, .max = 1},
         {"--remote-node", .text = &args->remote_node},
         {"--threads", .number = &args->threads, .min = 1, .max = ARGS_THREADS_MAX},
         {"--token-file", .text = &args->token_file},

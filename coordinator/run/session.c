@@ -323,6 +323,21 @@ int session_open(struct session *session, const struct args *args)
     return 0;
 }
 
+static void mention_unused_nodes(struct session *session)
+{
+    const struct args *args = session->args;
+    const uint32_t nodes = session->setup.config.cluster.nodes;
+    char note[ACTION_TEXT_MAX];
+
+    if (args->where != WHERE_STANDALONE || args->standalone > 0 || nodes <= 1)
+        return;
+    text_format(note, sizeof note,
+                "cluster.nodes is %u, but this run uses only this machine; for others, use "
+                "--pool, --hosts or --listen",
+                nodes);
+    progress_say(&session->progress, note);
+}
+
 int session_monitor(struct session *session)
 {
     const struct setup *setup = &session->setup;
@@ -342,6 +357,7 @@ int session_monitor(struct session *session)
     /* The log has the times of steps, but not those of evaluations. */
     model->seconds = fmax(model->seconds, (double)session->figures.taken_ns / 1e9);
     status_board_unlock(monitor_board(session->monitor));
+    mention_unused_nodes(session);
     if (session->dir.warning[0])
         session_event(session, EVENT_WARNING_TEXT, "%s", session->dir.warning);
     if (session->checkpoint_obstacle)

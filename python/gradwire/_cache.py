@@ -6,8 +6,21 @@ import tempfile
 from pathlib import Path
 
 
+def in_home(relative: str) -> Path | None:
+    """Returns None for a user without a home directory, unless an earlier release has made the path below ./~."""
+    path = Path(os.path.expanduser("~"), relative)
+    return path if path.parts[0] != "~" or os.path.isdir(path) else None
+
+
+def _lasting_directory() -> Path | None:
+    if chosen := os.environ.get("GRADWIRE_CACHE"):
+        return None if chosen == "off" else Path(chosen)
+    caches = os.environ.get("XDG_CACHE_HOME")
+    return Path(caches, "gradwire") if caches else in_home(".cache/gradwire")
+
+
 def is_cache_off() -> bool:
-    return os.environ.get("GRADWIRE_CACHE") == "off"
+    return _lasting_directory() is None
 
 
 @functools.cache
@@ -17,9 +30,7 @@ def _scratch() -> tempfile.TemporaryDirectory[str]:
 
 
 def cache_directory() -> Path:
-    home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-    chosen = _scratch().name if is_cache_off() else os.environ.get("GRADWIRE_CACHE")
-    return Path(chosen or Path(home, "gradwire")).absolute()
+    return (_lasting_directory() or Path(_scratch().name)).absolute()
 
 
 def cache_path(digest: str) -> Path:

@@ -18,6 +18,13 @@ from ._terminal import log
 _TORCHRUN, _ACCELERATE = "TORCHELASTIC_RUN_ID", "ACCELERATE_DYNAMO_BACKEND"  # Each always sets its variable.
 _SRUN = "Slurm's srun"
 _SHELL_OPTIONS_WITH_VALUE = ("--rcfile", "--init-file", "-o", "-O")
+_RANK_AND_SIZE = (  # as in coordinator/launch/launcher.c
+    ("RANK", "WORLD_SIZE"),
+    ("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE"),
+    ("PMI_RANK", "PMI_SIZE"),
+    ("SLURM_PROCID", "SLURM_STEP_NUM_TASKS"),
+    ("JOB_COMPLETION_INDEX", "WORLD_SIZE"),
+)
 
 
 def _read_process(pid: int, name: str) -> str:
@@ -83,6 +90,12 @@ def launcher_name() -> str:
         return "MPICH's mpirun"
     is_pod = _are_set("JOB_COMPLETION_INDEX") and not _are_set("SLURM_STEP_NUM_TASKS")
     return "an indexed Job of Kubernetes" if is_pod else _SRUN
+
+
+def is_second_rank() -> bool:
+    """Unlike rank 0, which may be a batch script or a shell, it exists only where a command runs several times."""
+    ranks = [os.environ[rank] for rank, size in _RANK_AND_SIZE if _are_set(rank, size)]
+    return ranks[:1] == ["1"]
 
 
 def find_launcher(scratch: Path) -> dict[str, Any] | None:

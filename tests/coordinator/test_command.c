@@ -138,6 +138,8 @@ static const char *const mistakes[][2] = {
     {"train r --hosts a --standalone 1", "add the host localhost"},
     {"serve --hostfile f --token-file k", "--hostfile makes a new key"},
     {"serve --hostfile f --hosts a", "cannot be used together"},
+    {"serve --hosts a --hosts b", "--hosts: too many; the maximum is 1"},
+    {"serve --hostfile f --hostfile g", "--hostfile: too many; the maximum is 1"},
     {"serve --remote-node n", "needs --hosts"},
     {"launch matmul a -o c", "launch needs A.npy and B.npy"},
     {"launch nearest a --hosts b", "--hosts: not an option of launch nearest"},

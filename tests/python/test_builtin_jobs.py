@@ -16,10 +16,10 @@ from pathlib import Path
 from unittest import mock
 
 import numpy as np
-from builtin_case import MATMUL, NEAREST, BuiltinCase
+from builtin_case import CONFIG, MATMUL, NEAREST, BuiltinCase
 from gradwire import Cluster, InputError, cli
 from gradwire._builtin_job._kind import BuiltinKind
-from gradwire._hosting.host import _roster
+from gradwire._hosting.host import _pool, _roster
 from gradwire._hosting.host._host import Host
 from gradwire._hosting.host._options import HostOptions
 from gradwire._hosting.joiner import _stay
@@ -28,7 +28,7 @@ from gradwire._hosting.local._processes import try_lock
 from gradwire._hosting.net._dialling import NotReached
 from gradwire._hosting.net._ticket import Address, Ticket
 from gradwire._native import program
-from gradwire.cli import _pool_job
+from gradwire.cli import _coordinator, _pool_job
 from gradwire.rdt import Unreachable
 from join_case import LIMIT_S, LISTEN, LOOPBACK, wait_until
 
@@ -109,8 +109,41 @@ class LocalTest(PoolCase):
         ):
             self.assertRaisesRegex(InputError, message, _pool_job.main, "gradwire", f"matmul a b {options}".split())
 
+    def test_one_rank_warns_of_duplicate_jobs(self):
+        def printed_by(rank, *words):
+            variables = {"SLURM_PROCID": str(rank), "SLURM_STEP_NUM_TASKS": "3"}
+            with mock.patch.dict(os.environ, variables), contextlib.redirect_stderr(io.StringIO()) as printed:
+                cli.main(words)
+            return printed.getvalue()
+
+        self.enterContext(mock.patch.object(_coordinator, "become_coordinator"))
+        for job in ("train", "matmul", "nearest", "serve"):
+            self.assertEqual(sum(f"`gradwire launch {job}`" in printed_by(rank, job) for rank in range(3)), 1)
+        self.assertIn("srun", json.loads(printed_by(1, "serve", "--json"))["note"])
+        self.assertEqual(printed_by(1, "launch", "serve"), "")
+
+    def test_a_training_says_that_it_ignores_the_configured_nodes(self):
+        self.write({"three.json": json.dumps({**CONFIG, "cluster": {"nodes": 3}})})
+        self.start("host", "train", "three.json").expect(0, "cluster.nodes is 3, but this run uses only this machine")
+
+    def test_a_pool_needs_a_home_directory(self):
+        homeless = "import os, pwd; os.environ.pop('HOME', None); pwd.getpwuid = {}.__getitem__"
+        environment = self.site("homeless", {"sitecustomize.py": homeless})
+        self.start("host", *MATMUL, *POOL, environment=environment).expect(2, "set HOME or XDG_STATE_HOME")
+        self.assertFalse((self.home / "~").exists())
+        self.enterContext(contextlib.chdir(self.home))
+        with mock.patch.dict(os.environ, clear=True), mock.patch("pwd.getpwuid", side_effect=KeyError):
+            self.assertEqual(_pool.ports_of_pools(), set())
+            released = Path("~/.local/state/gradwire")
+            released.mkdir(parents=True)
+            self.assertEqual(_pool.state_directory(), released)
+
 
 class QueueTest(PoolCase):
+    def test_a_job_reads_standard_input(self):
+        config = json.dumps(CONFIG).replace("train.npz", str(self.home / "train.npz"))
+        self.start("host", "train", "/dev/stdin", *POOL, answer=config).expect(0, "epoch 2/2")
+
     def test_jobs_take_turns_on_a_machine_that_stays(self):
         service = self.start("host", "serve", *POOL, "--nodes", 2, *PATIENT)
         joiner = self.stay(service.ticket())
@@ -128,6 +161,7 @@ class QueueTest(PoolCase):
         service.process.terminate()
         service.expect(0)
         product.expect(0, "2/2 nodes joined")
+        self.assertIn("`join --stay`", product.log())
         self.check_product()
         self.assertEqual(list(self.home.glob("best.npz*")), [])
         self.assertEqual(list(self.home.glob(".local/**/queue/[0-9]*")), [])

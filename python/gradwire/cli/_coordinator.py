@@ -2,6 +2,7 @@
 """The commands that `gradwire` passes to gradwire-coordinator, which alone defines and checks their options."""
 
 import argparse
+import json
 import os
 import re
 import subprocess
@@ -11,7 +12,9 @@ from pathlib import Path
 from typing import NoReturn
 
 from .._entry_points import coordinator
+from .._launcher import is_second_rank, launcher_name
 from .._native import program
+from .._terminal import log, write
 
 JOBS = ("train", "resume", "matmul", "nearest", "serve")
 # Without any of these, a job computes in the coordinator's process.
@@ -91,6 +94,22 @@ def _asks_for_help(words: Sequence[str]) -> bool:
 def uses_pool(words: Sequence[str]) -> bool:
     has_option = any(word.partition("=")[0] in ("--pool", "--address", "--new-ticket") for word in words)
     return words[0] in JOBS and has_option and not _asks_for_help(words)
+
+
+def warn_of_duplicate_jobs(words: Sequence[str]) -> None:
+    """It is no error, because a script may give each rank different arguments."""
+    is_for_library = "--client-fd" in words
+    if words[0] not in JOBS or is_for_library or _asks_for_help(words) or not is_second_rank():
+        return
+    job = "train" if words[0] == "resume" else words[0]
+    warning = (
+        f"warning: under {launcher_name()}, each rank runs a separate job; "
+        f"for one job on all ranks, use `gradwire launch {job}`"
+    )
+    if "--json" in words:
+        write(json.dumps({"note": warning}) + "\n")
+    else:
+        log(warning)
 
 
 def pass_on(words: Sequence[str]) -> int:

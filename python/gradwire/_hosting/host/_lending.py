@@ -62,6 +62,7 @@ class Lending:
             [name, verb, *network, "--port-fd", str(port_fd), "--ready-fd", str(ready_fd), *arguments],
             signal.SIGKILL,  # Without this process it reaches no machine. The same command then continues its job.
             executable=program("coordinator"),
+            stdin=None,  # It is inherited, because an argument may be /dev/stdin.
             pass_fds=[*descriptors, port_fd, ready_fd],
         )
 

@@ -124,6 +124,8 @@ class Listener:
         if own and (advice := forwarding_advice(own[0], has_address=bool(self._options.addresses))):
             log(advice)
         addresses = " or ".join(map(str, self.ticket.addresses))
+        if self._pool:
+            log("to keep a machine for the pool's later jobs, use `join --stay` in the command below")
         log(f"to add a machine, run this on it. It must reach {addresses} by UDP or TCP. Keep the ticket secret.")
         shown = self.ticket._replace(run=ANY_RUN) if self._pool else self.ticket
         stream = sys.stderr if self._options.reserves_stdout else sys.stdout

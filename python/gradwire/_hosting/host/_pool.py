@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from ..._cache import in_home
 from ...errors import InputError
 from ..local._processes import write_private
 from ..net._ticket import ANY_RUN, Ticket
@@ -27,7 +28,11 @@ _turns: dict[str, Turn] = {}  # This process has these now.
 def state_directory() -> Path:
     """It is outside the cache, which users delete or turn off."""
     state = os.environ.get("XDG_STATE_HOME", "")
-    return Path(state if os.path.isabs(state) else os.path.expanduser("~/.local/state"), "gradwire")
+    directory = Path(state, "gradwire") if os.path.isabs(state) else in_home(".local/state/gradwire")
+    if directory is None:
+        raise InputError("this user has no home directory for pools and keys; set HOME or XDG_STATE_HOME to an "
+                         "absolute path")
+    return directory
 
 
 def _pools_directory() -> Path:
@@ -49,8 +54,12 @@ def _read(path: Path) -> dict[str, Any]:
 
 
 def ports_of_pools() -> set[int]:
+    try:
+        directory = _pools_directory()
+    except InputError:  # A run outside a pool needs no home directory.
+        return set()
     ports = set()
-    for path in _pools_directory().glob("*/pool.json"):
+    for path in directory.glob("*/pool.json"):
         with contextlib.suppress(OSError, InputError, KeyError):  # Only a command that uses the pool reports that.
             ports.add(_read(path)["port"])
     return ports

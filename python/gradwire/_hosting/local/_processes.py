@@ -104,7 +104,8 @@ class Processes:
             self._keeper.stdin.write(f"{process.pid} {number:d}\n".encode())
 
     def start(self, command: Sequence[str | Path], if_orphaned: int, **options: Any) -> Process:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, **options)
+        options.setdefault("stdin", subprocess.DEVNULL)
+        process = subprocess.Popen(command, start_new_session=True, **options)
         return self.adopt(process, if_orphaned)
 
     def adopt(self, process: Process, if_orphaned: int) -> Process:
