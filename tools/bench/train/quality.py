@@ -15,7 +15,11 @@ exchanges:
   rounds:STEPS:late      with one bucket, whose total arrives a whole round late
   rounds:STEPS:mean      with the plain mean instead of the merge rule
   rounds:STEPS:narrow    with strips of 16 rows instead of 64, as when the merge rule is short of time
-  local                  real members in that mode on emulated Wi-Fi, which needs root
+  auto, local            real members of unequal speeds in that mode on a slow link, which needs root. They are
+                         compared with plain loops of three seeds, by the metric that the task's users would choose
+
+An optimizer such as adam has a warm-up and a linear decay. As adam-cold it has the full rate from the first step, and a
+tenth of it in the last fifth of the run.
 """
 
 import argparse
@@ -33,44 +37,71 @@ import records  # noqa: E402
 import tables  # noqa: E402
 import torch  # noqa: E402
 from launch import RunFailed  # noqa: E402
-from quality_runs import STUDY, Run, expand  # noqa: E402
+from quality_runs import DEFAULTS_STUDY, RECIPES, STUDY, Run, expand  # noqa: E402
 from quality_training import CODEC_LIBRARY, simulate  # noqa: E402
 
 
-def load(path: Path) -> dict[Run, float]:
-    found = records.load(path, *Run._fields, "loss") if path.exists() else []
-    return {Run(*(record[key] for key in Run._fields)): record["loss"] for record in found}
+def load(path: Path) -> dict[Run, records.Record]:
+    found = records.load(path, *Run._fields) if path.exists() else []
+    return {Run(*(record[key] for key in Run._fields)): record for record in found}
+
+
+def measure(run: Run) -> records.Record:
+    if run.is_simulated():
+        return {"loss": simulate(run)}
+    return quality_members.train_plainly(run) if run.exchange == "plain" else quality_members.train_together(run)
+
+
+def comparison_with_plain(run: Run, results: dict[Run, records.Record]) -> tables.Row:
+    """The shortfall is how much worse the score is than that of the worst plain loop."""
+    result, metric = results[run], RECIPES[run.task].metric
+    plain = [results[each]["score"] for each in run.baselines()]
+    shortfall = result["score"] / max(plain) - 1 if metric == "loss" else 1 - result["score"] / min(plain)
+    return {
+        "Job": f"{run.task}/{run.optimizer}",
+        "Mode": run.exchange,
+        "Metric": metric,
+        "Plain": f"{min(plain):.4g} to {max(plain):.4g}",
+        "Group": f"{result['score']:.4g}",
+        "Shortfall": "none" if shortfall <= 0 else f"{100 * shortfall:.1f} %",
+        "Steps in rounds": result.get("local_steps", 0),
+        "Finding": result.get("cause", ""),
+    }
 
 
 def comparison(seeds: list[Run], losses: dict[Run, float]) -> tables.Row:
     loss = statistics.mean(losses[run] for run in seeds)
-    exact = statistics.mean(losses[run.baseline()] for run in seeds)
-    by_seed = [100 * (losses[run] / losses[run.baseline()] - 1) for run in seeds]
+    exact = statistics.mean(losses[run.baselines()[0]] for run in seeds)
+    by_seed = [100 * (losses[run] / losses[run.baselines()[0]] - 1) for run in seeds]
     difference = f"{100 * (loss / exact - 1):+.1f} % ({min(by_seed):+.1f} to {max(by_seed):+.1f})"
     settings = {name.capitalize(): value for name, value in seeds[0]._asdict().items() if name != "seed"}
     return settings | {"Seeds": len(seeds), "Exact": f"{exact:.4g}", "Loss": f"{loss:.4g}", "Difference": difference}
 
 
-def show(runs: list[Run], losses: dict[Run, float]) -> None:
+def show(runs: list[Run], results: dict[Run, records.Record]) -> None:
     cases = collections.defaultdict(list)
-    for run in sorted(set(runs)):
+    for run in sorted(filter(Run.is_simulated, set(runs))):
         cases[run._replace(seed=0)].append(run)
-    rows = [comparison(seeds, losses) for seeds in cases.values()]
-    tables.show("Held-out loss: the mean and the range of the seeds", rows)
+    losses = {run: result["loss"] for run, result in results.items() if run.is_simulated()}
+    if rows := [comparison(seeds, losses) for seeds in cases.values()]:
+        tables.show("Held-out loss: the mean and the range of the seeds", rows)
+    if rows := [comparison_with_plain(run, results) for run in runs if not run.is_simulated()]:
+        tables.show("Real members against the range of plain loops", rows)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("results", type=Path, help="a file of JSON lines")
     parser.add_argument("grids", nargs="*", default=STUDY, metavar="GRID", help="default: the published study")
+    parser.add_argument("--defaults", action="store_true", help="run the published study of mode auto instead")
     options = parser.parse_args()
     try:
-        runs = [run for grid in options.grids for run in expand(grid)]
+        runs = [run for grid in (DEFAULTS_STUDY if options.defaults else options.grids) for run in expand(grid)]
     except ValueError as error:
         parser.error(str(error))
-    losses = load(options.results)
-    with_baselines = dict.fromkeys(one for run in runs for one in (run.baseline(), run))
-    missing = [run for run in with_baselines if run not in losses]
+    results = load(options.results)
+    with_baselines = dict.fromkeys(one for run in runs for one in (*run.baselines(), run))
+    missing = [run for run in with_baselines if run not in results]
     has_data = "DATA" in os.environ and Path(os.environ["DATA"], "banking77.csv").exists()
     if not has_data and any(run.task.startswith("lora") for run in missing):
         parser.error("the LoRA tasks need banking77.csv; set DATA to its directory")
@@ -80,13 +111,13 @@ def main() -> int:
     torch.set_flush_denormal(True)
     for run in missing:
         try:
-            result = quality_members.measure(run) if run.exchange == "local" else {"loss": simulate(run)}
+            result = measure(run)
         except RunFailed as error:
             sys.exit(f"{run} failed: {error}")
         records.append(options.results, run._asdict() | result)
-        losses[run] = result["loss"]
+        results[run] = result
         print(run, result, flush=True)
-    show(runs, losses)
+    show(runs, results)
     return 0
 
 

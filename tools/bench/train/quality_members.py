@@ -1,39 +1,88 @@
 # SPDX-License-Identifier: MIT
-"""Checks the simulation of quality_training.py against real members of Elastic, which needs root."""
+"""Trains a task as a user's script would: in a plain loop, or with real members of Elastic, which needs root."""
 
+import contextlib
+import json
 import time
+from pathlib import Path
 
 import exchange_group
 import records
 import torch
-from gradwire.torch import Elastic
-from quality_runs import Run
+from gradwire.torch import Elastic, Stopped
+from quality_runs import RECIPES, Run
+from quality_tasks import Task
 from quality_training import Learner, make_task
+from torch import Tensor
 
 TIMEOUT_S = 600
-COORDINATOR_OPTIONS = ("--use-all-nodes", "--dead-ms", "60000")  # The members may share busy cores.
-PAUSE_S = 0.025  # in each step, so that the shortest round lasts only a few steps
+COORDINATOR_OPTIONS = ("--dead-ms", "60000")  # The members may share busy cores.
+SPEEDS = (1, 0.5, 1, 0.25)  # of the members, in turn
+BATCH_S = 0.04  # The fastest member pauses so long for a whole batch, which stands for a larger model.
+FLOAT_TRANSFER_S = 0.06  # The link takes so long for an exact gradient, so rounds are the fastest plan.
 
 
-def measure(run: Run) -> records.Record:
-    """Trains in mode local. The coordinator chooses the length of the rounds, so the result includes it."""
-    task = make_task(run)
+def prepare(run: Run) -> tuple[Task, Learner, Tensor]:
+    """The seed chooses the first weights and the order of the samples, but not the data."""
+    task = make_task(run._replace(seed=0))
+    if run.seed != 0:
+        task.model = make_task(run).model
+    learner = Learner(task.model, run)
+    return task, learner, torch.randperm(run.steps * learner.recipe.batch)
+
+
+@torch.no_grad()
+def score(task: Task, run: Run) -> float:
+    torch.manual_seed(0)
+    metric = task.accuracy if RECIPES[run.task].metric == "accuracy" else task.held_out
+    assert metric
+    return metric(task.model.eval())
+
+
+def train_plainly(run: Run) -> records.Record:
+    task, learner, order = prepare(run)
+    for indices in order.split(learner.recipe.batch):
+        task.model.zero_grad()
+        task.loss(task.model, indices).backward()
+        learner.step()
+    return {"score": score(task, run)}
+
+
+def last_fitness(log: Path) -> records.Record:
+    """The coordinator may still be writing the last line."""
+    *lines, _ = log.read_text().split("\n")
+    return json.loads(lines[-1])["input"]["job"].get("fitness", {})
+
+
+def train_together(run: Run) -> records.Record:
+    """The result also has the steps that were taken in rounds, and the members' verdict on those."""
+    task, learner, order = prepare(run)
+    recipe = learner.recipe
+    micro_batch = recipe.batch // run.members if recipe.has_micro_batches else None
 
     def member(rank: int, report: exchange_group.Report) -> None:
-        learner = Learner(task.model, run)
-        batch, clip = learner.recipe.batch, 1 if learner.recipe.clips else None
-        samples, round_starts = range(run.steps * batch), set()
-        with Elastic(
-            task.model, learner.optimizers, scheduler=learner.schedulers, clip=clip, mode="local", checkpoint=False
-        ) as group:
-            for indices in group.batches(samples, batch=batch, micro_batch=batch // run.members, shuffle=False):
-                time.sleep(PAUSE_S)
-                round_starts.add(group.steps)
-                task.loss(task.model, indices).backward()
-                group.step()
+        clip, steps, local_steps = 1 if recipe.clips else None, 0, 0
+        elastic = Elastic(
+            task.model, learner.optimizers, scheduler=learner.schedulers, clip=clip, mode=run.exchange, checkpoint=False
+        )
+        with elastic as group:
+            for indices in group.batches(order, batch=recipe.batch, micro_batch=micro_batch, shuffle=False):
+                time.sleep(BATCH_S * len(indices) / recipe.batch / SPEEDS[rank % len(SPEEDS)])
+                loss = task.loss(task.model, indices)
+                loss.backward()
+                group.step(loss, count=task.count(indices))
+                local_steps += group.steps - steps if group.mode == "local" and group.members > 1 else 0
+                steps = group.steps
         if rank == 0:
-            with torch.no_grad():
-                report({"loss": task.held_out_loss(task.model), "round_steps": round(run.steps / len(round_starts), 1)})
+            report({"score": score(task, run), "local_steps": local_steps} | last_fitness(Path("run/decisions.jsonl")))
 
-    machines = exchange_group.Group(run.members, "wifi", TIMEOUT_S, COORDINATOR_OPTIONS, batches_packets=True)
-    return exchange_group.run(machines, member, keeps_logs=False)
+    def member_or_spare(rank: int, report: exchange_group.Report) -> None:
+        with contextlib.suppress(Stopped):  # The run has ended while this member stood by.
+            member(rank, report)
+
+    kilobits = 32 * sum(tensor.numel() for tensor in learner.parameters) / 1000
+    link = f"rate={round(kilobits / FLOAT_TRANSFER_S)}kbit,delay=5ms"
+    # This keeps the planner from avoiding the question by training on one member.
+    uses_all = ["--use-all-nodes"] if micro_batch else []
+    machines = exchange_group.Group(run.members, link, TIMEOUT_S, [*COORDINATOR_OPTIONS, *uses_all], True)
+    return exchange_group.run(machines, member_or_spare, keeps_logs=False)

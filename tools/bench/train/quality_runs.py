@@ -5,9 +5,13 @@ import itertools
 import re
 from typing import NamedTuple
 
-from quality_tasks import RECIPES
+import quality_checks
+import quality_jobs
+import quality_tasks
 
-EXCHANGE = re.compile(r"f32|rot[468]|local|rounds:[1-9]\d*(:int4|:late|:mean|:narrow)*")
+RECIPES = quality_tasks.RECIPES | quality_jobs.RECIPES | quality_checks.RECIPES
+COLD = "-cold"  # after the name of an optimizer: no warm-up, and one drop of the rate instead of a linear decay
+EXCHANGE = re.compile(r"f32|rot[468]|plain|auto|local|rounds:[1-9]\d*(:int4|:late|:mean|:narrow)*")
 
 STUDY = [
     # Gradients.
@@ -46,9 +50,13 @@ STUDY = [
     "autoencoder/muon 1000 rot8 4 0,1,2",
     "lstm/adam,autoencoder/adam 256 rounds:8:int4 2,4,8 0,1,2",
     "lstm/sgd,autoencoder/sgd 256 rounds:8:int4 4 0,1,2",
-    # Real members.
-    "gpt/adam,mlp/adam,regression/adam 600 local 4 0",
 ]
+
+PLAIN_SEEDS = (0, 1, 2)
+JOBS = """gpt/adam words/adam lstm/adam mlp/adam cnn/sgd autoencoder/adam recommender/adam regression/sgd unscaled/adam
+    fit/adam high-rate/sgd detector/adam long-tail/adam towers/adam vae/adam diffusion/adam batch-norm/adam
+    dynamics/adam clicks/adam transfer/adam forecast/adam tags/adam policy/adam masks/sgd demand/adam"""
+DEFAULTS_STUDY = [grid for job in JOBS.split() for grid in (f"{job}{COLD} 256 auto 4 0", f"{job} 256 auto 2 0")]
 
 
 class Run(NamedTuple):
@@ -59,15 +67,20 @@ class Run(NamedTuple):
     members: int
     seed: int
 
-    def baseline(self) -> "Run":
-        return self._replace(exchange="f32", members=1)
+    def is_simulated(self) -> bool:
+        return self.exchange not in ("plain", "auto", "local")
+
+    def baselines(self) -> list["Run"]:
+        if self.is_simulated():
+            return [self._replace(exchange="f32", members=1)]
+        return [self._replace(exchange="plain", members=1, seed=seed) for seed in PLAIN_SEEDS]
 
 
 def check(run: Run) -> None:
     if run.task not in RECIPES:
         raise ValueError(f"unknown task {run.task!r}; choose from {', '.join(RECIPES)}")
     recipe = RECIPES[run.task]
-    if run.optimizer not in recipe.rates:
+    if run.optimizer.removesuffix(COLD) not in recipe.rates:
         raise ValueError(f"{run.task} has no optimizer {run.optimizer!r}; choose from {', '.join(recipe.rates)}")
     if not EXCHANGE.fullmatch(run.exchange):
         raise ValueError(f"unknown exchange {run.exchange!r}; --help lists the exchanges")

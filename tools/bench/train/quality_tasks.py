@@ -22,12 +22,16 @@ USERS, ITEMS, TRUE_RANK, MODEL_RANK = 2000, 1000, 6, 16
 FEATURES = 16
 WORDS, WORD_CONTEXT = 1024, 16
 
+Part = slice | Tensor  # of the training samples
+
 
 @dataclasses.dataclass
 class Task:
     model: nn.Module
-    loss: Callable[[nn.Module, slice | Tensor], Tensor]  # the mean over these training samples
-    held_out_loss: Callable[[nn.Module], float]
+    loss: Callable[[nn.Module, Part], Tensor]  # the mean over these training samples
+    held_out: Callable[[nn.Module], float]  # the loss, or the recipe's metric if that is not the accuracy
+    accuracy: Callable[[nn.Module], float] | None = None
+    count: Callable[[Part], float | None] = lambda _: None  # what the loss is a mean over, if not the samples
 
 
 @dataclasses.dataclass(frozen=True)
@@ -38,11 +42,16 @@ class Recipe:
     clips: bool = False
     second_moment_decay: float = 0.999
     steps_max: int = 4000  # Only the LoRA tasks repeat samples.
+    metric: str = "loss"  # by which its users judge it; of any other, more is better
+    has_micro_batches: bool = True
 
 
 def classification(task: merge_rules_tasks.Task) -> Task:
     return Task(
-        task.model, lambda model, part: task.train[part].loss(model), lambda model: task.held_out.loss(model).item()
+        task.model,
+        lambda model, part: task.train[part].loss(model),
+        lambda model: task.held_out.loss(model).item(),
+        lambda model: (model(task.held_out.inputs).argmax(-1) == task.held_out.targets).float().mean().item(),
     )
 
 
@@ -191,8 +200,8 @@ def autoencoder(count: int) -> Task:
 RECIPES = {
     "gpt": Recipe(gpt, 16, {"adam": 4e-3, "sgd": 0.2, "muon": 0.01}, clips=True, second_moment_decay=0.95),
     "words": Recipe(words, 16, {"adam": 4e-3}, clips=True, second_moment_decay=0.95),
-    "cnn": Recipe(cnn, 32, {"adam": 4e-3, "sgd": 0.02}, steps_max=1500),
-    "mlp": Recipe(mlp, 32, {"adam": 3e-3, "sgd": 0.03}, steps_max=1500),
+    "cnn": Recipe(cnn, 32, {"adam": 4e-3, "sgd": 0.02}, steps_max=1500, metric="accuracy"),
+    "mlp": Recipe(mlp, 32, {"adam": 3e-3, "sgd": 0.03}, steps_max=1500, metric="accuracy"),
     "recommender": Recipe(recommender, 512, {"adam": 0.01}),
     "regression": Recipe(regression, 128, {"adam": 3e-3, "sgd": 0.03, "muon": 0.01}),
     "unscaled": Recipe(functools.partial(regression, is_scaled=False), 128, {"adam": 3e-3}),

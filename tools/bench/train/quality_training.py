@@ -14,13 +14,14 @@ import records
 import torch
 from merge_rules_math import CODEC_BLOCK, orthogonalise
 from merge_rules_rounds import Rounds
-from quality_runs import Run
-from quality_tasks import RECIPES, Task
+from quality_runs import COLD, RECIPES, Run
+from quality_tasks import Task
 from torch import Tensor, nn
 
 BUILD = Path(os.environ.get("GRADWIRE_BUILD", records.ROOT / "build"))
 CODEC_LIBRARY = BUILD / "tools/bench/codec/libcodec-round-trip.so"
 WARM_UP_SHARE = 0.05
+FULL_RATE_SHARE = 0.8  # of a run without warm-up
 BUCKETS = 4
 NARROWEST_STRIP = 16
 MUON_MOMENTUM, MUON_ITERATIONS = 0.95, 5
@@ -45,14 +46,16 @@ class Muon(torch.optim.Optimizer):
 
 
 class Learner:
-    """One copy of the model with its optimizers, a warm-up and a linear decay."""
+    """One copy of the model with its optimizers and their schedule."""
 
     def __init__(self, model: nn.Module, run: Run) -> None:
         self.model, self.recipe = model, RECIPES[run.task]
         self.parameters: list[Tensor] = [tensor for tensor in model.parameters() if tensor.requires_grad]
-        self.optimizers = self._make_optimizers(run.optimizer)
+        self.optimizers = self._make_optimizers(run.optimizer.removesuffix(COLD))
 
         def rate_factor(step: int) -> float:
+            if run.optimizer.endswith(COLD):
+                return 1 if step < FULL_RATE_SHARE * run.steps else 0.1
             return min((step + 1) / (WARM_UP_SHARE * run.steps), 1 - step / run.steps)
 
         self.schedulers = [torch.optim.lr_scheduler.LambdaLR(each, rate_factor) for each in self.optimizers]
@@ -149,4 +152,4 @@ def simulate(run: Run) -> float:
     train = train_in_rounds if run.exchange.startswith("rounds") else train_in_steps
     train(task, run)
     with torch.no_grad():
-        return task.held_out_loss(task.model)
+        return task.held_out(task.model)

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: MIT
+"""Five tasks of quality.py that were written after the rules for rounds were final, and so did not shape them."""
+
+import merge_rules_tasks
+import torch
+from merge_rules_tasks import CLASSES, Samples
+from quality_jobs import SMALL_PIXELS, draw_images, image_perceptron, small_images
+from quality_tasks import HELD_OUT, Part, Recipe, Task, classification, least_squares, perceptron
+from torch import Tensor, nn
+from torch.nn import functional
+
+
+def forecast(count: int) -> Task:
+    """Predicts 12 values of a noisy sum of two waves from the 48 before them."""
+    model = perceptron([48, 96, 96, 12], nn.GELU)
+    size, frequency, phase = torch.rand(3, HELD_OUT + count, 2, 1)
+    series = (size * torch.sin((0.1 + frequency / 2) * torch.arange(60) + 2 * torch.pi * phase)).sum(1)
+    series += 0.1 * torch.randn_like(series)
+    return least_squares(model, Samples(series[:, :48], series[:, 48:]))
+
+
+def tags(count: int) -> Task:
+    """Each sample may have any of 20 tags. The rarest is on one in a hundred, and none has a weight."""
+    model, inputs = perceptron([32, 128, 64, 20], nn.ReLU), torch.randn(HELD_OUT + count, 32)
+    labels = (inputs @ functional.normalize(torch.randn(32, 20), dim=0) > torch.linspace(0.5, 2.3, 20)).float()
+    train = Samples(inputs, labels)[HELD_OUT:]
+
+    def loss(model: nn.Module, part: Part) -> Tensor:
+        return functional.binary_cross_entropy_with_logits(model(train.inputs[part]), train.targets[part])
+
+    def macro_f1(model: nn.Module) -> float:
+        predicted, true = model(inputs[:HELD_OUT]) > 0, labels[:HELD_OUT]
+        return (2 * (predicted * true).sum(0) / (predicted + true).sum(0)).mean().item()
+
+    return Task(model, loss, macro_f1)
+
+
+def policy(count: int) -> Task:
+    """Learns by REINFORCE, with a reward for naming an image's class."""
+    model, train = image_perceptron(CLASSES), draw_images(count)
+
+    def loss(model: nn.Module, part: Part) -> Tensor:
+        choices = torch.distributions.Categorical(logits=model(train.inputs[part]))
+        actions = choices.sample()
+        advantages = (actions == train.targets[part]).float() - 0.5
+        return -(advantages * choices.log_prob(actions) + 0.05 * choices.entropy()).mean()
+
+    task = classification(merge_rules_tasks.Task(model, train, small_images("t10k")))
+    task.loss = loss
+    return task
+
+
+def masks(count: int) -> Task:
+    """Marks the bright pixels of a noisy image, with a Dice loss."""
+    model, images = perceptron([SMALL_PIXELS, 64, SMALL_PIXELS], nn.ReLU), draw_images(HELD_OUT + count).inputs
+    samples = Samples(images - 0.3 + 0.3 * torch.randn_like(images), (images > 0.4).float())
+    held_out, train = samples[:HELD_OUT], samples[HELD_OUT:]
+
+    def dice(predicted: Tensor, true: Tensor) -> Tensor:
+        return 2 * (predicted * true).sum() / (predicted + true).sum()
+
+    return Task(
+        model,
+        lambda model, part: 1 - dice(model(train.inputs[part]).sigmoid(), train.targets[part]),
+        lambda model: dice(model(held_out.inputs) > 0, held_out.targets).item(),
+    )
+
+
+def demand(count: int) -> Task:
+    """A Poisson regression with dropout, for counts that have a long tail."""
+    model = nn.Sequential(nn.Linear(20, 128), nn.ReLU(), nn.Dropout(0.1), perceptron([128, 64, 1], nn.ReLU))
+    x = torch.randn(HELD_OUT + count, 20)
+    samples = Samples(x, torch.poisson((x @ torch.randn(20) / 6 + torch.tanh(x[:, 0] * x[:, 1])).exp()))
+    held_out, train = samples[:HELD_OUT], samples[HELD_OUT:]
+
+    def deviance(model: nn.Module, part: Samples) -> Tensor:
+        log_rate, counts = model(part.inputs)[:, 0], part.targets
+        return 2 * (torch.xlogy(counts, counts) - counts * log_rate - counts + log_rate.exp()).mean()
+
+    return Task(model, lambda model, part: deviance(model, train[part]), lambda model: deviance(model, held_out).item())
+
+
+RECIPES = {
+    "forecast": Recipe(forecast, 64, {"adam": 3e-3}),
+    "tags": Recipe(tags, 128, {"adam": 5e-3}, metric="macro F1"),
+    "policy": Recipe(policy, 128, {"adam": 2e-3}, clips=True, steps_max=450, metric="accuracy"),
+    "masks": Recipe(masks, 32, {"sgd": 0.5}, steps_max=1500, metric="Dice"),
+    "demand": Recipe(demand, 256, {"adam": 2e-3}),
+}
