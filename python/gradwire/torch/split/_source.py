@@ -40,7 +40,8 @@ class _Copy(NamedTuple):
 def _file_id(path: Path) -> list[int] | None:
     """Without the device, whose number differs among the machines that mount a file system."""
     try:
-        status = settled_status(Path(os.path.realpath(path)))  # stat alone fails on "a/new/..", which mkdir would create
+        # stat alone fails on "a/new/..", which mkdir would create.
+        status = settled_status(Path(os.path.realpath(path)))
     except OSError:
         return None
     return [status.st_ino, status.st_size, status.st_mtime_ns]
