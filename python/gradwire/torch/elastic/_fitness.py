@@ -75,8 +75,11 @@ class Fitness:
 
     def _check_rates(self) -> None:
         if objection := compare_rates(self._replica.script, self._replica.warnings):
-            self._replica.warnings.once("assigned", f"{objection}, so rounds end and one member's rate holds. "
-                                        "Give it a metric that is the same on all members")
+            self._replica.warnings.once(
+                "assigned",
+                f"{objection}, so rounds end and one member's rate holds. "
+                "Give it a metric that is the same on all members",
+            )
             self._object(objection)
 
     # ---------- gradients ----------
