@@ -342,11 +342,12 @@ int matmul_end(struct matmul *matmul, char why[MATMUL_WHY_MAX])
     stored_product_close(product, code != EXIT_DONE && !is_useless);
     text_format(why, MATMUL_WHY_MAX, "%s", matmul->failure.text);
     if (product->saved > 0) {
-        if (!is_disputed)
+        if (!is_disputed) {
             text_append(why, MATMUL_WHY_MAX,
                         "; run the same command to resume from %" PRIu64 " of %" PRIu64
                         " tiles in %s",
                         product->saved, product->tiles, matmul->dir.path);
+        }
         status->done = product->saved;
         status->progress = (double)product->saved / (double)product->tiles;
     } else if (code == EXIT_STOPPED) {

@@ -60,11 +60,12 @@ int session_setup(struct session *session, const char *path)
         code = setup_fail(setup, "train.strategy",
                           "federated cannot be combined with --pool; use --listen, and start each "
                           "node with gradwire-node --offer");
-    if (code == 0 && setup->is_federated && (args_own_nodes(args) || args->replay))
+    if (code == 0 && setup->is_federated && (args_own_nodes(args) || args->replay)) {
         code = setup_fail(setup, "train.strategy",
                           "federated cannot be combined with --standalone, --hosts or --replay; "
                           "use --listen, and start each "
                           "node with gradwire-node --offer");
+    }
     return code == 0 ? 0 : session_give_up(session, code, setup->why);
 }
 
