@@ -4,6 +4,7 @@
 from gradwire import *  # noqa: F403
 import resource
 import shutil
+import socket
 
 
 def coordinator_at(place, port, *words, out="a", **keys):

@@ -3,6 +3,7 @@
 """Training over real processes: the same weights, however they were computed."""
 from gradwire import *  # noqa: F403
 import shutil
+import socket
 
 
 def same_weights(place, outs):
