@@ -297,6 +297,8 @@ foreach(case damaged_products damaged_searches damaged_packed_tiles damaged_whil
   gradwire_script_test(NAME e2e_unfinished_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py ${case})
 endforeach()
+gradwire_script_test(NAME e2e_unfinished_disagreement TIMEOUT 180 LABELS e2e long
+  COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/unfinished_work.py disagreement)
 set(shares /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shares.py)
 gradwire_script_test(NAME e2e_shares_imitated TIMEOUT 180 LABELS e2e COMMAND ${shares})
 if(NOT GRADWIRE_SANITIZE)

@@ -6,9 +6,10 @@
  *   product  one element of each matrix product is far too low
  *   hang     the second tile never ends, so that a test can act in the middle of a search
  *   die      SIGKILL in the second tile, for the one node that can then remove the file "victim"
- * Two more are for a product of `matmul` with the inner dimension MARKED_INNER:
+ * Two more are for a product of `matmul` with the inner dimension MARKED_INNER.  With either, a
+ * square tile never ends, so the job outlasts both copies of a different one, in any order.
  *   late     it creates the file "waiting", and returns wrong tiles once the file "go" exists
- *   stall    the second tile never ends
+ *   stall    the other tiles are right
  */
 #include <blocks/search_tile.h>
 #include <nn/blas.h>
@@ -64,12 +65,12 @@ bool faulty_search_tile(struct scratch *scratch, const struct block *block,
     return true;
 }
 
-static void spoil_marked_product(float *first_row)
+static void spoil_marked_product(float *first_row, bool is_square)
 {
-    const bool is_second = ++started_tiles == 2;
-
-    while (is_second && has_fault("stall"))
-        pause();
+    if (is_square) {
+        for (;;)
+            pause();
+    }
     if (!has_fault("late"))
         return;
     close(open("waiting", O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
@@ -85,7 +86,7 @@ void faulty_nn_multiply(const struct nn_products *products)
 
     real_nn_multiply(products);
     if (products->first.k == MARKED_INNER && (has_fault("late") || has_fault("stall")))
-        spoil_marked_product(first_row);
+        spoil_marked_product(first_row, products->first.m == products->first.n);
     if (has_fault("product") && started_tiles > 0)
         first_row[products->first.n - 1] -= 1000;
 }

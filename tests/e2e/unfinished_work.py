@@ -146,7 +146,7 @@ def read_errors() -> None:
             assert job.complete() == tiles
 
 
-def check_disagreement() -> None:
+def disagreement() -> None:
     """A late node returns a wrong copy of a tile that a different node has repeated."""
     with Job("marked") as job:
         job.words += " --check"
@@ -155,7 +155,7 @@ def check_disagreement() -> None:
         os.truncate(job.journal, HEAD_LEN + (tiles - 2) * RECORD_LEN)
         run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
         address = wait_for(run, r"listening at (127.0.0.1:\d+)\D")[1]
-        node = BIN.parent / "bin-tests/faulty_node", "--join", address, "--threads", 1
+        node = BIN.parent / "bin-tests/faulty_node", "--join", address, "--threads", 2
         job.start(*node, env={**os.environ, "SEARCH_FAULT": "late"})
         wait_until((job.path / "waiting").exists, "the late node's first tile")
         job.start(*node, env={**os.environ, "SEARCH_FAULT": "stall"})
@@ -170,7 +170,6 @@ def check_disagreement() -> None:
 
 
 def mismatches() -> None:
-    check_disagreement()
     for kind in ("product", "top"):
         with Job(kind) as job:
             tiles = job.store_all_tiles()
@@ -190,4 +189,4 @@ def mismatches() -> None:
 
 if __name__ == "__main__":
     cases = (damaged_products, damaged_searches, damaged_packed_tiles, damaged_while_running, read_errors, mismatches)
-    main({case.__name__: case for case in cases})
+    main({case.__name__: case for case in (*cases, disagreement)})
