@@ -6,16 +6,16 @@
  *   product  one element of each matrix product is far too low
  *   hang     the second tile never ends, so that a test can act in the middle of a search
  *   die      SIGKILL in the second tile, for the one node that can then remove the file "victim"
- * Two more are for a product of `matmul` with the inner dimension MARKED_INNER.  With either, a
- * square tile never ends, so the job outlasts both copies of a different one, in any order.
- *   late     it creates the file "waiting", and returns wrong tiles once the file "go" exists
- *   stall    the other tiles are right
+ * One more is for a product of `matmul` with the inner dimension MARKED_INNER:
+ *   late     each tile creates the file "waiting-COLUMNS-PID", and ends when that is removed, with
+ *            an error that differs from node to node
  */
 #include <blocks/search_tile.h>
 #include <nn/blas.h>
 
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -65,18 +65,15 @@ bool faulty_search_tile(struct scratch *scratch, const struct block *block,
     return true;
 }
 
-static void spoil_marked_product(float *first_row, bool is_square)
+static void spoil_marked_product(float *first_row, size_t columns)
 {
-    if (is_square) {
-        for (;;)
-            pause();
-    }
-    if (!has_fault("late"))
-        return;
-    close(open("waiting", O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
-    while (access("go", F_OK) != 0)
+    char name[64];
+
+    snprintf(name, sizeof name, "waiting-%zu-%d", columns, getpid());
+    close(open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+    while (access(name, F_OK) == 0)
         usleep(POLL_US);
-    first_row[0] += 1000;
+    first_row[0] += (float)getpid();
 }
 
 /* The products before the first tile are the node's fingerprint. */
@@ -85,8 +82,8 @@ void faulty_nn_multiply(const struct nn_products *products)
     float *first_row = products->first.c;
 
     real_nn_multiply(products);
-    if (products->first.k == MARKED_INNER && (has_fault("late") || has_fault("stall")))
-        spoil_marked_product(first_row, products->first.m == products->first.n);
+    if (products->first.k == MARKED_INNER && has_fault("late"))
+        spoil_marked_product(first_row, products->first.n);
     if (has_fault("product") && started_tiles > 0)
         first_row[products->first.n - 1] -= 1000;
 }

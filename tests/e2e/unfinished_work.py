@@ -4,6 +4,7 @@
 import json
 import os
 import shutil
+import statistics
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -147,7 +148,7 @@ def read_errors() -> None:
 
 
 def disagreement() -> None:
-    """A late node returns a wrong copy of a tile that a different node has repeated."""
+    """Three late nodes have two tiles, so two of them compute the same one, however the tiles are assigned."""
     with Job("marked") as job:
         job.words += " --check"
         tiles = job.store_all_tiles()
@@ -155,12 +156,15 @@ def disagreement() -> None:
         os.truncate(job.journal, HEAD_LEN + (tiles - 2) * RECORD_LEN)
         run = job.coordinator(*f"{job.words} -o c.csv --listen 127.0.0.1:0".split())
         address = wait_for(run, r"listening at (127.0.0.1:\d+)\D")[1]
-        node = BIN.parent / "bin-tests/faulty_node", "--join", address, "--threads", 2
-        job.start(*node, env={**os.environ, "SEARCH_FAULT": "late"})
-        wait_until((job.path / "waiting").exists, "the late node's first tile")
-        job.start(*node, env={**os.environ, "SEARCH_FAULT": "stall"})
-        wait_until(lambda: job.recorded() == tiles - 1, "the repeated tile")
-        (job.path / "go").touch()
+        node = BIN.parent / "bin-tests/faulty_node", "--join", address, "--threads", 1
+        for _ in range(3):
+            job.start(*node, env={**os.environ, "SEARCH_FAULT": "late"})
+        wait_until(lambda: len(list(job.path.glob("waiting-*"))) == 3, "a tile on each node")
+        columns = statistics.mode(path.name.split("-")[1] for path in job.path.glob("waiting-*"))
+        first, second, *_ = job.path.glob(f"waiting-{columns}-*")
+        first.unlink()
+        wait_until(lambda: job.recorded() == tiles - 1, "the first copy")
+        second.unlink()
         one_line(finish(run, 1)[1], "differently; use --check")
 
         job.run(expect=3)
