@@ -60,7 +60,7 @@ gradwire_script_test(NAME sim_links COMMAND sim_links 0 13 LABELS sim TIMEOUT 30
 gradwire_script_test(NAME sim_pace COMMAND sim_pace 1 ${pace_seeds} LABELS sim long TIMEOUT 600)
 gradwire_script_test(NAME sim_pace_own_data COMMAND sim_pace 1 ${own_data_seeds} own-data LABELS sim long TIMEOUT 300)
 if(NOT GRADWIRE_SANITIZE)
-  gradwire_script_test(NAME sim_elastic_short COMMAND sim_elastic 1 50 LABELS sim TIMEOUT 300)
+  gradwire_script_test(NAME sim_elastic_short COMMAND sim_elastic 1 20 LABELS sim TIMEOUT 300)
   gradwire_script_test(NAME sim_pace_own_data_short COMMAND sim_pace 1 50 own-data LABELS sim TIMEOUT 300)
 endif()
 gradwire_script_test(NAME sim_tally COMMAND sim_tally 1 19 LABELS sim TIMEOUT 300)

@@ -9,7 +9,7 @@ add_executable(sim_matmul sim.c)
 target_link_libraries(sim_matmul PRIVATE matmul_world gradwire_options)
 set_target_properties(sim_matmul PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 
-gradwire_test(NAME test_search_tile SOURCES test_search_tile.c LIBS blocks m LABELS coordinator TIMEOUT 300)
+gradwire_test(NAME test_search_tile SOURCES test_search_tile.c LIBS blocks m LABELS coordinator heavy TIMEOUT 300)
 target_link_options(test_search_tile PRIVATE LINKER:--wrap=nn_multiply,--wrap=kernel_enter,--wrap=kernel_leave,--wrap=search_method_choose)
 gradwire_program_test(NAME test_search_tile_large PROGRAM test_search_tile ARGS large LABELS coordinator heavy TIMEOUT 300)
 gradwire_test(NAME test_screen SOURCES test_screen.c LIBS blocks m LABELS coordinator portability TIMEOUT 300)

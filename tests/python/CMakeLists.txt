@@ -77,7 +77,8 @@ endfunction()
 # together.py starts the tests that share an import in this order, so the longest come first.
 torch_test(torch FILE backend.py LABELS pytorch imports_torch)
 # It gives the hub's client the address of a mock, which that reads when it is imported.
-torch_test(finetune_host LABELS pytorch imports_torch)
+torch_test(finetune_host_short FILE test_finetune_host.py ARGS Preparing LABELS pytorch imports_torch)
+torch_test(finetune_host LABELS integration versions imports_torch)
 foreach(part home auto coordinator data device endings faulty guards guide lineage main_state merge
     fitness newcomer overlap pace state steps stored)
   torch_test(elastic_${part} LABELS pytorch imports_torch)
@@ -92,11 +93,13 @@ endforeach()
 torch_test(records_command_short FILE test_records_command.py ARGS Quick LABELS pytorch imports_torch)
 torch_test(conformance FILE conformance.py ARGS --short LABELS pytorch imports_torch)
 
-foreach(name split_group lm finetune defaults run_kind finetune_choice finetune_progress
-    finetune_sources)
+foreach(name finetune defaults run_kind finetune_progress finetune_sources)
   torch_test(${name} LABELS pytorch imports_transformers)
 endforeach()
-partly_in_gate(lm_families -k Quantized -k _that_ -k refused -k llama -k qwen3_5 -k gemma4)
+partly_in_gate(lm -k gradient_of_plain_peft -k never_rounds -k full_disk)
+partly_in_gate(lm_families -k refused -k llama)
+partly_in_gate(split_group -k after_kills -k newcomer_takes_layers)
+partly_in_gate(finetune_choice -k 8b_model -k run_resumes)
 partly_in_gate(trainer Group.test_three_members_lose_the_main_one)
 partly_in_gate(eval_answers Servers Fields)
 partly_in_gate(finetune_tuning Parts Basics)
@@ -105,7 +108,7 @@ foreach(name lm_experts lm_hybrids finetune_result eval generation shipping)
   partly_in_gate(${name} Quick)
 endforeach()
 
-gradwire_label("versions;imports_transformers" python_trainer)
+gradwire_label("versions;imports_transformers" python_trainer python_lm python_split_group python_finetune_choice)
 foreach(name elastic_memory lm_rows split split_files split_losses split_memory split_models)
   torch_test(${name} LABELS integration versions imports_transformers)
 endforeach()
@@ -116,7 +119,10 @@ endforeach()
 # These need the installed package, so ctest only lists them.
 torch_test(finetune_gpu LABELS installed finetune)
 torch_test(installed FILE installed.py LABELS installed versions imports_transformers)
-set_tests_properties(python_finetune_gpu python_installed PROPERTIES DISABLED ON)
+# The stages oldest and newest run more of the families than the gate does.
+torch_test(lm_families_versions FILE test_lm_families.py ARGS -k Quantized -k _that_ -k qwen3_5 -k gemma4
+  LABELS installed versions imports_transformers)
+set_tests_properties(python_finetune_gpu python_installed python_lm_families_versions PROPERTIES DISABLED ON)
 
 gradwire_script_test(NAME python_join_network LABELS python integration long e2e TIMEOUT 600
   COMMAND ${with_torch} tests/python/test_join_network.py)

@@ -59,7 +59,7 @@ gradwire_test(NAME test_rdt_cc_links SOURCES test_cc_links.c LIBS rdt_harness rd
   LABELS rdt slow TIMEOUT 120)
 
 # Large messages in both directions at once.
-gradwire_test(NAME test_rdt_duplex SOURCES test_duplex.c LIBS rdt_harness rdt_core LABELS rdt slow
+gradwire_test(NAME test_rdt_duplex SOURCES test_duplex.c LIBS rdt_harness rdt_core LABELS rdt slow long
   TIMEOUT 120)
 target_link_options(test_rdt_duplex PRIVATE LINKER:--wrap=cc_duplex_on_ack)
 gradwire_program_test(NAME test_rdt_duplex_compared PROGRAM test_rdt_duplex
