@@ -233,7 +233,8 @@ static int measure(struct init *init)
         if (is_given(init, "data.validation")) {
             fprintf(stderr,
                     "warning: data.validation is 0, but early stopping needs held-out samples; "
-                    "%g is used\n",
+                    "%g is used; to train on all samples, pass --set data.validation=0 "
+                    "--set 'train.stop={}' to train\n",
                     config->validation);
         }
     }

@@ -177,7 +177,8 @@ def guesses():
     assert '"categorical": ["level", "grade"]' in pathlib.Path("run.json").read_text()
     init("columns.keep=level", "columns.drop=row,y", "columns.categorical=y,row")
     assert "'y' is in data.columns.drop" in run("init", "t.csv", "--set", "data.columns.drop=y").stderr
-    assert "warning: data.validation is 0" in init("validation=0").stderr
+    warning = init("validation=0").stderr
+    assert "warning: data.validation is 0" in warning and "to train on all samples" in warning
     assert '"validation": 0.2' in pathlib.Path("run.json").read_text()
     assert "data.csv.sheet does not apply" in init("csv.sheet=2023").stderr
 
