@@ -9,6 +9,7 @@ import re
 import tempfile
 from pathlib import Path
 
+import manual
 import numpy as np
 from matrix_files import Files, assert_equal, integers
 from monitoring import command, status, watch
@@ -17,6 +18,14 @@ from unfinished_work import Job, imitate_share, mismatches
 from gradwire import ENDLESS, Place, finish, main, more_steps, one_line, stop_and_compare, wait_until
 
 MOUNT = {"/mnt/smb": "smb", "/mnt/nfs": "nfs"}.get(tempfile.gettempdir())
+
+
+def guide() -> None:
+    with Files() as place:
+        a, b = integers(30, 40), integers(40, 20).astype("f4")
+        place.save(a=a, b=b)
+        command(place, *manual.command("shares", changes={"/mnt/share": str(place.path)})[1:])
+        assert_equal(np.load(place.path / "c.npy"), a @ b)
 
 
 def stopped_product() -> None:
@@ -118,5 +127,5 @@ def small_commands() -> None:
 if __name__ == "__main__":
     if not MOUNT:
         imitate_share()
-    cases = (stopped_product, tables_and_searches, large_writes, mismatches, training, small_commands)
+    cases = (guide, stopped_product, tables_and_searches, large_writes, mismatches, training, small_commands)
     main({case.__name__: case for case in cases})

@@ -65,7 +65,9 @@ def copy_working_tree(checkout):
 
 
 def check_first_use(root, checkout):
-    run(root, "user", *manual.command("README", "tools/install"))
+    install = manual.command("README", "tools/install")
+    assert manual.command("install", "tools/install") == install
+    run(root, "user", *install)
     for name in ("man/man1/gradwire.1", "bash-completion/completions/gradwire", "zsh/site-functions/_gradwire",
                  "fish/vendor_completions.d/gradwire.fish"):
         run(root, "user", "test", "-s", f"{PREFIX}/share/{name}")

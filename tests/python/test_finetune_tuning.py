@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 import test_finetune as common  # first, since it skips these tests if a package is missing
 
 # isort: split
+import manual
 import peft
 import torch
 import transformers
@@ -207,6 +208,14 @@ class Variants(Case):
                 self.finetune(f"{OVERFITTING} {engine}")
             for name in ("adapter", "best"):
                 self.assertEqual(Path("out", name, WEIGHTS).read_bytes(), validated)
+
+    @forked
+    def test_the_example_of_the_guide_gives_a_small_adapter(self):
+        words = manual.command("finetune-tuning", changes={r"HuggingFaceTB/\S+": "base"})
+        self.assertEqual(common.command(*words[1:], *common.LOOPBACK), 0)
+        adapter = load_file(f"tuned/adapter/{WEIGHTS}")
+        layers = {(name.split(".")[-3], min(matrix.shape)) for name, matrix in adapter.items()}
+        self.assertEqual(layers, {("q_proj", 2), ("v_proj", 2)})
 
     @forked
     def test_the_options_give_the_adapter_of_peft(self):
