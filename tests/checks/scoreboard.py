@@ -128,6 +128,7 @@ class Publishing(InTree):
         self.assertRegex(page, r"over loopback.* 3.00 .*\| 2 \|\n(?s:.*)Run 2 .* def .*: other")
         self.assertRegex(page, r"median.* 3.00 .*\| 3 \|\n(?s:.*)Run 3 .* 123 .*: other")
         self.assertRegex(page, r"percentile.*Not measured yet[ |]*\n")
+        self.assertIn("the CPU, which was: some; other.", (self.tree / "README.md").read_text())
         last = scores.load(published)
         for path, text in pages.generate(last, self.tree).items():
             self.assertEqual(path.read_text(), text)

@@ -72,6 +72,8 @@ def _headlines(board: Record) -> Iterator[str]:
     yield f"![{_CHART_TITLE}](docs/benchmarks/scoreboard.svg)\n"
     for name in HEADLINES:
         yield f"- {CASES[name].title}: {scores.verdict(board['cases'][name])}."
+    cpus = dict.fromkeys(scores.setup_of(board, name)["CPU"] for name in _measured(board))
+    yield f"\nMost of these ratios depend on the CPU, which was: {'; '.join(cpus)}."
 
 
 def _with_block(page: Path, lines: Iterable[str]) -> str:
