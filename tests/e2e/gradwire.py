@@ -29,7 +29,8 @@ COORDINATOR = str(BIN / "gradwire-coordinator")
 NODE = str(BIN / "gradwire-node")
 SIDE = 10  # images of SIDE x SIDE
 CLASSES = 5
-PATIENCE = 300  # seconds for anything that should end by itself
+# Seconds for anything that should end by itself. ctest passes the test's TIMEOUT, which is longer with sanitizers.
+PATIENCE = max(300, 2 * int(os.environ.get("CK_DEFAULT_TIMEOUT", "0")))
 ENDLESS = 1000000  # epochs of a run that lasts until the test stops it
 ALL_NODES = ("--set", "cluster.use_all_nodes=true")  # this model is fastest on one node
 PACED = {}  # the stderr pipe of each paced process; see Place.start
