@@ -885,6 +885,13 @@ int rdt_uring_fd(const struct rdt_uring *u)
     return u->port->fd;
 }
 
+/* Arms the descriptor, so that a socket that is not being read does not end the pause. */
+static int arm_for_pause(struct rdt_uring *u, int pause_ms)
+{
+    port_arm(u->port);
+    return pause_ms;
+}
+
 int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
 {
     if (loop_is_inherited(u))
@@ -894,12 +901,12 @@ int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep)
     uint64_t ms;
 
     if (u->carriers.sharing.unsent.kind != PARCEL_NONE)
-        return 1;
+        return arm_for_pause(u, 1);
     if (u->is_due || now >= deadline || rdt_has_events(ep) || carriers_has_input(&u->carriers) ||
         (rdt_has_output(ep) && u->sender.stalled == 0))
         return 0;
     if (u->receiver.paused)
-        return RECEIVE_PAUSE_NS / MILLISECOND_NS;
+        return arm_for_pause(u, RECEIVE_PAUSE_NS / MILLISECOND_NS);
     if (!u->receiver.armed || !port_arm(u->port))
         return 0;
     if (deadline == RDT_FOREVER)

@@ -9,6 +9,11 @@
  * DESIGN: a thread that sleeps in io_uring_enter with requests pending counts as waiting for I/O,
  * and the receive is always pending.  Since Linux 6.15 a flag turns that off.  Without the flag, a
  * quiet ring sleeps in ppoll, which costs two more system calls, so a busy ring does not.
+ *
+ * DESIGN: another event loop polls an epoll set of what the requests wait for.  Deferred work does
+ * not always wake a thread that sleeps on the ring's own descriptor, and many kernels signal a
+ * registered eventfd late or not at all.  The set is empty until the first ring_arm, so it does not
+ * slow other programs down.
  */
 #include "generation.h"
 #include "port.h"
@@ -19,6 +24,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -52,6 +58,7 @@ struct watch {
     int fd;
     bool armed;
     bool is_closed;
+    uint32_t interest; /* its events in the epoll set */
 };
 
 struct ring {
@@ -71,6 +78,7 @@ struct ring {
     struct watch watches[PORT_WATCHES_MAX];
     uint32_t watch_count;
     uint32_t sends_pending;
+    uint32_t ring_interest, wake_interest, socket_interest; /* their events in the epoll set */
     uint64_t period_end_ns;
     uint32_t period_completions;
     bool was_busy; /* in the period before this one */
@@ -320,15 +328,48 @@ static bool ring_has_work(struct port *p)
            (__atomic_load_n(r->io.sq.kflags, __ATOMIC_RELAXED) & wants_enter) != 0;
 }
 
-/* IORING_SQ_TASKRUN can stay set with nothing to run, which would keep an idle loop busy.  Polling
- * the descriptor reports deferred work exactly. */
+/* Changes the events of `fd` in the epoll set.  Without events it leaves the set, which would still
+ * report its errors.  false: see errno. */
+static bool set_interest(struct ring *r, int fd, uint32_t *current, uint32_t wanted)
+{
+    struct epoll_event event = {.events = wanted};
+
+    if (wanted == *current)
+        return true;
+    const int change = wanted ? EPOLL_CTL_MOD : EPOLL_CTL_DEL;
+
+    if (epoll_ctl(r->port.fd, *current ? change : EPOLL_CTL_ADD, fd, &event) < 0)
+        return false;
+    *current = wanted;
+    return true;
+}
+
+static bool update_epoll_set(struct ring *r)
+{
+    const uint32_t socket_events = (r->receiving ? EPOLLIN : 0) | (r->sends_pending ? EPOLLOUT : 0);
+
+    for (uint32_t i = 0; i < r->watch_count; i++) {
+        struct watch *watch = &r->watches[i];
+
+        if (watch->is_closed || set_interest(r, watch->fd, &watch->interest, EPOLLIN))
+            continue;
+        if (errno != EBADF && errno != EEXIST) /* it may be closed, or watched twice */
+            return false;
+    }
+    return set_interest(r, r->io.ring_fd, &r->ring_interest, EPOLLIN) &&
+           set_interest(r, r->wake_fd, &r->wake_interest, EPOLLIN) &&
+           set_interest(r, r->socket_fd, &r->socket_interest, socket_events);
+}
+
+/* IORING_SQ_TASKRUN can stay set with nothing to run, which would keep an idle loop busy.  The
+ * epoll set is level-triggered, so it also reports work that is already waiting. */
 static bool ring_arm(struct port *p)
 {
     struct ring *r = ring_of(p);
 
     arm_wake(r);
     arm_watches(r);
-    return io_uring_sq_ready(&r->io) == 0;
+    return update_epoll_set(r) && io_uring_sq_ready(&r->io) == 0;
 }
 
 static struct port_done read_completion(struct ring *r, const struct io_uring_cqe *cqe)
@@ -467,6 +508,8 @@ static void ring_close(struct port *p)
             end_receive(r);
         io_uring_queue_exit(&r->io);
     }
+    if (p->fd >= 0)
+        close(p->fd);
     if (r->buffers)
         munmap(r->buffers, r->buffers_bytes);
     port_fini(p);
@@ -500,7 +543,8 @@ int ring_open(struct port **out, const struct port_config *config)
     r->disabled = true;
     r->receive_shape.msg_namelen = PORT_NAME_MAX;
     r->receive_shape.msg_controllen = PORT_CONTROL_MAX;
-    err = port_init(&r->port, &ring_ops, config->buffer_count);
+    r->port.fd = epoll_create1(EPOLL_CLOEXEC);
+    err = r->port.fd < 0 ? -errno : port_init(&r->port, &ring_ops, config->buffer_count);
     if (!err)
         err = open_io(r, requests, 2 * (requests + config->buffer_count));
     if (!err)
@@ -513,7 +557,6 @@ int ring_open(struct port **out, const struct port_config *config)
         ring_close(&r->port);
         return err;
     }
-    r->port.fd = r->io.ring_fd;
     *out = &r->port;
     return 0;
 }

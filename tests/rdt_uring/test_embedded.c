@@ -3,8 +3,12 @@
 #include "backend.h"
 #include "tests/rdt/suite.h"
 
+#include <errno.h>
 #include <poll.h>
 #include <rdt/socket.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 static struct rdt_uring *driver;
 static struct rdt_endpoint *ep;
@@ -100,6 +104,69 @@ START_TEST(embedded__an_idle_loop_sleeps_until_there_is_work)
 }
 END_TEST
 
+static int count_ready(int epoll_fd, int timeout_ms)
+{
+    struct epoll_event event;
+    int count;
+
+    do {
+        count = epoll_wait(epoll_fd, &event, 1, timeout_ms);
+    } while (count < 0 && errno == EINTR);
+    return count;
+}
+
+static void run_until_epoll_is_idle(int epoll_fd)
+{
+    while (rdt_uring_timeout_ms(driver, ep) != -1 || count_ready(epoll_fd, 0) != 0)
+        ck_assert_int_eq(rdt_uring_turn(driver, ep, 0, false), 0);
+}
+
+/* poll asks the descriptor before it sleeps, which can hide a missing wake-up.  epoll does not. */
+START_TEST(embedded__every_source_wakes_epoll)
+{
+    const int epoll_fd = epoll_create1(0);
+    const int watched = eventfd(0, 0);
+    struct epoll_event interest = {.events = EPOLLIN};
+    eventfd_t count;
+
+    start(0);
+    ck_assert_int_eq(rdt_uring_watch(driver, watched), 0);
+    ck_assert_int_eq(epoll_ctl(epoll_fd, EPOLL_CTL_ADD, rdt_uring_fd(driver), &interest), 0);
+    for (int i = 0; i < 5; i++) {
+        run_until_epoll_is_idle(epoll_fd);
+        rdt_uring_wake(driver);
+        ck_assert_int_eq(count_ready(epoll_fd, -1), 1);
+
+        run_until_epoll_is_idle(epoll_fd);
+        ck_assert_int_eq(eventfd_write(watched, 1), 0);
+        ck_assert_int_eq(count_ready(epoll_fd, -1), 1);
+        ck_assert_int_eq(eventfd_read(watched, &count), 0);
+
+        run_until_epoll_is_idle(epoll_fd);
+        ck_assert_int_eq(rdt_socket_send(peer, "abc", 3, 0), 0);
+        ck_assert_int_eq(count_ready(epoll_fd, -1), 1);
+        ck_assert_uint_eq(await(RDT_EV_MESSAGE).len, 3);
+    }
+    stop();
+    close(watched);
+    close(epoll_fd);
+}
+END_TEST
+
+START_TEST(embedded__arming_keeps_earlier_work)
+{
+    struct pollfd fd = {.events = POLLIN};
+
+    start(0);
+    fd.fd = rdt_uring_fd(driver);
+    run_until_idle(&fd);
+    rdt_uring_wake(driver);
+    ck_assert_int_eq(poll(&fd, 1, -1), 1);
+    ck_assert(rdt_uring_timeout_ms(driver, ep) == 0 || poll(&fd, 1, 0) == 1);
+    stop();
+}
+END_TEST
+
 START_TEST(embedded__close_waits_for_delivery)
 {
     size_t len;
@@ -138,9 +205,12 @@ END_TEST
 
 int main(int argc, char **argv)
 {
-    const TTest *const tests[] = {
-        embedded__an_idle_loop_sleeps_until_there_is_work, embedded__close_waits_for_delivery,
-        embedded__close_reports_what_was_not_delivered, embedded__the_versions_agree};
+    const TTest *const tests[] = {embedded__an_idle_loop_sleeps_until_there_is_work,
+                                  embedded__every_source_wakes_epoll,
+                                  embedded__arming_keeps_earlier_work,
+                                  embedded__close_waits_for_delivery,
+                                  embedded__close_reports_what_was_not_delivered,
+                                  embedded__the_versions_agree};
 
     return backend_is_possible() ? SUITE_MAIN(argc, argv, "embedded", tests) : 77;
 }

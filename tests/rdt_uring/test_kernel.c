@@ -10,6 +10,7 @@
 
 #include <check.h>
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -178,6 +179,44 @@ START_TEST(kernel__the_other_end_of_the_cable_goes_down_and_up)
 }
 END_TEST
 
+/* Nothing arrives and no timer runs, so only room in the socket keeps this from hanging. */
+START_TEST(kernel__room_in_a_full_socket_wakes_another_event_loop)
+{
+    enum { TRAINS = 4, TRAIN_BYTES = 30000 };
+    const struct rdt_uring_config config = {.size = sizeof config,
+                                            .bind = rdt_addr_v4(127, 0, 0, 1, 0),
+                                            .socket_bytes = 10000,
+                                            .backend = wanted_backend()};
+    const struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 1};
+    struct peer sender = {0};
+    struct rdt_uring *sink;
+    size_t cap;
+
+    netns_enter();
+    netns_run("tc qdisc add dev lo root tbf rate 1mbit burst 32k limit 1m");
+    ck_assert_int_eq(rdt_uring_open(&sink, &config), 0);
+    ck_assert_int_eq(rdt_uring_open(&sender.u, &config), 0);
+    ck_assert_int_eq(rdt_open(&sender.ep, &endpoint), 0);
+    const struct rdt_train train = {
+        .to = rdt_uring_local(sink), .len = TRAIN_BYTES, .segment_len = TRAIN_BYTES};
+    struct pollfd ready = {.fd = rdt_uring_fd(sender.u), .events = POLLIN};
+
+    for (int i = 0; i < TRAINS; i++) {
+        ck_assert_ptr_nonnull(rdt_uring_train_buffer(sender.u, &cap));
+        rdt_uring_send_train(sender.u, &train);
+    }
+    while (peer_stats(&sender).trains_sent < TRAINS) {
+        if (rdt_uring_timeout_ms(sender.u, sender.ep) != 0)
+            poll(&ready, 1, -1);
+        ck_assert_int_eq(rdt_uring_turn(sender.u, sender.ep, 0, false), 0);
+    }
+    ck_assert_uint_gt(peer_stats(&sender).send_stalls, 0);
+    rdt_uring_free(sink);
+    rdt_uring_free(sender.u);
+    rdt_free(sender.ep);
+}
+END_TEST
+
 static void full_socket(bool no_gso)
 {
     const struct rdt_uring_config tight = {.socket_bytes = 10000, .no_gso = no_gso};
@@ -337,6 +376,7 @@ int main(void)
     tcase_add_test(tc, kernel__the_other_end_of_the_cable_goes_down_and_up);
     tcase_add_test(tc, kernel__T21_a_full_socket_EAGAIN_loses_nothing);
     tcase_add_test(tc, kernel__T21_a_full_socket_between_pieces_loses_nothing);
+    tcase_add_test(tc, kernel__room_in_a_full_socket_wakes_another_event_loop);
     tcase_add_test(tc, kernel__T35_an_interface_without_checksum_offload);
     tcase_add_test(tc, kernel__T37_a_train_arrives_whole_through_an_interface);
     tcase_add_test(tc, kernel__a_path_that_drops_batches_gets_single_datagrams);

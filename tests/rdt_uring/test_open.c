@@ -412,6 +412,17 @@ START_TEST(open__an_old_filter_lets_epoll_sleep)
 }
 END_TEST
 
+static bool can_open(enum rdt_uring_backend backend)
+{
+    const struct rdt_uring_config config = {.size = sizeof config, .backend = backend};
+    struct rdt_uring *u = NULL;
+
+    if (rdt_uring_open(&u, &config) != 0)
+        return false;
+    rdt_uring_free(u);
+    return true;
+}
+
 /* With one descriptor more each time, until there are enough. */
 static int open_with_few_descriptors(void)
 {
@@ -429,9 +440,12 @@ static int open_with_few_descriptors(void)
             return 2;
         if (rdt_uring_open(&u, &config) == 0)
             break;
-        if (!is_refused(wanted_backend(), EMFILE, "ulimit -n") ||
-            !is_refused(RDT_BACKEND_AUTO, EMFILE, "ulimit -n"))
+        if (!is_refused(wanted_backend(), EMFILE, "ulimit -n"))
             return 3;
+        /* epoll needs one descriptor less than io_uring. */
+        if (can_open(RDT_BACKEND_EPOLL) ? !can_open(RDT_BACKEND_AUTO)
+                                        : !is_refused(RDT_BACKEND_AUTO, EMFILE, "ulimit -n"))
+            return 5;
         refused++;
     }
     rdt_uring_free(u);
