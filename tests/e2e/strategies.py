@@ -5,6 +5,7 @@ import os
 import re
 import signal
 
+from auto_quality import start as start_assumed_cluster
 from checkpoints import ADAM, check_whole, checkpoints, resume, stop
 from gradwire import ALL_NODES, Place, check, finish, main, node_rows, one_line, steps_done
 
@@ -123,9 +124,9 @@ def auto_keeps_the_accuracy():
     """A plain mean of eight workers ends about two points below one node."""
     example = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/lenet5-fashion.json")
     with Place() as place:
-        for strategy, nodes in (("sync", 0), ("auto", 8)):
-            finish(place.coordinator("train", example, "--out", strategy, "--standalone", nodes, "--threads", 1,
-                                     *sets("epochs=2", "seed=2", f"strategy={strategy}")))
+        for strategy in ("sync", "auto"):
+            words = ("train", example, "--out", strategy, "--standalone", 0, "--threads", 1)
+            finish(start_assumed_cluster(place, *words, *sets("epochs=2", "seed=2", f"strategy={strategy}")))
         check(place.steps("auto")[0].get("workers", 0) >= 8, place.events("auto"))
         alone, together = (place.summary(out)["test_accuracy"] for out in ("sync", "auto"))
         check(together > alone - 0.005, f"accuracy {together} against {alone} on one node")
