@@ -36,7 +36,7 @@ enum {
     EVENTS_MAX = PORT_WATCHES_MAX + 2, /* of one look: socket, wake, watched descriptors */
 };
 
-enum source { SOURCE_SOCKET, SOURCE_WAKE, SOURCE_WATCH };
+enum source { SOURCE_SOCKET, SOURCE_WAKE };
 
 static const uint64_t timeout_max_ns = 3600ull * 1000 * 1000 * 1000;
 
@@ -233,16 +233,17 @@ static void on_event(struct poller *p, const struct epoll_event *event)
 {
     uint64_t count;
 
-    switch ((enum source)event->data.u32) {
+    if (port_renew_epoll_watch(p->epoll_fd, event)) {
+        p->woken = true;
+        return;
+    }
+    switch ((enum source)event->data.u64) {
     case SOURCE_SOCKET:
         p->readable = p->readable || (event->events & (EPOLLIN | EPOLLERR)) != 0;
         p->writable = p->writable || (event->events & (EPOLLOUT | EPOLLERR)) != 0;
         break;
     case SOURCE_WAKE:
         p->woken = read(p->wake_fd, &count, sizeof count) > 0 || p->woken;
-        break;
-    case SOURCE_WATCH:
-        p->woken = true;
         break;
     }
 }
@@ -252,7 +253,7 @@ static int set_interest(struct poller *p)
     const uint32_t wanted =
         (p->receiving ? (uint32_t)EPOLLIN : 0) | (p->waiting_count > 0 ? (uint32_t)EPOLLOUT : 0);
     const int action = p->is_known ? EPOLL_CTL_MOD : EPOLL_CTL_ADD;
-    struct epoll_event event = {.events = wanted, .data.u32 = SOURCE_SOCKET};
+    struct epoll_event event = {.events = wanted, .data.u64 = SOURCE_SOCKET};
 
     if (wanted == p->interest)
         return 0;
@@ -346,16 +347,14 @@ static unsigned poller_reap(struct port *port, struct port_done *out, unsigned m
 
 static int add(struct poller *p, int fd, uint32_t events, enum source source)
 {
-    struct epoll_event event = {.events = events, .data.u32 = source};
+    struct epoll_event event = {.events = events, .data.u64 = source};
 
     return epoll_ctl(p->epoll_fd, EPOLL_CTL_ADD, fd, &event) < 0 ? -errno : 0;
 }
 
 static int poller_watch(struct port *port, int fd)
 {
-    int err = add(poller_of(port), fd, EPOLLIN, SOURCE_WATCH);
-
-    return err == -EEXIST ? 0 : err;
+    return port_add_epoll_watch(poller_of(port)->epoll_fd, fd);
 }
 
 static void poller_close(struct port *port)

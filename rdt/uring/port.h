@@ -11,6 +11,7 @@
 #include "pages.h"
 
 #include <rdt/uring.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
 enum {
@@ -87,6 +88,19 @@ int poller_open(struct port **out, const struct port_config *config);
 int port_init(struct port *p, const struct port_ops *ops, uint32_t buffer_count);
 void port_fini(struct port *p);
 
+/*
+ * Adds a watched descriptor to an epoll set, whose other entries keep their data.u64 below 2^63.
+ * Returns 0 or a negative errno.
+ *
+ * DESIGN: a program may close the descriptor while a copy keeps the file open.  Its entry can then
+ * no longer be removed, and would keep the set readable.  So it reports one event at a time, and
+ * renewing it fails once the descriptor is closed.
+ */
+int port_add_epoll_watch(int epoll_fd, int fd);
+
+/* Takes every event of that set.  If it came from a watch, renews the watch and returns true. */
+bool port_renew_epoll_watch(int epoll_fd, const struct epoll_event *event);
+
 static inline uint8_t *port_buffer(const struct port *p, uint32_t id)
 {
     return p->pages.memory + (size_t)id * PORT_BUFFER_BYTES;
@@ -141,7 +155,8 @@ static inline bool port_has_work(struct port *p)
     return p->ops->has_work(p);
 }
 
-/* Makes `fd` become readable when there is work.  false: there is work already. */
+/* Makes `fd` become readable when there is work.  If it returns false, the caller must not sleep:
+ * there is work already, or the kernel refused. */
 static inline bool port_arm(struct port *p)
 {
     return p->ops->arm(p);

@@ -12,8 +12,8 @@
  *
  * DESIGN: another event loop polls an epoll set of what the requests wait for.  Deferred work does
  * not always wake a thread that sleeps on the ring's own descriptor, and many kernels signal a
- * registered eventfd late or not at all.  The set is empty until the first ring_arm, so it does not
- * slow other programs down.
+ * registered eventfd late or not at all.  The socket joins the set at the first ring_arm, so the
+ * set does not slow other programs down.
  */
 #include "generation.h"
 #include "port.h"
@@ -58,7 +58,6 @@ struct watch {
     int fd;
     bool armed;
     bool is_closed;
-    uint32_t interest; /* its events in the epoll set */
 };
 
 struct ring {
@@ -182,6 +181,8 @@ static int ring_watch(struct port *p, int fd)
         return -EPERM;
     assert(r->watch_count < PORT_WATCHES_MAX);
     r->watches[r->watch_count++] = (struct watch){.fd = fd};
+    /* The ring can poll some files that epoll refuses, such as /dev/null, and reports those. */
+    port_add_epoll_watch(p->fd, fd);
     return 0;
 }
 
@@ -332,7 +333,7 @@ static bool ring_has_work(struct port *p)
  * report its errors.  false: see errno. */
 static bool set_interest(struct ring *r, int fd, uint32_t *current, uint32_t wanted)
 {
-    struct epoll_event event = {.events = wanted};
+    struct epoll_event event = {.events = wanted, .data.u64 = 0};
 
     if (wanted == *current)
         return true;
@@ -344,18 +345,22 @@ static bool set_interest(struct ring *r, int fd, uint32_t *current, uint32_t wan
     return true;
 }
 
+static void renew_epoll_watches(const struct ring *r)
+{
+    enum { EVENTS_MAX = PORT_WATCHES_MAX + 3 }; /* with the ring, the wake and the socket */
+    struct epoll_event events[EVENTS_MAX];
+    const int count = epoll_wait(r->port.fd, events, EVENTS_MAX, 0);
+
+    for (int i = 0; i < count; i++)
+        port_renew_epoll_watch(r->port.fd, &events[i]);
+}
+
 static bool update_epoll_set(struct ring *r)
 {
     const uint32_t socket_events = (r->receiving ? EPOLLIN : 0) | (r->sends_pending ? EPOLLOUT : 0);
 
-    for (uint32_t i = 0; i < r->watch_count; i++) {
-        struct watch *watch = &r->watches[i];
-
-        if (watch->is_closed || set_interest(r, watch->fd, &watch->interest, EPOLLIN))
-            continue;
-        if (errno != EBADF && errno != EEXIST) /* it may be closed, or watched twice */
-            return false;
-    }
+    if (r->watch_count > 0)
+        renew_epoll_watches(r);
     return set_interest(r, r->io.ring_fd, &r->ring_interest, EPOLLIN) &&
            set_interest(r, r->wake_fd, &r->wake_interest, EPOLLIN) &&
            set_interest(r, r->socket_fd, &r->socket_interest, socket_events);

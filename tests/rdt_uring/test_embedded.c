@@ -4,6 +4,7 @@
 #include "tests/rdt/suite.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <rdt/socket.h>
 #include <sys/epoll.h>
@@ -167,6 +168,53 @@ START_TEST(embedded__arming_keeps_earlier_work)
 }
 END_TEST
 
+/* The copy keeps the file open, as a child process would. */
+START_TEST(embedded__a_closed_watch_lets_the_loop_sleep)
+{
+    struct pollfd fd = {.events = POLLIN};
+    const int watched = eventfd(0, 0);
+    const int copy = dup(watched);
+
+    start(0);
+    fd.fd = rdt_uring_fd(driver);
+    ck_assert_int_eq(rdt_uring_watch(driver, watched), 0);
+    run_until_idle(&fd);
+    close(watched);
+    ck_assert_int_eq(eventfd_write(copy, 1), 0);
+    run_until_idle(&fd);
+    stop();
+    close(copy);
+}
+END_TEST
+
+/* The file is replaced after the driver's first turn, but before the loop's first sleep. */
+static void replace_watched_file(int replacement)
+{
+    const struct rdt_config endpoint = {.size = sizeof endpoint, .connections_max = 1};
+    const struct rdt_uring_config config = {.size = sizeof config, .backend = wanted_backend()};
+    struct pollfd fd = {.events = POLLIN};
+    const int watched = eventfd(0, 0);
+
+    ck_assert_int_eq(rdt_uring_open(&driver, &config), 0);
+    ck_assert_int_eq(rdt_open(&ep, &endpoint), 0);
+    fd.fd = rdt_uring_fd(driver);
+    ck_assert_int_eq(rdt_uring_watch(driver, watched), 0);
+    ck_assert_int_eq(rdt_uring_turn(driver, ep, 0, false), 0);
+    ck_assert_int_eq(dup2(replacement, watched), watched);
+    run_until_idle(&fd);
+    rdt_uring_free(driver);
+    rdt_free(ep);
+    close(watched);
+    close(replacement);
+}
+
+START_TEST(embedded__a_reused_descriptor_number_lets_the_loop_sleep)
+{
+    replace_watched_file(eventfd(1, 0));
+    replace_watched_file(open("/dev/null", O_RDONLY));
+}
+END_TEST
+
 START_TEST(embedded__close_waits_for_delivery)
 {
     size_t len;
@@ -208,6 +256,8 @@ int main(int argc, char **argv)
     const TTest *const tests[] = {embedded__an_idle_loop_sleeps_until_there_is_work,
                                   embedded__every_source_wakes_epoll,
                                   embedded__arming_keeps_earlier_work,
+                                  embedded__a_closed_watch_lets_the_loop_sleep,
+                                  embedded__a_reused_descriptor_number_lets_the_loop_sleep,
                                   embedded__close_waits_for_delivery,
                                   embedded__close_reports_what_was_not_delivered,
                                   embedded__the_versions_agree};
