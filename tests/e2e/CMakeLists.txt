@@ -214,7 +214,8 @@ if(NOT GRADWIRE_SANITIZE)
   machine_test(training)
   machine_test(few_threads long)
   machine_test(little_memory long)
-  machine_test(busy_cores integration)
+  machine_test(busy_cores serial)
+  set_property(TEST e2e_machine_busy_cores PROPERTY RUN_SERIAL ON)
   gradwire_script_test(NAME e2e_matmul_larger_than_memory TIMEOUT 180 LABELS e2e long
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/matrix_files.py larger_than_memory)
   gradwire_script_test(NAME e2e_matmul_b25_too_large TIMEOUT 180 LABELS e2e
