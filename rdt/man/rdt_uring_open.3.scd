@@ -60,7 +60,7 @@ work, at most until _until_ns_. Take the events after each turn, and turn at
 least every fifth of the peer's _dead_ns_. *rdt_uring_is_due*() tells whether a
 turn would find work. A sleep also ends on *rdt_uring_wake*(), which is safe in
 any thread or signal handler, and when one of up to 8 descriptors given to
-*rdt_uring_watch*() is readable.
+*rdt_uring_watch*() is readable. Keep those open until the driver is freed.
 
 A turn moves as much as the buffers hold, or about _batch_bytes_ in each
 direction. 128 KiB keeps the data in the cache, and suits a loop that does

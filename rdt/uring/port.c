@@ -38,7 +38,7 @@ int port_add_epoll_watch(int epoll_fd, int fd)
 {
     const int err = set_epoll_watch(epoll_fd, EPOLL_CTL_ADD, fd);
 
-    return err == -EEXIST ? 0 : err;
+    return err == -EEXIST ? set_epoll_watch(epoll_fd, EPOLL_CTL_MOD, fd) : err;
 }
 
 bool port_renew_epoll_watch(int epoll_fd, const struct epoll_event *event)

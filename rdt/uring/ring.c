@@ -180,9 +180,12 @@ static int ring_watch(struct port *p, int fd)
     if (S_ISREG(stat.st_mode) || S_ISDIR(stat.st_mode))
         return -EPERM;
     assert(r->watch_count < PORT_WATCHES_MAX);
+    const int err = port_add_epoll_watch(p->fd, fd);
+
+    /* Other errors concern files that only the ring can poll, such as /dev/null. */
+    if (err == -ENOMEM || err == -ENOSPC)
+        return err;
     r->watches[r->watch_count++] = (struct watch){.fd = fd};
-    /* The ring can poll some files that epoll refuses, such as /dev/null, and reports those. */
-    port_add_epoll_watch(p->fd, fd);
     return 0;
 }
 

@@ -182,6 +182,11 @@ START_TEST(embedded__a_closed_watch_lets_the_loop_sleep)
     close(watched);
     ck_assert_int_eq(eventfd_write(copy, 1), 0);
     run_until_idle(&fd);
+
+    ck_assert_int_eq(dup2(copy, watched), watched);
+    ck_assert_int_eq(rdt_uring_watch(driver, watched), 0);
+    ck_assert_int_eq(poll(&fd, 1, 0), 1);
+    close(watched);
     stop();
     close(copy);
 }
