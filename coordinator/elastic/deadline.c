@@ -555,7 +555,6 @@ static void describe_lag(const struct roles_config *config, struct group_member 
     else
         describe(who, LAG_NONE, 0);
     who->member->plan.has_own_data = who->report.totals.has_own_data;
-    who->member->plan.is_joining = who->role == ROLE_FOLLOWER || who->role == ROLE_NEW;
 }
 
 void deadline_describe(const struct roles_config *config, uint64_t view)

@@ -423,6 +423,20 @@ static void on_message(void *state, struct member *member, const struct input *i
 
 /* ---------- the job ---------- */
 
+/* `drain` counts the members that are not joining, so this follows every change of a role. */
+static void mark_joining(struct elastic *job)
+{
+    if (job->is_split || !table_leader(&job->table))
+        return;
+    /* table_next would skip the members that have not reported yet. */
+    for (uint32_t i = 0; i < table_size(&job->table); i++) {
+        const struct group_member *who = &job->table.all[i];
+
+        if (who->member)
+            who->member->plan.is_joining = who->role == ROLE_FOLLOWER || who->role == ROLE_NEW;
+    }
+}
+
 static void advance_views(struct elastic *job)
 {
     if (!views_advance(job))
@@ -484,12 +498,14 @@ static void advance(void *state)
             record_steps(job, &totals);
             summarize(job);
         }
+        mark_joining(job);
         return;
     }
     job->is_summarized = false;
     if (was_ending) /* the members that were asked to save have left their view */
         views_want(job, CHANGE_ALL);
     (job->is_split ? advance_stages : advance_views)(job);
+    mark_joining(job);
     forget_unused_run(job);
 }
 

@@ -132,7 +132,8 @@ def operate(group):
     status = group.wait_for(2, max(status["step"], killed["step"]))
 
     name = next(node["name"] for node in status["nodes"] if node["name"].endswith(f"-{members[0].pid}"))
-    assert run(COORDINATOR, "drain", group.out, name).returncode == 0
+    drain = run(COORDINATOR, "drain", group.out, name)
+    assert drain.returncode == 0, (drain, status)
     assert "drained" in members[0].communicate(timeout=LIMIT_S)[1]
     group.wait_for(1, status["step"])
 

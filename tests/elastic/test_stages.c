@@ -173,6 +173,19 @@ START_TEST(stages__members_with_whole_models_keep_their_lower_limit)
 }
 END_TEST
 
+START_TEST(stages__a_new_member_with_a_whole_model_is_joining_before_it_reports)
+{
+    struct rank *first = describe(0, ELASTIC_SYNC);
+    uint8_t body[ELASTIC_BODY_MAX];
+    struct wire_cursor w = wire_writer(body, sizeof body);
+
+    wire_elastic_report(&w, &first->report);
+    deliver(first, MSG_GROUP_REPORT, body, w.len);
+    advance();
+    ck_assert(describe(1, ELASTIC_SYNC)->member->plan.is_joining);
+}
+END_TEST
+
 START_TEST(stages__early_ranks_learn_which_are_absent_or_used_twice)
 {
     launch(0, (struct split_report){.launch_rank = 1, .launch_size = 3});
@@ -262,6 +275,7 @@ int main(void)
     tcase_set_timeout(tcase, 60);
     tcase_add_test(tcase, stages__the_most_ranks_start_in_the_launchers_order);
     tcase_add_test(tcase, stages__members_with_whole_models_keep_their_lower_limit);
+    tcase_add_test(tcase, stages__a_new_member_with_a_whole_model_is_joining_before_it_reports);
     tcase_add_test(tcase, stages__early_ranks_learn_which_are_absent_or_used_twice);
     tcase_add_test(tcase, stages__a_silent_rank_is_left_out_at_once_and_returns_last);
     tcase_add_test(tcase, stages__ranks_that_need_all_wait_a_minute_and_keep_their_order);
