@@ -220,6 +220,48 @@ START_TEST(embedded__a_reused_descriptor_number_lets_the_loop_sleep)
 }
 END_TEST
 
+static _Thread_local int epoll_ctl_error; /* 0 lets the calls through. */
+
+int real_epoll_ctl(int epoll_fd, int operation, int fd,
+                   struct epoll_event *event) __asm__("__real_epoll_ctl");
+int failing_epoll_ctl(int epoll_fd, int operation, int fd,
+                      struct epoll_event *event) __asm__("__wrap_epoll_ctl");
+
+int failing_epoll_ctl(int epoll_fd, int operation, int fd, struct epoll_event *event)
+{
+    if (epoll_ctl_error == 0)
+        return real_epoll_ctl(epoll_fd, operation, fd, event);
+    errno = epoll_ctl_error;
+    return -1;
+}
+
+START_TEST(embedded__a_refused_watch_is_reported_and_takes_no_slot)
+{
+    enum { ATTEMPTS = 20 /* more than the driver has slots */ };
+    struct pollfd fd = {.events = POLLIN};
+    const int watched = eventfd(0, 0);
+
+    start(0);
+    fd.fd = rdt_uring_fd(driver);
+    for (int i = 0; i < ATTEMPTS; i++) {
+        epoll_ctl_error = i % 2 ? ENOMEM : ENOSPC;
+        const int status = rdt_uring_watch(driver, watched);
+        const int cause = errno;
+
+        ck_assert_int_eq(status, RDT_ESYS);
+        ck_assert_int_eq(cause, epoll_ctl_error);
+    }
+    epoll_ctl_error = 0;
+
+    ck_assert_int_eq(rdt_uring_watch(driver, watched), 0);
+    run_until_idle(&fd);
+    ck_assert_int_eq(eventfd_write(watched, 1), 0);
+    ck_assert_int_eq(poll(&fd, 1, 0), 1);
+    stop();
+    close(watched);
+}
+END_TEST
+
 START_TEST(embedded__close_waits_for_delivery)
 {
     size_t len;
@@ -263,6 +305,7 @@ int main(int argc, char **argv)
                                   embedded__arming_keeps_earlier_work,
                                   embedded__a_closed_watch_lets_the_loop_sleep,
                                   embedded__a_reused_descriptor_number_lets_the_loop_sleep,
+                                  embedded__a_refused_watch_is_reported_and_takes_no_slot,
                                   embedded__close_waits_for_delivery,
                                   embedded__close_reports_what_was_not_delivered,
                                   embedded__the_versions_agree};
