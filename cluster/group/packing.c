@@ -7,8 +7,10 @@
 enum { REVIEW_PERIOD_NS = 5000000 };
 
 enum {
-    HIGH_RATE_BYTES_PER_S = 2500000000 / 8, /* One core packs enough to fill a slower link. */
-    PAUSE_NS = 30000000,                    /* of time spent sending, as is the period */
+    /* This spares a gigabit link the pauses.  It must be below what a slow core sends while it
+     * packs, which is 1.5 to 2.3 Gbit/s at 2 GHz. */
+    HIGH_RATE_BYTES_PER_S = 1250000000 / 8,
+    PAUSE_NS = 30000000, /* of time spent sending, as is the period */
     PAUSE_PERIOD_NS = 1000000000
 };
 
