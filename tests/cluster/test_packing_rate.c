@@ -48,12 +48,16 @@ START_TEST(packing__follows_the_link_although_it_lowers_the_rate_itself)
 }
 END_TEST
 
-/* These are the rates of a 2 GHz core on a link of 10 Gbit/s, with normally distributed values. */
+/* These are about the rates of a 2 GHz core on a link of 10 Gbit/s. */
 START_TEST(packing__ends_after_a_slow_moment_although_the_core_packs_slowly)
 {
     start(390);
     ck_assert_int_ge(packed_percent(118, 118), 99);
     ck_assert_int_eq(packed_percent(476, 290), 0);
+
+    start(390);
+    ck_assert_int_ge(packed_percent(118, 118), 99);
+    ck_assert_int_eq(packed_percent(476, 188), 0);
 }
 END_TEST
 
