@@ -23,17 +23,20 @@ class Child:
         self._file = Path(tempfile.mkdtemp(dir="."), "result")
         self._log = self._file.with_name("log")
         self._log.touch()
-        self._process = FORK.Process(target=self._run, args=(function, arguments, options, environment))
+        self._process = FORK.Process(target=self._run, args=(case, function, arguments, options, environment))
         self._process.start()
         case.addCleanup(self._process.join)
         case.addCleanup(self._process.kill)
 
-    def _run(self, function, arguments, options, environment):
+    def _run(self, case, function, arguments, options, environment):
         os.environ.update(environment)
         signal.signal(signal.SIGINT, signal.default_int_handler)  # a test runner may have ignored it
         sys.stderr = self._log.open("w", buffering=1)
         try:
-            result = function(*arguments, **options)
+            # The parent never sees the cleanups that are added here, such as the one that stops a coordinator.
+            with contextlib.ExitStack() as cleanups:
+                case.addCleanup = cleanups.callback
+                result = function(*arguments, **options)
         except Exception as error:  # noqa: BLE001
             traceback.print_exc()
             result = error
