@@ -37,6 +37,7 @@ class Group:
 
     def start(self, *command, **options):
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options)
+        self.cleanup.callback(process.wait)
         self.cleanup.callback(process.kill)
         return process
 

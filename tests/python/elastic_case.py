@@ -66,10 +66,21 @@ def local_address():
     return {r"\w*:7171": f"127.0.0.1:{free_port()}"}
 
 
+@contextlib.contextmanager
+def in_scratch_directory():
+    """The coordinator that a launcher's rank 0 starts can outlive it, and is stopped before its files are removed."""
+    with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
+        try:
+            yield
+        finally:
+            for run in list(Path(directory).glob("**/runs/*-group-*")):
+                subprocess.run([program("coordinator"), "stop", run], capture_output=True, timeout=LIMIT_S, check=False)
+
+
 class GroupCase(unittest.TestCase):
     def setUp(self):
         gc.freeze()  # members then need not search the libraries' objects for the script's
-        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        self.enterContext(in_scratch_directory())
 
     def coordinator(self, nodes, use_all=True):
         address = f"127.0.0.1:{free_port()}"

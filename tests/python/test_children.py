@@ -6,7 +6,9 @@ import unittest
 from pathlib import Path
 
 from children import Child
-from elastic_case import GroupCase
+from elastic_case import GroupCase, in_scratch_directory
+from gradwire._coordinator_process import Coordinator
+from ports import free_port
 
 
 class Cleanups(GroupCase):
@@ -33,6 +35,14 @@ class Cleanups(GroupCase):
         sleeper = self.start_sleeper()
         Child(self, lambda: None).result()
         self.assertIsNone(sleeper.poll())
+
+    def test_the_coordinator_of_a_launcher_ends_with_the_directory(self):
+        with in_scratch_directory():
+            run = Path("machine/runs/script-group-7").absolute()
+            coordinator = Coordinator.group(run, f"127.0.0.1:{free_port()}")
+            self.addCleanup(coordinator.kill)
+            coordinator.wait_for_address()
+        self.assertEqual(coordinator.process.wait(60), 4)  # This is the exit code of a stopped run.
 
 
 if __name__ == "__main__":

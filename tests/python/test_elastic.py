@@ -307,8 +307,6 @@ class Together(Case):
 
         port = free_port()
         shared = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port), "SLURM_JOB_ID": "7"}
-        self.addCleanup(subprocess.run, [program("coordinator"), "stop", os.path.abspath("runs/test_elastic-group-7")],
-                        capture_output=True)
         first = Child(self, rank_0, environment={**shared, "RANK": "0"})
         second = Child(self, train, scheduler=None, clip=None, environment={**shared, "RANK": "1"})
         self.assertEqual(first.exit_code(), -signal.SIGKILL)

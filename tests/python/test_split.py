@@ -35,6 +35,7 @@ import tokenizers
 import torch
 import transformers
 from children import LIMIT_S, Child, forked
+from elastic_case import in_scratch_directory
 from ports import free_port
 from gradwire import InputError, MismatchError, NumericError, PeerError, _host_memory
 from gradwire.torch import Split
@@ -214,7 +215,7 @@ def in_group(store, rank, size, function):
 class Case(unittest.TestCase):
     def setUp(self):
         make_models()
-        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        self.enterContext(in_scratch_directory())
 
     def in_one_group(self, size, function):
         """The script makes the process group, so that `function(rank)` can use it for several runs."""

@@ -1,15 +1,14 @@
 # SPDX-License-Identifier: MIT
 """How Split's ranks meet: signals while they wait, and mistaken launch variables."""
-import contextlib
 import os
 import signal
 import subprocess
-import tempfile
 import time
 import unittest
 from unittest import mock
 
 from children import LIMIT_S, Child, forked
+from elastic_case import in_scratch_directory
 from ports import free_port
 from gradwire import InputError, PeerError
 from gradwire._native import program
@@ -41,7 +40,7 @@ def until_it_polls():
 
 class Launch(unittest.TestCase):
     def setUp(self):
-        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        self.enterContext(in_scratch_directory())
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_BIND="127.0.0.1:0"))
         self.port = free_port()
 
