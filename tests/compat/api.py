@@ -27,7 +27,7 @@ def constants(text):
 def fields(text):
     for name, body in re.findall(r"^struct (\w+) \{(.*?)\};", text, re.M | re.S):
         yield f"extern struct old_{name} {{{body}}} old_{name}; extern struct {name} new_{name};"
-        plain = re.sub(r"\[\w+\]|\)\(.*?\)", "", body)  # without array sizes and parameter lists
+        plain = re.sub(r"\[\w+\]|\)\(.*?\)", "", body, flags=re.S)  # without array sizes and parameter lists
         for field in re.findall(r"(\w+)[,;]", plain):
             yield require(f"offsetof(struct {name}, {field}) == offsetof(struct old_{name}, {field})")
             yield require(f"_Generic(&new_{name}.{field}, __typeof__(&old_{name}.{field}): 1, default: 0)")

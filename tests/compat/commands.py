@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Cases of releases 0.3.0 to 0.6.0 that run the `gradwire` command and a Trainer script as a user does."""
+"""Cases of releases 0.3.0 to 0.7.0 that run the `gradwire` command and a Trainer script as a user does."""
 import hashlib
 import json
 import os
@@ -31,8 +31,9 @@ FINETUNE_0_4_0 = {
     "nf4": f"{TRACKED} --rank 2 --frozen-nf4 --out out",
     "full": f"{FINETUNE}/text.txt --steps 10 --batch 4 --context 12 --validation 2 --lr 0.01 --full --out out",
 }
+FINETUNE_0_6_0 = {name: FINETUNE_0_4_0[name] for name in ("elastic", "split")}
 FINETUNE_ARGUMENTS = {"0.3.0": FINETUNE_0_3_0, "0.4.0": FINETUNE_0_4_0, "0.5.0": FINETUNE_0_4_0,
-                      "0.6.0": {name: FINETUNE_0_4_0[name] for name in ("elastic", "split")}}
+                      "0.6.0": FINETUNE_0_6_0, "0.7.0": FINETUNE_0_6_0}
 LISTED_FLAG = r"^  (?:-\w, )?(--?[\w-]+)"
 HOST_FLAGS = "--nodes 2 --out out --listen :7171 --address localhost --address [::1]:7000"
 COMMAND_LINES = (
@@ -79,6 +80,8 @@ COMMAND_LINES_0_6_0 = (
     "explain RUN --set link=1gbit --step 3 --thresholds --json",
 )
 MISTAKES_0_6_0 = ("explain missing", "merge OUT --gguf q1")
+COMMAND_LINES_0_7_0 = ("join TICKET --stay --idle --threads 2 --data DIR", "train", "nearest")
+MISTAKES_0_7_0 = ("nearest a.npy --top 1 --pool lab", "matmul a.npy b.npy -o c.npy --new-ticket")
 # PyTorch's kernels round differently on other CPUs and in other builds.  The last step changes a weight by about 1e-3.
 TOLERANCE = {"rtol": 1e-4, "atol": 2e-5}
 
@@ -297,10 +300,14 @@ def flags_0_5_0(work, lines=COMMAND_LINES_0_5_0, mistakes=MISTAKES_0_5_0):
     return seen
 
 
-def flags_0_6_0(work):
+def flags_0_6_0(work, lines=COMMAND_LINES_0_6_0, mistakes=MISTAKES_0_6_0):
     usage = finish(work.start(work.build / "bin/rdt-cat", "--help"))[0]
-    seen = flags_0_5_0(work, COMMAND_LINES_0_6_0, MISTAKES_0_6_0)
+    seen = flags_0_5_0(work, lines, mistakes)
     return seen | {"rdt-cat": dict.fromkeys(re.findall(r"--[\w-]+", usage), True)}
+
+
+def flags_0_7_0(work):
+    return flags_0_6_0(work, COMMAND_LINES_0_7_0, MISTAKES_0_7_0)
 
 
 # ---------- make_elastic ----------

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of releases 0.5.0 and 0.6.0 on matrix products."""
+"""The cases of releases 0.5.0 to 0.7.0 on matrix products."""
 
 import dataclasses
 import hashlib
@@ -85,23 +85,29 @@ def unpack(work, release, name, factor):
     return directory
 
 
+def build_reseal(work, release):
+    libraries = (work.build / "nn/libnn.a", "-ljansson", "-lxxhash", "-lz", "-ldl", "-lm")
+    options = (f"-I{release}/include", f"-DRELEASE_{release.replace('.', '_')}")
+    finish(work.start(*programs.CC, *options, programs.PROGRAMS / "reseal.c", *libraries, "-o", "reseal"))
+
+
 def resume(work, release, name, nodes, factor):
     product, directory = PRODUCTS[name], unpack(work, release, name, factor)
-    identities = product.inputs if release == "0.5.0" else [directory / "digests"]
-    finish(work.start("./reseal", directory / JOURNAL, *identities))
+    digests, plan = directory / "digests", directory / "matmul.plan"
+    files = {"0.5.0": product.inputs, "0.6.0": [digests], "0.7.0": [digests, plan]}[release]
+    finish(work.start("./reseal", directory / JOURNAL, *files))
     recorded, _ = blocks_of(directory)
+    intact = 0 if release == "0.7.0" and factor != 1 else recorded  # Since that release, a block has a checksum.
 
     resumed = work.result(f"{product.command(name)} --standalone {nodes}")["blocks_resumed"]
-    assert resumed == recorded, f"{name}: resumed {resumed} blocks, and the journal records {recorded}"
+    assert resumed == intact, f"{name}: resumed {resumed} blocks, and {intact} of the journal's are intact"
     assert not directory.exists(), f"{name}: {directory.name} remains"
     return np.load(work.path / f"{name}.npy")
 
 
 def unfinished_products(work, release="0.5.0"):
     """Doubling the stored values shows which blocks are kept, because one that is computed again loses the factor."""
-    libraries = (work.build / "nn/libnn.a", "-ljansson", "-lxxhash", "-lz", "-ldl", "-lm")
-    options = (f"-I{release}/include", f"-DRELEASE_{release.replace('.', '_')}")
-    finish(work.start(*programs.CC, *options, programs.PROGRAMS / "reseal.c", *libraries, "-o", "reseal"))
+    build_reseal(work, release)
     seen = {}
     for name, product in PRODUCTS.items():
         expected = product.write_inputs(work)
@@ -117,6 +123,19 @@ def unfinished_products(work, release="0.5.0"):
                 "kept_share": round(kept.sum() / expected.sum(), 4),
                 "kept_sha256": hashlib.sha256(kept.tobytes()).hexdigest()[:16],
             }
+    return seen
+
+
+def unfinished_products_0_7_0(work):
+    """The release's checksums must accept its stored values, and reject them if they are doubled."""
+    build_reseal(work, "0.7.0")
+    seen = {}
+    for name, product in PRODUCTS.items():
+        expected = product.write_inputs(work)
+        for nodes, factor in ((0, 1), (2, 1), (0, 2)):
+            result = resume(work, "0.7.0", name, nodes, factor)
+            assert np.array_equal(result, expected), f"{name}: wrong result with --standalone {nodes}, factor {factor}"
+            seen[name] = str(result.dtype)
     return seen
 
 

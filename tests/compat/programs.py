@@ -16,6 +16,7 @@ HEADERS_ED2DCE32 = (*HEADERS, "nn/tuning.h", "gradwire/elastic.h")
 HEADERS_0_3_0 = (*HEADERS_ED2DCE32, "gradwire/stages.h")
 HEADERS_0_4_0 = (*HEADERS_0_3_0, "rdt/tcp.h", "rdt/sharing.h")
 HEADERS_0_5_0 = (*HEADERS_0_4_0, "nn/matrix_files.h")
+HEADERS_0_7_0 = (*HEADERS_0_5_0, "nn/mapping.h", "nn/records.h", "nn/shares.h")
 KEYS = ("0.2.0/keys/random", "0.2.0/keys/passphrase")
 CC = ("cc", "-std=c17", "-O1", "-D_POSIX_C_SOURCE=200809L", "-pthread", "-Wall", "-Werror")
 
@@ -47,6 +48,10 @@ def headers_0_5_0(work):
 
 def headers_0_6_0(work):
     return headers(work, "0.6.0", HEADERS_0_5_0)
+
+
+def headers_0_7_0(work):
+    return headers(work, "0.7.0", HEADERS_0_7_0)
 
 
 def old_binary(work, name, library, release="0.2.0"):
@@ -101,6 +106,10 @@ def python_0_5_0(work):
 
 def python_0_6_0(work):
     return python_0_4_0(work)
+
+
+def python_0_7_0(work):
+    return run_python(work, sys.executable, "signatures.py", "matmul", "nearest")
 
 
 def pytorch(work, *arguments):

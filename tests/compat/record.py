@@ -21,7 +21,9 @@ from concurrent.futures import ThreadPoolExecutor
 import api
 import commands
 import groups
+import inference
 import models
+import nodes
 import numpy as np
 import products
 import programs
@@ -574,12 +576,12 @@ def write_0_5_0(release, names):
     write_products(release, "0.5.0")
 
 
-def write_searches(release):
+def write_searches(release, version, names):
     with Workspace(release, release / "build") as work:
-        searches.write_inputs(work)
-        for name in searches.SEARCHES:
+        searches.write_records(work)
+        for name in names:
             command = f"{searches.command(name)} --impair rate=500kbit"
-            write_partial(work, command, f"{name}.npz", f"0.6.0/searches/{name}")
+            write_partial(work, command, f"{name}.npz", f"{version}/searches/{name}")
 
 
 def write_answers(release):
@@ -590,10 +592,10 @@ def write_answers(release):
         copy_run(work, "0.6.0/eval")
 
 
-def write_librdt(release):
+def write_librdt(release, version):
     paths = (".", ":!docs", ":!man", ":!examples", ":!README.md")
     archive = subprocess.check_output(["git", "-C", release / "rdt", "archive", "HEAD", *paths])
-    write(transport.SOURCE, lzma.compress(archive))
+    write(f"{version}/{transport.SOURCE}", lzma.compress(archive))
 
 
 def write_0_6_0(release, names):
@@ -605,8 +607,50 @@ def write_0_6_0(release, names):
     write_auto(release, "0.6.0")
     write_hosted_runs(release, "0.6.0", programs.HEADERS_0_5_0)
     write_products(release, "0.6.0")
-    for writer in (write_searches, write_answers, write_librdt):
-        writer(release)
+    write_searches(release, "0.6.0", searches.SEARCHES)
+    write_answers(release)
+    write_librdt(release, "0.6.0")
+
+
+def write_models(release):
+    """A few steps move the biases and the running statistics away from 0 and 1."""
+    with Workspace(release, release / "build") as work:
+        x = inference.samples()
+        np.save(work.path / "samples.npy", x)
+        np.save(work.path / "targets.npy", x[:, 0, 0, :inference.OUTPUTS])
+        np.save(work.path / "labels.npy", np.arange(len(x)) % inference.OUTPUTS)
+        for name in inference.LAYERS:
+            (work.path / "model.json").write_text(json.dumps(inference.config(name)))
+            work.run(f"train model.json --standalone 0 --threads 1 --out {name}")
+            for file in ("config.json", "model.safetensors"):
+                write(f"0.7.0/models/{name}/{file}", (work.path / name / file).read_bytes())
+
+
+def write_cache_and_pool(release):
+    with Workspace(release, release / "build") as work:
+        nodes.write_inputs(work)
+        for name in nodes.CACHED_JOBS:
+            nodes.run_with_cache(work, name)
+        for path in (work.path / "cache/panels").iterdir():
+            write(f"0.7.0/panels/{path.name}.xz", lzma.compress(path.read_bytes()))
+        finish(commands.gradwire(work, f"{nodes.POOL_JOB} --listen 127.0.0.1:{commands.free_port()}"))
+        unfinished.store(work, work.path / "state", "0.7.0/builtin_pool")
+        copy_run(work, "0.7.0/builtin_pool")
+
+
+def write_0_7_0(release, names):
+    if "resume_auto_0_7_0" in names:
+        write_auto(release, "0.7.0")
+    if names:
+        return
+    shutil.rmtree(FIXTURES / "0.7.0", ignore_errors=True)
+    write_auto(release, "0.7.0")
+    write_hosted_runs(release, "0.7.0", programs.HEADERS_0_7_0)
+    write_products(release, "0.7.0")
+    write_searches(release, "0.7.0", searches.SEARCHES_0_7_0)
+    write_librdt(release, "0.7.0")
+    write_models(release)
+    write_cache_and_pool(release)
 
 
 def name_of(release):
@@ -626,7 +670,7 @@ def main():
     if not set(names) <= set(own):
         sys.exit(f"The cases of release {version} are: {' '.join(own)}")
     writers = {"0.1.0": write_0_1_0, "0.2.0": write_0_2_0, "ed2dce32": write_ed2dce32, "0.3.0": write_0_3_0,
-               "0.4.0": write_0_4_0, "0.5.0": write_0_5_0, "0.6.0": write_0_6_0}
+               "0.4.0": write_0_4_0, "0.5.0": write_0_5_0, "0.6.0": write_0_6_0, "0.7.0": write_0_7_0}
     writers[version](release, names)
     for name in names or own:
         with Workspace(release, release / "build") as work:

@@ -5,7 +5,9 @@ from functools import partial
 import cases
 import commands
 import groups
+import inference
 import models
+import nodes
 import products
 import programs
 import results
@@ -15,7 +17,7 @@ import transport
 
 # A build's --version does not identify it: ed2dce32 also calls itself 0.2.0.
 COMMITS = {"0.1.0": "f82644b", "0.2.0": "53bdc87", "ed2dce32": "ed2dce32", "0.3.0": "7cae5d31", "0.4.0": "e34cfd2c",
-           "0.5.0": "7691cd78", "0.6.0": "e61a3fe1"}
+           "0.5.0": "7691cd78", "0.6.0": "e61a3fe1", "0.7.0": "0f4c96cb"}
 
 
 def repeated(release, **earlier_cases):
@@ -53,6 +55,16 @@ RELEASES = {
               transport.wire_0_6_0, transport.released_peer, programs.headers_0_6_0, programs.python_0_6_0,
               commands.flags_0_6_0, results.pending_answers,
               *repeated("0.6.0", unfinished_products=products.unfinished_products, resume_auto=strategies.resume_auto,
+                        matrix_service=products.matrix_service, blocking_rdt=programs.blocking_rdt,
+                        elastic_c=groups.elastic_c, group_directory=groups.group_directory, tickets=commands.tickets,
+                        stored_status=results.stored_status, run_and_join=commands.run_and_join, pool=commands.pool,
+                        finetune_elastic=partial(results.resumed, name="elastic"),
+                        finetune_split=partial(results.resumed, name="split"),
+                        trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
+    "0.7.0": (inference.predicted_bits, inference.served_bits, products.unfinished_products_0_7_0,
+              searches.unfinished_searches_0_7_0, nodes.node_cache, nodes.builtin_pool, transport.link_traces,
+              transport.wire_0_7_0, programs.headers_0_7_0, programs.python_0_7_0, commands.flags_0_7_0,
+              *repeated("0.7.0", released_peer=transport.released_peer, resume_auto=strategies.resume_auto,
                         matrix_service=products.matrix_service, blocking_rdt=programs.blocking_rdt,
                         elastic_c=groups.elastic_c, group_directory=groups.group_directory, tickets=commands.tickets,
                         stored_status=results.stored_status, run_and_join=commands.run_and_join, pool=commands.pool,

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""The cases of release 0.6.0 on searches, whose results have the same bytes on every machine."""
+"""The cases of releases 0.6.0 and 0.7.0 on searches, whose results have the same bytes on every machine."""
 
 import hashlib
 import lzma
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -17,10 +19,16 @@ SEARCHES = {
     "within": "a.npy b.npy --within 0.62",
     "within_of_one": "b.npy --within 16 --metric euclidean",
 }
+SEARCHES_0_7_0 = {
+    "text_ids": "named.csv b.npy --id-a name --top 2 --metric dot",
+    "folder_with_ids": "shards --id id --within 16 --metric euclidean",
+    "top_within": "b.npy --top 1 --within 18 --metric euclidean --check",
+    "groups_of_equal_rows": "copies.npy --within 16 --metric euclidean --groups",
+}
 
 
 def command(name: str) -> str:
-    return f"nearest {SEARCHES[name]} -o {name}.npz --threads 1"
+    return f"nearest {(SEARCHES | SEARCHES_0_7_0)[name]} -o {name}.npz --threads 1"
 
 
 def write_inputs(work: Workspace) -> None:
@@ -28,10 +36,26 @@ def write_inputs(work: Workspace) -> None:
         np.save(work.path / name, np.random.RandomState(rows).randint(-4, 5, (rows, 48)).astype("i1"))
 
 
-def resume(work: Workspace, name: str, nodes: int) -> dict[str, Any]:
+def write_table(path: Path, id_name: str, ids: Sequence[object], vectors: np.ndarray) -> None:
+    header = [id_name, *(f"x{column}" for column in range(vectors.shape[1]))]
+    rows = ([row_id, *vector] for row_id, vector in zip(ids, vectors.tolist(), strict=True))
+    path.write_text("".join(",".join(map(str, row)) + "\n" for row in (header, *rows)))
+
+
+def write_records(work: Workspace) -> None:
+    write_inputs(work)
+    a, b = np.load(work.path / "a.npy"), np.load(work.path / "b.npy")
+    write_table(work.path / "named.csv", "name", [f"doc-{row}" for row in range(len(a))], a)
+    (work.path / "shards").mkdir()
+    for index, rows in enumerate(np.split(np.arange(len(b)), 2)):
+        write_table(work.path / f"shards/part-{index}.csv", "id", (10**12 - 7 * rows).tolist(), b[rows])
+    np.save(work.path / "copies.npy", np.concatenate([b, b[::2]]))
+
+
+def resume(work: Workspace, name: str, nodes: int, release: str = "0.6.0") -> dict[str, Any]:
     directory = work.path / f"{name}.npz.partial"
     directory.mkdir()
-    for packed in (work.path / "0.6.0/searches" / name).iterdir():
+    for packed in (work.path / release / "searches" / name).iterdir():
         (directory / packed.stem).write_bytes(lzma.decompress(packed.read_bytes()))
     recorded, _ = products.blocks_of(directory)
     status = work.result(f"status {name}.npz")
@@ -48,6 +72,12 @@ def resume(work: Workspace, name: str, nodes: int) -> dict[str, Any]:
 def unfinished_searches(work: Workspace) -> dict[str, Any]:
     write_inputs(work)
     return {f"{name} --standalone {nodes}": resume(work, name, nodes) for name in SEARCHES for nodes in (0, 2)}
+
+
+def unfinished_searches_0_7_0(work: Workspace) -> dict[str, Any]:
+    write_records(work)
+    runs = ((name, nodes) for name in SEARCHES_0_7_0 for nodes in (0, 2))
+    return {f"{name} --standalone {nodes}": resume(work, name, nodes, "0.7.0") for name, nodes in runs}
 
 
 def nearest(work: Workspace) -> dict[str, Any]:

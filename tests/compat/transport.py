@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The cases of release 0.6.0 on librdt's wire format."""
+"""The cases of releases 0.6.0 and 0.7.0 on librdt's wire format and recorded links."""
 
 import itertools
 import os
@@ -10,29 +10,45 @@ import cases
 import programs
 from workspace import Workspace, finish
 
-SOURCE = "0.6.0/librdt.tar.xz"
+SOURCE = "librdt.tar.xz"
 LINKS = ("delay=0ms", "delay=2ms,loss=3%")
+TRACES = {
+    "recorded.csv": "time_s,rate_mbit,delay_ms,loss_percent\n0,20,15,0\n0.5,0,15,0\n0.7,8,40,1.5\n1.2,4,20,0\n",
+    "mahimahi.up": "".join(f"{time_ms}\n" for time_ms in (1, 1, 2, 5, 5, 5, 9, 20)),
+    "delays.txt": "10\n12\n30\n11\n",
+}
+RECORDED_LINKS = (
+    "trace=recorded.csv,seed=3",
+    "trace=recorded.csv,offset=600ms,delay=5ms,loss=1%,codel",
+    "trace=mahimahi.up,queue=32k",
+    "trace=mahimahi.up,delays=delays.txt,police=2mbit:30k",
+    "rate=12mbit,bunch=20ms,pause=100ms:1s",
+)
 
 
 def wire_0_6_0(work: Workspace) -> dict[str, list[str]]:
     return cases.wire(work)
 
 
-def build_released_library(work: Workspace) -> Path:
+def wire_0_7_0(work: Workspace) -> dict[str, list[str]]:
+    return cases.wire(work)
+
+
+def build_released_library(work: Workspace, release: str) -> Path:
     """Returns its directory.  It is not optimized, which makes the build several times faster."""
     (work.path / "librdt").mkdir()
     options = ("-DCMAKE_BUILD_TYPE=None", "-DRDT_EXAMPLES=OFF", "-DRDT_TOOLS=OFF", "-DRDT_INSTALL=OFF")
-    finish(work.start("tar", "-xf", SOURCE, "-C", "librdt"))
+    finish(work.start("tar", "-xf", f"{release}/{SOURCE}", "-C", "librdt"))
     finish(work.start("cmake", "-G", "Ninja", "-S", "librdt", "-B", "librdt/build", *options))
     finish(work.start("cmake", "--build", "librdt/build", "--target", "rdt_shared"))
     return work.path / "librdt/build"
 
 
-def released_peer(work: Workspace) -> dict[str, list[str]]:
+def released_peer(work: Workspace, release: str = "0.6.0") -> dict[str, list[str]]:
     """The same program runs once with the release's library and once with today's."""
-    libraries = {"released": build_released_library(work), "current": work.build / "rdt"}
+    libraries = {"released": build_released_library(work, release), "current": work.build / "rdt"}
     inputs = (programs.PROGRAMS / "peer.c", libraries["released"] / "librdt.so.1")
-    finish(work.start(*programs.CC, "-I0.6.0/include", *inputs, "-o", "peer"))
+    finish(work.start(*programs.CC, f"-I{release}/include", *inputs, "-o", "peer"))
 
     def start(library: str, *arguments: str) -> Popen[str]:
         return work.start("./peer", *arguments, env=os.environ | {"LD_LIBRARY_PATH": str(libraries[library])})
@@ -44,3 +60,10 @@ def released_peer(work: Workspace) -> dict[str, list[str]]:
         client = start(dialing, server.stdout.readline().strip(), link, key)
         seen[f"{listening} listens, {link}, key={bool(key)}"] = [finish(peer)[0] for peer in (client, server)]
     return seen
+
+
+def link_traces(work: Workspace) -> dict[str, dict[str, str]]:
+    for name, text in TRACES.items():
+        (work.path / name).write_text(text)
+    replay = programs.old_binary(work, "link_replay", "rdt/librdt.so.1", "0.7.0")
+    return {settings: replay(settings) for settings in RECORDED_LINKS}

@@ -3,6 +3,7 @@
 /*
  * usage: reseal JOURNAL A B        (with -DRELEASE_0_5_0)
  *        reseal JOURNAL DIGESTS    (release 0.6.0)
+ *        reseal JOURNAL DIGESTS PLAN    (release 0.7.0)
  *
  * Rewrites a journal of `matmul` as the release would have written it on this machine, for these
  * copies of its inputs.  It knows those releases' formats only, so it does not change when the
@@ -58,12 +59,29 @@ static void adapt(struct head *head, int argc, char **argv)
 
 #else
 
+/* A plan begins with a copy of the head, and ends with a checksum. */
+static void adapt_plan(const struct head *head, const char *path)
+{
+    struct plan {
+        struct head head;
+        uint64_t rest[9], checksum;
+    } plan;
+
+    FILE *file = fopen(path, "r+b");
+    require(file && fread(&plan, sizeof plan, 1, file) == 1, "read the plan");
+    plan.head = *head;
+    plan.checksum = XXH3_64bits(&plan, offsetof(struct plan, checksum));
+    require(fseek(file, 0, SEEK_SET) == 0, "rewind the plan");
+    require(fwrite(&plan, sizeof plan, 1, file) == 1, "write the plan");
+    require(fclose(file) == 0, "close the plan");
+}
+
 /* The inputs keep their old identities, so the product must recognize them by their digests. */
 static void adapt(struct head *head, int argc, char **argv)
 {
     uint64_t fingerprints[2] = {head->blas}, digests[10];
 
-    require(argc == 3, "run without DIGESTS");
+    require(argc >= 3, "run without DIGESTS");
     if (head->blas != 0) {
         require(nn_multiply_fingerprint(&fingerprints[1]) == 0, "take the second fingerprint");
         head->blas = XXH3_64bits(fingerprints, sizeof fingerprints);
@@ -77,6 +95,8 @@ static void adapt(struct head *head, int argc, char **argv)
     require(fseek(file, sizeof digests, SEEK_SET) == 0, "find the digests' checksum");
     require(fwrite(&checksum, sizeof checksum, 1, file) == 1, "write the digests' checksum");
     require(fclose(file) == 0, "close the digests");
+    if (argc > 3)
+        adapt_plan(head, argv[3]);
 }
 
 #endif

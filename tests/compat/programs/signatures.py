@@ -1,7 +1,11 @@
 # SPDX-License-Identifier: MIT
-"""Prints the signatures of the package's parts that need no PyTorch, as of release 0.4.0 or a later one."""
+"""usage: signatures.py [FUNCTION...]
+
+Prints the signatures of the package's parts that need no PyTorch, as of release 0.4.0 or a later one.
+"""
 import inspect
 import json
+import sys
 
 import gradwire
 from gradwire import layers, rdt
@@ -21,4 +25,5 @@ def interface(*later_classes):
 
 
 if __name__ == "__main__":
-    print(json.dumps({"interface": interface(rdt.Interrupt, rdt.Interrupted, rdt.Unreachable)}))
+    functions = {name: signature(getattr(gradwire, name)) for name in sys.argv[1:]}
+    print(json.dumps({"interface": interface(rdt.Interrupt, rdt.Interrupted, rdt.Unreachable) | functions}))
