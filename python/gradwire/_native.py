@@ -35,3 +35,10 @@ def library(name: str = "gradwire") -> ctypes.CDLL:
         return ctypes.CDLL(str(path), use_errno=True)
     except OSError as error:
         raise Error(f"cannot load {path}: {error}") from None
+
+
+def version() -> str:
+    """The release, such as "0.8.0". The build takes it from CMakeLists.txt, as it does for the programs and wheels."""
+    function = library().gradwire_version
+    function.restype = ctypes.c_char_p
+    return str(function().decode())

@@ -42,6 +42,7 @@ CONFIG = {
 WITHOUT_TORCH = """
 import gradwire, importlib.metadata, importlib.resources, sys
 assert gradwire.__file__.startswith(sys.prefix)
+assert gradwire.__version__ == importlib.metadata.version("gradwire")
 assert (importlib.resources.files("gradwire") / "py.typed").is_file()
 assert [name[:5] for name in importlib.metadata.requires("gradwire") if "extra ==" not in name] == ["numpy"]
 model, x, y = gradwire.Model(1, [gradwire.layers.dense(2)]), [[-1.0], [1.0]], ["no", "yes"]
