@@ -435,6 +435,18 @@ static int listen_at(struct rdt_addr *addr)
     return fd;
 }
 
+/* As for --listen, [::] means every address, also on a kernel without IPv6. */
+static int listen_or_fall_back(struct rdt_addr *addr)
+{
+    const int fd = listen_at(addr);
+
+    if (fd >= 0 || (errno != EAFNOSUPPORT && errno != EADDRNOTAVAIL) ||
+        memcmp(addr->ip, &in6addr_any, sizeof addr->ip) != 0)
+        return fd;
+    *addr = rdt_addr_v4(0, 0, 0, 0, addr->port);
+    return listen_at(addr);
+}
+
 static int start(struct http *http, char *why, size_t cap)
 {
     const char *address = http->config.address, *token_file = http->config.token_file;
@@ -456,7 +468,7 @@ static int start(struct http *http, char *why, size_t cap)
         return EXIT_USAGE;
     }
     http->closing_fd = eventfd(0, EFD_CLOEXEC);
-    const int fd = http->closing_fd < 0 ? -1 : listen_at(&addr);
+    const int fd = http->closing_fd < 0 ? -1 : listen_or_fall_back(&addr);
     rdt_addr_format(&addr, http->address);
     if (fd >= 0) {
         http->daemon = MHD_start_daemon(

@@ -190,10 +190,13 @@ static int bind_patiently(int fd, const union udp_name *name, socklen_t len)
 
 static int bind_to(struct udp_socket *s, const struct udp_socket_config *config)
 {
+    /* The all-zero address is IPv6's, which a socket that fell back to IPv4 would refuse. */
+    const bool fell_back = !s->dual && is_unknown(&config->bind);
     union udp_name name;
-    socklen_t len = udp_name_of_addr(&name, &config->bind, s->dual);
 
-    s->local = config->bind;
+    s->local = fell_back ? rdt_addr_v4(0, 0, 0, 0, config->bind.port) : config->bind;
+    socklen_t len = udp_name_of_addr(&name, &s->local, s->dual);
+
     if (config->is_unbound)
         return 0;
     if (config->reuse_port && set_option(s->fd, SOL_SOCKET, SO_REUSEPORT, 1) < 0)

@@ -208,8 +208,9 @@ endfunction()
 machine_test(old_coordinator)
 machine_test(newer_cpu long)
 machine_test(many_partial_sums long)
-# A sanitizer's own memory does not fit the limit that the test sets.
+# A sanitizer's own memory does not fit the limits that the tests set, and its library must load first.
 if(NOT GRADWIRE_SANITIZE)
+  machine_test(without_ipv6)
   machine_test(address_space)
   machine_test(training)
   machine_test(few_threads long)

@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: MIT
-"""Imitated machines: many cores, little memory or address space, and older CPUs."""
+"""Imitated machines: many cores, little memory or address space, older CPUs, and no IPv6."""
 
+import http.client
 import itertools
+import json
 import os
 import re
 import subprocess
@@ -12,7 +14,7 @@ from pathlib import Path
 import numpy as np
 from matrix_files import Files, assert_equal
 
-from gradwire import COORDINATOR, NODE, Place, finish, free_port, main, one_line, wait_until
+from gradwire import ALL_NODES, COORDINATOR, NODE, Place, finish, free_port, main, one_line, wait_for, wait_until
 
 RANDOM = np.random.default_rng(2)
 OLD_CPU = {**os.environ, "OPENBLAS_CORETYPE": "Prescott"}
@@ -203,6 +205,31 @@ def newer_cpu() -> None:
         assert "began with kernel Prescott" in place.log, place.log
 
 
+def without_ipv6() -> None:
+    """The wildcard address, which is every program's default, then stands for all IPv4 addresses."""
+    with Place() as place:
+        prefix = ("env", f"LD_PRELOAD={build_library(place, 'without_ipv6.c', 'without_ipv6.so')}")
+        port = free_port()
+        options = ("--out", "run", "--nodes", 2, "--listen", f":{port}", "--tcp", *ALL_NODES)
+        run = place.start(*prefix, COORDINATOR, "train", "run.json", *options)
+        wait_for(run, f"listening at 0.0.0.0:{port}")
+        join = (*prefix, NODE, "--join", f"localhost:{port}", "--threads", 1)
+        for process in (place.start(*join), place.start(*join, "--tcp"), run):
+            finish(process)
+
+        (place.path / "token").touch(0o600)
+        (place.path / "token").write_text("a secret of enough bytes")
+        options = ("--model", "m=run", "--http", "[::]:0", "--http-token-file", "token", "--json")
+        service = place.start(*prefix, COORDINATOR, "serve", "--standalone", 0, "--threads", 1, *options)
+        ready = service.stdout.readline()
+        assert ready, service.log.read_text()
+        host, http_port = json.loads(ready)["http"].split(":")
+        assert host == "0.0.0.0", ready
+        connection = http.client.HTTPConnection("127.0.0.1", int(http_port))
+        connection.request("GET", "/v2/health/ready")
+        assert connection.getresponse().status == 200
+
+
 if __name__ == "__main__":
     cases = (address_space, training, little_memory, busy_cores, many_partial_sums, old_coordinator, newer_cpu)
-    main({case.__name__: case for case in (*cases, few_threads)})
+    main({case.__name__: case for case in (*cases, few_threads, without_ipv6)})

@@ -8,4 +8,7 @@
  * seccomp profile of a container does.  false: the kernel does not let us. */
 bool filter_forbid(unsigned call, unsigned error);
 
+/* Likewise, but only for calls whose argument number `idx` has this value. */
+bool filter_forbid_argument(unsigned call, unsigned idx, unsigned value, unsigned error);
+
 #endif

@@ -5,6 +5,7 @@
 
 #include <check.h>
 #include <errno.h>
+#include <netinet/in.h>
 #include <rdt/uring.h>
 #include <signal.h>
 #include <stdio.h>
@@ -412,6 +413,45 @@ START_TEST(open__an_old_filter_lets_epoll_sleep)
 }
 END_TEST
 
+/* Returns the number of the first check that fails. */
+static int open_any_address_as_ipv4(void)
+{
+    struct rdt_uring_config config = {.size = sizeof config, .backend = wanted_backend()};
+    struct rdt_uring *u = NULL;
+
+    if (rdt_uring_open(&u, &config) != 0)
+        return 2;
+    const struct rdt_addr local = rdt_uring_local(u), any = rdt_addr_v4(0, 0, 0, 0, local.port);
+    if (local.port == 0 || !rdt_addr_equal(&local, &any))
+        return 3;
+    config.bind.port = local.port; /* a port that is asked for must not become "any port" */
+    if (rdt_uring_open(&u, &config) != RDT_ESYS || errno != EADDRINUSE)
+        return 4;
+    config.bind = (struct rdt_addr){.ip[15] = 1}; /* ::1 has no counterpart in IPv4 */
+    return rdt_uring_open(&u, &config) == RDT_ESYS ? 0 : 5;
+}
+
+static int open_without_ipv6_sockets(void)
+{
+    if (!filter_forbid_argument(__NR_socket, 0, AF_INET6, EAFNOSUPPORT))
+        return 1;
+    return open_any_address_as_ipv4();
+}
+
+static int open_without_ipv6_addresses(void)
+{
+    if (!filter_forbid_argument(__NR_bind, 2, sizeof(struct sockaddr_in6), EADDRNOTAVAIL))
+        return 1;
+    return open_any_address_as_ipv4();
+}
+
+START_TEST(open__without_ipv6_any_address_is_that_of_ipv4)
+{
+    ck_assert_int_eq(in_child(open_without_ipv6_sockets), 0);
+    ck_assert_int_eq(in_child(open_without_ipv6_addresses), 0);
+}
+END_TEST
+
 static bool can_open(enum rdt_uring_backend backend)
 {
     const struct rdt_uring_config config = {.size = sizeof config, .backend = backend};
@@ -517,6 +557,7 @@ int main(void)
     }
     tcase_add_test(tc, open__neither_backend_is_an_error);
     tcase_add_test(tc, open__an_old_filter_lets_epoll_sleep);
+    tcase_add_test(tc, open__without_ipv6_any_address_is_that_of_ipv4);
     tcase_add_test(tc, open__every_descriptor_may_be_one_too_many);
     tcase_add_test(tc, open__route_of_loopback_takes_the_largest_datagram);
     tcase_add_test(tc, open__entropy_differs);
