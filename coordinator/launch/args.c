@@ -20,6 +20,14 @@ bool args_own_nodes(const struct args *args)
     return args->where == WHERE_STANDALONE || args_have_hosts(args);
 }
 
+bool args_nodes_outlive_failure(const struct args *args)
+{
+    if (args_own_nodes(args) || args->pool)
+        return false;
+    /* The node of rank 0 is a child of this process. */
+    return !args->launch || (args->launch->restarts_alone && args_nodes(args) > 1);
+}
+
 struct machine_limits args_machine(const struct args *args)
 {
     struct machine_limits machine = machine_here();

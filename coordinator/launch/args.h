@@ -70,6 +70,11 @@ bool args_have_hosts(const struct args *args);
 /* Whether the nodes end with this process, so that they hold no state for a later one. */
 bool args_own_nodes(const struct args *args);
 
+/* Whether the nodes are certain to keep running after this process has exited with an error.  A
+ * pool ends its nodes with the job, and so does a launcher, unless it restarts only the failed
+ * rank. */
+bool args_nodes_outlive_failure(const struct args *args);
+
 /* This machine, with the nodes of --standalone. */
 struct machine_limits args_machine(const struct args *args);
 

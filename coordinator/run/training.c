@@ -337,7 +337,8 @@ static int start(struct training *training, struct remote_config *config, struct
     training->life->config.constants_len = nn_model_constants(setup->model) * sizeof(float);
     training->ending.session = session;
     training->ending.life = training->life;
-    training->ending.nodes_can_keep_state = training->coord && !args_own_nodes(session->args);
+    training->ending.nodes_can_keep_state =
+        training->coord && args_nodes_outlive_failure(session->args);
     training->driver = (struct driver){.life = training->life,
                                        .config = config,
                                        .nodes = nodes,

@@ -20,7 +20,7 @@ foreach(case b04_any_order b05_too_few_nodes b06_addresses several_addresses b06
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/operation.py ${case})
 endforeach()
 foreach(case pauses_and_continues federated_run_pauses nodes_keep_the_only_copy
-             local_run_stops_only_after_saving checkpoints_by_time)
+             local_run_stops_only_after_saving launched_run_stops_only_after_saving checkpoints_by_time)
   gradwire_script_test(NAME e2e_storage_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/storage.py ${case})
 endforeach()

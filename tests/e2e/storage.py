@@ -5,8 +5,10 @@ import json
 import resource
 import shutil
 
-from gradwire import (ENDLESS, Place, check, finish, listen, main, make_set, one_line, stop_and_compare, wait_for,
-                      wait_until)
+from launch import environment
+
+from gradwire import (ENDLESS, Place, check, finish, free_port, listen, main, make_set, one_line, stop_and_compare,
+                      wait_for, wait_until)
 
 LOG_LIMIT, MODEL_LIMIT = 2000, 8000  # run.jsonl reaches 2.6 KB, and the weights take 20 KB
 KEYS = ("step", "epoch", "loss", "samples", "weights_xxh3")
@@ -114,6 +116,20 @@ def local_run_stops_only_after_saving():
         one_line(finish(deleted, expect=1)[1], "deleted")
 
 
+def launched_run_stops_only_after_saving():
+    """The node of rank 0 ends with it, and most launchers then end the other ranks."""
+    with Place(epochs=ENDLESS) as place:
+        job = environment(RANK=0, WORLD_SIZE=1, MASTER_ADDR="127.0.0.1", MASTER_PORT=free_port())
+        run = place.coordinator("launch", "run.json", "--out", "a", "--threads", 1, "--set", "train.checkpoint_every=5",
+                                env=job, **limited(MODEL_LIMIT))
+        await_pause(place, run, "a", "ckpt-")
+        run.terminate()
+        wait_for(run, "stops as soon as it can save")
+        make_room(run)
+        finish(run, expect=4)
+        check(list((place.path / "a").glob("ckpt-*/MANIFEST")), "no checkpoint")
+
+
 def checkpoints_by_time():
     with Place(epochs=ENDLESS, checkpoint_every_s=0.05) as place:
         for nodes in (0, 2):
@@ -129,4 +145,5 @@ def checkpoints_by_time():
 
 if __name__ == "__main__":
     main({case.__name__: case for case in (pauses_and_continues, federated_run_pauses, nodes_keep_the_only_copy,
-                                           local_run_stops_only_after_saving, checkpoints_by_time)})
+                                           local_run_stops_only_after_saving, launched_run_stops_only_after_saving,
+                                           checkpoints_by_time)})
