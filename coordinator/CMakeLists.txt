@@ -89,7 +89,7 @@ add_library(coordinator_run STATIC
   matmul/options.c matmul/result_files.c matmul/stored_product.c matmul/summary.c matmul/tracker.c matmul/tree_advice.c
   matmul/records/input_request.c matmul/records/python_child.c matmul/records/record_copy.c
   matmul/records/record_source.c matmul/records/record_stream.c matmul/records/row_ids.c matmul/records/shard_list.c
-  matmul/work_choice.c)
+  matmul/records/saved_dataset.c matmul/work_choice.c)
 # This vectorizes the search for integers that were rounded.
 set_source_files_properties(matmul/stored_product.c PROPERTIES COMPILE_OPTIONS -O3)
 target_compile_definitions(coordinator_run PRIVATE _GNU_SOURCE)

@@ -152,7 +152,7 @@ DOORS = {
                     "nn/src/text/names.c", "nn/src/data/schema_json.c", "coordinator/listen/", "coordinator/serve/",
                     "coordinator/inference/",
                     "coordinator/status/", "coordinator/driver/monitor.c", "coordinator/run/resume.c",
-                    "coordinator/setup/class_weights.c",
+                    "coordinator/setup/class_weights.c", "coordinator/matmul/records/saved_dataset.c",
                     "coordinator/cmd/operate.c", "coordinator/cmd/top.c",
                     "coordinator/cmd/explain", "coordinator/store/decision_json.c",
                     "examples/", "tests/"),

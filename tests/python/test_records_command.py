@@ -80,7 +80,8 @@ class Others(CommandCase):
     def test_a_saved_dataset(self):
         import datasets
 
-        datasets.Dataset.from_pandas(FRAME).save_to_disk(self.home / "saved", num_shards=3)
+        for count in (2, 3):  # The first two shards stay in the folder.
+            datasets.Dataset.from_pandas(FRAME).save_to_disk(self.home / "saved", num_shards=count)
         datasets.load_from_disk(self.home / "saved").map(lambda row: {"extra": 1})  # It leaves a cache there.
         self.check_search("saved")
 

@@ -2,6 +2,7 @@
 #include <coordinator/matmul/records/shard_list.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/matmul/records/saved_dataset.h>
 #include <nn/shares.h>
 
 #include <assert.h>
@@ -314,6 +315,55 @@ static bool drop_strays(struct shard_list *list, const struct input_request *req
     return true;
 }
 
+static void append_literal(char *pattern, size_t cap, char character)
+{
+    text_append(pattern, cap, "%s%c", strchr("*?[\\", character) ? "\\" : "", character);
+}
+
+static bool refuse_unlisted(const struct input_request *request)
+{
+    char pattern[2 * PATH_MAX] = "", word[4 * PATH_MAX] = "", text[MATMUL_WHY_MAX];
+
+    for (const char *at = request->path; *at; at++)
+        append_literal(pattern, sizeof pattern, *at);
+    text_append(pattern, sizeof pattern, "/*.arrow");
+    text_append_path(word, sizeof word, pattern);
+    text_format(text, sizeof text,
+                "%.200s: its state.json lists none of its .arrow files, so they may be from an "
+                "earlier save; to read them anyway, give this input",
+                request->path);
+    return input_advise(request, text, word + 1);
+}
+
+/* In a folder, only what its manifest lists counts.  A pattern is the user's choice, so it keeps
+ * the user's own files, and also the library's leftovers if it matches nothing else. */
+static bool drop_stale(struct shard_list *list, const struct input_request *request, bool is_tree)
+{
+    bool (*const is_stale)(struct saved_dataset *, const char *) =
+        is_tree ? saved_dataset_omits : saved_dataset_left_behind;
+    struct saved_dataset dataset = {.shards = NULL};
+    struct name_sample stale = {.count = 0};
+    size_t kept = 0;
+    bool has_current = false;
+
+    for (size_t i = 0; !has_current && i < list->count; i++)
+        has_current = !is_stale(&dataset, list->shards[i].path);
+    for (size_t i = 0; i < list->count; i++) {
+        const struct shard *shard = &list->shards[i];
+
+        if (has_current && is_stale(&dataset, shard->path)) {
+            add_name(&stale, is_tree ? shard_name(shard) : shard->path);
+            free(shard->path);
+        } else {
+            list->shards[kept++] = *shard;
+        }
+    }
+    list->count = kept;
+    saved_dataset_close(&dataset);
+    say_names(request, true, "left out what the saved data set does not list:", &stale);
+    return has_current || !is_tree || refuse_unlisted(request);
+}
+
 static void warn_of_odd_names(const struct shard_list *list, const struct input_request *request)
 {
     struct name_sample odd = {.count = 0};
@@ -366,6 +416,25 @@ static void warn_of_gaps(const struct shard_list *list, const struct input_reque
                   shard_name(list->shards));
 }
 
+/* Such as part-0-of-2 and part-0-of-3, which the natural order puts side by side. */
+static void warn_of_two_totals(const struct shard_list *list, const struct input_request *request)
+{
+    for (size_t i = 1; i < list->count; i++) {
+        const struct shard *first = &list->shards[i - 1], *second = &list->shards[i];
+        const char *mark = strstr(shard_name(first), "-of-");
+        const size_t len = mark ? (size_t)(mark - first->path) + strlen("-of-") : 0;
+
+        if (mark && strncmp(first->path, second->path, len) == 0 &&
+            strtoull(first->path + len, NULL, 10) != strtoull(second->path + len, NULL, 10)) {
+            input_say(request, true,
+                      "%.100s and %.100s come from different exports, so rows may be stale or "
+                      "repeated; a quoted pattern can select one export",
+                      shard_name(first), shard_name(second));
+            return;
+        }
+    }
+}
+
 bool shard_list_open(struct shard_list *list, const struct input_request *request)
 {
     struct stat info;
@@ -382,6 +451,8 @@ bool shard_list_open(struct shard_list *list, const struct input_request *reques
         qsort(list->shards, list->count, sizeof *list->shards, by_natural_order);
     if (is_tree && !drop_strays(list, request))
         return false;
+    if (list->is_folder && !drop_stale(list, request, is_tree))
+        return false;
     for (struct shard *shard = list->shards; shard < list->shards + list->count; shard++) {
         if (shard->opened.st_mode == 0 && stat(shard->path, &shard->opened) < 0)
             return failure_set(request->failure, EXIT_USAGE, "%.400s: %s", shard->path,
@@ -396,6 +467,7 @@ bool shard_list_open(struct shard_list *list, const struct input_request *reques
               shard_name(&list->shards[list->count - 1]));
     warn_of_odd_names(list, request);
     warn_of_gaps(list, request);
+    warn_of_two_totals(list, request);
     return true;
 }
 
@@ -437,7 +509,7 @@ bool shard_list_refuse(const struct shard_list *list, const struct input_request
         if (digits > 0)
             text_append(pattern, sizeof pattern, "*[0-9]");
         else
-            text_append(pattern, sizeof pattern, "%s%c", strchr("*?[\\", *at) ? "\\" : "", *at);
+            append_literal(pattern, sizeof pattern, *at);
         at += digits > 0 ? digits : 1;
     }
     text_append_path(word, sizeof word, pattern);
