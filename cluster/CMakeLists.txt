@@ -48,6 +48,7 @@ add_library(cluster STATIC
   config/config_strategy.c
   config/config_value.c
   util/cache_directory.c util/cgroup.c util/cpu_wait.c
+  threads/thread_pool.c threads/thread_system.c threads/thread_tuner.c
   util/budget.c util/cpus.c util/machine.c
   proto/strategy.c
   proto/training.c

@@ -216,7 +216,8 @@ configure_file(nn.pc.in nn.pc @ONLY)
 write_basic_package_version_file(nnConfigVersion.cmake COMPATIBILITY SameMinorVersion)
 install(TARGETS nn EXPORT nnTargets COMPONENT nn)
 install(EXPORT nnTargets NAMESPACE nn:: DESTINATION ${NN_CONFIG_DIR} COMPONENT nn)
-install(DIRECTORY include/nn DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT nn)
+install(DIRECTORY include/nn DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT nn
+  PATTERN internal EXCLUDE)
 install(FILES nnConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/nnConfigVersion.cmake
   DESTINATION ${NN_CONFIG_DIR} COMPONENT nn)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/nn.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig

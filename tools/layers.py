@@ -66,6 +66,8 @@ LAYERS = {
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
     "cluster/runtime/interfaces.c": ({"cluster/"},                   ANY),
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
+    "cluster/threads/":     (set(),                          PURE | {"stdatomic.h"}),
+    "cluster/threads/thread_system.c": ({"cluster/threads/"}, ANY),
     "cluster/collective/":  (set(),                          PURE),
     "cluster/group/":       ({"cluster/collective/route.h", "cluster/util/bytes.h", "rdt/include/"}, PURE),
     "cluster/member/":      ({"cluster/", "rdt/include/"},   PURE),
@@ -88,7 +90,6 @@ LAYERS = {
     # --standalone 0 runs a node inside the coordinator's process.
     "coordinator/driver/in_process.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
-    "train/compute.c":      ({"train/"},                     ANY),
     "blocks/":              ({"cluster/", "nn/include/"},    PURE | {"fenv.h"}),
     "blocks/kernel.c":      ({"blocks/", "cluster/", "nn/include/"}, PURE | {"semaphore.h"}),
     "blocks/screen.c":      ({"blocks/", "nn/include/"},     PURE | {"sys/auxv.h"}),
@@ -99,7 +100,7 @@ LAYERS = {
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "blocks/", "node/", "lib/", "tools/"}, ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
     "tools/bench/nn/layer_bench.c": ({"nn/"},                ANY),
-    "tools/bench/nn/":      ({"train/"} | PUBLIC,            ANY),
+    "tools/bench/nn/":      ({"train/", "cluster/"} | PUBLIC, ANY),
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.
@@ -118,7 +119,7 @@ for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer", "soc
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
     "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
-    "cluster/":  ("collective", "util", "group", "secagg", "schedule", "proto", "config", "runtime", "member"),
+    "cluster/":  ("collective", "threads", "util", "group", "secagg", "schedule", "proto", "config", "runtime", "member"),
     "coordinator/": ("membership", "job", "strategy", "train", "federated", "elastic", "dispatch", "store", "search",
                      "listen", "status", "launch", "driver", "setup", "run", "serve", "matmul", "inference", "cmd"),
 }
@@ -166,7 +167,7 @@ DOORS = {
                     "coordinator/matmul/input_hasher.c", "node/invited.c",
                     "cluster/runtime/lookup.c", "node/disk/disk_threads.c", "coordinator/search/match_log.c", "coordinator/search/top_table.c",
                     "rdt/blocking/", "rdt/uring/generation.c", "rdt/examples/threaded_echo.c",
-                    "rdt/tools/", "cluster/runtime/host.c", "train/compute.c", "tools/bench/", "tests/"),
+                    "rdt/tools/", "cluster/runtime/host.c", "cluster/threads/thread_system.c", "tools/bench/", "tests/"),
     "threads.h":   (),
     "rdt/uring.h": ("rdt/include/", "rdt/uring/", "rdt/examples/", "cluster/runtime/host.c", "cluster/runtime/lookup.c", "lib/src/",
                     "tools/", "tests/"),

@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: MIT
 #
-# The arithmetic of training on one node: no sockets and no clocks.
-find_package(Threads REQUIRED)
-
-add_library(train STATIC buckets.c compute.c fold.c leaves.c optimizers.c replica.c rounds.c
-  loading.c local_steps.c round_rule.c staleness.c
+# The arithmetic of training on one node, without sockets.  No result depends on a clock.
+add_library(train STATIC buckets.c fold.c leaves.c optimizers.c replica.c rounds.c
+  loading.c local_steps.c round_rule.c samples.c staleness.c step_threads.c update.c
   exchange/all_reduce.c exchange/averaging.c exchange/exchange.c exchange/mail.c exchange/mailbox.c
   exchange/segment.c exchange/segment_tasks.c exchange/servers.c exchange/shares.c)
 target_compile_definitions(train PRIVATE _GNU_SOURCE)
 target_compile_options(train PRIVATE -ffp-contract=off)
 set_source_files_properties(round_rule.c staleness.c PROPERTIES COMPILE_OPTIONS "-O3;-fno-math-errno;-fno-trapping-math")
-target_link_libraries(train PUBLIC cluster nn PRIVATE gradwire_options Threads::Threads m)
+target_link_libraries(train PUBLIC cluster nn PRIVATE gradwire_options m)

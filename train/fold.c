@@ -14,7 +14,12 @@
  * use the same carries.
  */
 
-enum { TILE_ROWS = 48, TILE_COLS = 128, TILE_FLOATS = TILE_ROWS * TILE_COLS };
+enum {
+    STRIP_ROWS = 6,
+    TILE_ROWS = 8 * STRIP_ROWS,
+    TILE_COLS = 128,
+    TILE_FLOATS = TILE_ROWS * TILE_COLS
+};
 
 static_assert(TREE_LEAVES_MAX <= 1 << (FOLD_DEPTH_MAX - 1), "one sum waits at each level");
 
@@ -111,34 +116,44 @@ static struct window rows_in_range(const struct fold *fold, uint32_t idx)
                            .stride = cols};
 }
 
-static struct window tile_at(struct window window, size_t row, size_t col)
+static struct window tile_at(struct window window, size_t row, size_t rows, size_t col)
 {
     window.first += row * window.stride + col;
     window.tile.row += row;
     window.tile.col += col;
-    window.tile.rows = smaller(window.tile.rows - row, TILE_ROWS);
+    window.tile.rows = rows;
     window.tile.cols = smaller(window.tile.cols - col, TILE_COLS);
     return window;
 }
 
-void fold_run(const struct fold *fold, atomic_size_t *next, float *stack)
+/* The first row of a tensor's window that starts at or after this place in the vector.  It is
+ * rounded up to whole strips, which the kernels compute fastest. */
+static size_t row_from(const struct window *window, size_t place)
 {
-    size_t taken = atomic_fetch_add(next, 1);
-    size_t before = 0; /* tiles of earlier tensors */
+    const size_t strip_floats = STRIP_ROWS * window->stride;
+    const size_t floats_before = place > window->first ? place - window->first : 0;
+    const size_t strips = (floats_before + strip_floats - 1) / strip_floats;
+
+    return smaller(strips * STRIP_ROWS, window->tile.rows);
+}
+
+void fold_run(const struct fold *fold, uint32_t part, uint32_t parts, float *stack)
+{
+    const size_t first = fold->range.first + fold->range.count * part / parts;
+    const size_t end = fold->range.first + fold->range.count * (part + 1) / parts;
 
     for (uint32_t i = 0; i < nn_model_tensors(fold->model); i++) {
-        const struct window rows = rows_in_range(fold, i);
-        const size_t across = (rows.tile.cols + TILE_COLS - 1) / TILE_COLS;
-        const size_t tiles = (rows.tile.rows + TILE_ROWS - 1) / TILE_ROWS * across;
+        const struct window whole = rows_in_range(fold, i);
+        const size_t end_row = row_from(&whole, end);
 
-        for (; taken < before + tiles; taken = atomic_fetch_add(next, 1)) {
-            const size_t idx = taken - before;
-            const struct window window =
-                tile_at(rows, idx / across * TILE_ROWS, idx % across * TILE_COLS);
+        for (size_t row = row_from(&whole, first); row < end_row; row += TILE_ROWS) {
+            for (size_t col = 0; col < whole.tile.cols; col += TILE_COLS) {
+                const struct window window =
+                    tile_at(whole, row, smaller(end_row - row, TILE_ROWS), col);
 
-            for (size_t part = 0; part < fold->parts_count; part++)
-                fold_tile(fold, part, &window, stack);
+                for (size_t subtree = 0; subtree < fold->parts_count; subtree++)
+                    fold_tile(fold, subtree, &window, stack);
+            }
         }
-        before += tiles;
     }
 }

@@ -10,8 +10,6 @@
 #include <cluster/collective/tree.h>
 #include <train/buckets.h>
 
-#include <stdatomic.h>
-
 enum { FOLD_DEPTH_MAX = 13 };
 
 struct fold {
@@ -31,7 +29,8 @@ uint32_t fold_carries(const struct fold *fold, uint32_t leaf);
 /* Floats of one thread's stack, for subtrees of up to so many leaves. */
 size_t fold_stack_size(uint32_t leaves);
 
-/* Threads share the tiles by calling this with the same counter, which starts at 0. */
-void fold_run(const struct fold *fold, atomic_size_t *next, float *stack);
+/* Folds one of `parts` about equal parts of the range.  Different parts may run at the same time.
+ */
+void fold_run(const struct fold *fold, uint32_t part, uint32_t parts, float *stack);
 
 #endif

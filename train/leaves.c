@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/leaves.h>
 
+#include <cluster/threads/thread_system.h>
 #include <cluster/util/text.h>
 #include <nn/parallel.h>
-#include <train/compute.h>
 #include <train/fold.h>
+#include <train/samples.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -26,24 +27,20 @@ enum {
     BUDGET_BYTES = 8 << 20,
     SLICE_BYTES = 64 << 20, /* a lane may grow to this for the sake of evaluation */
     SLICE_SAMPLES = 32,
-    PARALLEL_FLOPS = 16 << 20,  /* a smaller leaf is not worth sharing */
-    PARALLEL_FLOATS = 32 * 1024 /* a pass over fewer is not worth waking threads */
+    FOLD_PART_TERMS_MIN = 16 * 1024 /* fewer are added sooner than handed to another thread */
 };
 
 struct lane { /* the inputs and activations of one leaf */
     struct nn_scratch *scratch;
-    float *x;
-    uint32_t *labels;
-    float *targets; /* or these */
-    uint64_t *ids;
+    struct sample_buffers samples;
 };
 
 struct leaves {
     struct leaves_config config;
     size_t parameters;
-    struct crew *crew;
+    struct step_threads threads;
     struct nn_pool *pool; /* NULL: one thread */
-    uint32_t owners;      /* the first so many threads take leaves; the others only help */
+    uint32_t owners;      /* leaves that can run at once: one for each thread, or a whole batch */
     struct lane *lanes;   /* one for each owner, then more for paused leaves */
     uint32_t lanes_count, lanes_max;
     uint32_t group_max;
@@ -53,10 +50,10 @@ struct leaves {
     /* the work at hand */
     struct leaves_work work;
     struct fold fold;
-    uint32_t paused;               /* the last so many leaves of the group */
-    atomic_size_t next, next_lane; /* to be taken by a thread */
-    struct nn_result *results;     /* of an evaluation */
-    float *outputs;                /* (test samples, outputs), or NULL */
+    uint32_t paused;           /* the last so many leaves of the group */
+    uint32_t parts;            /* of the loop that folds or evaluates */
+    struct nn_result *results; /* of an evaluation */
+    float *outputs;            /* (test samples, outputs), or NULL */
 };
 
 static uint32_t smaller(uint32_t a, uint32_t b)
@@ -67,10 +64,7 @@ static uint32_t smaller(uint32_t a, uint32_t b)
 static void close_lane(struct lane *lane)
 {
     nn_scratch_free(lane->scratch);
-    nn_floats_free(lane->x);
-    free(lane->labels);
-    nn_floats_free(lane->targets);
-    free(lane->ids);
+    samples_close(&lane->samples);
 }
 
 /* The samples that go through the layers at once.  Test leaves are cut into slices of this size. */
@@ -110,11 +104,7 @@ static int open_lane(struct lane *lane, const struct leaves *leaves, size_t samp
         return NN_ENOMEM;
     if (leaves->pool)
         nn_scratch_use_pool(lane->scratch, leaves->pool);
-    lane->x = nn_floats(samples * nn_model_inputs(config->model));
-    lane->labels = calloc(samples, sizeof *lane->labels);
-    lane->ids = calloc(samples, sizeof *lane->ids);
-    lane->targets = nn_floats(samples * nn_model_outputs(config->model));
-    return lane->x && lane->labels && lane->ids && lane->targets ? 0 : NN_ENOMEM;
+    return samples_open(&lane->samples, config->model, samples);
 }
 
 static int grow_lanes(struct leaves *leaves, uint32_t count, size_t samples)
@@ -158,7 +148,7 @@ static int open_tables(struct leaves *leaves)
         lane_bytes > SLICE_BYTES && pieces > 0 ? smaller(config->threads, pieces) : config->threads;
     leaves->group_max = within_budget(leaves, nn_packed_bytes(config->model, samples));
     /* However small its arena, a lane has tables of its own. */
-    leaves->lanes_max = smaller(within_budget(leaves, lane_bytes), CREW_MAX);
+    leaves->lanes_max = smaller(within_budget(leaves, lane_bytes), THREAD_POOL_MAX);
     leaves->stack_size = fold_stack_size(pieces);
     leaves->lanes = calloc(leaves->lanes_max, sizeof *leaves->lanes);
     leaves->stacks = nn_floats(config->threads * leaves->stack_size);
@@ -170,27 +160,20 @@ static int open_tables(struct leaves *leaves)
                : NN_ENOMEM;
 }
 
-static uint32_t pool_available(void *crew)
-{
-    return crew_available(crew);
-}
-
-static void pool_run(void *crew, uint32_t parts, nn_part_fn *fn, void *arg)
-{
-    crew_share(crew, parts, fn, arg);
-}
-
 static int open_threads(struct leaves *leaves, size_t samples)
 {
     const struct leaves_config *config = &leaves->config;
+    const struct step_threads_config threads = {
+        .threads = config->threads,
+        .is_tuned = config->tunes_threads,
+        .step_flops = nn_model_flops(config->model) * schedule_gradient_max(&config->schedule)};
 
-    if (crew_open(&leaves->crew, config->threads, nn_thread_init) < 0)
+    if (step_threads_open(&leaves->threads, &threads) < 0)
         return NN_ENOMEM;
     if (config->threads == 1)
         return 0;
-    return nn_pool_open(
-        &leaves->pool, config->model, slice_samples(config, samples),
-        &(struct nn_pool_config){config->threads, pool_available, pool_run, leaves->crew});
+    return nn_pool_open(&leaves->pool, config->model, slice_samples(config, samples),
+                        &leaves->threads.for_nn);
 }
 
 int leaves_open(struct leaves **out, const struct leaves_config *config, struct nn_error *error)
@@ -200,7 +183,7 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
         schedule_leaf_max(&config->schedule, config->test ? nn_dataset_count(config->test) : 0);
 
     assert(config->threads >= 1);
-    assert(config->threads <= CREW_MAX);
+    assert(config->threads <= THREAD_POOL_MAX);
     if (!leaves)
         goto out;
     leaves->config = *config;
@@ -223,7 +206,7 @@ void leaves_free(struct leaves *leaves)
 {
     if (!leaves)
         return;
-    crew_free(leaves->crew);
+    step_threads_close(&leaves->threads);
     nn_pool_free(leaves->pool);
     for (uint32_t i = 0; i < leaves->lanes_count; i++)
         close_lane(&leaves->lanes[i]);
@@ -241,6 +224,11 @@ void leaves_free(struct leaves *leaves)
 const struct leaves_config *leaves_config(const struct leaves *leaves)
 {
     return &leaves->config;
+}
+
+struct step_threads *leaves_threads(struct leaves *leaves)
+{
+    return &leaves->threads;
 }
 
 void leaves_sum_add(struct leaves_sum *left, const struct leaves_sum *right)
@@ -282,120 +270,90 @@ int leaves_reserve(struct leaves *leaves, const struct leaves_work *work)
     return work->overlap ? grow_lanes(leaves, smaller(group, leaves->lanes_max), samples) : 0;
 }
 
-static void fill_batch(struct leaves *leaves, struct lane *lane, const struct nn_dataset *data,
-                       uint32_t count, struct nn_batch *batch)
+/* The lane for a part of a loop.  Without a lane for each thread, there is one for each part. */
+static struct lane *lane_of(struct leaves *leaves, uint32_t part, uint32_t thread)
 {
-    const bool has_targets = nn_dataset_targets(data) > 0;
-    int err =
-        nn_dataset_gather(data, &leaves->config.normalize, lane->ids, count, lane->x, lane->labels);
+    const uint32_t idx = leaves->owners == leaves->config.threads ? thread : part;
 
-    assert(err == 0); /* the caller has made sure that the samples are here */
-    if (has_targets)
-        nn_dataset_gather_targets(data, lane->ids, count, lane->targets);
-    *batch = (struct nn_batch){.x = lane->x,
-                               .labels = lane->labels,
-                               .targets = has_targets ? lane->targets : NULL,
-                               .count = count,
-                               .ids = lane->ids,
-                               .seed = leaves->config.seed,
-                               .step = leaves->work.step};
-}
-
-static void change_images(struct leaves *leaves, struct lane *lane, uint32_t count)
-{
-    const struct leaves_config *config = &leaves->config;
-    const struct nn_augment augment = {.seed = config->seed,
-                                       .channels = config->augment.channels,
-                                       .height = config->augment.height,
-                                       .width = config->augment.width,
-                                       .shift = config->augment.shift,
-                                       .flip = config->augment.flip};
-
-    nn_augment(&augment, &config->normalize, leaves->work.epoch, lane->ids, count, lane->x);
+    assert(idx < leaves->owners);
+    return &leaves->lanes[idx];
 }
 
 /* idx counts from the start of the group. */
-static void forward(struct leaves *leaves, struct lane *lane, size_t idx)
+static void forward(struct leaves *leaves, struct lane *lane, uint32_t idx)
 {
     const struct leaves_config *config = &leaves->config;
     const struct leaves_work *work = &leaves->work;
     const struct slice slice =
-        schedule_piece(&config->schedule, work->batch, leaves->fold.group.first + (uint32_t)idx);
-    struct nn_batch batch = {.x = lane->x, .labels = lane->labels, .count = slice.count};
-
-    if (work->synthetic) {
-        memset(lane->x, 0, slice.count * nn_model_inputs(config->model) * sizeof *lane->x);
-        memset(lane->labels, 0, slice.count * sizeof *lane->labels);
-    } else {
-        for (uint32_t i = 0; i < slice.count; i++)
-            lane->ids[i] =
-                nn_order(config->seed, work->epoch, config->schedule.samples, slice.position + i);
-        fill_batch(leaves, lane, config->train, slice.count, &batch);
-        if (config->augment.channels > 0)
-            change_images(leaves, lane, slice.count);
-    }
+        schedule_piece(&config->schedule, work->batch, leaves->fold.group.first + idx);
+    const struct nn_batch batch =
+        samples_for_training(&lane->samples, config, work, slice, &leaves->threads);
     const int err = nn_forward(lane->scratch, work->weights, &batch, leaves->fold.packed[idx]);
+
     assert(err == 0); /* a configuration's samples have what its loss wants */
 }
 
-/* Takes every leaf of the group at least as far as the range. */
-static void backward_work(void *arg, uint32_t hand)
+static bool is_first_range(const struct leaves *leaves)
+{
+    return leaves->fold.range.first + leaves->fold.range.count == leaves->parameters;
+}
+
+static void compute_whole_leaf(void *arg, uint32_t part, uint32_t thread)
+{
+    struct leaves *leaves = arg;
+    struct lane *lane = lane_of(leaves, part, thread);
+
+    forward(leaves, lane, part);
+    nn_backward(lane->scratch, 0, &leaves->leaf_results[leaves->fold.group.first + part]);
+}
+
+/* Takes the leaf as far as the range. */
+static void advance_paused_leaf(void *arg, uint32_t part, uint32_t thread)
 {
     struct leaves *leaves = arg;
     const struct fold *fold = &leaves->fold;
-    const bool starts = fold->range.first + fold->range.count == leaves->parameters;
-    const size_t whole = fold->group.count - leaves->paused;
-    struct nn_result *results = leaves->leaf_results + fold->group.first;
+    const uint32_t idx = fold->group.count - leaves->paused + part;
+    struct lane *lane = &leaves->lanes[part];
 
-    for (size_t i = leaves->next++; starts && i < whole; i = leaves->next++) {
-        forward(leaves, &leaves->lanes[hand], i);
-        nn_backward(leaves->lanes[hand].scratch, 0, &results[i]);
-    }
-    for (size_t i = hand; i < leaves->paused; i = leaves->next_lane++) {
-        if (starts)
-            forward(leaves, &leaves->lanes[i], whole + i);
-        nn_backward(leaves->lanes[i].scratch, fold->range.first, &results[whole + i]);
-    }
+    (void)thread;
+    if (is_first_range(leaves))
+        forward(leaves, lane, idx);
+    nn_backward(lane->scratch, fold->range.first, &leaves->leaf_results[fold->group.first + idx]);
 }
 
-static void shared_backward_work(void *arg, uint32_t hand)
+static void fold_part(void *arg, uint32_t part, uint32_t thread)
 {
     struct leaves *leaves = arg;
 
-    if (hand < leaves->owners)
-        backward_work(leaves, hand);
-    crew_help(leaves->crew);
-}
-
-static void fold_work(void *arg, uint32_t hand)
-{
-    struct leaves *leaves = arg;
-
-    fold_run(&leaves->fold, &leaves->next, leaves->stacks + hand * leaves->stack_size);
-}
-
-static void run(struct leaves *leaves, void (*work)(void *arg, uint32_t hand), bool parallel)
-{
-    leaves->next = 0;
-    leaves->next_lane = leaves->owners;
-    if (parallel)
-        crew_run(leaves->crew, work, leaves);
-    else
-        work(leaves, 0);
+    fold_run(&leaves->fold, part, leaves->parts, leaves->stacks + thread * leaves->stack_size);
 }
 
 static void advance_group(struct leaves *leaves, size_t first)
 {
+    struct step_threads *threads = &leaves->threads;
     struct fold *fold = &leaves->fold;
+    const uint64_t started_ns = thread_clock_ns();
 
     assert(first < fold->range.first);
     fold->range = (struct vector_range){first, fold->range.first - first};
-    if (fold->group.count > 1 ||
-        nn_model_flops(fold->model) * leaves->config.schedule.leaf >= PARALLEL_FLOPS)
-        run(leaves, shared_backward_work, true);
-    else
-        run(leaves, backward_work, false);
-    run(leaves, fold_work, fold->range.count * fold->group.count >= PARALLEL_FLOATS);
+    if (is_first_range(leaves))
+        thread_pool_run(threads->pool, fold->group.count - leaves->paused, compute_whole_leaf,
+                        leaves);
+    thread_pool_run(threads->pool, leaves->paused, advance_paused_leaf, leaves);
+    leaves->parts =
+        step_threads_parts(threads, fold->range.count * fold->group.count, FOLD_PART_TERMS_MIN);
+    thread_pool_run(threads->pool, leaves->parts, fold_part, leaves);
+    step_threads_charge(threads, started_ns);
+}
+
+/* The samples of the work's leaves, of which only the last can be short. */
+static uint64_t samples_of(const struct schedule *schedule, const struct leaves_work *work)
+{
+    const struct slice first = schedule_piece(schedule, work->batch, work->span.first);
+    const struct slice last =
+        schedule_piece(schedule, work->batch, work->span.first + work->span.count - 1);
+
+    return last.position + last.count - first.position;
 }
 
 void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *const *grads)
@@ -404,6 +362,8 @@ void leaves_begin(struct leaves *leaves, const struct leaves_work *work, float *
     const uint32_t end = work->span.first + work->span.count;
 
     set_work(leaves, work);
+    step_threads_begin_step(&leaves->threads,
+                            work->synthetic ? 0 : samples_of(&leaves->config.schedule, work));
     memcpy(fold->sums, grads, fold->parts_count * sizeof *grads);
     leaves->paused = 0;
     for (uint32_t first = work->span.first; first < end; first += leaves->group_max) {
@@ -458,51 +418,6 @@ int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
     return 0;
 }
 
-struct update_job {
-    const struct nn_model *model;
-    struct nn_optim optim;
-    struct nn_update update;
-    bool checks;
-    atomic_bool failed;
-};
-
-static void update_work(void *arg, uint32_t hand)
-{
-    struct update_job *job = arg;
-    const struct nn_update *update = &job->update;
-    struct nn_optim optim = job->optim;
-
-    optim.part = hand;
-    if (!job->checks)
-        nn_optim_apply(&optim, job->model, update->step, update->samples, update->weights,
-                       update->grad_sum, update->state);
-    else if (!nn_optim_try(&optim, job->model, update))
-        job->failed = true;
-}
-
-static bool run_update(struct leaves *leaves, struct update_job *job)
-{
-    job->model = leaves->config.model;
-    job->optim.parts = leaves->parameters < PARALLEL_FLOATS ? 1 : leaves->config.threads;
-    if (job->optim.parts > 1)
-        crew_run(leaves->crew, update_work, job);
-    else
-        update_work(job, 0);
-    return !job->failed;
-}
-
-void leaves_apply(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update)
-{
-    run_update(leaves, &(struct update_job){.optim = *optim, .update = update});
-}
-
-bool leaves_try(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update)
-{
-    update.clip = nn_optim_clip(optim, leaves->config.model, update.samples, update.grad_sum);
-    return run_update(leaves,
-                      &(struct update_job){.optim = *optim, .update = update, .checks = true});
-}
-
 static void keep_outputs(struct leaves *leaves, const struct lane *lane, struct slice slice)
 {
     const float *from = nn_outputs(lane->scratch); /* (outputs, count) */
@@ -514,30 +429,24 @@ static void keep_outputs(struct leaves *leaves, const struct lane *lane, struct 
             to[i * outputs + j] = from[j * slice.count + i];
 }
 
-static void evaluate_work(void *arg, uint32_t hand)
+static void evaluate_part(void *arg, uint32_t part, uint32_t thread)
 {
     struct leaves *leaves = arg;
-    struct lane *lane = &leaves->lanes[hand];
-    const struct nn_dataset *test = leaves->config.test;
-    struct nn_batch batch;
+    struct lane *lane = lane_of(leaves, part, thread);
+    const struct span span = leaves->work.span;
 
-    while (hand < leaves->owners) {
-        struct slice slice;
-        const uint32_t leaf = (uint32_t)leaves->next++;
-
-        if (leaf >= leaves->work.span.count)
-            break;
-        slice = schedule_eval_leaf(nn_dataset_count(test), leaves->work.span.first + leaf);
-        for (uint32_t i = 0; i < slice.count; i++)
-            lane->ids[i] = slice.position + i;
-        fill_batch(leaves, lane, test, slice.count, &batch);
+    for (uint32_t leaf = part; leaf < span.count; leaf += leaves->parts) {
+        const struct slice slice =
+            schedule_eval_leaf(nn_dataset_count(leaves->config.test), span.first + leaf);
+        const struct nn_batch batch =
+            samples_for_test(&lane->samples, &leaves->config, slice, &leaves->threads);
         const int err =
             nn_evaluate(lane->scratch, leaves->work.weights, &batch, &leaves->results[leaf]);
+
         assert(err == 0);
         if (leaves->outputs)
             keep_outputs(leaves, lane, slice);
     }
-    crew_help(leaves->crew);
 }
 
 void leaves_keep_outputs(struct leaves *leaves, float *outputs)
@@ -551,5 +460,8 @@ void leaves_evaluate(struct leaves *leaves, const float *weights, struct span sp
     leaves->work.weights = weights;
     leaves->work.span = span;
     leaves->results = results;
-    run(leaves, evaluate_work, true);
+    leaves->parts =
+        leaves->owners == leaves->config.threads ? span.count : smaller(span.count, leaves->owners);
+    step_threads_use_all(&leaves->threads);
+    thread_pool_run(leaves->threads.pool, leaves->parts, evaluate_part, leaves);
 }

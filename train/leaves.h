@@ -14,6 +14,7 @@
 #include <cluster/schedule/schedule.h>
 #include <cluster/util/budget.h>
 #include <nn/nn.h>
+#include <train/step_threads.h>
 
 struct leaves_config {
     const struct nn_model *model; /* this and the data are borrowed until leaves_free */
@@ -25,6 +26,7 @@ struct leaves_config {
     struct nn_optim optim; /* of local steps, when the schedule goes in rounds */
     uint64_t seed;
     uint32_t threads;
+    bool tunes_threads; /* steps use fewer threads if that is faster */
 };
 
 /* The threads that are wanted, and the memory of each.  It does not need the data yet. */
@@ -46,6 +48,8 @@ struct leaves_sum {
 };
 
 const struct leaves_config *leaves_config(const struct leaves *leaves);
+
+struct step_threads *leaves_threads(struct leaves *leaves);
 
 /* left += right, which comes after it in the tree. */
 void leaves_sum_add(struct leaves_sum *left, const struct leaves_sum *right);
@@ -76,10 +80,6 @@ void leaves_advance(struct leaves *leaves, size_t first, struct leaves_sum *sums
  * NN_ENOMEM. */
 int leaves_gradient(struct leaves *leaves, struct leaves_work work, float *grad,
                     struct leaves_sum *sum);
-
-/* nn_optim_apply and nn_optim_try, shared by all threads.  Both compute update.clip themselves. */
-void leaves_apply(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);
-bool leaves_try(struct leaves *leaves, const struct nn_optim *optim, struct nn_update update);
 
 /* From now on leaves_evaluate leaves here what the model gives: (test samples, outputs). */
 void leaves_keep_outputs(struct leaves *leaves, float *outputs);

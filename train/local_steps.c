@@ -2,6 +2,7 @@
 #include <train/local_steps.h>
 
 #include <train/round_rule.h>
+#include <train/update.h>
 
 #include <assert.h>
 
@@ -30,7 +31,7 @@ static void update(struct local_steps *steps, const struct leaves_work *work)
     optim.warmup = 0;
     if (steps->mode)
         round_rule_adapt(steps->mode, configured, work->step, &optim);
-    leaves_apply(steps->leaves, &optim,
+    update_apply(steps->leaves, &optim,
                  (struct nn_update){.step = ++steps->age,
                                     .samples = work->batch.count,
                                     .weights = steps->weights,

@@ -3,6 +3,7 @@
 
 #include <cluster/util/text.h>
 #include <train/rounds.h>
+#include <train/update.h>
 
 #include <assert.h>
 #include <stdlib.h>
@@ -166,7 +167,7 @@ bool replica_apply(struct replica *replica, uint64_t step, char bad[NN_NAME_MAX]
                                      .state = replica->state + replica->parameters};
 
     nn_thread_init();
-    if (leaves_try(replica->leaves, &replica->config.update, update))
+    if (update_try(replica->leaves, &replica->config.update, update))
         return true;
     for (uint32_t i = 0; i < nn_model_tensors(config->model); i++) {
         const struct nn_tensor tensor = nn_model_tensor(config->model, i);

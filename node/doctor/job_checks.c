@@ -32,7 +32,7 @@ static bool leaves_kernel_free(const struct inspector *in)
 
 static void check_matrices(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
-    struct matrix_engine engine = {.crew = NULL};
+    struct matrix_engine engine = {.pool = NULL};
     struct nn_error error = {.text = "not enough memory"};
     const int err =
         matrix_engine_open(&engine, in->config, in->welcome_body, in->welcome.body_len, &error);

@@ -89,9 +89,9 @@ static int set_budget(struct matrix_engine *engine, const struct node_config *co
 
 /* Processes that start at the same time, or in other containers, can take threads that the budget
  * saw as free.  Halving leaves some for them. */
-static bool open_crew(struct matrix_engine *engine, bool has_device)
+static bool open_pool(struct matrix_engine *engine, bool has_device)
 {
-    while (crew_open(&engine->crew, engine->threads + has_device, nn_thread_init) < 0) {
+    while (thread_pool_open(&engine->pool, engine->threads + has_device, nn_thread_init) < 0) {
         if (engine->threads == 1)
             return false;
         engine->threads /= 2;
@@ -149,7 +149,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
     engine->contexts = calloc(engine->threads + 1, sizeof *engine->contexts);
     uint8_t *probe = engine->probe.data.c = calloc(2, TILE_PROBE_LEN);
     if (!engine->contexts || !probe || tile_fingerprint(&engine->fingerprint) < 0 ||
-        !open_crew(engine, has_device)) {
+        !open_pool(engine, has_device)) {
         text_format(error->text, sizeof error->text, "not enough memory for %" PRIu32 " threads",
                     engine->threads);
         return NN_ENOMEM;
@@ -165,7 +165,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
 
 void matrix_engine_close(struct matrix_engine *engine)
 {
-    crew_free(engine->crew);
+    thread_pool_free(engine->pool);
     for (uint32_t i = 0; engine->contexts && i <= engine->threads; i++)
         tile_context_close(&engine->contexts[i]);
     free(engine->contexts);
@@ -332,11 +332,12 @@ static void work_on_cpu(struct round *round, uint32_t thread)
 }
 
 /* The last thread of each side leaves its time. */
-static void work(void *arg, uint32_t thread)
+static void work(void *arg, uint32_t thread, uint32_t pool_thread)
 {
     struct round *round = arg;
     const enum share_side side = thread < round->engine->threads ? SHARE_CPU : SHARE_DEVICE;
 
+    (void)pool_thread;
     if (side == SHARE_CPU)
         work_on_cpu(round, thread);
     else
@@ -357,7 +358,7 @@ bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *t
 
     if (round.uses_device)
         divide_round(&round, device_share_of(share));
-    crew_run(engine->crew, work, &round);
+    thread_pool_run(engine->pool, engine->threads + round.uses_device, work, &round);
     const uint64_t taken_ns[] = {round.taken_ns[SHARE_CPU], round.taken_ns[SHARE_DEVICE]};
     if (round.uses_device)
         device_share_sample(share, round.costs, taken_ns);

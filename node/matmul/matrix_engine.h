@@ -5,10 +5,10 @@
 /* The threads, memory limit and device with which a node computes blocks. */
 
 #include <blocks/tile_compute.h>
+#include <cluster/threads/thread_pool.h>
 #include <cluster/util/budget.h>
 #include <node/config.h>
 #include <node/matmul/device_share.h>
-#include <train/compute.h>
 
 struct matrix_task {
     struct block block;
@@ -23,7 +23,7 @@ struct matrix_engine {
     uint32_t threads; /* that compute on the CPU */
     uint64_t fingerprint;
     uint32_t slowdown; /* nn_blas_slowdown of a kernel that the coordinator has chosen, or 0 */
-    struct crew *crew;
+    struct thread_pool *pool;
     struct tile_context *contexts; /* (threads + 1); the last is that of the device */
     struct device_share shares[2]; /* for float32 and float64 */
     double device_gain;            /* the speed of the whole node over that of its CPU threads */

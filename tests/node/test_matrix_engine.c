@@ -35,7 +35,7 @@ static struct matrix_engine open_engine(const char *kernel, bool has_device)
     const struct node_config config = {.worker.threads = 3,
                                        .device = has_device ? (void *)&device_rows : NULL};
     struct block_welcome welcome = {.needed = 1 << 20};
-    struct matrix_engine engine = {.crew = NULL};
+    struct matrix_engine engine = {.pool = NULL};
     struct nn_error error;
     uint8_t body[BLOCK_BODY_MAX];
 

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "problem.h"
 
-#include <train/compute.h>
-
 #include <check.h>
 #include <stdlib.h>
 #include <string.h>
@@ -181,38 +179,6 @@ START_TEST(schedule__dropped_rest_leaves_whole_batches)
 }
 END_TEST
 
-/* ---------- the crew ---------- */
-
-struct tally {
-    struct crew *crew;
-    uint32_t calls[CREW_MAX];
-    _Atomic uint32_t total;
-};
-
-static void count(void *arg, uint32_t hand)
-{
-    struct tally *tally = arg;
-
-    tally->calls[hand]++;
-    tally->total++;
-}
-
-START_TEST(crew__every_hand_works_once_a_round)
-{
-    for (uint32_t hands = 1; hands <= 6; hands++) {
-        struct tally tally = {.total = 0};
-
-        ck_assert_int_eq(crew_open(&tally.crew, hands, NULL), 0);
-        for (int round = 0; round < 200; round++)
-            crew_run(tally.crew, count, &tally);
-        for (uint32_t hand = 0; hand < hands; hand++)
-            ck_assert_uint_eq(tally.calls[hand], 200);
-        ck_assert_uint_eq(tally.total, 200 * hands);
-        crew_free(tally.crew);
-    }
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("leaves");
@@ -226,7 +192,6 @@ int main(void)
     tcase_add_test(tcase, leaves__B14_name_the_first_leaf_and_layer_that_is_not_finite);
     tcase_add_test(tcase, schedule__every_sample_once_an_epoch);
     tcase_add_test(tcase, schedule__dropped_rest_leaves_whole_batches);
-    tcase_add_test(tcase, crew__every_hand_works_once_a_round);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);

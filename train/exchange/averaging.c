@@ -15,6 +15,7 @@
 #include <train/local_steps.h>
 #include <train/optimizers.h>
 #include <train/round_rule.h>
+#include <train/update.h>
 
 #include <math.h>
 #include <stdlib.h>
@@ -277,7 +278,7 @@ static void apply_total(struct averaging *self)
     else if (strategy_traits(config->settings.kind)->tunes_rounds && config->mode.workers > 1 &&
              self->overlapped && optimizer_is_normalized(&segment->exchange.run->optim))
         optim.lr = auto_outer_lr;
-    if (!leaves_try(segment->leaves, &optim, update))
+    if (!update_try(segment->leaves, &optim, update))
         outcome_set(&segment->outcome, EXCHANGE_BAD_WEIGHTS);
 }
 

@@ -9,6 +9,7 @@
  */
 #include "dataset.h"
 
+#include "nn/internal/shared_gather.h"
 #include "nn/mapping.h"
 #include "packed.h"
 
@@ -17,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ANSWER_BYTES = 4, WORD_BITS = 64, BYTE_VALUES = 256, SIDE_BY_SIDE = 8 };
+enum { ANSWER_BYTES = 4, WORD_BITS = 64, BYTE_VALUES = 256, SIDE_BY_SIDE = NN_GATHER_GROUP };
 
 static_assert(sizeof(uint32_t) == ANSWER_BYTES, "a label");
 static_assert(sizeof(float) == ANSWER_BYTES, "a target");
@@ -370,48 +371,56 @@ static bool gather_samples(const struct nn_dataset *data, struct gather *gather,
 
 /* Packed samples may come from the network, so values beyond a sample's end are dropped. */
 static void gather_packed(const struct nn_dataset *data, const struct nn_normalize *normalize,
-                          const uint64_t *ids, size_t count, float *x, uint32_t *labels)
+                          const struct nn_gather *part)
 {
     const float zero = normalized(normalize, 0);
 
-    for (size_t i = 0; i < data->expanded * count; i++)
-        x[i] = zero;
-    for (size_t i = 0; i < count; i++) {
-        struct unpacker unpacker = {.words = values_of(data, ids[i]), .count = data->inputs};
+    for (size_t j = 0; j < data->expanded; j++)
+        for (size_t i = part->first; i < part->end; i++)
+            part->x[j * part->count + i] = zero;
+    for (size_t i = part->first; i < part->end; i++) {
+        struct unpacker unpacker = {.words = values_of(data, part->ids[i]), .count = data->inputs};
         size_t idx;
         float value;
 
         while (nn_unpacker_next(&unpacker, &idx, &value) && idx < data->expanded)
-            x[idx * count + i] = normalized(normalize, (double)value);
-        if (data->targets == 0 && labels != NULL)
-            memcpy(&labels[i], answer_of(data, ids[i]), sizeof *labels);
+            part->x[idx * part->count + i] = normalized(normalize, (double)value);
     }
+}
+
+int nn_dataset_gather_part(const struct nn_dataset *data, const struct nn_normalize *normalize,
+                           const struct nn_gather *part)
+{
+    struct gather gather = {.normalize = normalize};
+    const bool is_packed = data->element == NN_PACKED;
+    const bool wants_labels = data->targets == 0 && part->labels != NULL;
+
+    if (!fill_table(gather.table, normalize))
+        return NN_EINVAL;
+    for (size_t i = part->first; i < part->end; i++) {
+        if (!nn_dataset_has(data, part->ids[i]))
+            return NN_EMISSING;
+    }
+    if (is_packed)
+        gather_packed(data, normalize, part);
+    for (size_t first = part->first; !is_packed && first < part->end; first += SIDE_BY_SIDE) {
+        size_t samples = part->end - first < SIDE_BY_SIDE ? part->end - first : SIDE_BY_SIDE;
+
+        if (!gather_samples(data, &gather, part->ids + first, samples, part->count,
+                            part->x + first))
+            return NN_EIO;
+    }
+    for (size_t i = part->first; wants_labels && i < part->end; i++)
+        memcpy(&part->labels[i], answer_of(data, part->ids[i]), sizeof *part->labels);
+    return NN_OK;
 }
 
 int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *normalize,
                       const uint64_t *ids, size_t count, float *x, uint32_t *labels)
 {
-    struct gather gather = {.normalize = normalize};
-
-    if (!fill_table(gather.table, normalize))
-        return NN_EINVAL;
-    for (size_t i = 0; i < count; i++) {
-        if (!nn_dataset_has(data, ids[i]))
-            return NN_EMISSING;
-    }
-    if (data->element == NN_PACKED) {
-        gather_packed(data, normalize, ids, count, x, labels);
-        return NN_OK;
-    }
-    for (size_t first = 0; first < count; first += SIDE_BY_SIDE) {
-        size_t samples = count - first < SIDE_BY_SIDE ? count - first : SIDE_BY_SIDE;
-
-        if (!gather_samples(data, &gather, ids + first, samples, count, x + first))
-            return NN_EIO;
-    }
-    for (size_t i = 0; data->targets == 0 && labels != NULL && i < count; i++)
-        memcpy(&labels[i], answer_of(data, ids[i]), sizeof *labels);
-    return NN_OK;
+    return nn_dataset_gather_part(
+        data, normalize,
+        &(struct nn_gather){.ids = ids, .count = count, .x = x, .labels = labels, .end = count});
 }
 
 void nn_dataset_gather_targets(const struct nn_dataset *data, const uint64_t *ids, size_t count,

@@ -11,7 +11,7 @@
 #define STRING_OF(x) NAME_OF(x)
 
 /* Of a sum in double: one after the other, additions would wait for each other. */
-enum { DOT_LANES = 8, CHAINS = 4 };
+enum { DOT_LANES = 8, CHAINS = STEPS_DOT_SUMS / DOT_LANES };
 
 typedef float floats __attribute__((vector_size(DOT_LANES * sizeof(float))));
 typedef double doubles __attribute__((vector_size(DOT_LANES * sizeof(double))));

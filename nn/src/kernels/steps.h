@@ -32,6 +32,8 @@ struct step_vectors {
     float *old;            /* gets the weights before the step; may be `gradient`, or NULL */
 };
 
+enum { STEPS_DOT_SUMS = 32 }; /* `dot` deals its terms to this many partial sums */
+
 struct steps {
     const char *name;
 

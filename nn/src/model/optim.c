@@ -4,9 +4,13 @@
  * double and rounded once; the loops over the parameters live in steps.c.
  */
 #include "../base/elementary.h"
+#include "../base/sizes.h"
 #include "../kernels/steps.h"
+#include "nn/internal/shared_update.h"
 
 #include <assert.h>
+#include <float.h>
+#include <math.h>
 
 /* Beside a beta2 a beta1 of 0 is meant; so are those of momentum, weight_decay and clip. */
 static struct nn_optim with_defaults(struct nn_optim optim)
@@ -116,24 +120,103 @@ static bool next_stretch(const struct nn_model *model, uint32_t *idx, struct str
     return true;
 }
 
+/* ---------- clipping ---------- */
+
+/* Of the gradient's values first ... end - 1, without those of moving tensors. */
+static double sum_of_squares(const struct nn_model *model, const float *grad_sum, size_t first,
+                             size_t end)
+{
+    struct stretch stretch;
+    double squares = 0.0;
+
+    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
+        const size_t from = size_max(stretch.first, first);
+        const size_t to = size_min(stretch.first + stretch.count, end);
+
+        if (!stretch.moving && from < to)
+            squares += steps_best()->dot(grad_sum + from, grad_sum + from, to - from);
+    }
+    return squares;
+}
+
+/* It never rises with `squares`. */
+static double clip_factor(const struct nn_optim *optim, uint64_t samples, double squares)
+{
+    const double norm = __builtin_sqrt(squares) / (double)samples;
+
+    return norm > optim->clip ? optim->clip / norm : 1.0;
+}
+
 /* The factor that shortens a gradient that is too long.  One that is not finite makes weights that
  * are not, and whoever applied it sees them. */
 double nn_optim_clip(const struct nn_optim *optim, const struct nn_model *model, uint64_t samples,
                      const float *grad_sum)
 {
-    struct stretch stretch;
-    double squares = 0.0, norm;
-
     if (optim->clip <= 0.0)
         return 1.0;
-    for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
-        const float *at = grad_sum + stretch.first;
+    return clip_factor(optim, samples,
+                       sum_of_squares(model, grad_sum, 0, nn_model_parameters(model)));
+}
 
-        if (!stretch.moving)
-            squares += steps_best()->dot(at, at, stretch.count);
-    }
-    norm = __builtin_sqrt(squares) / (double)samples;
-    return norm > optim->clip ? optim->clip / norm : 1.0;
+/* A step uses the factor only through this value. */
+static float gradient_scale(uint64_t samples, double clip)
+{
+    return (float)(1.0 / (double)samples * clip);
+}
+
+enum { CLIP_PARTS_MAX = 256, CLIP_PART_FLOATS_MIN = 32768 };
+
+struct clip_loop {
+    const struct nn_model *model;
+    const float *grad_sum;
+    size_t parts;
+    double squares[CLIP_PARTS_MAX];
+};
+
+static void clip_part(void *arg, uint32_t part, uint32_t thread)
+{
+    struct clip_loop *loop = arg;
+    const size_t count = nn_model_parameters(loop->model);
+
+    (void)thread;
+    loop->squares[part] = sum_of_squares(loop->model, loop->grad_sum, count * part / loop->parts,
+                                         count * (part + 1) / loop->parts);
+}
+
+/*
+ * Parts add the squares in a different order than nn_optim_clip, and so round differently.  The
+ * squares are exact and not negative, so a sum in which no term passes through more than n
+ * additions is within n * DBL_EPSILON / 2 of the true one (Higham, Accuracy and Stability of
+ * Numerical Algorithms, section 4.2).  That bounds the serial sum.  If both bounds round to the
+ * same gradient_scale, so does every value between them.  Otherwise the sum is repeated serially.
+ */
+double nn_optim_clip_shared(const struct nn_optim *optim, const struct nn_model *model,
+                            const struct nn_update *update, const struct nn_pool_config *threads)
+{
+    const size_t count = nn_model_parameters(model),
+                 available = threads->available(threads->context);
+    const size_t parts =
+        size_min(size_min(count / CLIP_PART_FLOATS_MIN, 2 * available), CLIP_PARTS_MAX);
+
+    if (optim->clip <= 0.0 || available == 1 || parts <= 1)
+        return nn_optim_clip(optim, model, update->samples, update->grad_sum);
+    struct clip_loop loop = {.model = model, .grad_sum = update->grad_sum, .parts = parts};
+    double squares = 0.0;
+
+    threads->run(threads->context, (uint32_t)parts, clip_part, &loop);
+    for (size_t i = 0; i < parts; i++)
+        squares += loop.squares[i];
+    /* The last term covers the sum of the lanes, and the rounding of the bounds themselves. */
+    const size_t additions =
+        count / STEPS_DOT_SUMS + nn_model_tensors(model) + CLIP_PARTS_MAX + STEPS_DOT_SUMS;
+    const double error = squares * (double)additions * DBL_EPSILON;
+    const double largest = clip_factor(optim, update->samples, squares - error);
+    const double least = clip_factor(optim, update->samples, squares + error);
+
+    if (isfinite(squares) &&
+        gradient_scale(update->samples, largest) == gradient_scale(update->samples, least))
+        return largest;
+    return nn_optim_clip(optim, model, update->samples, update->grad_sum);
 }
 
 /* ---------- one step ---------- */
@@ -150,11 +233,11 @@ static void correct_moments(const struct nn_optim *optim, uint64_t steps, double
     out->epsilon = (float)(optim->epsilon * root);
 }
 
-static struct step step_of(const struct nn_optim *optim, uint64_t step, double scale)
+static struct step step_of(const struct nn_optim *optim, uint64_t step, float scale)
 {
     const bool decoupled = optim->kind == NN_ADAMW;
     const double rate = nn_optim_rate(optim, step);
-    struct step out = {.scale = (float)scale,
+    struct step out = {.scale = scale,
                        .decay = decoupled ? 0.0f : (float)optim->weight_decay,
                        .shrink = decoupled ? (float)(rate * optim->weight_decay) : 0.0f,
                        .rate = (float)rate,
@@ -168,11 +251,6 @@ static struct step step_of(const struct nn_optim *optim, uint64_t step, double s
     if (optim->kind == NN_ADAM || optim->kind == NN_ADAMW)
         correct_moments(optim, step - optim->reset, rate, &out);
     return out;
-}
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
 }
 
 /* Reads the gradient from `grad`, and saves the old weights in update->grad_sum if that is set. */
@@ -192,9 +270,10 @@ static bool apply(const struct nn_optim *optim, const struct nn_model *model,
     assert(update->samples >= 1);
     assert(full.part < parts);
     assert(update->state != NULL || vectors == 0);
-    const struct step usual = step_of(&full, update->step, mean * update->clip);
+    const struct step usual =
+        step_of(&full, update->step, gradient_scale(update->samples, update->clip));
     for (uint32_t idx = 0; next_stretch(model, &idx, &stretch);) {
-        const size_t end = smaller(stretch.first + stretch.count, to);
+        const size_t end = size_min(stretch.first + stretch.count, to);
         const enum nn_optim_kind kind = stretch.moving ? NN_SGD : full.kind;
         const struct step *step = stretch.moving ? &towards : &usual;
         const size_t at = stretch.first > from ? stretch.first : from;
@@ -222,6 +301,15 @@ void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, 
                               .weights = weights,
                               .state = state},
           grad_sum);
+}
+
+void nn_optim_apply_clipped(const struct nn_optim *optim, const struct nn_model *model,
+                            const struct nn_update *update)
+{
+    struct nn_update without_saving = *update;
+
+    without_saving.grad_sum = NULL;
+    apply(optim, model, &without_saving, update->grad_sum);
 }
 
 bool nn_optim_try(const struct nn_optim *optim, const struct nn_model *model,

@@ -17,7 +17,7 @@
 
 #include "nn/nn.h"
 
-#include <train/compute.h>
+#include <cluster/threads/thread_pool.h>
 
 #include <errno.h>
 #include <stdio.h>
@@ -100,7 +100,7 @@ struct bench {
     float *weights, *state;
     float *gradients; /* (leaves, parameters) */
     struct worker workers[THREADS_MAX];
-    struct crew *crew;
+    struct thread_pool *pool;
     uint64_t step;
     double first_loss, last_loss; /* a sample */
 };
@@ -218,11 +218,12 @@ static struct nn_batch gather(struct worker *worker, uint64_t first)
 
 /* ---------- train ---------- */
 
-static void compute_leaves(void *arg, uint32_t hand)
+static void compute_leaves(void *arg, uint32_t part, uint32_t thread)
 {
     struct bench *bench = arg;
-    struct worker *worker = &bench->workers[hand];
+    struct worker *worker = &bench->workers[part];
 
+    (void)thread;
     worker->loss = 0.0;
     for (size_t leaf = worker->number; leaf < bench->leaves; leaf += bench->threads) {
         const struct nn_batch batch =
@@ -235,14 +236,14 @@ static void compute_leaves(void *arg, uint32_t hand)
     }
 }
 
-/* Each hand adds up and applies its part of the parameters.  No optimiser here clips: that would
+/* Each part adds up and applies its share of the parameters.  No optimiser here clips: that would
  * need the whole sum first. */
-static void apply_part(void *arg, uint32_t hand)
+static void apply_part(void *arg, uint32_t part, uint32_t thread)
 {
     struct bench *bench = arg;
     struct nn_optim optim = bench->optim;
-    const size_t begin = bench->parameters * hand / bench->threads;
-    const size_t count = bench->parameters * (hand + 1) / bench->threads - begin;
+    const size_t begin = bench->parameters * part / bench->threads;
+    const size_t count = bench->parameters * (part + 1) / bench->threads - begin;
     float *gradients = bench->gradients + begin;
 
     for (size_t width = 1; width < bench->leaves; width *= 2) {
@@ -250,7 +251,8 @@ static void apply_part(void *arg, uint32_t hand)
             nn_add(gradients + leaf * bench->parameters,
                    gradients + (leaf + width) * bench->parameters, count);
     }
-    optim.part = hand;
+    (void)thread;
+    optim.part = part;
     optim.parts = (uint32_t)bench->threads;
     nn_optim_apply(&optim, bench->model, bench->step, bench->batch, bench->weights,
                    bench->gradients, bench->state);
@@ -258,9 +260,9 @@ static void apply_part(void *arg, uint32_t hand)
 
 static void take_step(struct bench *bench)
 {
-    crew_run(bench->crew, compute_leaves, bench);
+    thread_pool_run(bench->pool, (uint32_t)bench->threads, compute_leaves, bench);
     bench->step++;
-    crew_run(bench->crew, apply_part, bench);
+    thread_pool_run(bench->pool, (uint32_t)bench->threads, apply_part, bench);
     bench->last_loss = 0.0;
     for (size_t i = 0; i < bench->threads; i++)
         bench->last_loss += bench->workers[i].loss / (double)bench->batch;
@@ -292,10 +294,10 @@ static void time_steps(struct bench *bench, const struct options *options)
 
 static int run_train(struct bench *bench, const struct options *options)
 {
-    if (crew_open(&bench->crew, (uint32_t)bench->threads, nn_thread_init) < 0)
+    if (thread_pool_open(&bench->pool, (uint32_t)bench->threads, nn_thread_init) < 0)
         return fail("cannot start a thread", NULL);
     time_steps(bench, options);
-    crew_free(bench->crew);
+    thread_pool_free(bench->pool);
     return 0;
 }
 
