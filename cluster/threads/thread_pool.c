@@ -39,7 +39,7 @@ enum {
 struct loop {
     alignas(CACHE_LINE) _Atomic int64_t untaken; /* 0 or less: no part is left */
     _Atomic int64_t unfinished;
-    _Atomic int64_t vacancies; /* threads that may still be invited */
+    alignas(CACHE_LINE) _Atomic int64_t vacancies; /* threads that may still be invited */
 
     /* These are constant while any part is unfinished. */
     thread_part_fn *fn;
@@ -139,29 +139,32 @@ static int64_t smaller(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
-/* The caller holds a part of the loop, beside which `untaken` are left. */
-static void recruit(struct thread_pool *pool, struct loop *loop, int64_t untaken)
+/* The caller holds a part of the loop, beside which `untaken` are left.  Returns whether the loop
+ * may want more threads later. */
+static bool recruit(struct thread_pool *pool, struct loop *loop, int64_t untaken)
 {
     const int64_t wanted = smaller(untaken, INVITATIONS_MAX);
 
     if (wanted == 0 || atomic_load(&loop->vacancies) <= 0)
-        return;
+        return false;
     const int64_t vacancies = atomic_fetch_sub(&loop->vacancies, wanted);
     const int64_t invited = invite(pool, loop, smaller(wanted, vacancies));
 
     if (invited < wanted)
         atomic_fetch_add(&loop->vacancies, wanted - invited);
+    return vacancies > invited;
 }
 
 static void run_parts(struct pool_thread *self, struct loop *loop)
 {
     struct loop *const outer = self->current;
+    bool recruits = true;
 
     self->current = loop;
     for (int64_t untaken; (untaken = atomic_fetch_sub(&loop->untaken, 1)) > 0;) {
         struct pool_thread *const owner = loop->owner;
 
-        recruit(self->pool, loop, untaken - 1);
+        recruits = recruits && recruit(self->pool, loop, untaken - 1);
         loop->fn(loop->arg, (uint32_t)(loop->parts - untaken), self->idx);
         if (atomic_fetch_sub(&loop->unfinished, 1) == 1 && owner != self)
             thread_signal_notify(owner->signal);
@@ -299,7 +302,7 @@ uint32_t thread_pool_available(const struct thread_pool *pool)
 /* The owner has set the loop's constant fields. */
 static void publish(struct loop *loop)
 {
-    atomic_store(&loop->vacancies, smaller(loop->parts, loop->owner->pool->limit) - 1);
+    atomic_store(&loop->vacancies, smaller(loop->parts, loop->threads) - 1);
     atomic_store(&loop->unfinished, loop->parts);
     atomic_store(&loop->untaken, loop->parts);
 }

@@ -32,7 +32,8 @@ void thread_pool_set_limit(struct thread_pool *pool, uint32_t threads);
 uint32_t thread_pool_available(const struct thread_pool *pool);
 
 /* Calls `fn` once for each part, and returns when all calls have.  Parts are taken in ascending
- * order.  It wakes at most parts - 1 threads, and the caller takes every part that they have not.
+ * order.  It wakes no more threads than it has parts for, or than are available, and the caller
+ * takes every part that they have not.
  * A part must therefore never wait for another. */
 void thread_pool_run(struct thread_pool *pool, uint32_t parts, thread_part_fn *fn, void *arg);
 

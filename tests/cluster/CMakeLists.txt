@@ -30,3 +30,5 @@ gradwire_test(NAME test_encoded_sums SOURCES test_encoded_sums.c LIBS collective
 gradwire_test(NAME test_training_bodies SOURCES test_training.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_equalize SOURCES test_equalize.c LIBS collective m LABELS cluster unit)
 gradwire_test(NAME test_echo SOURCES test_echo.c LIBS cluster m LABELS cluster)
+gradwire_test(NAME test_thread_pool SOURCES test_thread_pool.c LIBS cluster LABELS cluster threads)
+gradwire_test(NAME test_thread_tuner SOURCES test_thread_tuner.c LIBS cluster LABELS cluster)
