@@ -15,6 +15,7 @@ struct engine_loan {
 
 struct node_config {
     struct worker_config worker;
+    bool tunes_threads;        /* the user has not named their number, so it may use fewer */
     const char *data_dir;      /* borrowed; NULL: none */
     struct data_store *store;  /* borrowed; outlives the worker */
     struct engine_loan loan;   /* inside the coordinator's process: its model and samples */

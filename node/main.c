@@ -49,7 +49,8 @@ static const char help_text[] =
     "  --bind ADDR        local address (default: any)\n"
     "  --name NAME        name in logs: 1 to 63 letters, digits, '.', '_' or '-'\n"
     "                     (default: HOSTNAME-PID)\n"
-    "  --threads N        compute threads, 1 to 256 (default: available CPUs)\n"
+    "  --threads N        compute threads, 1 to 256 (default: the fastest number, up\n"
+    "                     to the available CPUs)\n"
     "  --cpu-limit PERCENT\n"
     "                     use only this share of each compute thread, 1 to 100\n"
     "  --idle             use the CPUs and disks only while other programs do not\n"
@@ -368,6 +369,7 @@ static int configure(const struct node_args *args, struct node_config *node,
         return EXIT_BAD_USAGE;
     process_choose_name(node->worker.name, args->name);
     node->worker.threads = budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
+    node->tunes_threads = args->threads == 0;
     node->data_dir = args->data;
     node->worker.wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;
     if (getrandom(&node->worker.instance, sizeof node->worker.instance, 0) !=

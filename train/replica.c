@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/replica.h>
 
+#include <cluster/threads/thread_system.h>
 #include <cluster/util/text.h>
 #include <train/rounds.h>
 #include <train/update.h>
@@ -20,14 +21,15 @@ struct replica {
     bool overlaps;        /* the step has work left after bucket 0 */
     size_t parts_count;
     struct leaves_sum sums[TREE_PARTS_MAX];
+    uint64_t hash; /* written by hash_weights */
     float *state;
     float *gradients[TREE_PARTS_MAX];
 };
 
-static struct leaves_work rehearsal(const struct replica *replica)
+static struct leaves_work rehearsal(const struct replica *replica, uint32_t threads)
 {
     const struct leaves_config *config = &replica->config.leaves;
-    const uint32_t wanted = config->threads * config->schedule.leaf;
+    const uint32_t wanted = threads * config->schedule.leaf;
     const uint32_t most = schedule_gradient_max(&config->schedule);
     const struct slice batch = {0, wanted < most ? wanted : most};
 
@@ -54,7 +56,7 @@ int replica_open(struct replica **out, const struct replica_config *config, stru
         goto out;
     if (leaves_open(&replica->leaves, &config->leaves, error) < 0)
         goto out;
-    work = rehearsal(replica);
+    work = rehearsal(replica, config->leaves.threads);
     if (leaves_reserve(replica->leaves, &work) < 0 ||
         rounds_open(&replica->rounds, replica->leaves) < 0)
         goto out;
@@ -90,6 +92,11 @@ float *replica_state(struct replica *replica)
 struct leaves *replica_leaves(struct replica *replica)
 {
     return replica->leaves;
+}
+
+const struct step_threads *replica_threads(const struct replica *replica)
+{
+    return leaves_threads(replica->leaves);
 }
 
 uint32_t replica_buckets(const struct replica *replica, struct vector_range out[BUCKETS_MAX])
@@ -142,15 +149,49 @@ static int begin_step(struct replica *replica, const struct replica_work *work)
     return 0;
 }
 
-int replica_compute(struct replica *replica, const struct replica_work *work, uint32_t bucket,
-                    struct leaves_sum sums[TREE_PARTS_MAX])
+static int compute_bucket(struct replica *replica, const struct replica_work *work, uint32_t bucket)
 {
-    nn_thread_init();
     if (bucket == 0 && begin_step(replica, work) < 0)
         return NN_ENOMEM;
     assert(bucket == replica->next_bucket);
     if (replica->overlaps)
         leaves_advance(replica->leaves, replica->buckets[bucket].first, replica->sums);
+    return 0;
+}
+
+static void hash_weights(void *arg, uint32_t part, uint32_t thread)
+{
+    struct replica *replica = arg;
+
+    (void)part;
+    (void)thread;
+    replica->hash = replica_hash(replica);
+}
+
+/* XXH3 cannot be split, but computing a gradient leaves the weights as they are. */
+static int compute_and_hash(struct replica *replica, const struct replica_work *work)
+{
+    struct step_threads *threads = leaves_threads(replica->leaves);
+
+    thread_pool_start_task(threads->pool, hash_weights, replica);
+    const int err = compute_bucket(replica, work, 0);
+    const uint64_t computed_ns = thread_clock_ns();
+
+    thread_pool_finish_task(threads->pool);
+    step_threads_charge(threads, computed_ns);
+    *work->hash = replica->hash;
+    return err;
+}
+
+int replica_compute(struct replica *replica, const struct replica_work *work, uint32_t bucket,
+                    struct leaves_sum sums[TREE_PARTS_MAX])
+{
+    nn_thread_init();
+    const int err = bucket == 0 && work->hash ? compute_and_hash(replica, work)
+                                              : compute_bucket(replica, work, bucket);
+
+    if (err < 0)
+        return err;
     replica->next_bucket = (bucket + 1) % replica->buckets_count;
     if (replica->next_bucket == 0)
         memcpy(sums, replica->sums, replica->parts_count * sizeof *sums);
@@ -181,6 +222,11 @@ bool replica_apply(struct replica *replica, uint64_t step, char bad[NN_NAME_MAX]
     return false;
 }
 
+uint64_t replica_hash(const struct replica *replica)
+{
+    return nn_hash64(replica->state, replica->parameters * sizeof *replica->state);
+}
+
 void replica_evaluate(struct replica *replica, struct span span, struct nn_result *results)
 {
     nn_thread_init();
@@ -190,7 +236,7 @@ void replica_evaluate(struct replica *replica, struct span span, struct nn_resul
 
 void replica_rehearse(struct replica *replica)
 {
-    const struct leaves_work work = rehearsal(replica);
+    const struct leaves_work work = rehearsal(replica, replica_threads(replica)->tuner.chosen);
 
     nn_thread_init();
     replica->next_bucket = 0;

@@ -4,7 +4,7 @@
 
 /*
  * One node's copy of the training state, and the arithmetic on it: the gradient of a share of the
- * leaves, bucket by bucket, the optimizer step, and evaluation.  Knows no network and no clock.
+ * leaves, bucket by bucket, the optimizer step, and evaluation.  Knows no network.
  *
  * One thread calls at a time.  Other threads may read and write the buckets that replica_compute
  * has finished while it works on later ones.
@@ -31,6 +31,8 @@ float *replica_state(struct replica *replica);
 /* For work that is not a step of the replica, between such steps. */
 struct leaves *replica_leaves(struct replica *replica);
 
+const struct step_threads *replica_threads(const struct replica *replica);
+
 /* The buckets cover the vector once, in the order in which the backward pass finishes them.  They
  * depend on the model and the strategy alone, so all nodes agree.  Returns their number. */
 uint32_t replica_buckets(const struct replica *replica, struct vector_range out[BUCKETS_MAX]);
@@ -43,6 +45,7 @@ struct replica_work {
     uint64_t step;
     struct span share; /* leaves, or the virtual workers of a round; may be empty */
     bool overlap;      /* finish buckets early; otherwise take the order that is fastest overall */
+    uint64_t *hash;    /* not NULL: bucket 0 also hashes the weights, on a thread of its own */
 };
 
 /* Finishes one bucket of every subtree of the share.  Call it for bucket 0, 1, ... in order; bucket
@@ -56,11 +59,15 @@ int replica_compute(struct replica *replica, const struct replica_work *work, ui
  * before, and `bad` names the first such tensor. */
 bool replica_apply(struct replica *replica, uint64_t step, char bad[NN_NAME_MAX]);
 
+/* Of the weights. */
+uint64_t replica_hash(const struct replica *replica);
+
 /* Test leaves span.first ...: one result each.  Abandons an unfinished step. */
 void replica_evaluate(struct replica *replica, struct span span, struct nn_result *results);
 
-/* Computes one synthetic leaf on each thread, but at most one batch, for the caller to time.  Needs
- * no samples, leaves the state alone, overwrites the gradient and abandons an unfinished step. */
+/* Computes one synthetic leaf on each chosen thread, but at most one batch, for the caller to time.
+ * Needs no samples, leaves the state alone, overwrites the gradient and abandons an unfinished
+ * step. */
 void replica_rehearse(struct replica *replica);
 
 #endif

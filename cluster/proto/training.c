@@ -147,6 +147,7 @@ void wire_status(struct wire_cursor *c, struct status *status)
     wire_narrow(c, &status->workers.count, 2);
     wire_u32(c, &status->divergence_ppm);
     wire_duration(c, &status->cpu_wait_ns);
+    wire_narrow(c, &status->threads, 2);
 }
 
 bool status_decode(struct status *out, const uint8_t *body, size_t len)

@@ -115,7 +115,8 @@ struct status {
     uint64_t step, hash; /* steps applied, and the hash of the weights */
     uint64_t asked_hash; /* after HALT: the hash at the step it named; 0: not remembered */
     struct scores scores;
-    uint64_t leaf_ns;  /* for one leaf on each thread, or for one virtual worker */
+    uint32_t threads;  /* that it has chosen for its steps; 0 without leaf_ns */
+    uint64_t leaf_ns;  /* for one leaf on each of those, or for one virtual worker */
     uint64_t apply_ns; /* for one optimizer step */
     uint64_t wait_ns;  /* of a step, between the end of the backward pass and the total */
     uint64_t rate_bps; /* bytes a second while sending to peers */

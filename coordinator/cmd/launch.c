@@ -6,6 +6,7 @@
  */
 #include <coordinator/cmd/launch.h>
 
+#include <cluster/util/budget.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/launch/command_line.h>
@@ -47,12 +48,20 @@ static bool trains(const struct args *args)
     return strcmp(args->job->name, "train") == 0;
 }
 
+/* What a node takes without --threads, which leaves it free to use fewer. */
+static uint32_t own_cpus(void)
+{
+    const struct machine_limits machine = machine_here();
+
+    return budget_for(&machine, &(struct demand){.threads = 0}).wanted;
+}
+
 /* Returns only on failure. */
 static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
 {
     const uint32_t cpus = launcher->cpus < ARGS_THREADS_MAX ? launcher->cpus : ARGS_THREADS_MAX;
     char join[LAUNCHER_HOST_MAX + WORD_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
-    const char *extra[4] = {NULL}, **next = extra;
+    const char *extra[6] = {NULL}, **next = extra;
 
     text_format(join, sizeof join, "%s:%u", launcher->host, launcher->port);
     text_format(name, sizeof name, "rank%u", launcher->rank);
@@ -65,6 +74,10 @@ static int exec_node(const char *program, const struct args *args, const struct 
         text_format(count, sizeof count, "%u", launcher->local_ranks);
         setenv(MACHINE_LOCAL_NODES, count, 0);
     }
+    if (args->threads > 0 || cpus != own_cpus()) {
+        *next++ = "--threads";
+        *next++ = threads;
+    }
     if (is_loopback(launcher)) {
         *next++ = "--bind";
         *next++ = launcher->host;
@@ -73,8 +86,8 @@ static int exec_node(const char *program, const struct args *args, const struct 
         *next++ = "--token-file";
         *next = args->token_file;
     }
-    execl(program, "gradwire-node", "--join", join, "--name", name, "--threads", threads, "--wait",
-          wait, extra[0], extra[1], extra[2], extra[3], (char *)NULL);
+    execl(program, "gradwire-node", "--join", join, "--name", name, "--wait", wait, extra[0],
+          extra[1], extra[2], extra[3], extra[4], extra[5], (char *)NULL);
     return cannot_start(program);
 }
 

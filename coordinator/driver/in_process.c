@@ -203,6 +203,7 @@ int in_process_run(const struct in_process_config *config, const struct host_cli
                                                 .name = "local",
                                                 .threads = config->threads,
                                                 .wait_ns = UINT64_MAX},
+                                     .tunes_threads = config->tunes_threads,
                                      .loan = {config->model, config->train, config->test}};
     struct loop loop = {
         .coordinator = {.client = *coordinator, .other = &loop.node},

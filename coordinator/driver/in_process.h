@@ -19,6 +19,7 @@ struct in_process_waker {
 struct in_process_config {
     struct in_process_waker *wake; /* no node: the job has its own threads */
     uint32_t threads;              /* of the node */
+    bool tunes_threads;            /* as in struct node_config */
     struct nn_model *model;
     struct nn_dataset *train, *test;
 };

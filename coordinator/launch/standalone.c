@@ -46,7 +46,7 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
 {
     struct order order;
     char join[32], name[16], count[16];
-    const char *extra[4] = {NULL}, **next = extra;
+    const char *extra[6] = {NULL}, **next = extra;
     size_t have = 0;
     int log_fd;
 
@@ -73,7 +73,11 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
     text_format(name, sizeof name, "n%u", idx + 1);
     text_format(count, sizeof count, "%u", args->standalone);
     setenv(MACHINE_LOCAL_NODES, count, 1);
-    text_format(count, sizeof count, "%u", args_threads(args));
+    if (args->threads > 0) {
+        text_format(count, sizeof count, "%u", args->threads);
+        *next++ = "--threads";
+        *next++ = count;
+    }
     if (args->token_file) {
         *next++ = "--token-file";
         *next++ = args->token_file;
@@ -82,8 +86,8 @@ __attribute__((noreturn)) static void be_node(int pipe_fd, uint32_t idx, const s
         *next++ = "--impair-peers";
         *next = args->impair;
     }
-    execl(program, "gradwire-node", "--join", join, "--name", name, "--threads", count, "--bind",
-          "127.0.0.1", extra[0], extra[1], extra[2], extra[3], (char *)NULL);
+    execl(program, "gradwire-node", "--join", join, "--name", name, "--bind", "127.0.0.1", extra[0],
+          extra[1], extra[2], extra[3], extra[4], extra[5], (char *)NULL);
     fprintf(stderr, "%s: %s\n", program, strerror(errno));
     _exit(127);
 }

@@ -13,6 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
+enum { THREADS_LISTED_MAX = 4 };
+
 static const double narrow_ratio = 1.25; /* of the ends of a range whose middle is a fair figure */
 
 static struct tally_entry describe_node(const struct coord_node *row, uint64_t last_step)
@@ -83,6 +85,25 @@ static void log_line(void *session, const char *line)
     session_event(session, EVENT_SUMMARY, "%s", line);
 }
 
+/* One line for the nodes that had a choice, because they have several threads. */
+static void log_threads(struct session *session, const struct roster *roster)
+{
+    char line[ACTION_TEXT_MAX] = "";
+    size_t count = 0;
+
+    for (const struct coord_node *row = roster->rows; row < roster->rows + roster->rows_count;
+         row++) {
+        if (row->threads <= 1 || row->work.threads == 0 || ++count > THREADS_LISTED_MAX)
+            continue;
+        text_append(line, sizeof line, "%s%u of %u on %s", count > 1 ? ", " : "", row->work.threads,
+                    row->threads, row->name);
+    }
+    if (count > THREADS_LISTED_MAX)
+        text_append(line, sizeof line, ", and those of %zu more nodes", count - THREADS_LISTED_MAX);
+    if (count > 0)
+        session_event(session, EVENT_SUMMARY, "threads used for the steps: %s", line);
+}
+
 /* A run may use a directory in which the user has a file of that name. */
 static bool has_foreign_work(const struct session *session)
 {
@@ -130,6 +151,7 @@ void closing_report(struct session *session, struct contributions *all, const st
 
     if (!all->has_begun || tally.last_step <= tally.first_step)
         return;
+    log_threads(session, all->segments->group->roster);
     if (!all->has_had_company) {
         remove_earlier_work(session);
         return;

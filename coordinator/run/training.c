@@ -346,6 +346,7 @@ static int start(struct training *training, struct remote_config *config, struct
                                        .progress = &session->progress,
                                        .monitor = session->monitor,
                                        .in_process = {.threads = args_threads(session->args),
+                                                      .tunes_threads = session->args->threads == 0,
                                                       .model = setup->model,
                                                       .train = setup->train,
                                                       .test = setup->test},

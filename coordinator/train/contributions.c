@@ -78,7 +78,7 @@ static double rank_sample_ns(const struct contributions *all, uint32_t rank, uin
 {
     const struct group *group = all->segments->group;
     const struct schedule_step full = schedule_step(schedule_of(all), 0);
-    const double lanes = group->rounds ? 1 : group_rank(group, rank)->member->threads;
+    const double lanes = group->rounds ? 1 : roster_threads(group_rank(group, rank));
     const double leaves = group->has_workers ? full.leaves : group->plan.ranks[rank].leaves;
 
     return ceil(leaves / lanes) * (double)leaf_ns / (leaves * full.slice.count / full.leaves);
@@ -125,7 +125,7 @@ static struct timed_gradient describe_gradient(const struct contributions *all, 
     const struct schedule *schedule = schedule_of(all);
     struct timed_gradient gradient = {
         .samples = fmin(schedule->batch, (double)schedule->samples),
-        .threads = node->member->threads,
+        .threads = roster_threads(node),
         .includes_update = group->rounds || exchange_traits(mode->exchange)->has_rounds};
 
     if (takes_sync_steps(all)) {

@@ -57,7 +57,7 @@ double group_assumed_leaf_ns(const struct group *group, const struct roster_node
 static struct planner_node describe(const struct group *group, const struct roster_node *node)
 {
     struct planner_node out = {.id = node->member->id,
-                               .threads = group->rounds ? 1 : node->member->threads,
+                               .threads = group->rounds ? 1 : roster_threads(node),
                                .leaf_ns = fmax((double)node->measured.leaf_ns, 1),
                                .apply_ns = (double)node->measured.apply_ns,
                                .rtt_ns = node->measured.rtt_ns,

@@ -14,6 +14,7 @@ struct node_work {
     uint32_t absences;              /* from which it has returned */
     uint64_t samples, exchanges;
     double compute_ns;
+    uint32_t threads;            /* that it chose for its last timed steps; 0: there were none */
     char standby[BODY_TEXT_MAX]; /* why it was last put on standby, or "" */
 
     /* Of the current segment. */

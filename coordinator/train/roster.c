@@ -257,6 +257,24 @@ static void smooth(uint64_t *value, uint64_t sample, bool replace)
         *value = replace || *value == 0 ? sample : *value / 2 + sample / 2;
 }
 
+/* leaf_ns is the time for one leaf on each thread, so times for different numbers do not mix. */
+static void note_threads(struct roster *roster, struct roster_node *node,
+                         const struct status *status)
+{
+    if (status->leaf_ns == 0 || status->threads == 0)
+        return;
+    if (status->threads != node->measured.threads)
+        node->measured.leaf_ns = node->measured.alone_leaf_ns = 0;
+    node->measured.threads = status->threads;
+    if (node->request == MSG_RUN)
+        roster->rows[node->row].work.threads = status->threads;
+}
+
+uint32_t roster_threads(const struct roster_node *node)
+{
+    return node->measured.threads > 0 ? node->measured.threads : node->member->threads;
+}
+
 bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input)
 {
     struct status status;
@@ -272,6 +290,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
     if (node->request == 0 || node->request == MSG_PROBE || node->request == MSG_TIME_LINK ||
         node->fetch_at != node->fetch_end)
         return false;
+    note_threads(roster, node, &status);
     /* Real steps replace the estimate from a synthetic leaf. */
     smooth(&node->measured.leaf_ns, status.leaf_ns, node->measured.apply_ns == 0);
     if (status.leaf_ns > 0 && (status.links_count == 0 || node->measured.alone_leaf_ns == 0 ||

@@ -22,6 +22,7 @@ struct position {
 /* 0: unknown. */
 struct measurements {
     uint64_t leaf_ns, apply_ns, rate_bps; /* smoothed */
+    uint32_t threads;                     /* with which leaf_ns was measured */
     uint32_t rate_ranks;                  /* in the group in which the rate was measured */
     uint64_t alone_leaf_ns;               /* as measured without peers, or the least seen since */
     double rtt_ns;                        /* to its nearest peer when it last had any */
@@ -207,6 +208,9 @@ struct action *roster_halt_in_background(struct roster *roster, struct roster_no
 
 /* The same, and it measures its speed again. */
 void roster_set_aside(struct roster *roster, struct roster_node *node, uint64_t step);
+
+/* The leaves that the node computes at once, in the time of its measured leaf_ns. */
+uint32_t roster_threads(const struct roster_node *node);
 
 /* false: malformed or out of place. */
 bool roster_on_status(struct roster *roster, struct roster_node *node, const struct input *input);

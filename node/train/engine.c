@@ -45,7 +45,8 @@ struct leaves_config engine_leaves_config(const struct engine *engine)
                                   .augment = welcome->augment,
                                   .optim = optimizer_of(&welcome->optim, &engine->schedule),
                                   .seed = welcome->seed,
-                                  .threads = engine->budget.threads};
+                                  .threads = engine->budget.threads,
+                                  .tunes_threads = engine->config->tunes_threads};
 }
 
 static int open_replica(struct engine *engine, struct nn_error *error)

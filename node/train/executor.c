@@ -30,36 +30,6 @@ void executor_set_view(struct executor *executor, const struct view *view)
     executor->has_view = true;
 }
 
-static void close_exchange(struct executor *executor)
-{
-    struct exchange *exchange = executor->exchange;
-
-    assert(!has_jobs(executor));
-    if (!exchange->config.follows)
-        exchange->type->measure(exchange, &executor->measured);
-    exchange_close(exchange);
-    executor->exchange = NULL;
-    executor->is_halted = false;
-}
-
-void executor_halt(struct executor *executor)
-{
-    executor->has_view = false;
-    feed_end(&executor->feed);
-    executor->is_halted = executor->exchange != NULL;
-    if (executor->is_halted && !has_jobs(executor))
-        close_exchange(executor);
-}
-
-void executor_close(struct executor *executor)
-{
-    mail_free_all(&executor->early);
-    exchange_close(executor->exchange);
-    feed_end(&executor->feed);
-}
-
-/* ---------- reports ---------- */
-
 /* Also after a halt: the replica has changed in any case. */
 static void record_steps(struct executor *executor)
 {
@@ -84,6 +54,40 @@ static void record_steps(struct executor *executor)
             meter_add_staleness(meter, report->note.staleness);
     }
 }
+
+static void close_exchange(struct executor *executor)
+{
+    struct exchange *exchange = executor->exchange;
+
+    assert(!has_jobs(executor));
+    if (exchange->type->settle) {
+        exchange->type->settle(exchange);
+        record_steps(executor);
+    }
+    if (!exchange->config.follows)
+        exchange->type->measure(exchange, &executor->measured);
+    exchange_close(exchange);
+    executor->exchange = NULL;
+    executor->is_halted = false;
+}
+
+void executor_halt(struct executor *executor)
+{
+    executor->has_view = false;
+    feed_end(&executor->feed);
+    executor->is_halted = executor->exchange != NULL;
+    if (executor->is_halted && !has_jobs(executor))
+        close_exchange(executor);
+}
+
+void executor_close(struct executor *executor)
+{
+    mail_free_all(&executor->early);
+    exchange_close(executor->exchange);
+    feed_end(&executor->feed);
+}
+
+/* ---------- reports ---------- */
 
 static void send_reports(struct executor *executor)
 {

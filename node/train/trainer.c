@@ -199,11 +199,16 @@ static void send_evaluated(struct trainer *trainer)
                            &(struct body_result){results[i].loss, (uint32_t)results[i].correct});
 }
 
+static uint32_t chosen_threads(const struct engine *engine)
+{
+    return replica_threads(engine->replica)->tuner.chosen;
+}
+
 /* A virtual worker takes several steps of several leaves each. */
 static uint64_t rehearsals_per_leaf(const struct engine *engine)
 {
     const struct schedule *schedule = &engine->schedule;
-    const uint32_t threads = engine->budget.threads;
+    const uint32_t threads = chosen_threads(engine);
 
     if (schedule->workers == 0)
         return 1;
@@ -407,8 +412,10 @@ static void send_status(struct trainer *trainer)
     if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.step))
         status.asked_hash = engine_report(engine, trainer->request.step)->hash;
     peering_report(trainer->peering, &status);
-    if (trainer->measured_ns > 0)
+    if (trainer->measured_ns > 0) {
         status.leaf_ns = trainer->measured_ns;
+        status.threads = chosen_threads(engine);
+    }
     if (uplink->ep)
         rdt_endpoint_stats(uplink->ep, &stats);
     status.bytes_sent = stats.bytes_sent - trainer->stats.bytes_sent;
@@ -457,7 +464,7 @@ static const char *advance(void *state)
     if (trainer->rehearsals > 0) {
         trainer->rehearsals--;
         start_job(trainer, JOB_MEASURE,
-                  (double)trainer->engine.schedule.leaf * trainer->engine.budget.threads);
+                  (double)trainer->engine.schedule.leaf * chosen_threads(&trainer->engine));
     } else if (trainer->request.kind != 0 &&
                (trainer->request.kind != MSG_VIEW || peering_is_settled(trainer->peering))) {
         send_status(trainer);

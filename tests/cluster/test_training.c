@@ -19,6 +19,7 @@ static const struct status status_example = {.exchange_bytes = 8,
                                              .workers = {1, 2},
                                              .divergence_ppm = 3,
                                              .cpu_wait_ns = 9,
+                                             .threads = 10,
                                              .has_state = true,
                                              .step = 9,
                                              .hash = 0xaa,
@@ -98,7 +99,7 @@ START_TEST(training__status_has_its_golden_bytes_and_one_length)
                                  "00000000000000d03f0100000001000000000000000200000000000000030000"
                                  "0000000000040000000000000005000000000000000600000000000000070000"
                                  "00000000000100080000fa000000"
-                                 "0800000000000000010002000300000000001041";
+                                 "08000000000000000100020003000000000010410a00";
     const size_t len = encode_status(&status_example);
     struct status out;
 

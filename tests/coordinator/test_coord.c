@@ -31,6 +31,26 @@ START_TEST(coord__a_node_that_joins_late_gets_the_state_and_a_share)
 }
 END_TEST
 
+/* Both nodes join with one thread, and report the same time for a leaf on each of their threads. */
+START_TEST(coord__shares_follow_the_threads_that_nodes_have_chosen)
+{
+    configure_bench(&bench_config, 2);
+    start_bench();
+    for (uint32_t i = 0; i < 2; i++) {
+        join(i, i + 1);
+        bench.nodes[i].status.leaf_ns = 1000000000;
+        bench.nodes[i].status.threads = i == (uint32_t)_i ? 4 : 1;
+        ready(i);
+    }
+    ck_assert(run_until(MSG_RUN));
+    const struct view *view = &bench.nodes[_i].view;
+
+    ck_assert_uint_eq(view->group.size, 2);
+    ck_assert_uint_eq(view->cuts[view->group.rank + 1] - view->cuts[view->group.rank], 4);
+    close_bench();
+}
+END_TEST
+
 START_TEST(coord__more_nodes_than_leaves_is_a_warning)
 {
     configure_bench(&bench_config, 6);
@@ -149,6 +169,7 @@ int main(void)
     int failed;
 
     tcase_add_test(tcase, coord__a_node_that_joins_late_gets_the_state_and_a_share);
+    tcase_add_loop_test(tcase, coord__shares_follow_the_threads_that_nodes_have_chosen, 0, 2);
     tcase_add_loop_test(tcase, coord__more_nodes_than_leaves_is_a_warning, 0, 2);
     tcase_add_loop_test(tcase, coord__evaluation_survives_a_lost_or_silent_node, 0, 2);
     tcase_add_test(tcase, coord__more_correct_samples_than_there_are_cost_the_connection);

@@ -63,7 +63,8 @@ struct replica *problem_replica(const struct problem *problem, uint32_t threads)
                                                      .normalize = problem->normalize,
                                                      .optim = problem->local,
                                                      .seed = PROBLEM_SEED,
-                                                     .threads = threads},
+                                                     .threads = threads,
+                                                     .tunes_threads = problem->tunes_threads},
                                           .update = problem->update};
     struct nn_error error;
     struct replica *replica;

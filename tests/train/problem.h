@@ -14,6 +14,7 @@ struct problem {
     struct schedule schedule;
     struct nn_normalize normalize;
     struct nn_optim local, update;
+    bool tunes_threads;
 };
 
 /* description NULL: a small MLP with PROBLEM_INPUTS inputs. */

@@ -184,6 +184,48 @@ START_TEST(exchange__it_measures_its_speed_and_the_divergence_of_local_steps)
 }
 END_TEST
 
+/* Between tasks, the replica has the weights of the last step that was applied. */
+START_TEST(exchange__every_step_is_reported_with_the_hash_of_its_weights)
+{
+    const struct exchange_config config =
+        open_variant(PLAIN, CODEC_F32, (struct route_group){ROUTE_MESH, 0, 1});
+    uint64_t hashes[RANKS_STEPS + 1] = {replica_hash(ranks.list[0].replica)};
+    uint32_t applied = 0, late = 0;
+
+    ranks_start(&ranks, &config);
+    while (ranks_step(&ranks, 0)) {
+        const uint64_t hash = replica_hash(ranks.list[0].replica);
+
+        if (hash != hashes[applied])
+            hashes[++applied] = hash;
+        late += exchange_of(0)->committed < applied;
+    }
+    ck_assert_uint_eq(exchange_of(0)->committed, config.count);
+    ck_assert_uint_eq(late, config.count - 1);
+    for (uint32_t i = 0; i < config.count; i++)
+        ck_assert_uint_eq(exchange_of(0)->reports[i].hash, hashes[i + 1]);
+    ranks_close(&ranks);
+}
+END_TEST
+
+START_TEST(exchange__settling_commits_the_step_that_is_in_the_replica)
+{
+    const struct exchange_config config =
+        open_variant(PLAIN, CODEC_F32, (struct route_group){ROUTE_MESH, 0, 1});
+
+    ranks_start(&ranks, &config);
+    ranks_step(&ranks, 0);
+    ranks_step(&ranks, 0);
+    ck_assert_uint_eq(exchange_of(0)->committed, 0);
+    for (int i = 0; i < 2; i++) {
+        exchange_of(0)->type->settle(exchange_of(0));
+        ck_assert_uint_eq(exchange_of(0)->committed, 1);
+        ck_assert_uint_eq(exchange_of(0)->reports[0].hash, replica_hash(ranks.list[0].replica));
+    }
+    ranks_close(&ranks);
+}
+END_TEST
+
 START_TEST(exchange__an_unfinished_segment_leaves_the_replica_alone)
 {
     const struct exchange_config config =
@@ -288,6 +330,8 @@ int main(void)
 
     tcase_add_loop_test(tcase, exchange__every_group_and_route_gives_the_bits_of_one_rank, 0,
                         SERVERS);
+    tcase_add_test(tcase, exchange__every_step_is_reported_with_the_hash_of_its_weights);
+    tcase_add_test(tcase, exchange__settling_commits_the_step_that_is_in_the_replica);
     tcase_add_test(tcase, exchange__workers_carry_their_state_to_the_next_segment);
     tcase_add_loop_test(tcase, exchange__the_notes_of_an_adaptive_segment_reproduce_it_on_one_rank,
                         0, 2);

@@ -208,14 +208,15 @@ static void check_training(const struct nn_description *description, struct sche
         const uint32_t leaves = schedule_step(&schedule, step).leaves;
         const uint32_t cut = (variant + 1) % leaves;
         const bool overlap = variant % 2 == 0;
-        const struct replica_work abandoned = {step, {0, 1}, true};
+        const struct replica_work abandoned = {step, {0, 1}, true, NULL};
 
         replica_rehearse(replica);
         ck_assert_int_eq(replica_compute(replica, &abandoned, 0, sums), 0);
-        check_share(problem, replica, (struct replica_work){step, {0, cut}, overlap});
-        check_share(problem, replica, (struct replica_work){step, {cut, leaves - cut}, !overlap});
+        check_share(problem, replica, (struct replica_work){step, {0, cut}, overlap, NULL});
+        check_share(problem, replica,
+                    (struct replica_work){step, {cut, leaves - cut}, !overlap, NULL});
         const struct leaves_sum sum =
-            check_share(problem, replica, (struct replica_work){step, {0, leaves}, overlap});
+            check_share(problem, replica, (struct replica_work){step, {0, leaves}, overlap, NULL});
 
         ck_assert(sum.finite);
         nn_optim_apply(&problem->update, problem->model, step + 1, sum.samples, state,
@@ -299,7 +300,7 @@ START_TEST(replica__reports_overflow_in_a_factored_gradient)
     do {
         for (size_t i = 0; i < last.count; i++)
             weights[last.offset + i] *= 2;
-        sum = check_share(problem, replica, (struct replica_work){0, {2, 2}, true});
+        sum = check_share(problem, replica, (struct replica_work){0, {2, 2}, true, NULL});
     } while (sum.finite && ++doublings < 20);
     ck_assert_int_gt(doublings, 0);
     ck_assert(isfinite(sum.loss));
@@ -340,7 +341,7 @@ START_TEST(replica__finishes_dense_layers_before_convolutions)
     struct problem *problem =
         problem_open(&lenet, &(struct schedule){.samples = 8, .batch = 8, .leaf = 4, .epochs = 1});
     struct replica *replica = problem_replica(problem, 1);
-    const struct replica_work work = {0, {0, 2}, true};
+    const struct replica_work work = {0, {0, 2}, true, NULL};
     struct vector_range buckets[BUCKETS_MAX];
     struct leaves_sum sums[TREE_PARTS_MAX];
 

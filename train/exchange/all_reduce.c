@@ -3,6 +3,9 @@
  * DESIGN: each step computes the gradient bucket by bucket, all-reduces a bucket while the backward
  * pass continues, and applies the total to the replica.  Chunks are added on the caller's thread:
  * they are in buckets that the tasks have finished, and adding them costs no more than a copy.
+ *
+ * A step's report has the hash of the new weights.  If the next step follows at once, its first
+ * task computes that hash beside the gradient, and the step is committed when that task ends.
  */
 #include <cluster/util/text.h>
 #include <train/exchange/common.h>
@@ -34,7 +37,10 @@ struct all_reduce {
     size_t subtrees_count;
     uint32_t computed, contributed; /* buckets */
     double loss;
+    bool defers_hash; /* to the next step */
     uint64_t started_ns, busy_ns, computed_ns;
+
+    uint32_t applied; /* steps in the replica: those committed, and at most one without its hash */
 
     /* Written by its tasks. */
     int err;
@@ -45,6 +51,7 @@ struct all_reduce {
     struct mail_queue kept; /* the step's total */
 
     struct timing leaf, wait, update;
+    uint32_t timed_threads; /* of those in `leaf` */
     uint64_t leaves;
 };
 
@@ -133,6 +140,11 @@ static size_t vector_len(const struct exchange *exchange)
 
 static void start_update(struct all_reduce *self)
 {
+    const struct exchange *exchange = &self->exchange;
+    const uint32_t next = self->applied + 1;
+
+    self->defers_hash =
+        !exchange->config.follows && next < exchange->config.count && next < exchange->runs_held;
     self->state = STEP_UPDATING;
     exchange_add_task(&self->exchange, (struct exchange_task){.kind = EXCHANGE_TASK_UPDATE});
 }
@@ -147,7 +159,7 @@ static void follow(struct all_reduce *self, const uint8_t *total, size_t len)
         return;
     }
     memcpy(replica_gradient(exchange->config.replica, 0), total, len);
-    self->work.step = exchange->outcome.step = exchange->config.step + exchange->committed;
+    self->work.step = exchange->outcome.step = exchange->config.step + self->applied;
     self->at = schedule_step(&exchange->run->schedule, self->work.step);
     start_update(self);
 }
@@ -167,20 +179,24 @@ static void start_step(struct all_reduce *self)
     struct exchange *exchange = &self->exchange;
     const struct exchange_config *config = &exchange->config;
     const uint32_t *own = &self->cuts[config->group.rank];
-    const uint64_t step = config->step + exchange->committed;
+    const uint64_t step = config->step + self->applied;
     struct slice own_samples = {0, 0};
 
-    assert(exchange->committed < config->count);
+    assert(self->applied < config->count);
     exchange->outcome.step = step;
     self->at = schedule_step(&exchange->run->schedule, step);
     for (uint32_t rank = 0; rank <= config->group.size; rank++)
         self->cuts[rank] = cut_at(config, rank, self->at.leaves);
-    self->work = (struct replica_work){step, {own[0], own[1] - own[0]}, config->group.size > 1};
+    self->work =
+        (struct replica_work){.step = step,
+                              .share = {own[0], own[1] - own[0]},
+                              .overlap = config->group.size > 1,
+                              .hash = self->applied > exchange->committed ? &self->hash : NULL};
     self->subtrees_count = tree_parts(self->at.leaves, self->work.share, self->subtrees);
     self->state = STEP_REDUCING;
     self->computed = self->contributed = 0;
     self->busy_ns = exchange->now_ns - self->started_ns; /* waiting for samples counts */
-    samples(config, exchange->committed, &own_samples);
+    samples(config, self->applied, &own_samples);
     const double task_samples =
         (double)own_samples.count * self->task_buckets / self->buckets_count;
 
@@ -218,7 +234,7 @@ static void advance(struct exchange *exchange)
     const struct exchange_config *config = &exchange->config;
 
     assert(exchange->outcome.status == EXCHANGE_RUNNING);
-    if (self->state == STEP_NEW && !config->follows && exchange->runs_held > exchange->committed)
+    if (self->state == STEP_NEW && !config->follows && exchange->runs_held > self->applied)
         start_step(self);
     exchange->awaits_samples = self->state == STEP_NEW;
     if (self->state != STEP_REDUCING)
@@ -246,7 +262,8 @@ static void run(struct exchange *exchange, struct exchange_task task)
         }
         self->is_finite =
             isfinite(self->loss) && replica_apply(replica, self->work.step, self->bad);
-        self->hash = nn_hash64(replica_state(replica), vector_len(exchange));
+        if (!self->defers_hash)
+            self->hash = replica_hash(replica);
         return;
     }
     for (uint32_t i = 0; i < self->task_buckets && self->err == 0; i++)
@@ -254,17 +271,37 @@ static void run(struct exchange *exchange, struct exchange_task task)
             self->err = COLLECTIVE_ENOMEM;
 }
 
+/* A step that tries a different number of threads says nothing about the speed of later ones. */
+static bool is_trial(const struct all_reduce *self)
+{
+    const struct thread_tuner *tuner = exchange_tuner(&self->exchange);
+
+    return tuner->current != tuner->chosen;
+}
+
+static void time_leaves(struct all_reduce *self)
+{
+    const struct exchange *exchange = &self->exchange;
+    const uint32_t lanes = exchange_lanes(exchange), leaves = self->work.share.count;
+    /* A short step would make the node look faster than it is. */
+    const bool is_short =
+        self->at.slice.count != schedule_step(&exchange->run->schedule, 0).slice.count;
+
+    if (leaves == 0 || is_short || is_trial(self))
+        return;
+    if (self->timed_threads != exchange_tuner(exchange)->chosen)
+        self->leaf.count = 0;
+    self->timed_threads = exchange_tuner(exchange)->chosen;
+    timing_add(&self->leaf, self->busy_ns / ((leaves + lanes - 1) / lanes));
+}
+
 static void on_backward_done(struct all_reduce *self)
 {
     struct exchange *exchange = &self->exchange;
-    const uint32_t lanes = exchange_lanes(exchange), leaves = self->work.share.count;
 
     self->computed_ns = exchange->now_ns;
-    self->leaves += leaves;
-    /* A short step would make the node look faster than it is. */
-    if (leaves > 0 &&
-        self->at.slice.count == schedule_step(&exchange->run->schedule, 0).slice.count)
-        timing_add(&self->leaf, self->busy_ns / ((leaves + lanes - 1) / lanes));
+    self->leaves += self->work.share.count;
+    time_leaves(self);
     for (size_t i = 0; i < self->subtrees_count; i++) {
         if (!self->sums[i].finite || !isfinite(self->sums[i].loss)) {
             exchange->outcome.bad = self->sums[i].bad;
@@ -272,6 +309,18 @@ static void on_backward_done(struct all_reduce *self)
             return;
         }
     }
+}
+
+/* Commits the last step that was applied, whose hash is in self->hash. */
+static void commit(struct all_reduce *self)
+{
+    struct exchange *exchange = &self->exchange;
+
+    assert(self->applied == exchange->committed + 1);
+    exchange->reports[exchange->committed++].hash = self->hash;
+    exchange->reached = exchange->committed;
+    if (exchange->committed == exchange->config.count)
+        outcome_set(&exchange->outcome, EXCHANGE_DONE);
 }
 
 static void on_updated(struct all_reduce *self)
@@ -288,15 +337,14 @@ static void on_updated(struct all_reduce *self)
         outcome_set(outcome, EXCHANGE_BAD_WEIGHTS);
         return;
     }
-    exchange->reports[exchange->committed++] = (struct step_report){
-        .loss = loss, .hash = self->hash, .taken_ns = exchange->now_ns - self->started_ns};
+    exchange->reports[self->applied++] =
+        (struct step_report){.loss = loss, .taken_ns = exchange->now_ns - self->started_ns};
     self->started_ns = exchange->now_ns;
     self->state = STEP_NEW;
     mail_move_all(&exchange->totals, &self->kept);
     exchange->awaits_total = exchange->config.follows;
-    exchange->reached = exchange->committed;
-    if (exchange->committed == exchange->config.count)
-        outcome_set(outcome, EXCHANGE_DONE);
+    if (!self->defers_hash)
+        commit(self);
 }
 
 static void on_done(struct exchange *exchange, struct exchange_task task, uint64_t busy_ns)
@@ -304,12 +352,15 @@ static void on_done(struct exchange *exchange, struct exchange_task task, uint64
     struct all_reduce *self = (struct all_reduce *)exchange;
 
     if (task.kind == EXCHANGE_TASK_UPDATE) {
-        timing_add(&self->update, busy_ns);
+        if (!is_trial(self))
+            timing_add(&self->update, busy_ns);
         on_updated(self);
         return;
     }
     assert(self->state == STEP_REDUCING);
     assert(task.bucket == self->computed);
+    if (task.bucket == 0 && self->work.hash)
+        commit(self);
     self->busy_ns += busy_ns;
     self->computed += self->task_buckets;
     outcome_check(&exchange->outcome, self->err);
@@ -317,10 +368,21 @@ static void on_done(struct exchange *exchange, struct exchange_task task, uint64
         on_backward_done(self);
 }
 
+static void settle(struct exchange *exchange)
+{
+    struct all_reduce *self = (struct all_reduce *)exchange;
+
+    if (self->applied == exchange->committed)
+        return;
+    self->hash = replica_hash(exchange->config.replica);
+    commit(self);
+}
+
 static void measure(struct exchange *exchange, struct status *status)
 {
     struct all_reduce *self = (struct all_reduce *)exchange;
 
+    status->threads = self->timed_threads;
     status->leaf_ns = timing_median(&self->leaf);
     status->wait_ns = timing_median(&self->wait);
     status->apply_ns = timing_median(&self->update);
@@ -336,4 +398,5 @@ const struct exchange_type exchange_all_reduce = {.size = sizeof(struct all_redu
                                                   .advance = advance,
                                                   .run = run,
                                                   .on_done = on_done,
+                                                  .settle = settle,
                                                   .measure = measure};

@@ -18,10 +18,16 @@ static inline struct span exchange_share(const struct exchange_config *config)
     return (struct span){own[0], own[1] - own[0]};
 }
 
+/* The tasks change it, so read it only while none is in progress. */
+static inline const struct thread_tuner *exchange_tuner(const struct exchange *exchange)
+{
+    return &replica_threads(exchange->config.replica)->tuner;
+}
+
 /* How many leaves a rank computes at once.  All threads work on one virtual worker. */
 static inline uint32_t exchange_lanes(const struct exchange *exchange)
 {
-    return exchange->run->schedule.workers > 0 ? 1 : exchange->run->threads;
+    return exchange->run->schedule.workers > 0 ? 1 : exchange_tuner(exchange)->chosen;
 }
 
 static inline void exchange_add_task(struct exchange *exchange, struct exchange_task task)

@@ -8,7 +8,8 @@
  * another, on any thread.  Everything else belongs to the caller's thread.
  *
  * The replica only ever holds the state of a whole step, so the caller may abandon an exchange at
- * any point: it stops advancing it, waits for the tasks that it has started, and closes it.
+ * any point: it stops advancing it, waits for the tasks that it has started, settles it, and
+ * closes it.
  *
  * A follower takes the same steps outside the group.  It sends nothing, and its messages are the
  * totals that a rank has kept, in order.  It is rank 0 of 1, and its share is the virtual workers
@@ -126,6 +127,10 @@ struct exchange_type {
 
     void (*run)(struct exchange *exchange, struct exchange_task task);
     void (*on_done)(struct exchange *exchange, struct exchange_task task, uint64_t busy_ns);
+
+    /* When no task is left: commits a step that is in the replica but has no report yet.  NULL:
+     * there is never such a step. */
+    void (*settle)(struct exchange *exchange);
 
     /* Sets the times and the work done, when no task is left. */
     void (*measure)(struct exchange *exchange, struct status *status);

@@ -162,6 +162,7 @@ void segment_measure(struct exchange *exchange, struct status *status)
     if (exchange->committed == 0)
         return;
     status->leaf_ns = steps > 0 ? (uint64_t)((double)segment->compute_ns / steps / passes) : 0;
+    status->threads = exchange_tuner(exchange)->chosen;
     status->apply_ns = tasks->messages_ns / exchanges + 1;
     status->wait_ns =
         (tasks->exchanges > 0 ? tasks->fastest_exchange_ns : tasks->wait_ns / exchanges) + 1;
