@@ -1,4 +1,4 @@
 # SPDX-License-Identifier: MIT
-foreach(tool netem bench/codec bench/core bench/transport bench/nn)
+foreach(tool netem bench/codec bench/core bench/cores bench/transport bench/nn)
   add_subdirectory(${tool})
 endforeach()

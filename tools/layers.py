@@ -98,6 +98,7 @@ LAYERS = {
     "node/":                ({"cluster/", "train/", "blocks/"} | PUBLIC, ANY),
     "examples/":            ({"nn/include/"},                ANY),
     "tests/":               ({"rdt/", "nn/", "cluster/", "coordinator/", "train/", "blocks/", "node/", "lib/", "tools/"}, ANY),
+    "tools/bench/cores/":   ({"cluster/threads/"},           ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
     "tools/bench/nn/layer_bench.c": ({"nn/"},                ANY),
     "tools/bench/nn/":      ({"train/", "cluster/"} | PUBLIC, ANY),

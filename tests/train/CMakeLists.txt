@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-foreach(module leaves rounds)
+foreach(module leaves rounds update)
   gradwire_test(NAME test_${module}
     SOURCES test_${module}.c problem.c
     LIBS train LABELS node threads TIMEOUT 300)
@@ -9,6 +9,7 @@ gradwire_test(NAME test_replica SOURCES test_replica.c problem.c ${PROJECT_SOURC
   LIBS train LABELS node threads TIMEOUT 300)
 gradwire_test(NAME test_exchange SOURCES test_exchange.c ranks.c LIBS train LABELS node)
 gradwire_test(NAME test_round_rule SOURCES test_round_rule.c LIBS train LABELS node)
+gradwire_test(NAME test_many_cores SOURCES test_many_cores.c problem.c LIBS imitated_machine train LABELS node)
 gradwire_label(heavy test_replica)
 # A sanitizer has an allocator of its own.
 if(NOT GRADWIRE_SANITIZE)
