@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Sets up the imitated machine before main, for a program that does not know that it runs on one.
- * tools/bench/nn/cores.py sets the variables. */
+ * tools/bench/cores/run sets the variables. */
 #include <tools/bench/cores/imitated_machine.h>
 
 #include <stdlib.h>
