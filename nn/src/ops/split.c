@@ -1,7 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 #include "split.h"
 
-enum { PART_COST_MIN = 1 << 19 }; /* less is done sooner than handed over */
+enum {
+    PART_COST_MIN = 1 << 18, /* less is done sooner than handed over */
+
+    /* Several parts for each thread let a slow core take fewer.  Parts repeat some packing, so
+     * that pays only if each still has this cost. */
+    PARTS_PER_THREAD_MAX = 3,
+    LARGE_PART_COST = 1 << 22
+};
 
 struct loop {
     const struct nn_pool *pool;
@@ -16,7 +23,12 @@ size_t split_width(const struct op_pass *pass, size_t cost)
 
     if (pool == NULL || cost < 2 * PART_COST_MIN)
         return 1;
-    return size_min(pool->config.available(pool->config.context), cost / PART_COST_MIN);
+    const size_t threads = pool->config.available(pool->config.context);
+    const size_t per_thread = size_min(cost / threads / LARGE_PART_COST, PARTS_PER_THREAD_MAX);
+
+    if (threads == 1)
+        return 1;
+    return size_min(threads * size_max(per_thread, 1), cost / PART_COST_MIN);
 }
 
 static void run_part(void *arg, uint32_t part, uint32_t thread)

@@ -24,7 +24,7 @@ struct part {
 
 typedef void split_fn(const void *arg, struct part part);
 
-/* The number of threads that work of this cost would get now. */
+/* The number of parts into which work of this cost would be split now. */
 size_t split_width(const struct op_pass *pass, size_t cost);
 
 /* Calls fn for parts that cover the items 0 ... count - 1, which cost `cost` in all. */
