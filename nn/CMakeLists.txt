@@ -129,6 +129,7 @@ add_library(nn STATIC
   src/graph/graph.c
   src/io/hash.c
   src/io/idx.c
+  src/inference/inference.c
   src/model/init.c
   src/ops/join.c
   src/model/leaf.c

@@ -119,7 +119,8 @@ for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer", "soc
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.
 FOLDER_ORDER = {
     "rdt/core/": ("util", "wire", "crypto", "recovery", "cc", "flow", "msg", "conn", "endpoint", "sim"),
-    "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "text", "io", "data", "table", "loader"),
+    "nn/src/":   ("base", "kernels", "blas", "graph", "ops", "model", "inference", "text", "io", "data", "table",
+                  "loader"),
     "cluster/":  ("collective", "threads", "util", "group", "secagg", "schedule", "proto", "config", "runtime", "member"),
     "coordinator/": ("membership", "job", "strategy", "train", "federated", "elastic", "dispatch", "store", "search",
                      "listen", "status", "launch", "driver", "setup", "run", "serve", "matmul", "inference", "cmd"),

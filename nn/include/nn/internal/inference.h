@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef NN_INTERNAL_INFERENCE_H
+#define NN_INTERNAL_INFERENCE_H
+
+/*
+ * Runs a model whose weights no longer change.  The outputs of a sample do not depend on the other
+ * samples, on their number, or on the threads.  This header is not installed.
+ */
+#include "../parallel.h"
+
+/* A model's weights, packed once.  It is immutable, so threads may share it. */
+struct nn_inference;
+
+/* The model, its constants and the weights are borrowed until nn_inference_free.  NN_ENOMEM. */
+int nn_inference_open(struct nn_inference **out, const struct nn_model *model,
+                      const float *weights);
+void nn_inference_free(struct nn_inference *inference);
+
+/* What nn_inference_open allocates. */
+size_t nn_inference_bytes(const struct nn_model *model);
+
+/* The activations of one caller.  It serves every nn_inference of its model. */
+struct nn_inference_scratch;
+
+/* The model is borrowed, and `threads` is copied.  With NULL the caller works alone.  Every thread
+ * must have called nn_thread_init.  NN_ENOMEM. */
+int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn_model *model,
+                              const struct nn_pool_config *threads);
+void nn_inference_scratch_free(struct nn_inference_scratch *scratch);
+
+/* Takes samples (count, inputs) to outputs (count, outputs), for any count.  The bits are those
+ * that nn_outputs gives after nn_infer of two or more samples. */
+void nn_inference_run(const struct nn_inference *inference, struct nn_inference_scratch *scratch,
+                      const float *samples, size_t count, float *outputs);
+
+#endif
