@@ -101,7 +101,7 @@ LAYERS = {
     "tools/bench/cores/":   ({"cluster/threads/"},           ANY),
     "tools/bench/core/":    ({"rdt/"},                       ANY),
     "tools/bench/nn/layer_bench.c": ({"nn/"},                ANY),
-    "tools/bench/nn/":      ({"train/", "cluster/"} | PUBLIC, ANY),
+    "tools/bench/nn/":      ({"cluster/", "train/", "coordinator/", "coordinator/job/"} | PUBLIC, ANY),
     "tools/":               ({"cluster/", "lib/include/"} | PUBLIC, ANY),
 }
 # The step functions: no clock, socket, file or thread.

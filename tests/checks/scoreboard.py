@@ -200,8 +200,9 @@ class Measuring(InTree):
         suite = Suite(
             "", "", ("json", "no_module"), ("sh", "no-program"), (str(self.tree), "$NO_DATA/x"), "", ("no-lib",)
         )
+        suite = suite._replace(packages=("no-package",))
         unmet = [*needs.of_tree(self.tree / "build", is_trial=False), *needs.of_suites([suite])]
-        words = ("-dirty", "release", "no-program", "$NO_DATA/x", "no-lib", "no_module")
+        words = ("-dirty", "release", "no-program", "$NO_DATA/x", "no-lib", "no-package", "no_module")
         for line, word in zip(unmet, words, strict=True):
             self.assertIn(word, line)
 

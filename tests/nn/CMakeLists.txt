@@ -14,7 +14,7 @@ foreach(module idx source csv robust table_layout safetensors npy numpy)
 endforeach()
 
 gradwire_script_test(NAME test_nn_bench COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/nn_bench.py
-  LABELS nn slow long)
+  LABELS nn)
 set_property(TEST test_leaf test_gemm test_dataset APPEND PROPERTY LABELS threads)
 
 # For who opens the same models again and again.

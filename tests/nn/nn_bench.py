@@ -1,51 +1,75 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""nn-bench answers as its help says, and the network it times learns.  No time is judged."""
+"""nn-bench takes the steps of a real run, and infers with the weights that it is given. No time is judged."""
+
 import json
 import os
+import struct
 import subprocess
 import sys
+import tempfile
+import unittest
+from pathlib import Path
 
-SKIPPED = 77
-DATA = "/usr/share/datasets/fashion-mnist"
-bench = os.environ["GRADWIRE_BIN"] + "/nn-bench"
+sys.dont_write_bytecode = True
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[1:1] = [str(ROOT / "tools/bench" / folder) for folder in ("nn", "common")]
+import cases  # noqa: E402
+import workloads  # noqa: E402
+
+BIN = Path(os.environ["GRADWIRE_BIN"])
 
 
-def run(*args):
-    return subprocess.run([bench, *args], capture_output=True, text=True)
+class Bench(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.config, self.values = self.directory / "config.json", self.directory / "values.f32"
 
+    def bench(self, *words, requests=""):
+        return subprocess.run([BIN / "nn-bench", *words], input=requests, capture_output=True, text=True, check=False)
 
-def main():
-    for args in ([], ["train", "model"], ["train", "--model", "none"], ["train", "--opt", "none"],
-                 ["train", "--batch", "0"], ["train", "--threads", "0"],
-                 ["train", "--leaf", "7"], ["infer", "--model", "none"], ["gemm"], ["bake"],
-                 ["gemm", "--shape", "3x0x3"], ["train", "--what", "1"]):
-        done = run(*args)
-        assert done.returncode == 2, (args, done)
-        assert done.stdout == "" and len(done.stderr.splitlines()) == 1, (args, done)
-    missing = run("train", "--data", "/nonexistent")
-    assert missing.returncode == 1 and "/nonexistent" in missing.stderr, missing
+    def answers(self, *words, requests):
+        done = self.bench(*words, requests=requests)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return list(map(json.loads, done.stdout.splitlines()))
 
-    # A template may leave a value out.
-    gemm = json.loads(run("gemm", "--model", "--batch", "0", "--opt", "--procs", "1", "--shape",
-                          "33x17x65", "--secs", "0.01").stdout)
-    assert gemm["gflops"] > 0, gemm
-    if not os.path.isdir(DATA):
-        print(f"skipped: no {DATA} (package dataset-fashion-mnist)")
-        return SKIPPED
-    for opt in ("sgd", "momentum", "adam"):
-        train = json.loads(run("train", "--model", "udp200", "--opt", opt, "--secs", "0.1").stdout)
-        assert train["sps"] > 0 and train["cpu_sps"] > 0, train
-        assert train["last_loss"] < train["first_loss"], train
-    split = json.loads(run("train", "--model", "lenet5", "--batch", "128", "--threads", "2",
-                           "--leaf", "32", "--secs", "0.1").stdout)
-    assert split["leaf"] == 32 and split["last_loss"] < split["first_loss"], split
-    for batch in ("1", "32"):
-        infer = json.loads(run("infer", "--model", "nielsen", "--batch", batch,
-                               "--secs", "0.1").stdout)
-        assert 0 < infer["p50_us"] <= infer["p99_us"], infer
-    return 0
+    def write_dense_layer(self, values):
+        model = {"input": [2], "layers": [{"dense": 2}], "loss": "mse"}
+        config = workloads.config_of(cases.CASES["mlp-image"], self.directory)
+        self.config.write_text(json.dumps(config | {"model": model}))
+        self.values.write_bytes(struct.pack(f"={len(values)}f", *values))
+
+    def test_its_steps_end_at_the_weights_of_a_real_run(self):
+        config = workloads.config_of(cases.shortened(cases.CASES["table"]), self.directory)
+        config["data"]["train_limit"] = 5 * config["train"]["batch"]
+        self.config.write_text(json.dumps(config))
+        train = [BIN / "gradwire-coordinator", "train", self.config, "--standalone", "0", "--json"]
+        summary = json.loads(subprocess.check_output([*train, "--out", self.directory / "run"], timeout=60))
+
+        for threads in ("1", "2"):
+            first, last = self.answers("train", self.config, threads, requests="2\n3\n")
+            self.assertEqual(last["weights_xxh3"], summary["weights_xxh3"])
+            self.assertLess(last["loss"], first["loss"])
+        self.assertIn("fewer steps", self.bench("train", self.config, "1", requests="6\n").stderr)
+
+    def test_it_infers_with_the_given_weights_and_sample(self):
+        self.write_dense_layer([1, 2, 3, 4, 0.5, -0.5, 10, 100])
+        for threads in ("1", "2"):
+            [answer] = self.answers("infer", self.config, threads, self.values, requests="2\n")
+            self.assertEqual(answer["outputs"], [210.5, 429.5])
+
+    def test_values_of_a_different_model_are_refused(self):
+        for count in (7, 9):
+            self.write_dense_layer([1] * count)
+            done = self.bench("infer", self.config, "1", self.values)
+            self.assertEqual((done.returncode, done.stdout), (1, ""))
+            self.assertIn("VALUES must be", done.stderr)
+
+    def test_wrong_arguments_are_refused(self):
+        for words in ([], ["bake", "x", "1"], ["train", "x", "0"], ["infer", "x", "1"], ["train", self.config, "1"]):
+            done = self.bench(*words)
+            self.assertEqual((done.returncode, done.stdout, len(done.stderr.splitlines())), (2, "", 1), words)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    unittest.main()

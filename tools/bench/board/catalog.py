@@ -12,6 +12,7 @@ class Suite(NamedTuple):
     files: tuple[str, ...] = ()  # These may contain environment variables.
     model: str = ""
     libraries: tuple[str, ...] = ()  # These are conditions for pkg-config.
+    packages: tuple[str, ...] = ()  # These must be installed, but are not imported, which would start their telemetry.
 
 
 class Case(NamedTuple):
@@ -31,6 +32,8 @@ _MATRIX_NODES = _MATRICES._replace(
     files=("$RIVALS/mpi/bin/mpirun", "$RIVALS/mpi/lib/libscalapack.so"),
 )
 _AVERAGING = Suite("train/slow_headline.py", "training.md", ("torch",), files=("/usr/share/datasets/fashion-mnist",))
+_MLP = Suite("nn/headline.py", "training.md", ("jax", "torch"), ("c++",), files=("/usr/share/datasets/fashion-mnist",))
+_RESNET = Suite("nn/headline.py", "training.md", ("onnx", "torch"), packages=("onnxruntime", "openvino"))
 _ELASTIC = Suite("train/elastic_headline.py", "elastic.md", ("torchft",), files=("/usr/share/dictd/gcide.dict.dz",))
 _FINETUNE = Suite(
     "finetune/headline.py",
@@ -56,6 +59,8 @@ CASES = {
     "embeddings": Case(_SEARCHES, "The 10 nearest neighbours of every embedding", 130),
     "embeddings-pairs": Case(_SEARCHES, "All pairs of embeddings with a cosine of 0.9", 120),
     "embeddings-1000": Case(_SEARCHES, "The 1,000 nearest embeddings for queries", 30),
+    "mlp-step": Case(_MLP, "A training step of an MLP on one core", 60),
+    "resnet50-image": Case(_RESNET, "One image through ResNet-50 on one core", 25),
     "averaging": Case(_AVERAGING, "Weight averaging on eight nodes at 100 Mbit/s", 170),
     "elastic": Case(_ELASTIC, "A small GPT with Elastic on four machines on Wi-Fi", 290),
     "elastic-gain": Case(_ELASTIC, "A small GPT with Elastic on eight machines on Wi-Fi", 120),

@@ -58,6 +58,7 @@ def of_suites(suites: list[Suite]) -> Iterator[str]:
         yield from (f"the program {name} is missing" for name in suite.programs if not shutil.which(name))
         yield from (f"{path} is missing" for path in map(os.path.expandvars, suite.files) if not Path(path).exists())
         yield from (f"the library {name} is missing" for name in suite.libraries if not records.library_version(name))
+        yield from (f"the package {name} is missing" for name in suite.packages if not records.package_version(name))
         if suite.model and _python(_FIND_MODEL, suite.model).returncode:
             yield f"the model is not in the cache; run: hf download {suite.model}"
     modules = sorted({name for suite in suites for name in suite.modules})

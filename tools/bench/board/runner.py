@@ -3,7 +3,6 @@
 
 import contextlib
 import datetime
-import importlib.metadata
 import json
 import os
 import signal
@@ -18,7 +17,19 @@ import scores
 from catalog import Case
 from records import Record
 
-_PACKAGES = ("numpy", "torch", "transformers", "peft", "trl", "torchft", "faiss-cpu", "dask")
+_PACKAGES = (
+    "numpy",
+    "torch",
+    "transformers",
+    "peft",
+    "trl",
+    "torchft",
+    "faiss-cpu",
+    "dask",
+    "jax",
+    "onnxruntime",
+    "openvino",
+)
 _TIMEOUT_FACTOR, _TIMEOUT_MIN_S, _CLEANUP_S = 4, 600, 15
 
 
@@ -30,7 +41,7 @@ def current_setup() -> dict[str, str]:
     identity = " ".join(cpu.get(key, "") for key in ("cpu family", "model", "stepping", "flags", "CPU part"))
     setup |= {"CPU checksum": f"{zlib.crc32(identity.encode()):08x}", "Python": sys.version.split()[0]}
     for name in _PACKAGES:
-        setup[name] = next((package.version for package in importlib.metadata.distributions(name=name)), "none")
+        setup[name] = records.package_version(name) or "none"
     setup["ngtcp2"] = records.library_version("libngtcp2") or "none"
     return setup
 

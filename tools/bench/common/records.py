@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Describes what is measured, and keeps the results of long suites so that they can resume."""
 import datetime
+import importlib.metadata
 import json
 import os
 import platform
@@ -34,6 +35,11 @@ def library_version(condition: str) -> str:
     if not shutil.which("pkg-config"):
         return ""
     return subprocess.run(["pkg-config", "--modversion", condition], capture_output=True, text=True).stdout.strip()
+
+
+def package_version(name: str) -> str:
+    """Returns the version of this Python's package without importing it, or "" if it is not installed."""
+    return next((package.version for package in importlib.metadata.distributions(name=name)), "")
 
 
 def cpu_info() -> dict[str, str]:

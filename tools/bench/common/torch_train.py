@@ -23,7 +23,7 @@ class Residual(nn.Sequential):
         return x + super().forward(x)
 
 
-def build_model(specs: list[Any]) -> nn.Module:
+def build_model(specs: list[Any], sample_shape: tuple[int, ...] = (1, 28, 28)) -> nn.Module:
     layers: list[nn.Module] = []
     ends: dict[str, int] = {}
     for entry in specs:
@@ -45,7 +45,7 @@ def build_model(specs: list[Any]) -> nn.Module:
         if "name" in spec:
             ends[spec["name"]] = len(layers)
     model = nn.Sequential(*layers)
-    model(torch.zeros(2, 1, 28, 28))  # sizes the lazy layers
+    model(torch.zeros(2, *sample_shape))  # sizes the lazy layers
     return model.to(memory_format=torch.channels_last)
 
 
@@ -53,6 +53,8 @@ def build_optimizer(model: nn.Module, spec: dict[str, Any]) -> torch.optim.Optim
     common = {"lr": spec["lr"], "weight_decay": spec.get("weight_decay", 0), "fused": True}
     if spec["name"] == "adam":
         return torch.optim.Adam(model.parameters(), **common)
+    if spec["name"] == "adamw":
+        return torch.optim.AdamW(model.parameters(), **common)
     return torch.optim.SGD(model.parameters(), momentum=spec["momentum"], nesterov=spec["name"] == "nesterov", **common)
 
 

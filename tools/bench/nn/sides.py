@@ -1,122 +1,145 @@
 # SPDX-License-Identifier: MIT
-"""One measurement of nn, of PyTorch or of a cluster of one node, as a dictionary."""
-import dataclasses
-import functools
+"""Starts the sides of a case. Each is a process that stays warm, and computes only when it is asked to."""
+
+import contextlib
 import json
 import os
-import pathlib
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
+import zlib
+from collections.abc import Iterator
+from pathlib import Path
 
 import training
 import workloads
+from cases import Case, Side
+from records import ROOT, Record
 
-HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
-BIN = ROOT / "build/bin"
-DATA = "/usr/share/datasets/fashion-mnist"
-EXAMPLE_STEPS = {"mlp": (10, 80), "lenet": (10, 50), "cnn": (3, 6), "wide": (2, 6),  # warm-up, timed
-                 "resnet18": (1, 2), "resnet50": (1, 1)}
-EXAMPLES = {"mlp512": "fashion-mlp.json", "udp200": "mlp-200x3.json"}
-
-
-@dataclasses.dataclass(frozen=True)
-class Job:
-    who: str  # nn, torch or cluster
-    task: str  # train, infer or example
-    model: str
-    batch: int
-    opt: str = "sgd"
-    leaf: int = 0  # of nn; 0: the batch, shared by the threads
-    threads: int = 1
-    avx2: bool = False  # limit an example to it
-    variant: str = ""  # of an example: "fast" for nn, "compile" or "bfloat16" for torch
-
-    def common(self, secs):
-        return [self.task, "--model", self.model, "--batch", str(self.batch), "--opt", self.opt,
-                "--secs", str(secs), "--data", DATA]
+BENCH = ROOT / "build/bin/nn-bench"
+CACHE = (ROOT / "build/nn-bench-cache").resolve()
+_PEER = Path(__file__).resolve().with_name("peer.py")
+# The peers' telemetry is switched off. They also get no network, in case a release adds a different kind.
+_WITHOUT_NETWORK = ("unshare", "--net", "--map-root-user")
+_OUTPUT_TOLERANCE = 1e-3  # This is a share of the largest output.
 
 
-def output(command, environment):
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300)
-    if done.returncode != 0:
-        sys.exit(f"bench: {' '.join(map(str, command))}: {done.stderr.strip()}")
-    return json.loads(done.stdout.strip().splitlines()[-1])
+class Process:
+    """It takes a count on each line of its input, and answers with a line of JSON, as nn_bench.c describes."""
+
+    def __init__(self, label: str, process: subprocess.Popen[str], count: int) -> None:
+        self._label, self._process, self._count = label, process, count
+        self.answer: Record = {}
+
+    def send(self, count: int) -> None:
+        assert self._process.stdin
+        with contextlib.suppress(BrokenPipeError):  # `receive` reports this.
+            os.write(self._process.stdin.fileno(), f"{count}\n".encode())
+
+    def receive(self) -> None:
+        assert self._process.stdout
+        line = self._process.stdout.readline()
+        if not line:
+            sys.exit(f"bench: {self._label} ended with exit code {self._process.wait()}")
+        self.answer = json.loads(line)
+
+    def time_round(self) -> float:
+        """Returns the seconds of one step or call."""
+        self.send(self._count)
+        self.receive()
+        return self.answer["seconds"] / self._count
+
+    def pin(self, cores: list[int]) -> None:
+        for thread in os.listdir(f"/proc/{self._process.pid}/task"):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), cores)
+
+    def peak_mib(self) -> int:
+        found = re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{self._process.pid}/status").read_text())
+        assert found
+        return int(found[1]) // 1024
 
 
-def torch_blas(python):
-    config = output([python, "-c", "import json, torch; print(json.dumps(torch.__config__.show()))"], os.environ)
-    found = re.search(r"BLAS_INFO=(\w+)", config)
-    return found[1] if found else "unknown"
-
-
-@functools.cache
-def torch_server(python, cpu, avx2, compiles):
-    """It ends when this process closes its input."""
-    environment = training.TORCH_ENVIRONMENT | {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
+def _peer_environment(python: str) -> dict[str, str]:
+    environment = training.TORCH_ENVIRONMENT | {
+        "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1",
+        "PYTHONPYCACHEPREFIX": str(CACHE / "python"),
+        "TORCHINDUCTOR_CACHE_DIR": str(CACHE / "inductor"),
+        "TORCHINDUCTOR_COMPILE_THREADS": "1",
+        "JAX_COMPILATION_CACHE_DIR": str(CACHE / "jax"),
+        "JAX_PLATFORMS": "cpu",
+    }
     # conda-forge's PyTorch does not link its generated code with SLEEF, and then silently generates scalar loops.
-    sleef = os.path.join(os.path.dirname(shutil.which(python)), "../lib/libsleef.so.3")
-    if compiles and os.path.exists(sleef):
-        environment["LD_PRELOAD"] = sleef
-    return subprocess.Popen(["taskset", "-c", str(cpu), python, "-B", HERE / "torch_server.py",
-                             *(["--compile"] if compiles else [])], text=True,
-                            env=environment | (workloads.AVX2 if avx2 else {}),
-                            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    sleef = Path(shutil.which(python) or python).parent / "../lib/libsleef.so.3"
+    return environment | ({"LD_PRELOAD": str(sleef)} if sleef.exists() else {})
 
 
-def ask_torch(server, *words):
-    print(json.dumps(list(map(str, words))), file=server.stdin, flush=True)
-    result, memory = server.stdout.readline(), server.stdout.readline()
-    if not memory:
-        sys.exit(f"bench: PyTorch failed on {' '.join(map(str, words))}")
-    return json.loads(result) | json.loads(memory)
+def _exported(case: Case, config: Path, python: str) -> Path:
+    """Returns the directory with the weights and samples of an inference case, which is kept between runs."""
+    directory = CACHE / f"{case.model}-{zlib.crc32(config.read_bytes()):08x}"
+    if not directory.exists():
+        partial = directory.with_suffix(".partial")
+        partial.mkdir(parents=True, exist_ok=True)
+        command = [*_WITHOUT_NETWORK, python, str(_PEER), "export", case.model, str(config), str(partial)]
+        if code := subprocess.call(command, env=_peer_environment(python)):
+            sys.exit(f"bench: exporting {case.model} ended with exit code {code}")
+        partial.rename(directory)
+    return directory
 
 
-def train_example(job, server, pin):
-    warmup, steps = EXAMPLE_STEPS[job.model]
-    with tempfile.TemporaryDirectory() as directory:
-        config = workloads.write_config(pathlib.Path(directory), job.model, job.batch, warmup + steps,
-                                        job.variant == "fast")
-        if server:
-            return ask_torch(server, "example", job.model, config, warmup, job.variant)
-        run = config.with_name("run")
-        command = [BIN / "gradwire-coordinator", "train", config, "--standalone", "0", "--threads", str(job.threads),
-                   "--out", run, *(["--set", f"train.leaf={job.leaf}"] if job.leaf else [])]
-        with subprocess.Popen(pin + command, env=os.environ | (workloads.AVX2 if job.avx2 else {}), text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
-            log = process.stdout.read()
-            _, status, usage = os.wait4(process.pid, 0)
-        if status:
-            sys.exit(f"bench: {job.model}: {log.strip()}")
-        return {"sps": training.samples_per_second(run, warmup), "peak_mib": usage.ru_maxrss / 1024}
+def _commands(case: Case, directory: Path, python: str) -> Iterator[list[str]]:
+    """Writes the case's files into `directory`, and yields the command of each side."""
+    config = workloads.config_of(case, directory)
+    standard, fast = directory / "standard.json", directory / "fast.json"
+    standard.write_text(json.dumps(config))
+    fast.write_text(json.dumps(config | {"model": config["model"] | {"math": "fast"}}))
+    exported = [_exported(case, standard, python)] if case.task == "infer" else []
+    for side in case.sides:
+        if side.peer:
+            words = [*_WITHOUT_NETWORK, python, _PEER, side.peer, case.model, standard, *exported]
+        else:
+            values = [path / "values.f32" for path in exported]
+            words = [BENCH, case.task, fast if side.fast_math else standard, side.threads, *values]
+        yield list(map(str, words))
 
 
-def measure(job, python, cpu, secs):
-    pin = ["taskset", "-c", str(cpu)] if job.threads == 1 else []
-    server = torch_server(python, cpu, job.avx2, job.variant == "compile") if job.who == "torch" else None
-    if job.task == "example":
-        return train_example(job, server, pin)
-    if server:
-        return ask_torch(server, HERE / "torch_peer.py", *job.common(secs))
-    if job.who == "cluster":
-        return train_cluster(job)
-    return output(pin + [BIN / "nn-bench", *job.common(secs), "--leaf", str(job.leaf),
-                         "--threads", str(job.threads)], dict(os.environ))
+def _require_equal_outputs(processes: dict[Side, Process]) -> None:
+    first, *others = processes
+    expected = processes[first].answer["outputs"]
+    tolerance = _OUTPUT_TOLERANCE * max(map(abs, expected))
+    for side in others:
+        outputs = processes[side].answer["outputs"]
+        if not all(abs(a - b) <= tolerance for a, b in zip(outputs, expected, strict=True)):
+            sys.exit(f"bench: {side.label} gives {outputs}, but {first.label} gives {expected}")
 
 
-def train_cluster(job):
-    """An epoch of the same network by one node and its coordinator, on Fashion-MNIST."""
-    sets = {"train.epochs": 1, "train.batch": job.batch, "train.leaf": job.leaf or job.batch,
-            "data.train.images": f"{DATA}/train-images-idx3-ubyte.gz",
-            "data.train.labels": f"{DATA}/train-labels-idx1-ubyte.gz",
-            "data.test.images": f"{DATA}/t10k-images-idx3-ubyte.gz",
-            "data.test.labels": f"{DATA}/t10k-labels-idx1-ubyte.gz"}
-    with tempfile.TemporaryDirectory() as directory:
-        command = [BIN / "gradwire-coordinator", "train", ROOT / "examples" / EXAMPLES[job.model],
-                   "--standalone", "1", "--json", "--out", f"{directory}/run"]
-        for key, value in sets.items():
-            command += ["--set", f"{key}={value}"]
-        return {"sps": output(command, dict(os.environ))["samples_per_s"]}
+@contextlib.contextmanager
+def started(case: Case, python: str, avx2: bool = False) -> Iterator[dict[Side, Process]]:
+    """Yields the sides after their warm-up, pinned to the same core. Those with several threads get more cores."""
+    cores = sorted(os.sched_getaffinity(0), reverse=True)
+    processes = {}
+    with contextlib.ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="nn-bench-")))
+        for number, (side, command) in enumerate(zip(case.sides, _commands(case, directory, python), strict=True)):
+            # The sides warm up at the same time. Each already has as many cores as later, because libraries count them.
+            own_cores = [cores[(number + i) % len(cores)] for i in range(side.threads)]
+            environment = _peer_environment(python) if side.peer else dict(os.environ)
+            process = subprocess.Popen(
+                ["taskset", "-c", ",".join(map(str, own_cores)), *command],
+                env=environment | (workloads.AVX2 if avx2 else {}),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            processes[side] = Process(side.label, process, case.count)
+            processes[side].send(case.warmup + (0 if side.peer else case.settling_steps))
+        for side, each in processes.items():
+            each.receive()
+            each.pin(cores[: side.threads])
+        if case.task == "infer":
+            _require_equal_outputs(processes)
+        yield processes

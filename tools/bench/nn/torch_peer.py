@@ -1,140 +1,99 @@
-#!/usr/bin/python3
 # SPDX-License-Identifier: MIT
-"""PyTorch's side of tools/bench/nn/run: one thread, the networks and steps of nn-bench.
+"""PyTorch as a peer. It also makes the weights and samples that all sides of an inference case get."""
 
-  torch_peer.py train|infer --model M --batch N [--opt O] [--secs S] [--data DIR]
-
-A step of train: gather a shuffled batch from float32 in memory, zero_grad, forward, cross entropy,
-backward, optimiser.  infer: single calls in inference mode, eager and compiled; the faster counts.
-Prints one JSON line like nn-bench's."""
-import argparse
-import gzip
-import json
-import os
 import sys
-import time
-from pathlib import Path
+import warnings
+from collections.abc import Callable
 
-import numpy as np
 import torch
-import torch.nn.functional as F
-
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "common"))
-import torch_infer  # noqa: E402
-
-CONVOLUTIONS = {
-    "lenet5": lambda nn: [nn.Conv2d(1, 6, 5, padding=2), nn.Tanh(), nn.MaxPool2d(2),
-                          nn.Conv2d(6, 16, 5), nn.Tanh(), nn.MaxPool2d(2), nn.Flatten(),
-                          nn.Linear(400, 120), nn.Tanh(), nn.Linear(120, 84), nn.Tanh(),
-                          nn.Linear(84, 10)],
-    "nielsen": lambda nn: [nn.Conv2d(1, 20, 5), nn.MaxPool2d(2), nn.Flatten(),
-                           nn.Linear(2880, 100), nn.Sigmoid(), nn.Linear(100, 10)]}
-NETS = {"mlp512": ([784, 512, 512, 10], torch.nn.ReLU),
-        "udp200": ([784, 200, 200, 200, 10], torch.nn.Sigmoid),
-        "wide2048": ([784, 2048, 2048, 10], torch.nn.ReLU)}
-WARM_UP_S = 0.3
+import torch_train
+from peer_job import Job
+from torch import Tensor, nn
+from torch_resnet import resnet
 
 
-def read_idx(path, header):
-    if not os.path.exists(path):
-        path += ".gz"
-    opener = gzip.open if path.endswith(".gz") else open
-    with opener(path, "rb") as file:
-        return np.frombuffer(file.read(), np.uint8, offset=header)
+def _network(job: Job) -> nn.Module:
+    torch_train.configure()
+    if job.model.startswith("resnet"):
+        return resnet(int(job.model.removeprefix("resnet")))
+    network = torch_train.build_model(job.config["model"]["layers"], job.sample_shape())
+    for layer in network.modules():
+        if isinstance(layer, nn.ReLU):
+            layer.inplace = True
+    return network
 
 
-def build(name):
-    if name in CONVOLUTIONS:
-        return torch.nn.Sequential(*CONVOLUTIONS[name](torch.nn)).to(memory_format=torch.channels_last)
-    widths, activation = NETS[name]
-    layers = []
-    for i, (inputs, outputs) in enumerate(zip(widths, widths[1:])):
-        layers.append(torch.nn.Linear(inputs, outputs))
-        if i < len(widths) - 2:
-            layers.append(activation())
-    return torch.nn.Sequential(*layers)
+def _compiled(function: Callable[[Tensor, Tensor], Tensor]) -> Callable[[Tensor, Tensor], Tensor]:
+    from torch._inductor.cpu_vec_isa import pick_vec_isa
+
+    if not pick_vec_isa():
+        sys.exit("bench: torch.compile cannot build vector code here; its figures would be misleading")
+    return torch.compile(function, fullgraph=True, dynamic=False)
 
 
-def optimizer(name, net):
-    if name == "sgd":
-        return torch.optim.SGD(net.parameters(), lr=0.05, fused=True)
-    if name == "momentum":
-        return torch.optim.SGD(net.parameters(), lr=0.05, momentum=0.9, fused=True)
-    return torch.optim.Adam(net.parameters(), lr=0.001, fused=True)
+def trainer(job: Job, peer: str) -> Callable[[], Tensor]:
+    samples, labels = map(torch.from_numpy, job.training_data())
+    network = _network(job)
+    if samples.dim() == 4:
+        samples = samples.to(memory_format=torch.channels_last)
+        network.to(memory_format=torch.channels_last)  # type: ignore[call-overload]
+    optimizer = torch_train.build_optimizer(network, job.config["train"]["optimizer"])
+    steps = job.steps(len(samples))
 
+    def in_float32(x: Tensor, y: Tensor) -> Tensor:
+        return nn.functional.cross_entropy(network(x), y)
 
-def run_infer(args, net, x):
-    net.eval()
-    best, compiled = None, torch_infer.compiled(net, x[:args.batch].clone())
-    with torch.inference_mode():
-        for call in (net, compiled):
-            start, times, first = time.perf_counter(), [], 0
-            while time.perf_counter() - start < WARM_UP_S + args.secs / 2:
-                first = (first + args.batch) % (len(x) - args.batch)
-                batch = x[first:first + args.batch]
-                before = time.perf_counter()
-                call(batch)
-                if before - start > WARM_UP_S or not times:
-                    times.append(1e6 * (time.perf_counter() - before))
-            times.sort()
-            if best is None or times[len(times) // 2] < best[0]:
-                best = times[len(times) // 2], times[len(times) * 99 // 100]
-    return {"p50_us": round(best[0], 2), "p99_us": round(best[1], 2),
-            "sps": round(1e6 * args.batch / best[0])}
+    def in_bfloat16(x: Tensor, y: Tensor) -> Tensor:
+        with torch.autocast("cpu", torch.bfloat16):
+            return in_float32(x, y)
 
+    loss_of: Callable[[Tensor, Tensor], Tensor] = in_bfloat16 if peer == "torch-bfloat16" else in_float32
+    if peer == "torch-compile":
+        loss_of = _compiled(loss_of)
 
-def run_train(args, net, x):
-    y = torch.from_numpy(read_idx(args.data + "/train-labels-idx1-ubyte", 8).astype(np.int64))
-    opt = optimizer(args.opt, net)
-    order, cursor = torch.randperm(len(x)), 0
+    def gather(ids: Tensor) -> Tensor:
+        """`index_select` is the fastest way, but only indexing keeps the layout of images."""
+        return samples[ids] if samples.dim() == 4 else samples.index_select(0, ids)
 
-    def step():
-        nonlocal order, cursor
-        if cursor + args.batch > len(x):
-            order, cursor = torch.randperm(len(x)), 0
-        ids = order[cursor:cursor + args.batch]
-        cursor += args.batch
-        opt.zero_grad(set_to_none=True)
-        loss = F.cross_entropy(net(x[ids]), y[ids])
+    def step() -> Tensor:
+        numbers, rate = next(steps)
+        ids = torch.from_numpy(numbers)
+        optimizer.param_groups[0]["lr"] = rate
+        optimizer.zero_grad()
+        loss = loss_of(gather(ids), labels.index_select(0, ids))
         loss.backward()
-        opt.step()
-        return loss
+        optimizer.step()
+        return loss.detach()
 
-    start, steps = time.perf_counter(), 0
-    while time.perf_counter() - start < WARM_UP_S or steps < 5:
-        step()
-        steps += 1
-    wall, cpu, steps = time.perf_counter(), time.process_time(), 0
-    while time.perf_counter() - wall < args.secs or steps < 3:
-        loss = step()
-        steps += 1
-    wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
-    samples = steps * args.batch
-    return {"opt": args.opt, "sps": round(samples / wall), "cpu_sps": round(samples / cpu),
-            "last_loss": round(loss.item(), 4)}
+    return step
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("task", choices=("train", "infer"))
-    parser.add_argument("--model", choices=[*CONVOLUTIONS, *NETS], default="mlp512")
-    parser.add_argument("--batch", type=int, default=64)
-    parser.add_argument("--opt", choices=("sgd", "momentum", "adam"), default="sgd")
-    parser.add_argument("--secs", type=float, default=1.0)
-    parser.add_argument("--data", default="/usr/share/datasets/fashion-mnist")
-    args = parser.parse_args()
-
-    torch.set_num_threads(1)
-    torch.set_flush_denormal(True)
-    torch.manual_seed(1)
-    pixels = read_idx(args.data + "/train-images-idx3-ubyte", 16)
-    shape = (-1, 1, 28, 28) if args.model in CONVOLUTIONS else (-1, 784)
-    x = torch.from_numpy(pixels.reshape(shape).astype(np.float32) / 255.0)
-    result = (run_train if args.task == "train" else run_infer)(args, build(args.model), x)
-    print(json.dumps({"kind": args.task, "model": args.model, "batch": args.batch, "threads": 1,
-                      **result, "torch": torch.__version__}))
+def _inference_network(job: Job) -> nn.Module:
+    """Returns the same weights in every process. Batch norms get the statistics of a batch, as after training."""
+    network = _network(job)
+    for layer in network.modules():
+        if isinstance(layer, nn.BatchNorm2d):
+            layer.momentum = 1
+            nn.init.uniform_(layer.weight, 0.9, 1.1)
+            nn.init.uniform_(layer.bias, -0.1, 0.1)
+    with torch.no_grad():
+        network(torch.randn(2, *job.sample_shape()))
+    return network.eval()
 
 
-if __name__ == "__main__":
-    main()
+def export(job: Job) -> None:
+    network = _inference_network(job)
+    samples = torch.randn(job.batch_shape())
+    tensors = [tensor for tensor in network.state_dict().values() if tensor.is_floating_point()]
+    torch.cat([tensor.flatten() for tensor in (*tensors, samples)]).numpy().tofile(job.exported / "values.f32")
+    # The newer exporter needs a further package, and the runtimes optimize the graph themselves.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        torch.onnx.export(network, (samples,), job.exported / "model.onnx", input_names=["x"], dynamo=False)
+
+
+def aoti_caller(job: Job) -> Callable[[], Tensor]:
+    import torch_infer
+
+    samples = torch.from_numpy(job.inference_samples())
+    call = torch_infer.compiled(_inference_network(job), samples)
+    return lambda: call(samples)
