@@ -65,6 +65,7 @@ class Process:
 def _peer_environment(python: str) -> dict[str, str]:
     environment = training.TORCH_ENVIRONMENT | {
         "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1",
+        "PYTHONDONTWRITEBYTECODE": "",  # Without its bytecode, PyTorch takes several times as long to start.
         "PYTHONPYCACHEPREFIX": str(CACHE / "python"),
         "TORCHINDUCTOR_CACHE_DIR": str(CACHE / "inductor"),
         "TORCHINDUCTOR_COMPILE_THREADS": "1",
