@@ -18,7 +18,7 @@ class Case(NamedTuple):
     batch: int
     sides: tuple[Side, ...]  # The first is Gradwire with its defaults.
     warmup: int  # Every side first takes so many steps, or makes so many calls.
-    count: int  # A round has so many.
+    per_round: int  # A round has so many.
     rounds: int = 9
     # Gradwire skips the zeros that ReLU leaves, and their share changes early in a run. Where a long warm-up of all
     # sides would take too long, Gradwire alone first takes so many further steps.
@@ -57,4 +57,4 @@ DEFAULT_CASES = ("mlp", "wide", "table", "200x3", "resnet18", "resnet50-image")
 
 def shortened(case: Case) -> Case:
     """Returns the case for a trial. Its shapes are the same, so it fills the caches of the compilers."""
-    return case._replace(warmup=1, count=1, rounds=1, settling_steps=0)
+    return case._replace(warmup=1, per_round=1, rounds=1, settling_steps=0)

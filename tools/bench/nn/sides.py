@@ -126,7 +126,7 @@ def started(case: Case, python: str, avx2: bool = False) -> Iterator[dict[Side, 
         for number, (side, command) in enumerate(zip(case.sides, _commands(case, directory, python), strict=True)):
             # The sides warm up at the same time. Each already has as many cores as later, because libraries count them.
             own_cores = [cores[(number + i) % len(cores)] for i in range(side.threads)]
-            environment = _peer_environment(python) if side.peer else dict(os.environ)
+            environment: dict[str, str] = _peer_environment(python) if side.peer else os.environ.copy()
             process = subprocess.Popen(
                 ["taskset", "-c", ",".join(map(str, own_cores)), *command],
                 env=environment | (workloads.AVX2 if avx2 else {}),
@@ -136,7 +136,7 @@ def started(case: Case, python: str, avx2: bool = False) -> Iterator[dict[Side, 
             )
             stack.enter_context(process)
             stack.callback(process.kill)
-            processes[side] = Process(side.label, process, case.count)
+            processes[side] = Process(side.label, process, case.per_round)
             processes[side].send(case.warmup + (0 if side.peer else case.settling_steps))
         for side, each in processes.items():
             each.receive()

@@ -36,7 +36,7 @@ def trainer(job: Job, peer: str) -> Callable[[], Tensor]:
     network = _network(job)
     if samples.dim() == 4:
         samples = samples.to(memory_format=torch.channels_last)
-        network.to(memory_format=torch.channels_last)  # type: ignore[call-overload]
+        network.to(memory_format=torch.channels_last)
     optimizer = torch_train.build_optimizer(network, job.config["train"]["optimizer"])
     steps = job.steps(len(samples))
 

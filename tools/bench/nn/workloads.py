@@ -117,7 +117,7 @@ def config_of(case: Case, directory: Path) -> Record:
     optimizer.pop("warmup", None)
     if optimizer.get("schedule") != "linear":
         optimizer["schedule"] = "constant"
-    steps = case.settling_steps + case.warmup + case.rounds * case.count
+    steps = case.settling_steps + case.warmup + case.rounds * case.per_round
     epochs = max(train.get("epochs", 1), math.ceil(steps / (samples // case.batch)))
     train |= {"strategy": "sync", "epochs": epochs, "batch": case.batch, "drop_last": True}
     return {"model": model, "data": data, "train": train}
