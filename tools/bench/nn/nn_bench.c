@@ -3,6 +3,7 @@
  * nn-bench: Gradwire's side of tools/bench/nn/run.
  *
  *   nn-bench train CONFIG THREADS
+ *   nn-bench tune CONFIG THREADS     trains as a node without --threads does on so many CPUs
  *   nn-bench infer CONFIG THREADS VALUES
  *
  * For each number on its input, it takes so many steps or makes so many calls, and answers with a
@@ -14,6 +15,7 @@
  * their order, and then train.batch samples, which each call computes.
  */
 #include <cluster/threads/thread_pool.h>
+#include <cluster/threads/thread_system.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/setup/setup.h>
 #include <nn/internal/inference.h>
@@ -22,7 +24,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 enum { THREADS_MAX = 256, REQUEST_LEN_MAX = 32 };
 
@@ -34,10 +35,7 @@ static int fail(const char *why)
 
 static double now_s(void)
 {
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + 1e-9 * (double)now.tv_nsec;
+    return 1e-9 * (double)thread_clock_ns();
 }
 
 /* Sends the last answer, and returns the next count.  0 ends the program. */
@@ -64,7 +62,8 @@ static bool take_step(struct training *training, struct leaves_sum *total)
     const struct setup *setup = training->setup;
     struct replica *replica = training->replica;
     const struct schedule_step at = schedule_step(&setup->schedule, training->step);
-    const struct replica_work work = {.step = training->step, .share = {0, at.leaves}};
+    const struct replica_work work = {
+        .step = training->step, .share = {0, at.leaves}, .hash = &training->hash};
     struct vector_range buckets[BUCKETS_MAX];
     const uint32_t buckets_count = replica_buckets(replica, buckets);
     struct leaves_sum sums[TREE_PARTS_MAX] = {0};
@@ -76,8 +75,6 @@ static bool take_step(struct training *training, struct leaves_sum *total)
     }
     if (!sums[0].finite || !replica_apply(replica, training->step, bad))
         return false;
-    training->hash =
-        nn_hash64(replica_state(replica), nn_model_parameters(setup->model) * sizeof(float));
     training->step++;
     total->loss += sums[0].loss;
     total->samples += sums[0].samples;
@@ -108,7 +105,7 @@ static int answer_steps(struct training *training)
     return 0;
 }
 
-static int run_train(const struct setup *setup, uint32_t threads)
+static int run_train(const struct setup *setup, uint32_t threads, bool tunes)
 {
     const struct replica_config config = {.leaves = {.model = setup->model,
                                                      .train = setup->train,
@@ -116,7 +113,8 @@ static int run_train(const struct setup *setup, uint32_t threads)
                                                      .normalize = setup->normalize,
                                                      .augment = setup->config.data.augment,
                                                      .seed = setup->config.train.seed,
-                                                     .threads = threads},
+                                                     .threads = threads,
+                                                     .tunes_threads = tunes},
                                           .update = setup->optim};
     struct training training = {.setup = setup};
     struct nn_error error = {.text = ""};
@@ -234,12 +232,14 @@ static int run_infer(const struct setup *setup, uint32_t threads, const char *pa
 int main(int argc, char **argv)
 {
     static struct setup setup;
-    const bool trains = argc == 4 && strcmp(argv[1], "train") == 0;
+    const bool tunes = argc == 4 && strcmp(argv[1], "tune") == 0;
+    const bool trains = tunes || (argc == 4 && strcmp(argv[1], "train") == 0);
     const bool infers = argc == 5 && strcmp(argv[1], "infer") == 0;
     const long threads = trains || infers ? strtol(argv[3], NULL, 10) : 0;
 
     if (threads < 1 || threads > THREADS_MAX) {
-        fputs("usage: nn-bench train CONFIG THREADS | infer CONFIG THREADS VALUES\n", stderr);
+        fputs("usage: nn-bench train|tune CONFIG THREADS, or infer CONFIG THREADS VALUES\n",
+              stderr);
         return EXIT_USAGE;
     }
     int code = trains ? setup_open(&setup, argv[2], NULL, 0, NULL)
@@ -247,7 +247,7 @@ int main(int argc, char **argv)
     if (code != 0)
         fail(setup.why);
     else if (trains)
-        code = run_train(&setup, (uint32_t)threads);
+        code = run_train(&setup, (uint32_t)threads, tunes);
     else
         code = run_infer(&setup, (uint32_t)threads, argv[4]);
     setup_close(&setup);

@@ -77,7 +77,7 @@ def _peer_environment(python: str) -> dict[str, str]:
     return environment | ({"LD_PRELOAD": str(sleef)} if sleef.exists() else {})
 
 
-def _exported(case: Case, config: Path, python: str) -> Path:
+def exported(case: Case, config: Path, python: str) -> Path:
     """Returns the directory with the weights and samples of an inference case, which is kept between runs."""
     directory = CACHE / f"{case.model}-{zlib.crc32(config.read_bytes()):08x}"
     if not directory.exists():
@@ -96,12 +96,12 @@ def _commands(case: Case, directory: Path, python: str) -> Iterator[list[str]]:
     standard, fast = directory / "standard.json", directory / "fast.json"
     standard.write_text(json.dumps(config))
     fast.write_text(json.dumps(config | {"model": config["model"] | {"math": "fast"}}))
-    exported = [_exported(case, standard, python)] if case.task == "infer" else []
+    exports = [exported(case, standard, python)] if case.task == "infer" else []
     for side in case.sides:
         if side.peer:
-            words = [*_WITHOUT_NETWORK, python, _PEER, side.peer, case.model, standard, *exported]
+            words = [*_WITHOUT_NETWORK, python, _PEER, side.peer, case.model, standard, *exports]
         else:
-            values = [path / "values.f32" for path in exported]
+            values = [path / "values.f32" for path in exports]
             words = [BENCH, case.task, fast if side.fast_math else standard, side.threads, *values]
         yield list(map(str, words))
 
