@@ -293,15 +293,30 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
     return pass;
 }
 
+struct addition {
+    float *sum;
+    const float *term;
+};
+
+static void add_part(const void *arg, struct part part)
+{
+    const struct addition *addition = arg;
+
+    nn_add(addition->sum + part.first, addition->term + part.first, part.end - part.first);
+}
+
 /* An input that several steps read gets the sum of their gradients. */
 static void accumulate_dx(struct nn_scratch *scratch, const struct op_pass *pass, uint32_t idx)
 {
-    const struct plan_step *step = &scratch->model->plan.steps[idx];
+    const struct plan_step *steps = scratch->model->plan.steps, *step = &steps[idx];
 
     for (int k = step->fuses_sum ? 1 : 0; k < 2; k++) {
-        if (step->adds_dx[k])
-            nn_add(scratch->arena + scratch->layout.dy[step->input[k]], pass->dx[k],
-                   shape_size(scratch->model->plan.steps[step->input[k]].out) * pass->count);
+        if (!step->adds_dx[k])
+            continue;
+        const size_t count = shape_size(steps[step->input[k]].out) * pass->count;
+        float *sum = scratch->arena + scratch->layout.dy[step->input[k]];
+
+        split(pass, count, count * COST_OF_VALUE, add_part, &(struct addition){sum, pass->dx[k]});
     }
 }
 

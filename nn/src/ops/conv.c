@@ -6,7 +6,7 @@
 #include "conv.h"
 
 #include "../kernels/tiles.h"
-#include "split.h"
+#include "correlate.h"
 #include "winograd.h"
 
 #include <string.h>
@@ -117,56 +117,74 @@ static struct op_pass norm_pass(const struct op_pass *pass, const float *x)
     return norm;
 }
 
-/* One channel of the pool, between the scratch and `pooled`. */
-static struct pool pool_of(const struct op_pass *pass, size_t channel, float *pooled)
+static struct nn_shape pooled_shape(const struct op_pass *pass)
+{
+    return pass->tail.pool ? pass->tail.pool->out : pass->node->out;
+}
+
+/* Some pooled rows of one channel, and where they lie in y. */
+struct band {
+    size_t channel;
+    struct range rows;
+    size_t at, floats;
+};
+
+static struct band band_of(const struct op_pass *pass, struct part part, size_t channel)
+{
+    const struct nn_shape out = pooled_shape(pass);
+    const struct range rows = rows_of_channel(part, channel, out.height);
+    const size_t row = out.width * pass->count;
+
+    return (struct band){channel, rows, (channel * out.height + rows.first) * row,
+                         (rows.end - rows.first) * row};
+}
+
+/* A band of the pool, between the scratch and `pooled`. */
+static struct pool pool_of(const struct op_pass *pass, const struct band *band, float *pooled)
 {
     const struct node *pool = pass->tail.pool;
-    const size_t in_row = pool->in.width * pass->count, row = pool->out.width * pass->count;
-    const size_t at = channel * pool->out.height * row;
+    const size_t in_row = pool->in.width * pass->count, height = pool->layer.kernel[0];
+    const size_t top = band->channel * pool->in.height + band->rows.first * height;
 
-    return (struct pool){.height = pool->layer.kernel[0],
+    return (struct pool){.height = height,
                          .width = pool->layer.kernel[1],
-                         .channels = pool->out.height,
+                         .channels = band->rows.end - band->rows.first,
                          .pixels = pool->out.width,
                          .count = pass->count,
-                         .x = pass->scratch + channel * pool->in.height * in_row,
-                         .x_channel = pool->layer.kernel[0] * in_row,
+                         .x = pass->scratch + top * in_row,
+                         .x_channel = height * in_row,
                          .x_row = in_row,
-                         .y = pooled + at,
-                         .place = pass->keep + at,
+                         .y = pooled + band->at,
+                         .place = pass->keep + band->at,
                          .keeps = pass->training,
-                         .y_channel = row};
+                         .y_channel = pool->out.width * pass->count};
 }
 
-static size_t pooled_plane(const struct op_pass *pass)
-{
-    const struct nn_shape out = pass->tail.pool ? pass->tail.pool->out : pass->node->out;
-
-    return (size_t)out.height * out.width * pass->count;
-}
-
+/* An item is a pooled row of a channel. */
 static void split_tail(const struct op_pass *pass, split_fn *fn)
 {
-    const struct node *node = pass->node;
+    const struct nn_shape out = pooled_shape(pass);
 
     if (pass->tail.pool != NULL || pass->tail.activation != NULL)
-        split(pass, node->layer.units, shape_size(node->out) * pass->count * COST_OF_VALUE, fn,
-              pass);
+        split(pass, (size_t)out.channels * out.height,
+              shape_size(pass->node->out) * pass->count * COST_OF_VALUE, fn, pass);
 }
 
 /* What winograd_output has left: pools the scratch into y, and activates that. */
 static void apply_tail(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
-    const size_t plane = pooled_plane(pass);
+    const size_t height = pooled_shape(pass).height;
 
-    for (size_t channel = part.first; channel < part.end; channel++) {
+    for (size_t channel = part.first / height; channel * height < part.end; channel++) {
+        const struct band band = band_of(pass, part, channel);
+
         if (pass->tail.pool != NULL && !winograd_pools(&pass->tail)) {
-            const struct pool rows = pool_of(pass, channel, pass->y);
+            const struct pool rows = pool_of(pass, &band, pass->y);
 
             tiles_best()->pool(&rows);
         }
-        tail_forward(&pass->tail, pass->y + channel * plane, plane);
+        tail_forward(&pass->tail, pass->y + band.at, band.floats);
     }
 }
 
@@ -194,22 +212,31 @@ static void forward(const struct op_pass *pass)
     }
 }
 
+static void unpool(const struct op_pass *pass, const struct band *band)
+{
+    const struct nn_shape in = pass->tail.pool->in, out = pass->tail.pool->out;
+    const struct pool rows = pool_of(pass, band, pass->dy);
+    const size_t top = band->rows.first * rows.height;
+    const size_t bottom = band->rows.end == out.height ? in.height : band->rows.end * rows.height;
+
+    /* Pixels below or right of the last window get no gradient. */
+    if (out.height * rows.height < in.height || out.width * rows.width < in.width)
+        memset(rows.x, 0, (bottom - top) * rows.x_row * sizeof *rows.x);
+    tiles_best()->unpool(&rows);
+}
+
 /* Takes dy back through the activation, and through the pool into the scratch. */
 static void undo_tail(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
-    const struct nn_shape in = pass->node->out;
-    const size_t plane = pooled_plane(pass);
+    const size_t height = pooled_shape(pass).height;
 
-    for (size_t channel = part.first; channel < part.end; channel++) {
-        tail_backward(&pass->tail, pass->y + channel * plane, pass->dy + channel * plane, plane);
-        if (pass->tail.pool == NULL)
-            continue;
-        const struct pool rows = pool_of(pass, channel, pass->dy);
+    for (size_t channel = part.first / height; channel * height < part.end; channel++) {
+        const struct band band = band_of(pass, part, channel);
 
-        if (rows.channels * rows.height < in.height || rows.pixels * rows.width < in.width)
-            memset(rows.x, 0, in.height * rows.x_row * sizeof *rows.x);
-        tiles_best()->unpool(&rows);
+        tail_backward(&pass->tail, pass->y + band.at, pass->dy + band.at, band.floats);
+        if (pass->tail.pool != NULL)
+            unpool(pass, &band);
     }
 }
 

@@ -154,6 +154,14 @@ static void run_patch(const void *arg, struct patch patch)
         scatter(p, &patch);
 }
 
+static void clear_channels(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t plane = (size_t)pass->node->in.height * pass->node->in.width * pass->count;
+
+    memset(pass->dx[0] + part.first * plane, 0, (part.end - part.first) * plane * sizeof(float));
+}
+
 void conv_input_gradient(const struct op_pass *pass, const float *dy)
 {
     const struct node *node = pass->node;
@@ -168,7 +176,8 @@ void conv_input_gradient(const struct op_pass *pass, const float *dy)
     p.c.weights = p.flipped = pass->scratch + p.c.image.floats;
     p.result = node_has_stride(node) ? p.flipped + flipped_floats(node) : pass->dx[0];
     if (l->stride[0] > l->kernel[0] || l->stride[1] > l->kernel[1]) /* some phases have no taps */
-        memset(pass->dx[0], 0, shape_size(node->in) * pass->count * sizeof *dy);
+        split(pass, node->in.channels, shape_size(node->in) * pass->count * COST_OF_VALUE,
+              clear_channels, pass);
     for (p.pixel[0] = 0; p.pixel[0] < size_min(l->stride[0], node->in.height); p.pixel[0]++) {
         for (p.pixel[1] = 0; p.pixel[1] < size_min(l->stride[1], node->in.width); p.pixel[1]++) {
             p.c.axis[0] = axis_of(l, 0, node->in.height, p.pixel[0]);

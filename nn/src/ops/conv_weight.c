@@ -26,6 +26,8 @@ enum {
     SHORT_POSITIONS = 1024,
     STRIP_CHANNELS = 8, /* transposed together: few enough streams for the hardware to prefetch */
     STRIP_ITEMS = 64,
+    DOTS_ROWS = 6, /* a register tile of `struct dots`, in its widest build */
+    DOTS_COLS = 4,
     CACHE_FLOATS = 100 * 1024 /* of x that may be expected to stay in the second-level cache */
 };
 
@@ -57,6 +59,7 @@ struct direct {
     const struct op_pass *pass;
     const float *dy;
     struct image image;
+    size_t down, across; /* ranges of units by ranges of their weights */
 };
 
 static struct dots dots_of(const struct direct *d, size_t channel)
@@ -70,32 +73,69 @@ static struct dots dots_of(const struct direct *d, size_t channel)
                          .a_run = plane / runs};
 }
 
-static void direct_channels(const void *arg, struct part part)
+static void direct_cell(const struct direct *d, struct range units, struct range weights,
+                        const size_t *at)
+{
+    const struct node *node = d->pass->node;
+    const struct nn_layer *l = &node->layer;
+    const size_t in = node->in.channels / l->groups, out = l->units / l->groups;
+
+    for (size_t i = units.first; i < units.end;) {
+        struct dots job = dots_of(d, i);
+
+        job.rows = size_min(units.end - i, out - i % out);
+        job.cols = weights.end - weights.first;
+        job.x = d->image.data + i / out * in * d->image.plane;
+        job.at = at + weights.first;
+        job.x_run = l->stride[0] * d->image.row;
+        job.y_row = node_fan_in(node);
+        job.y = d->pass->grad + node->at.weight + i * job.y_row + weights.first;
+        tiles_best()->dots(&job);
+        i += job.rows;
+    }
+}
+
+/* Range idx of `ranges` that share `count` things in multiples of `unit`. */
+static struct range share_of(size_t count, size_t unit, size_t idx, size_t ranges)
+{
+    const size_t units = div_ceil(count, unit);
+
+    return (struct range){units * idx / ranges * unit,
+                          size_min(units * (idx + 1) / ranges * unit, count)};
+}
+
+static void direct_cells(const void *arg, struct part part)
 {
     const struct direct *d = arg;
     const struct node *node = d->pass->node;
     const struct nn_layer *l = &node->layer;
-    const size_t in = node->in.channels / l->groups, out = l->units / l->groups;
     size_t *at = (size_t *)(void *)part.workspace, *next = at;
 
-    for (size_t channel = 0; channel < in; channel++) {
+    for (size_t channel = 0; channel < node->in.channels / l->groups; channel++) {
         for (size_t y = 0; y < l->kernel[0]; y++) {
             for (size_t x = 0; x < l->kernel[1]; x++)
                 *next++ = channel * d->image.plane + y * d->image.row + image_column(&d->image, x);
         }
     }
-    for (size_t i = part.first; i < part.end;) {
-        struct dots job = dots_of(d, i);
-
-        job.rows = size_min(part.end - i, out - i % out);
-        job.cols = job.y_row = node_fan_in(node);
-        job.x = d->image.data + i / out * in * d->image.plane;
-        job.at = at;
-        job.x_run = l->stride[0] * d->image.row;
-        job.y = d->pass->grad + node->at.weight + i * job.y_row;
-        tiles_best()->dots(&job);
-        i += job.rows;
+    for (size_t cell = part.first; cell < part.end; cell++) {
+        direct_cell(d, share_of(l->units, DOTS_ROWS / 2, cell / d->across, d->down),
+                    share_of(node_fan_in(node), DOTS_COLS, cell % d->across, d->across), at);
     }
+}
+
+/* Threads get whole register tiles, or halves if there are too few of those. */
+static void multiply_direct(const struct op_pass *pass, const float *dy)
+{
+    const struct node *node = pass->node;
+    const size_t threads = split_width(pass, cost_of(pass));
+    const size_t tiles_across = div_ceil(node_fan_in(node), DOTS_COLS);
+    struct direct d = {.pass = pass, .dy = dy, .image = image_of_input(node, pass->count, false)};
+
+    d.down = size_min(threads, div_ceil(node->layer.units, DOTS_ROWS));
+    d.across = size_min(threads / d.down, tiles_across);
+    d.down = size_min(threads / d.across, div_ceil(node->layer.units, DOTS_ROWS / 2));
+    image_load(&d.image, pass, pass->x[0], pass->scratch);
+    split(pass, d.down * d.across, cost_of(pass), direct_cells, &d);
 }
 
 static void bias_channels(const void *arg, struct part part)
@@ -400,15 +440,10 @@ static void multiply_transposed(const struct op_pass *pass, const float *dy)
 
 void conv_weight_gradient(const struct op_pass *pass, const float *dy)
 {
-    const struct node *node = pass->node;
-    struct direct d = {pass, dy, image_of_input(node, pass->count, false)};
-
-    if (pass->count <= transposed_samples_max(node)) {
+    if (pass->count <= transposed_samples_max(pass->node))
         multiply_transposed(pass, dy);
-        return;
-    }
-    image_load(&d.image, pass, pass->x[0], pass->scratch);
-    split(pass, node->layer.units, cost_of(pass), direct_channels, &d);
+    else
+        multiply_direct(pass, dy);
 }
 
 struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t count)

@@ -47,35 +47,44 @@ struct load {
     float *to;
 };
 
-static void load_channels(const void *arg, struct part part)
+/* Copies some rows of a channel, and clears the margins that are next to them. */
+static void load_rows(const struct load *load, size_t channel, struct range rows)
 {
-    const struct load *load = arg;
     const struct image *m = load->image;
     const struct tiles *tiles = tiles_best();
-    const size_t row = m->size[1] * m->count;
+    const size_t row = m->size[1] * m->count, height = rows.end - rows.first;
+    const size_t first = rows.first == 0 ? 0 : (m->before[0] + rows.first) * m->row;
+    const size_t end = rows.end == m->size[0] ? m->plane : (m->before[0] + rows.end) * m->row;
+    const float *from = m->data + (channel * m->size[0] + rows.first) * row;
+    float *plane = load->to + channel * m->plane;
+    float *to = plane + (m->before[0] + rows.first) * m->row;
 
-    for (size_t channel = part.first; channel < part.end; channel++) {
-        const float *from = m->data + channel * m->size[0] * row;
-        float *plane = load->to + channel * m->plane, *to = plane + m->before[0] * m->row;
-
-        memset(plane, 0, m->plane * sizeof *plane);
-        if (m->phases == 1) {
-            tiles->copy(
-                &(struct copy){to + m->before[1] * m->count, m->row, from, row, m->size[0], row});
-            continue;
-        }
-        for (size_t x = 0; x < size_min(m->phases, m->size[1]); x++) {
-            struct copy pixels = {.to = to + image_column(m, m->before[1] + x),
-                                  .to_row = m->count,
-                                  .from = from + x * m->count,
-                                  .from_row = m->phases * m->count,
-                                  .rows = div_ceil(m->size[1] - x, m->phases),
-                                  .cols = m->count};
-
-            for (size_t y = 0; y < m->size[0]; y++, pixels.to += m->row, pixels.from += row)
-                tiles->copy(&pixels);
-        }
+    memset(plane + first, 0, (end - first) * sizeof *plane);
+    if (m->phases == 1) {
+        tiles->copy(&(struct copy){to + m->before[1] * m->count, m->row, from, row, height, row});
+        return;
     }
+    for (size_t x = 0; x < size_min(m->phases, m->size[1]); x++) {
+        struct copy pixels = {.to = to + image_column(m, m->before[1] + x),
+                              .to_row = m->count,
+                              .from = from + x * m->count,
+                              .from_row = m->phases * m->count,
+                              .rows = div_ceil(m->size[1] - x, m->phases),
+                              .cols = m->count};
+
+        for (size_t y = 0; y < height; y++, pixels.to += m->row, pixels.from += row)
+            tiles->copy(&pixels);
+    }
+}
+
+/* An item is a row of a channel. */
+static void load_part(const void *arg, struct part part)
+{
+    const struct load *load = arg;
+    const size_t height = load->image->size[0];
+
+    for (size_t channel = part.first / height; channel * height < part.end; channel++)
+        load_rows(load, channel, rows_of_channel(part, channel, height));
 }
 
 void image_load(struct image *image, const struct op_pass *pass, const float *from, float *memory)
@@ -83,7 +92,7 @@ void image_load(struct image *image, const struct op_pass *pass, const float *fr
     image->data = from;
     if (image->floats == 0)
         return;
-    split(pass, image->channels, image->floats * COST_OF_VALUE, load_channels,
+    split(pass, image->channels * image->size[0], image->floats * COST_OF_VALUE, load_part,
           &(struct load){image, memory});
     image->data = memory;
 }

@@ -13,6 +13,14 @@
  */
 #include "split.h"
 
+/* For a loop whose items are the rows of all channels: those of a part that are in one channel. */
+static inline struct range rows_of_channel(struct part part, size_t channel, size_t height)
+{
+    const size_t top = channel * height;
+
+    return (struct range){size_max(part.first, top) - top, size_min(part.end - top, height)};
+}
+
 /* The layout of an image (channels, height, width, count) as a kernel reads it.  Pairs are
  * (height, width). */
 struct image {

@@ -2,14 +2,40 @@
 /* Are these numbers finite?  The gradient of a weight is much larger than what it was computed
  * from, so a bound on its entries, terms max|dy| max|x|, settles the matter nearly always. */
 #include "../kernels/kernels.h"
+#include "split.h"
 #include "winograd.h"
 
 #include <float.h>
+#include <stdatomic.h>
 #include <string.h>
 
-static double largest(const float *x, size_t count)
+struct search {
+    const float *x;
+    _Atomic uint32_t *largest;
+};
+
+static void search_part(const void *arg, struct part part)
 {
-    const uint32_t bits = kernels_best()->magnitude(x, count);
+    const struct search *search = arg;
+    const uint32_t bits = kernels_best()->magnitude(search->x + part.first, part.end - part.first);
+    uint32_t seen = atomic_load(search->largest);
+
+    while (seen < bits && !atomic_compare_exchange_weak(search->largest, &seen, bits))
+        continue;
+}
+
+/* As `magnitude` of struct kernels.  A value is only read, so it counts half. */
+static uint32_t magnitude(const struct op_pass *pass, const float *x, size_t count)
+{
+    _Atomic uint32_t bits = 0;
+
+    split(pass, count, count * COST_OF_VALUE / 2, search_part, &(struct search){x, &bits});
+    return atomic_load(&bits);
+}
+
+static double largest(const struct op_pass *pass, const float *x, size_t count)
+{
+    const uint32_t bits = magnitude(pass, x, count);
     float value;
 
     memcpy(&value, &bits, sizeof value);
@@ -26,8 +52,8 @@ bool op_gradient_is_bounded(const struct op_pass *pass)
     const struct node *node = pass->node;
     const struct node *last = pass->tail.pool == NULL ? node : pass->tail.pool;
     const double terms = (double)node->out.height * node->out.width * (double)pass->count;
-    const double dy = largest(pass->dy, shape_size(last->out) * pass->count);
-    const double x = largest(pass->x[0], shape_size(node->in) * pass->count);
+    const double dy = largest(pass, pass->dy, shape_size(last->out) * pass->count);
+    const double x = largest(pass, pass->x[0], shape_size(node->in) * pass->count);
 
     /* Winograd's transforms enlarge values by less than 2^16.  They can overflow on x alone,
      * however small dy is. */
@@ -44,5 +70,5 @@ bool op_gradient_is_finite(const struct op_pass *pass)
     const size_t operands = (shape_size(node->in) + shape_size(node->out)) * pass->count;
 
     return (operands < weights && op_gradient_is_bounded(pass)) ||
-           nn_all_finite(pass->grad + node->at.weight, weights);
+           magnitude(pass, pass->grad + node->at.weight, weights) < INFINITY_BITS;
 }

@@ -1,27 +1,47 @@
 /* SPDX-License-Identifier: MIT */
 /* Two inputs become one output: added, or one behind the other. */
-#include "op.h"
+#include "split.h"
 
 #include <string.h>
 
-static void add_forward(const struct op_pass *pass)
+/* An item is a float of the output. */
+static void split_values(const struct op_pass *pass, split_fn *fn)
 {
     const size_t count = shape_size(pass->node->out) * pass->count;
 
-    for (size_t i = 0; i < count; i++)
+    split(pass, count, count * COST_OF_VALUE, fn, pass);
+}
+
+static void add_values(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+
+    for (size_t i = part.first; i < part.end; i++)
         pass->y[i] = pass->x[0][i] + pass->x[1][i];
-    tail_forward(&pass->tail, pass->y, count);
+    tail_forward(&pass->tail, pass->y + part.first, part.end - part.first);
+}
+
+static void add_forward(const struct op_pass *pass)
+{
+    split_values(pass, add_values);
+}
+
+static void add_values_back(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t count = part.end - part.first;
+    float *dy = pass->dy + part.first;
+
+    tail_backward(&pass->tail, pass->y + part.first, dy, count);
+    for (int k = 0; k < 2; k++) {
+        if (pass->dx[k] != NULL)
+            memcpy(pass->dx[k] + part.first, dy, count * sizeof *dy);
+    }
 }
 
 static bool add_backward(const struct op_pass *pass)
 {
-    const size_t count = shape_size(pass->node->out) * pass->count;
-
-    tail_backward(&pass->tail, pass->y, pass->dy, count);
-    for (int k = 0; k < 2; k++) {
-        if (pass->dx[k] != NULL)
-            memcpy(pass->dx[k], pass->dy, count * sizeof *pass->dy);
-    }
+    split_values(pass, add_values_back);
     return true;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Activations that look at one value at a time, alone or behind another op. */
 #include "../kernels/kernels.h"
-#include "op.h"
+#include "split.h"
 
 #include <assert.h>
 #include <string.h>
@@ -31,23 +31,42 @@ void tail_backward(const struct tail *tail, const float *y, float *dy, size_t co
         turn_back(tail->activation, y, dy, count);
 }
 
-static void forward(const struct op_pass *pass)
+/* An item is a float of the output. */
+static void split_values(const struct op_pass *pass, split_fn *fn)
 {
     const size_t count = shape_size(pass->node->out) * pass->count;
 
-    memcpy(pass->y, pass->x[0], count * sizeof *pass->y);
-    activate(pass->node, pass->y, count);
+    split(pass, count, count * COST_OF_VALUE, fn, pass);
+}
+
+static void forward_values(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t count = part.end - part.first;
+
+    memcpy(pass->y + part.first, pass->x[0] + part.first, count * sizeof *pass->y);
+    activate(pass->node, pass->y + part.first, count);
+}
+
+static void forward(const struct op_pass *pass)
+{
+    split_values(pass, forward_values);
+}
+
+static void backward_values(const void *arg, struct part part)
+{
+    const struct op_pass *pass = arg;
+    const size_t count = part.end - part.first;
+    const float *by = kind_is_pointwise(pass->node->layer.kind) ? pass->y : pass->x[0];
+
+    memcpy(pass->dx[0] + part.first, pass->dy + part.first, count * sizeof *pass->dy);
+    turn_back(pass->node, by + part.first, pass->dx[0] + part.first, count);
 }
 
 static bool backward(const struct op_pass *pass)
 {
-    const size_t count = shape_size(pass->node->out) * pass->count;
-    const float *by = kind_is_pointwise(pass->node->layer.kind) ? pass->y : pass->x[0];
-
-    if (pass->dx[0] == NULL)
-        return true;
-    memcpy(pass->dx[0], pass->dy, count * sizeof *pass->dy);
-    turn_back(pass->node, by, pass->dx[0], count);
+    if (pass->dx[0] != NULL)
+        split_values(pass, backward_values);
     return true;
 }
 
