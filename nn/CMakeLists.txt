@@ -39,6 +39,7 @@ add_library(nn STATIC
   src/ops/conv_weight.c
   src/ops/correlate.c
   src/ops/split.c
+  src/ops/unfold.c
   src/ops/winograd.c
   src/ops/winograd_weight.c
   src/base/cpu.c

@@ -151,10 +151,39 @@ static void unpool(const struct pool *job)
 
 /* ---------- copies ---------- */
 
+/* Copies `cols` floats, at most a panel, of every row. */
+INLINE void copy_narrow(struct copy c, size_t cols)
+{
+#pragma GCC unroll 4
+    for (size_t i = 0; i < c.rows; i++, c.from += c.from_row, c.to += c.to_row) {
+        for (size_t j = 0; j + VEC <= cols; j += VEC)
+            vec_store(c.to + j, vec_load(c.from + j));
+        if (cols % VEC != 0)
+            memcpy(c.to + cols / VEC * VEC, c.from + cols / VEC * VEC, cols % VEC * sizeof *c.to);
+    }
+}
+
 static void copy(const struct copy *job)
 {
     const struct copy c = *job;
 
+    /* With the usual numbers of samples, narrow rows are multiples of eight floats. */
+    switch (c.cols) {
+    case 8:
+        copy_narrow(c, 8);
+        return;
+    case 16:
+        copy_narrow(c, 16);
+        return;
+    case 24:
+        copy_narrow(c, 24);
+        return;
+    case 32:
+        copy_narrow(c, 32);
+        return;
+    default:
+        break;
+    }
     for (size_t i = 0; i < c.rows; i++) {
         const float *from = c.from + i * c.from_row;
         float *to = c.to + i * c.to_row;

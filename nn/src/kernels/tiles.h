@@ -7,6 +7,8 @@
  * instruction set.  Every element is added up by fused multiply-adds in an order that depends on
  * the shape alone, so all give the same bits; tests/nn/test_tiles.c compares them.
  */
+#include "../base/sizes.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -33,6 +35,8 @@ struct rows {
     bool resumes;        /* start from y */
     bool streams;        /* a hint: a is contiguous and not in the cache */
     const float *next_x; /* a hint, or NULL: the next product reads as much x from here on */
+    struct range next_a; /* a hint: these floats of each row of a are read soon, if a_term is 1 */
+    bool prefetches_y;   /* a hint: the next product is right of this, and not in the cache */
     /* The matrices at y - y_level, y - 2 y_level ... are added to the product, `merges` of them in
      * this order.  The sum replaces the last, and y is clobbered. */
     size_t merges;

@@ -59,7 +59,7 @@ static struct passes passes_of(const struct node *node, const struct tail *tail,
 /* For up to so many samples: fewer can take more, if they are packed or need margins. */
 static struct conv_memory memory(const struct node *node, const struct tail *tail, size_t count)
 {
-    struct conv_memory most = {0, 0};
+    struct conv_memory most = {0};
 
     for (size_t n = 1; n <= count; n = n < CONV_FEW_SAMPLES ? n + 1 : size_max(n + 1, count - 1)) {
         const struct passes passes = passes_of(node, tail, n);
@@ -81,16 +81,21 @@ static size_t workspace(const struct node *node, const struct tail *tail, size_t
     return memory(node, tail, count).workspace;
 }
 
+static size_t used(struct conv_memory memory)
+{
+    return memory.scratch - memory.idle;
+}
+
 static struct spill spill(const struct node *node, const struct tail *tail, size_t count)
 {
     /* The norm reads its input back, and rewrites dy for the convolution to read. */
     const size_t norm = tail->norm == NULL ? 0 : shape_size(tail->norm->in) * count;
     const struct passes passes = passes_of(node, tail, count);
 
-    return (struct spill){.forward = passes.output.scratch + norm / 2,
+    return (struct spill){.forward = used(passes.output) + norm / 2,
                           .backward = unpooled_floats(node, tail, count) +
-                                      passes.weight_gradient.scratch + norm,
-                          .dx = passes.input_gradient.scratch};
+                                      used(passes.weight_gradient) + norm,
+                          .dx = used(passes.input_gradient)};
 }
 
 /* The part of the step before the norm. */

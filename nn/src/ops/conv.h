@@ -7,6 +7,7 @@
 
 struct conv_memory { /* in floats */
     size_t scratch, workspace;
+    size_t idle; /* of the scratch: reserved only because a smaller leaf may need it */
 };
 
 /* Writes pass->y, pooled and activated as the tail says.  A pool's choices go to pass->keep. */

@@ -6,7 +6,7 @@
  */
 #include "../kernels/tiles.h"
 #include "conv.h"
-#include "correlate.h"
+#include "unfold.h"
 
 #include <string.h>
 
@@ -18,6 +18,7 @@ struct phase {
     size_t pixel[2]; /* its first in dx */
     float *flipped;  /* (in channels, tap row, out channels of the group, tap column) */
     float *result;   /* (in channels, outputs, count) */
+    bool unfolds;
 };
 
 static struct image image_of_dy(const struct node *node, size_t count)
@@ -38,6 +39,11 @@ static struct image image_of_dy(const struct node *node, size_t count)
     return image_layout(image, correlation_skips_padding(count));
 }
 
+static bool unfolds(const struct node *node, size_t count)
+{
+    return image_of_dy(node, count).floats > 0 && unfold_applies(node, count);
+}
+
 static size_t flipped_floats(const struct node *node)
 {
     return whole_lines(node->layer.units * node_fan_in(node));
@@ -46,13 +52,15 @@ static size_t flipped_floats(const struct node *node)
 struct conv_memory conv_input_gradient_memory(const struct node *node, size_t count)
 {
     const struct nn_layer *l = &node->layer;
+    const size_t image = image_of_dy(node, count).floats;
     const size_t phase = node->in.channels * div_ceil(node->in.height, l->stride[0]) *
                          div_ceil(node->in.width, l->stride[1]) * count;
+    const size_t terms = (size_t)l->units / l->groups * l->kernel[0] * l->kernel[1];
 
-    return (struct conv_memory){
-        image_of_dy(node, count).floats + flipped_floats(node) +
-            (node_has_stride(node) ? phase : 0),
-        correlation_workspace((size_t)l->units / l->groups * l->kernel[0] * l->kernel[1])};
+    return (struct conv_memory){.scratch = image + flipped_floats(node) +
+                                           (node_has_stride(node) ? phase : 0),
+                                .workspace = correlation_workspace(terms),
+                                .idle = unfolds(node, count) ? image : 0};
 }
 
 static struct axis axis_of(const struct nn_layer *l, int k, size_t size, size_t pixel)
@@ -149,7 +157,7 @@ static void run_patch(const void *arg, struct patch patch)
     patch.y = p->result + patch.channels.first * patch.y_channel + patch.rows.first * row;
     if (p->pass->dx_total != NULL)
         patch.y_level = p->result - p->pass->dx_total;
-    correlate(&p->c, &patch);
+    (p->unfolds ? unfold_correlate : correlate)(&p->c, &patch);
     if (p->result != p->pass->dx[0])
         scatter(p, &patch);
 }
@@ -170,8 +178,11 @@ void conv_input_gradient(const struct op_pass *pass, const float *dy)
                       .c = {.image = image_of_dy(node, pass->count),
                             .in = l->units / l->groups,
                             .out = node->in.channels / l->groups,
-                            .rows_first = true}};
+                            .rows_first = true},
+                      .unfolds = unfolds(node, pass->count)};
 
+    if (p.unfolds)
+        p.c.image = image_in_place(p.c.image);
     image_load(&p.c.image, pass, dy, pass->scratch);
     p.c.weights = p.flipped = pass->scratch + p.c.image.floats;
     p.result = node_has_stride(node) ? p.flipped + flipped_floats(node) : pass->dx[0];
@@ -184,7 +195,10 @@ void conv_input_gradient(const struct op_pass *pass, const float *dy)
             p.c.axis[1] = axis_of(l, 1, node->in.width, p.pixel[1]);
             if (p.c.axis[0].taps == 0 || p.c.axis[1].taps == 0)
                 continue;
-            split(pass, node->in.channels, flipped_floats(node) * COST_OF_VALUE, flip_channels, &p);
+            const size_t weights =
+                (size_t)node->in.channels * p.c.in * p.c.axis[0].taps * p.c.axis[1].taps;
+
+            split(pass, node->in.channels, weights * COST_OF_VALUE, flip_channels, &p);
             correlation_split(&p.c, pass, 1, run_patch, &p);
         }
     }

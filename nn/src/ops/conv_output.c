@@ -3,7 +3,7 @@
  * before it leaves the cache. */
 #include "../kernels/tiles.h"
 #include "conv.h"
-#include "correlate.h"
+#include "unfold.h"
 
 enum { LANES = 16, PACK_MAX = 512 /* vectors of a channel */, BAND_FLOATS = 1024 /* likewise */ };
 
@@ -13,6 +13,7 @@ struct forward {
     size_t row;    /* floats in a row of the output, before the pool */
     size_t band;   /* rows that are computed at once */
     size_t packed; /* floats of one packed image; 0: there are none */
+    bool unfolds;
 };
 
 /*
@@ -45,6 +46,7 @@ static struct forward forward_of(const struct node *node, const struct tail *tai
         .row = cols * count,
         .band = rows};
 
+    f.unfolds = f.c.image.floats > 0 && unfold_applies(node, count);
     if (should_pack(&f, pool != NULL))
         f.packed = node->in.channels * (f.c.image.plane / f.c.image.row) * f.row;
     else if (pool != NULL)
@@ -58,11 +60,12 @@ struct conv_memory conv_output_memory(const struct node *node, const struct tail
                                       size_t count)
 {
     const struct forward f = forward_of(node, tail, count);
+    const size_t packed = f.packed > 0 ? node->layer.kernel[1] * f.packed + f.row : 0;
+    const size_t band = tail->pool ? node->layer.units * f.band * f.row : 0;
 
-    return (struct conv_memory){f.c.image.floats +
-                                    (f.packed > 0 ? node->layer.kernel[1] * f.packed + f.row : 0),
-                                correlation_workspace(node_fan_in(node)) +
-                                    (tail->pool ? node->layer.units * f.band * f.row : 0)};
+    return (struct conv_memory){.scratch = f.c.image.floats + packed,
+                                .workspace = correlation_workspace(node_fan_in(node)) + band,
+                                .idle = f.unfolds ? f.c.image.floats : 0};
 }
 
 static void pack(struct forward *f)
@@ -111,7 +114,7 @@ static void plain_band(const struct forward *f, struct patch band)
 {
     band.y_channel = f->c.axis[0].outputs * f->row;
     band.y = f->pass->y + band.channels.first * band.y_channel + band.rows.first * f->row;
-    correlate(&f->c, &band);
+    (f->unfolds ? unfold_correlate : correlate)(&f->c, &band);
     activate(&f->pass->tail, band.y, band.channels.end - band.channels.first, band.y_channel,
              (band.rows.end - band.rows.first) * f->row);
 }
@@ -143,7 +146,7 @@ static void pooled_band(const struct forward *f, struct patch band)
     }
     band.y = pool.x;
     band.y_channel = f->band * f->row;
-    correlate(&f->c, &band);
+    (f->unfolds ? unfold_correlate : correlate)(&f->c, &band);
     tiles_best()->pool(&pool);
     activate(&pass->tail, pool.y, channels, plane, f->packed > 0 ? plane : row);
 }
@@ -170,6 +173,8 @@ void conv_output(const struct op_pass *pass)
     f.pass = pass;
     f.c.weights = pass->weights + node->at.weight;
     f.c.bias = node->layer.no_bias ? NULL : pass->weights + node->at.bias;
+    if (f.unfolds)
+        f.c.image = image_in_place(f.c.image);
     image_load(&f.c.image, pass, pass->x[0], pass->scratch);
     if (f.packed > 0)
         pack(&f);

@@ -452,11 +452,14 @@ struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t c
     const size_t offsets = correlation_workspace(node_fan_in(node));
 
     if (transposed == 0)
-        return (struct conv_memory){image_of_input(node, count, false).floats, offsets};
+        return (struct conv_memory){.scratch = image_of_input(node, count, false).floats,
+                                    .workspace = offsets};
     /* A larger leaf of a 1 x 1 kernel needs only the offsets, but a smaller one may follow it. */
     const struct product p = product_of(node, transposed);
     const size_t tables = LANES * p.taps * (1 + 2 * p.terms) * sizeof(size_t) / sizeof(float);
+    const size_t scratch = panels_floats(&p.x) + panels_floats(&p.dy) + tables;
 
-    return (struct conv_memory){panels_floats(&p.x) + panels_floats(&p.dy) + tables,
-                                size_max(LEVELS * level_floats(&p), offsets)};
+    return (struct conv_memory){.scratch = scratch,
+                                .workspace = size_max(LEVELS * level_floats(&p), offsets),
+                                .idle = transposed < count ? scratch : 0};
 }

@@ -29,6 +29,15 @@ struct image image_layout(struct image image, bool skips_padding)
     return image;
 }
 
+struct image image_in_place(struct image image)
+{
+    return image_layout((struct image){.channels = image.channels,
+                                       .size = {image.size[0], image.size[1]},
+                                       .count = image.count,
+                                       .phases = 1},
+                        false);
+}
+
 struct image image_of_input(const struct node *node, size_t count, bool skips_padding)
 {
     const uint32_t *pad = node->layer.pad;

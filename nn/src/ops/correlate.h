@@ -36,6 +36,9 @@ struct image {
 /* Fills in the strides.  If the reader skips the padding, margins may be dropped. */
 struct image image_layout(struct image image, bool skips_padding);
 
+/* The same image, to be read where it is by unfold_correlate. */
+struct image image_in_place(struct image image);
+
 /* The input of a conv node. */
 struct image image_of_input(const struct node *node, size_t count, bool skips_padding);
 

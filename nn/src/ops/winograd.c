@@ -117,7 +117,7 @@ static void cover(struct conv_memory *most, struct blocking b)
 
 struct conv_memory winograd_memory(const struct node *node)
 {
-    struct conv_memory most = {0, 0};
+    struct conv_memory most = {0};
 
     for (int many = 0; many < 2; many++) {
         cover(&most, blocking_of(node->in.channels, node->layer.units, many ? SIZE_MAX : 1));

@@ -67,8 +67,9 @@ struct conv_memory winograd_weight_gradient_memory(const struct node *node, size
     const struct product p = product_of(node, winograd_tiling(node, NULL, count));
     const size_t sums = has_one_batch(&p) ? 0 : blocks_of(&p) * p.sum_point;
 
-    return (struct conv_memory){POINTS * (p.x_point + unit_blocks(&p) * p.dy_point + sums),
-                                POINTS * p.sum_point};
+    return (struct conv_memory){.scratch =
+                                    POINTS * (p.x_point + unit_blocks(&p) * p.dy_point + sums),
+                                .workspace = POINTS * p.sum_point};
 }
 
 static void transform_x(const void *arg, struct part part)
