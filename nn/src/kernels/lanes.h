@@ -207,6 +207,22 @@ INLINE vec vec_sqrt(vec value)
 #endif
 }
 
+/* Bit i is set if element i of the mask is. */
+INLINE unsigned vec_mask_bits(vec_mask mask)
+{
+#if defined(__AVX512F__)
+    return _mm512_movepi32_mask((__m512i)mask);
+#elif defined(__AVX2__)
+    return (unsigned)_mm256_movemask_ps((vec)mask);
+#elif defined(__SSE2__)
+    return (unsigned)_mm_movemask_ps((vec)mask);
+#else
+    const vec_mask bits = mask & (vec_mask){1, 2, 4, 8};
+
+    return (unsigned)(bits[0] | bits[1] | bits[2] | bits[3]);
+#endif
+}
+
 /* from[at[i]], where every at[i] is below span. */
 INLINE vec vec_gather(const float *from, const int32_t at[VEC], size_t span)
 {

@@ -287,6 +287,55 @@ static void pack(const struct pack *job)
         pack_columns(job, j, vec_count(job->cols, j));
 }
 
+/* ---------- signs ---------- */
+
+static void signs(uint8_t *to, const float *y, size_t count)
+{
+    size_t i = 0;
+
+    for (; i + LANES <= count; i += LANES) {
+        unsigned bits = 0;
+
+        UNROLL
+        for (size_t p = 0; p < PARTS; p++)
+            bits |= vec_mask_bits(vec_load(y + i + p * VEC) > 0.0f) << p * VEC;
+        to[i / 8] = (uint8_t)bits;
+        to[i / 8 + 1] = (uint8_t)(bits >> 8);
+    }
+    for (; i < count; i++) {
+        if (i % 8 == 0)
+            to[i / 8] = 0;
+        to[i / 8] |= (uint8_t)((y[i] > 0.0f) << i % 8);
+    }
+}
+
+static void gate_each(float *dy, const uint8_t *from, size_t first, size_t end)
+{
+    for (size_t i = first; i < end; i++)
+        dy[i] = (from[i / 8] >> i % 8 & 1) != 0 ? dy[i] : 0.0f;
+}
+
+static void gate(float *dy, const uint8_t *from, struct range range)
+{
+    size_t i = size_min(div_ceil(range.first, 8) * 8, range.end);
+    vec_mask places;
+
+    for (int k = 0; k < VEC; k++)
+        places[k] = 1 << k;
+    gate_each(dy, from, range.first, i);
+    for (; i + LANES <= range.end; i += LANES) {
+        const int32_t bits = from[i / 8] | from[i / 8 + 1] << 8;
+
+        UNROLL
+        for (size_t p = 0; p < PARTS; p++) {
+            float *at = dy + i + p * VEC;
+
+            vec_store(at, vec_select((places & bits >> p * VEC) != 0, vec_load(at), vec_all(0.0f)));
+        }
+    }
+    gate_each(dy, from, i, range.end);
+}
+
 const struct tiles FOR_ISA(tiles) = {.name = STRING_OF(FOR_ISA(tiles)),
                                      .rows = FOR_ISA(rows),
                                      .dots = FOR_ISA(dots),
@@ -296,4 +345,6 @@ const struct tiles FOR_ISA(tiles) = {.name = STRING_OF(FOR_ISA(tiles)),
                                      .centered_dot = centered_dot,
                                      .copy = copy,
                                      .transpose = transpose,
-                                     .pack = pack};
+                                     .pack = pack,
+                                     .signs = signs,
+                                     .gate = gate};

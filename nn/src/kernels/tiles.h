@@ -113,6 +113,12 @@ struct tiles {
     void (*transpose)(const struct copy *job); /* to is (cols, rows) */
 
     void (*pack)(const struct pack *job);
+
+    /* Sets bit i % 8 of signs[i / 8] if y[i] > 0, and clears it otherwise. */
+    void (*signs)(uint8_t *signs, const float *y, size_t count);
+
+    /* dy[i] = 0 where bit i of the signs is clear, for the i in the range. */
+    void (*gate)(float *dy, const uint8_t *signs, struct range range);
 };
 
 #define DECLARE_TILES(isa)                                                                         \

@@ -166,6 +166,13 @@ static const float *output_of(const struct nn_scratch *scratch, const struct nn_
     return scratch->arena + scratch->layout.y[step];
 }
 
+static uint8_t *signs_of(const struct nn_scratch *scratch, size_t step)
+{
+    if (scratch->infers_only || !scratch->model->plan.steps[step].keeps_signs)
+        return NULL;
+    return (uint8_t *)(scratch->arena + scratch->layout.signs[step]);
+}
+
 static struct op_pass pass_of(const struct nn_scratch *scratch, const float *weights,
                               const struct nn_batch *batch, uint32_t idx)
 {
@@ -182,6 +189,7 @@ static struct op_pass pass_of(const struct nn_scratch *scratch, const float *wei
         .keep = scratch->arena + scratch->layout.keep[idx],
         .workspace = scratch->arena + scratch->layout.floats,
         .threads = scratch->pool,
+        .signs = signs_of(scratch, idx),
         .scratch = scratch->arena + scratch->layout.forward[idx]};
 }
 
@@ -288,6 +296,9 @@ static struct op_pass backward_pass_of(const struct nn_scratch *scratch, const f
             pass.dx[k] = scratch->arena +
                          (step->adds_dx[k] ? layout->sum[k][idx] : layout->dy[step->input[k]]);
     }
+    pass.dy_is_gated = step->dy_is_gated;
+    if (step->gates_dx)
+        pass.x_signs = signs_of(scratch, (size_t)step->input[0]);
     if (step->fuses_sum)
         pass.dx_total = scratch->arena + layout->dy[step->input[0]];
     return pass;

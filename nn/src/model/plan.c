@@ -7,12 +7,13 @@
  */
 #include "plan.h"
 
-#include "../base/sizes.h"
+#include "../ops/signs.h"
+#include "../ops/winograd.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
-enum { LINE_FLOATS = 16, ITEMS_MAX = 7 * GRAPH_NODES_MAX };
+enum { LINE_FLOATS = 16, ITEMS_MAX = 8 * GRAPH_NODES_MAX };
 
 static const struct op *const ops[NN_KINDS] = {
     [NN_DENSE] = &op_dense,           [NN_CONV] = &op_conv,
@@ -88,10 +89,14 @@ static const struct node **slot_for(struct plan_step *step, const struct node *n
     struct tail *tail = &step->tail;
     const bool is_conv = step->node->layer.kind == NN_CONV && tail->norm == NULL;
 
+    if (tail->last_pool != NULL)
+        return NULL;
     if (kind_is_pointwise(next->layer.kind))
         return tail->add == NULL ? &tail->activation : &tail->add_activation;
     if (is_conv && is_plain_pool(next))
         return &tail->pool;
+    if (adjacent && next->layer.kind == NN_MAX_POOL && has_batch_norm(step) && tail->add == NULL)
+        return &tail->last_pool;
     if (adjacent && is_conv && next->layer.kind == NN_BATCH_NORM && tail->activation == NULL &&
         next->frozen == step->node->frozen)
         return &tail->norm;
@@ -132,8 +137,9 @@ static void fuse(struct plan *plan, const struct graph *graph, bool *done)
 /* Does the backward pass read the step's output? */
 static bool reads_y(const struct plan_step *step)
 {
-    return (step->op->reads & OP_READS_Y) != 0 ||
-           (has_batch_norm(step) ? step->tail.add_activation : step->tail.activation) != NULL;
+    if (has_batch_norm(step))
+        return step->tail.add_activation != NULL && !step->keeps_signs;
+    return (step->op->reads & OP_READS_Y) != 0 || step->tail.activation != NULL;
 }
 
 /* Which inputs want a gradient, and which of these get more than one. */
@@ -169,6 +175,43 @@ static void find_gradients(struct plan *plan, bool fused)
     }
 }
 
+/* The step that completes the gradient by the output of step s, or NULL. */
+static struct plan_step *first_reader(struct plan *plan, uint32_t s)
+{
+    for (uint32_t r = s + 1; r < plan->count; r++) {
+        if (plan->steps[r].input[0] == (int32_t)s || plan->steps[r].input[1] == (int32_t)s)
+            return &plan->steps[r];
+    }
+    return NULL;
+}
+
+/* A flatten between the two would change what a channel is. */
+static bool can_gate(const struct plan_step *reader, const struct plan_step *step, uint32_t s)
+{
+    return reader->op == &op_conv && reader->input[0] == (int32_t)s &&
+           reader->node->in.channels == step->out.channels && !node_has_stride(reader->node) &&
+           !winograd_applies(reader->node);
+}
+
+/* Lets the gradient along the shortcuts of a residual network stay where it is. */
+static void fuse_shortcuts(struct plan *plan)
+{
+    for (uint32_t s = plan->first_trained; s < plan->count; s++) {
+        struct plan_step *step = &plan->steps[s];
+        const struct node *activation = step->tail.add_activation;
+
+        if (step->tail.add == NULL || !step->trains)
+            continue;
+        struct plan_step *reader = first_reader(plan, s);
+
+        /* An activation before the add changes dy for the norm alone. */
+        step->hands_on_dy = step->needs_dx[1] && !step->adds_dx[1] && step->tail.activation == NULL;
+        step->keeps_signs = activation != NULL && activation->layer.kind == NN_RELU;
+        if (step->keeps_signs && reader != NULL && can_gate(reader, step, s))
+            step->dy_is_gated = reader->gates_dx = true;
+    }
+}
+
 void plan_steps(struct plan *out, const struct graph *graph, bool fused)
 {
     bool done[GRAPH_NODES_MAX] = {false};
@@ -196,6 +239,7 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused)
         out->count++;
     }
     find_gradients(out, fused);
+    fuse_shortcuts(out);
 }
 
 /* ---------- bytes moved ---------- */
@@ -223,7 +267,8 @@ struct traffic plan_traffic(const struct plan *plan, size_t samples)
         const struct plan_step *step = &plan->steps[s];
         const struct op *op = step->op;
         const size_t out = shape_size(step->out) * samples;
-        const size_t keep = op->keep ? op->keep(step->node, &step->tail, samples) : 0;
+        const size_t keep = (op->keep ? op->keep(step->node, &step->tail, samples) : 0) +
+                            (step->keeps_signs ? signs_floats(step->out, samples) : 0);
         const struct spill spill =
             op->spill ? op->spill(step->node, &step->tail, samples) : (struct spill){0, 0, 0};
 
@@ -236,6 +281,9 @@ struct traffic plan_traffic(const struct plan *plan, size_t samples)
         if ((op->reads & OP_READS_X) != 0)
             traffic.backward += shape_size(step->node->in) * samples;
         traffic.backward += inputs_size(plan, step, true) * samples;
+        /* A dy that is handed on is written only if it has yet to go through an activation. */
+        if (step->hands_on_dy && (step->dy_is_gated || step->tail.add_activation == NULL))
+            traffic.backward -= out;
     }
     return traffic;
 }
@@ -333,6 +381,23 @@ static uint32_t written_from(const struct plan *plan, uint32_t s)
     return plan->count;
 }
 
+/* The last step of the backward pass that has the dy of step s in the same memory. */
+static uint32_t last_heir(const struct plan *plan, uint32_t s)
+{
+    while (plan->steps[s].hands_on_dy)
+        s = (uint32_t)plan->steps[s].input[1];
+    return s;
+}
+
+static bool inherits_dy(const struct plan *plan, uint32_t s)
+{
+    for (uint32_t r = s + 1; r < plan->count; r++) {
+        if (plan->steps[r].hands_on_dy && plan->steps[r].input[1] == (int32_t)s)
+            return true;
+    }
+    return false;
+}
+
 static void lay_out(struct layout *out, const struct plan *plan, size_t samples, bool training)
 {
     struct items items = {.count = 0};
@@ -350,7 +415,11 @@ static void lay_out(struct layout *out, const struct plan *plan, size_t samples,
         want(&items, &out->forward[s], s, s, scratch);
         if (!training || !step->trains)
             continue;
-        want(&items, &out->dy[s], written_from(plan, s), back, floats);
+        if (step->keeps_signs)
+            want(&items, &out->signs[s], s, back, signs_floats(step->out, samples));
+        if (!inherits_dy(plan, s))
+            want(&items, &out->dy[s], written_from(plan, s), 2 * plan->count - last_heir(plan, s),
+                 floats);
         want(&items, &out->backward[s], back, back, scratch);
         for (int k = 0; k < 2; k++) {
             if (step->adds_dx[k])
@@ -359,6 +428,10 @@ static void lay_out(struct layout *out, const struct plan *plan, size_t samples,
         }
     }
     out->floats = place(&items);
+    for (uint32_t s = plan->count; training && s-- > 0;) {
+        if (plan->steps[s].hands_on_dy)
+            out->dy[plan->steps[s].input[1]] = out->dy[s];
+    }
 }
 
 void plan_layout(struct layout *out, const struct plan *plan, size_t samples)

@@ -20,6 +20,12 @@ struct plan_step {
     bool needs_dx[2]; /* something before that input has */
     bool adds_dx[2];  /* a later step has written that gradient already */
     bool fuses_sum;   /* the op itself adds to the gradient by input 0 */
+
+    /* Of residual blocks; see ops/signs.h. */
+    bool keeps_signs; /* of the ReLU after its add */
+    bool dy_is_gated; /* by the step that completes it ... */
+    bool gates_dx;    /* ... which has this set */
+    bool hands_on_dy; /* the gradient by input 1 starts as its dy, in the same memory */
 };
 
 struct plan {
@@ -35,7 +41,7 @@ void plan_steps(struct plan *out, const struct graph *graph, bool fused);
 
 /* Offsets in floats of what each step needs, for leaves of up to `samples`. */
 struct layout {
-    size_t y[GRAPH_NODES_MAX], keep[GRAPH_NODES_MAX];
+    size_t y[GRAPH_NODES_MAX], keep[GRAPH_NODES_MAX], signs[GRAPH_NODES_MAX];
     size_t dy[GRAPH_NODES_MAX];                                 /* gradient by the step's output */
     size_t forward[GRAPH_NODES_MAX], backward[GRAPH_NODES_MAX]; /* scratch while it is at work */
     size_t sum[2]

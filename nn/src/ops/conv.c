@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * A convolution with its tail.  `keep` holds the choices of the pool, then the input of the batch
- * norm and what that keeps.  The norm works in place, except forward in training.
+ * norm and what that keeps.  Where it can, the norm works in place in y and dy.  Otherwise its
+ * gradient replaces its kept input.
  */
 #include "conv.h"
 
@@ -78,7 +79,9 @@ static size_t scratch(const struct node *node, const struct tail *tail, size_t c
 
 static size_t workspace(const struct node *node, const struct tail *tail, size_t count)
 {
-    return memory(node, tail, count).workspace;
+    const size_t norm = tail->norm ? op_batch_norm.workspace(tail->norm, tail, count) : 0;
+
+    return size_max(memory(node, tail, count).workspace, norm);
 }
 
 static size_t used(struct conv_memory memory)
@@ -88,7 +91,7 @@ static size_t used(struct conv_memory memory)
 
 static struct spill spill(const struct node *node, const struct tail *tail, size_t count)
 {
-    /* The norm reads its input back, and rewrites dy for the convolution to read. */
+    /* The norm reads its input back, and writes a gradient for the convolution to read. */
     const size_t norm = tail->norm == NULL ? 0 : shape_size(tail->norm->in) * count;
     const struct passes passes = passes_of(node, tail, count);
 
@@ -104,21 +107,26 @@ static struct op_pass conv_pass(const struct op_pass *pass)
     struct op_pass conv = *pass;
 
     if (pass->tail.norm != NULL) {
+        float *kept = pass->keep + pool_floats(&pass->tail, pass->count);
+        const bool pools = pass->tail.last_pool != NULL;
+
         conv.tail = (struct tail){.pool = pass->tail.pool};
-        if (pass->training)
-            conv.y = pass->keep + pool_floats(&pass->tail, pass->count);
+        if (pass->training || pools)
+            conv.y = kept;
+        if (pools || pass->dx[1] == pass->dy)
+            conv.dy = kept;
     }
     return conv;
 }
 
-static struct op_pass norm_pass(const struct op_pass *pass, const float *x)
+static struct op_pass norm_pass(const struct op_pass *pass, const struct op_pass *conv)
 {
     struct op_pass norm = *pass;
 
     norm.node = pass->tail.norm;
-    norm.x[0] = x;
+    norm.x[0] = conv->y;
     norm.keep += pool_floats(&pass->tail, pass->count) + shape_size(norm.node->in) * pass->count;
-    norm.dx[0] = pass->dy;
+    norm.dx[0] = conv->dy;
     return norm;
 }
 
@@ -211,7 +219,7 @@ static void forward(const struct op_pass *pass)
 
     (winograd_applies(pass->node) ? winograd_forward : conv_output)(&conv);
     if (pass->tail.norm != NULL) {
-        const struct op_pass norm = norm_pass(pass, conv.y);
+        const struct op_pass norm = norm_pass(pass, &conv);
 
         op_batch_norm.forward(&norm);
     }
@@ -248,12 +256,12 @@ static void undo_tail(const void *arg, struct part part)
 static bool backward(const struct op_pass *pass)
 {
     const struct node *node = pass->node;
-    const float *dy = pass->tail.pool ? pass->scratch : pass->dy;
     struct op_pass conv = conv_pass(pass);
+    const float *dy = pass->tail.pool ? pass->scratch : conv.dy;
     bool finite = true;
 
     if (pass->tail.norm != NULL) {
-        const struct op_pass norm = norm_pass(pass, conv.y);
+        const struct op_pass norm = norm_pass(pass, &conv);
 
         finite = op_batch_norm.backward(&norm);
     }

@@ -20,7 +20,7 @@ void conv_bias_gradient(const struct op_pass *pass, const float *dy);
 void conv_weight_gradient(const struct op_pass *pass, const float *dy);
 struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t count);
 
-/* Writes pass->dx[0], or adds to pass->dx_total. */
+/* Writes pass->dx[0], or adds to pass->dx_total.  Without a stride, it applies pass->x_signs. */
 void conv_input_gradient(const struct op_pass *pass, const float *dy);
 struct conv_memory conv_input_gradient_memory(const struct node *node, size_t count);
 

@@ -6,11 +6,17 @@
  */
 #include "../kernels/tiles.h"
 #include "conv.h"
+#include "signs.h"
 #include "unfold.h"
 
 #include <string.h>
 
-enum { FLIP_BLOCK = 16 }; /* channels */
+enum {
+    FLIP_BLOCK = 16, /* channels */
+    /* A block of the gradient that is still in the second-level cache when it is gated. */
+    GATED_CHANNELS = 264,
+    GATED_COLS = 512
+};
 
 struct phase {
     const struct op_pass *pass;
@@ -148,7 +154,7 @@ static void scatter(const struct phase *p, const struct patch *patch)
     }
 }
 
-static void run_patch(const void *arg, struct patch patch)
+static void compute_patch(const void *arg, struct patch patch)
 {
     const struct phase *p = arg;
     const size_t row = p->c.axis[1].outputs * p->pass->count;
@@ -160,6 +166,34 @@ static void run_patch(const void *arg, struct patch patch)
     (p->unfolds ? unfold_correlate : correlate)(&p->c, &patch);
     if (p->result != p->pass->dx[0])
         scatter(p, &patch);
+}
+
+static void gate(const struct op_pass *pass, struct patch patch)
+{
+    const struct nn_shape in = pass->node->in;
+    const size_t row = in.width * pass->count, len = signs_channel_len(in, pass->count);
+    float *dx = pass->dx_total != NULL ? pass->dx_total : pass->dx[0];
+
+    for (size_t i = patch.channels.first; i < patch.channels.end; i++) {
+        tiles_best()->gate(dx + i * in.height * row, pass->x_signs + i * len,
+                           (struct range){patch.rows.first * row, patch.rows.end * row});
+    }
+}
+
+static void compute_gated_patch(const void *arg, struct patch patch)
+{
+    const struct phase *p = arg;
+    const size_t band = size_max(GATED_COLS / (p->c.axis[1].outputs * p->pass->count), 1);
+    struct patch block = patch;
+
+    for (size_t y = patch.rows.first; y < patch.rows.end; y += band) {
+        block.rows = (struct range){y, size_min(y + band, patch.rows.end)};
+        for (size_t i = patch.channels.first; i < patch.channels.end; i += GATED_CHANNELS) {
+            block.channels = (struct range){i, size_min(i + GATED_CHANNELS, patch.channels.end)};
+            compute_patch(p, block);
+            gate(p->pass, block);
+        }
+    }
 }
 
 static void clear_channels(const void *arg, struct part part)
@@ -199,7 +233,8 @@ void conv_input_gradient(const struct op_pass *pass, const float *dy)
                 (size_t)node->in.channels * p.c.in * p.c.axis[0].taps * p.c.axis[1].taps;
 
             split(pass, node->in.channels, weights * COST_OF_VALUE, flip_channels, &p);
-            correlation_split(&p.c, pass, 1, run_patch, &p);
+            correlation_split(&p.c, pass, 1, pass->x_signs ? compute_gated_patch : compute_patch,
+                              &p);
         }
     }
 }

@@ -6,6 +6,7 @@
  */
 #include "../kernels/kernels.h"
 #include "../kernels/tiles.h"
+#include "signs.h"
 #include "split.h"
 
 #include <math.h>
@@ -37,16 +38,24 @@ static float dot(const float *a, const float *b, size_t len)
 
 /*
  * A channel goes through all its passes while it is in the cache, and through the tail in chunks
- * that fit in the first level.  The backward pass recomputes the normalized values.
+ * that fit in the first level.  The backward pass recomputes the normalized values.  What a pool
+ * reads, and its gradient, exist only for one channel at a time, in the workspace.
  */
 enum { CHUNK_FLOATS = 512 };
 
-/* Mean and variance of each channel. */
+/* Mean and variance of each channel, then the choices of the pool. */
 static size_t batch_keep(const struct node *node, const struct tail *tail, size_t count)
 {
-    (void)tail;
-    (void)count;
-    return 2 * (size_t)node->in.channels;
+    const size_t statistics = 2 * (size_t)node->in.channels;
+
+    if (tail->last_pool == NULL)
+        return statistics;
+    return whole_lines(statistics) + op_max_pool.keep(tail->last_pool, tail, count);
+}
+
+static size_t batch_workspace(const struct node *node, const struct tail *tail, size_t count)
+{
+    return tail->last_pool == NULL ? 0 : (size_t)node->in.height * node->in.width * count;
 }
 
 static size_t channel_floats(const struct op_pass *pass)
@@ -62,10 +71,55 @@ static struct affine map_of(const struct op_pass *pass, size_t c)
                            shift_at(pass, c)};
 }
 
+/* Runs the pool on channel c, between the workspace and the pass's y or dy. */
+static void pool_channel(const struct op_pass *pass, size_t c, float *workspace, bool is_backward)
+{
+    struct node node = *pass->tail.last_pool;
+    const size_t at = c * node.out.height * node.out.width * pass->count;
+    struct op_pass pool = {.node = &node, .count = pass->count};
+
+    pool.keep = pass->keep + whole_lines(2 * (size_t)node.in.channels) + at;
+    node.in.channels = node.out.channels = 1;
+    if (is_backward) {
+        pool.dy = pass->dy + at;
+        pool.dx[0] = workspace;
+        op_max_pool.backward(&pool);
+    } else {
+        pool.x[0] = workspace;
+        pool.y = pass->y + at;
+        op_max_pool.forward(&pool);
+    }
+}
+
+static uint8_t *signs_of(const struct op_pass *pass, size_t c)
+{
+    return pass->signs + c * signs_channel_len(pass->node->in, pass->count);
+}
+
+/* Writes channel c to y, through the tail up to the pool. */
+static void normalize_channel(const struct op_pass *pass, size_t c, float *y)
+{
+    const struct tail after_add = {.activation = pass->tail.add_activation};
+    const struct affine map = map_of(pass, c);
+    const size_t n = channel_floats(pass);
+
+    for (size_t at = 0; at < n; at += CHUNK_FLOATS) {
+        const size_t len = size_min(n - at, CHUNK_FLOATS);
+
+        kernels_best()->normalize(y + at, pass->x[0] + c * n + at, map, len);
+        tail_forward(&pass->tail, y + at, len);
+        if (pass->tail.add != NULL)
+            nn_add(y + at, pass->x[1] + c * n + at, len);
+        tail_forward(&after_add, y + at, len);
+        if (pass->training && pass->signs != NULL)
+            tiles_best()->signs(signs_of(pass, c) + at / 8, y + at, len);
+    }
+}
+
 static void forward_channels(const void *arg, struct part part)
 {
     const struct op_pass *pass = arg;
-    const struct tail after_add = {.activation = pass->tail.add_activation};
+    const bool pools = pass->tail.last_pool != NULL;
     const size_t n = channel_floats(pass);
 
     for (size_t c = part.first; c < part.end; c++) {
@@ -78,17 +132,9 @@ static void forward_channels(const void *arg, struct part part)
             *mean /= (float)n;
             *variance = tiles_best()->centered_dot(pass->x[0] + c * n, *mean, NULL, n) / (float)n;
         }
-        const struct affine map = map_of(pass, c);
-
-        for (size_t at = c * n; at < (c + 1) * n; at += CHUNK_FLOATS) {
-            const size_t len = size_min((c + 1) * n - at, CHUNK_FLOATS);
-
-            kernels_best()->normalize(pass->y + at, pass->x[0] + at, map, len);
-            tail_forward(&pass->tail, pass->y + at, len);
-            if (pass->tail.add != NULL)
-                nn_add(pass->y + at, pass->x[1] + at, len);
-            tail_forward(&after_add, pass->y + at, len);
-        }
+        normalize_channel(pass, c, pools ? part.workspace : pass->y + c * n);
+        if (pools)
+            pool_channel(pass, c, part.workspace, false);
     }
 }
 
@@ -104,25 +150,43 @@ static void batch_forward(const struct op_pass *pass)
     split_channels(pass, forward_channels);
 }
 
-/* Takes a channel of dy back through the tail. */
-static void undo_tail(const struct op_pass *pass, size_t c, struct affine map)
+/* Takes a chunk of a channel of dy back through the add and the activation after it. */
+static void undo_add(const struct op_pass *pass, size_t c, struct range chunk)
 {
     const struct tail after_add = {.activation = pass->tail.add_activation};
+    const size_t top = c * channel_floats(pass), at = top + chunk.first;
+    const size_t len = chunk.end - chunk.first;
+
+    if (pass->signs == NULL)
+        tail_backward(&after_add, pass->y + at, pass->dy + at, len);
+    else if (!pass->dy_is_gated)
+        tiles_best()->gate(pass->dy + top, signs_of(pass, c), chunk);
+    if (pass->dx[1] != NULL && pass->dx[1] != pass->dy)
+        tiles_best()->copy(&(struct copy){pass->dx[1] + at, 0, pass->dy + at, 0, 1, len});
+}
+
+/* Takes a channel of dy back through the tail, and returns where it is then. */
+static const float *undo_tail(const struct op_pass *pass, size_t c, struct affine map,
+                              float *workspace)
+{
     const size_t n = channel_floats(pass);
+    float *dy = pass->tail.last_pool != NULL ? workspace : pass->dy + c * n;
     _Alignas(64) float y[CHUNK_FLOATS];
 
-    for (size_t at = c * n; at < (c + 1) * n; at += CHUNK_FLOATS) {
-        const size_t len = size_min((c + 1) * n - at, CHUNK_FLOATS);
+    if (pass->tail.last_pool != NULL)
+        pool_channel(pass, c, workspace, true);
+    for (size_t at = 0; at < n; at += CHUNK_FLOATS) {
+        const size_t len = size_min(n - at, CHUNK_FLOATS);
 
-        tail_backward(&after_add, pass->y + at, pass->dy + at, len);
-        if (pass->dx[1] != NULL)
-            tiles_best()->copy(&(struct copy){pass->dx[1] + at, 0, pass->dy + at, 0, 1, len});
+        if (pass->tail.add != NULL)
+            undo_add(pass, c, (struct range){at, at + len});
         if (pass->tail.activation == NULL)
             continue;
-        kernels_best()->normalize(y, pass->x[0] + at, map, len);
+        kernels_best()->normalize(y, pass->x[0] + c * n + at, map, len);
         tail_forward(&pass->tail, y, len);
-        tail_backward(&pass->tail, y, pass->dy + at, len);
+        tail_backward(&pass->tail, y, dy + at, len);
     }
+    return dy;
 }
 
 static void backward_channels(const void *arg, struct part part)
@@ -133,12 +197,12 @@ static void backward_channels(const void *arg, struct part part)
     const float count = (float)pass->count;
 
     for (size_t c = part.first; c < part.end; c++) {
-        const float *x = pass->x[0] + c * n, *dy = pass->dy + c * n;
+        const float *x = pass->x[0] + c * n;
         const float variance = pass->keep[2 * c + 1], inverse = inverse_deviation((double)variance);
         const struct affine map = map_of(pass, c);
+        const float *dy = undo_tail(pass, c, map, part.workspace);
         float sum;
 
-        undo_tail(pass, c, map);
         sum_rows(&sum, dy, 1, n);
         const float moment = tiles_best()->centered_dot(x, map.mean, dy, n) * inverse;
         const struct affine by_statistics = {map.mean, map.scale * inverse * moment / (float)n,
@@ -166,11 +230,11 @@ static void backward_frozen_channels(const void *arg, struct part part)
 
     for (size_t c = part.first; c < part.end; c++) {
         const struct affine map = map_of(pass, c);
+        const float *dy = undo_tail(pass, c, map, part.workspace);
 
-        undo_tail(pass, c, map);
         if (pass->dx[0] != NULL) {
-            kernels_best()->normalize(pass->dx[0] + c * n, pass->dy + c * n,
-                                      (struct affine){.scale = map.scale}, n);
+            kernels_best()->normalize(pass->dx[0] + c * n, dy, (struct affine){.scale = map.scale},
+                                      n);
         }
     }
 }
@@ -188,8 +252,11 @@ static bool batch_backward(const struct op_pass *pass)
                          at->variance + pass->node->in.channels - at->weight);
 }
 
-const struct op op_batch_norm = {
-    .reads = OP_READS_X, .keep = batch_keep, .forward = batch_forward, .backward = batch_backward};
+const struct op op_batch_norm = {.reads = OP_READS_X,
+                                 .keep = batch_keep,
+                                 .workspace = batch_workspace,
+                                 .forward = batch_forward,
+                                 .backward = batch_backward};
 
 /* ---------- by constants ---------- */
 

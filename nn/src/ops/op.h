@@ -21,6 +21,7 @@ struct tail {
     const struct node *pool, *norm; /* after a convolution */
     const struct node *activation;
     const struct node *add, *add_activation; /* after a batch norm; the other operand is x[1] */
+    const struct node *last_pool;            /* any max pool, after a batch norm without an add */
 };
 
 struct op_pass {
@@ -40,8 +41,13 @@ struct op_pass {
     /* Backward. */
     float *grad;     /* the whole gradient vector; the op writes the sums for its trained tensors */
     float *dy;       /* gradient by y; may be destroyed */
-    float *dx[2];    /* written whole; NULL: nobody needs it */
+    float *dx[2];    /* written whole; NULL: nobody needs it.  After a norm, dx[1] may be dy */
     float *dx_total; /* not NULL: a convolution without stride adds dx[0] here, and clobbers that */
+
+    /* Of a ReLU after a norm and an add (signs.h).  Either may be NULL. */
+    uint8_t *signs;         /* of y: written in training, and read by backward instead of y */
+    bool dy_is_gated;       /* dy has gone back through that ReLU already */
+    const uint8_t *x_signs; /* of x[0]: a convolution gates the complete gradient by it */
 };
 
 /* What backward reads beside dy, keep and the weights. */
