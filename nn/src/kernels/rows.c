@@ -6,11 +6,6 @@
  * blocks the sums wait in y, which changes no bit.  With many rows, a block of x is first packed
  * into contiguous panels that stay in the second-level cache.  With few rows that copy would cost
  * more than it saves, and x is read in place.
- *
- * A core that another thread shares runs out of instructions a cycle before it runs out of
- * multiply-adds.  So every second row of a tile takes its factor straight from memory.  That saves
- * an instruction only if the address has no index, which needs adjacent terms or rows in a.  If all
- * rows did so, the loads would be the limit.
  */
 #include "../base/sizes.h"
 #include "lanes.h"
@@ -58,16 +53,14 @@ struct tile {
     size_t merges;
     ptrdiff_t y_level;
     uintptr_t ahead, ahead_step; /* the address to prefetch; it may pass the end of a */
+    const uintptr_t *lines;      /* to prefetch before that, from the last to the first */
+    size_t line_count;
 };
-
-/* Which neighbours in a are also neighbours in memory. */
-enum adjacent { ADJACENT_NONE, ADJACENT_TERMS, ADJACENT_ROWS };
 
 /* Known at compile time. */
 struct shape {
     size_t rows, wide;
     bool indexed;
-    enum adjacent adjacent;
 };
 
 INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
@@ -82,154 +75,99 @@ INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
 INLINE vec fma_in_place(vec a, vec b, vec sum)
 {
 #if defined(__AVX2__)
-    __asm__ volatile("vfmadd231ps %2, %1, %0" : "+v"(sum) : "v"(a), "v"(b));
+    __asm__("vfmadd231ps %2, %1, %0" : "+v"(sum) : "v"(a), "v"(b));
     return sum;
 #else
     return vec_fma(a, b, sum);
 #endif
 }
 
-/* The multiply-add loads and broadcasts its factor itself, which saves an instruction. */
-INLINE vec fma_from_memory(const float *a, vec b, vec sum)
-{
-#if defined(__AVX512F__)
-    __asm__ volatile("vfmadd231ps %2%{1to16%}, %1, %0" : "+v"(sum) : "v"(b), "m"(*a));
-    return sum;
-#else
-    return fma_in_place(vec_all(*a), b, sum);
-#endif
-}
+/* Of the rows of a, in bytes. */
+struct offsets {
+    size_t row[BASE_ROWS + 1];
+};
 
 INLINE const float *advance(const float *a, size_t bytes)
 {
     return (const void *)((const char *)a + bytes);
 }
 
-/* Where the factors of the next term are. */
-struct factors {
-    const float *first;
-    const float *pair[ROWS / 2];  /* ADJACENT_TERMS: of the even rows */
-    size_t offset[BASE_ROWS + 1]; /* of the rows, in bytes */
-};
-
-INLINE struct factors factors_of(const struct tile *tile, struct shape shape)
+INLINE void add_term(const struct tile *tile, const float *a, const struct offsets *offsets,
+                     const float *x, vec sum[ROWS][WIDE], struct shape shape)
 {
-    struct factors a = {.first = tile->a};
-
-    UNROLL
-    for (size_t i = 1; i <= BASE_ROWS; i++) {
-        size_t offset = a.offset[i - 1] + tile->a_row * sizeof *a.first;
-
-        OPAQUE(offset);
-        a.offset[i] = offset;
-    }
-    UNROLL
-    for (size_t i = 0; i < shape.rows / 2; i++)
-        a.pair[i] = tile->a + 2 * i * tile->a_row;
-    return a;
-}
-
-INLINE void skip_terms(struct factors *a, size_t terms, size_t a_term, struct shape shape)
-{
-    if (shape.adjacent != ADJACENT_TERMS) {
-        a->first += terms * a_term;
-        OPAQUE(a->first);
-        return;
-    }
-    UNROLL
-    for (size_t i = 0; i < shape.rows / 2; i++) {
-        a->pair[i] += terms;
-        OPAQUE(a->pair[i]);
-    }
-}
-
-/* Adds the term that lies `at` floats behind the factors, with x. */
-INLINE void add_term(const struct tile *tile, const struct factors *a, size_t at, const float *x,
-                     vec sum[ROWS][WIDE], struct shape shape)
-{
-    const float *base = a->first + at;
     vec in[WIDE];
 
-    if (shape.adjacent != ADJACENT_TERMS)
-        OPAQUE(base);
     UNROLL
     for (size_t v = 0; v < shape.wide; v++)
         in[v] = load(tile, x + v * VEC, shape);
     UNROLL
     for (size_t i = 0; i < shape.rows; i++) {
-        if (shape.adjacent == ADJACENT_NONE && i == BASE_ROWS) {
-            base = advance(base, a->offset[BASE_ROWS]);
-            OPAQUE(base);
+        if (i == BASE_ROWS) {
+            a = advance(a, offsets->row[BASE_ROWS]);
+            OPAQUE(a);
         }
-        const float *from = advance(base, a->offset[i % BASE_ROWS]);
-
-        if (shape.adjacent == ADJACENT_ROWS)
-            from = base + i;
-        if (shape.adjacent == ADJACENT_TERMS)
-            from = advance(a->pair[i / 2] + at, a->offset[i % 2]);
-        const bool from_memory = shape.adjacent != ADJACENT_NONE && i % 2 == 0;
-        const vec factor = vec_all(*from);
+        const vec factor = vec_all(*advance(a, offsets->row[i % BASE_ROWS]));
 
         UNROLL
-        for (size_t v = 0; v < shape.wide; v++) {
-            sum[i][v] = from_memory ? fma_from_memory(from, in[v], sum[i][v])
-                                    : fma_in_place(factor, in[v], sum[i][v]);
-        }
+        for (size_t v = 0; v < shape.wide; v++)
+            sum[i][v] = fma_in_place(factor, in[v], sum[i][v]);
     }
 }
 
-INLINE void add_indexed_terms(const struct tile *tile, vec sum[ROWS][WIDE], struct shape shape)
+INLINE void prefetch(uintptr_t address)
 {
-    const size_t *a_end = tile->a_at + tile->terms, *x_end = tile->at + tile->terms;
-    const bool has_table = shape.adjacent != ADJACENT_TERMS;
-    const float *x = tile->x;
-    struct factors a = factors_of(tile, shape);
-    ptrdiff_t t = -(ptrdiff_t)tile->terms;
-
-    for (; shape.adjacent != ADJACENT_NONE && t <= -STEPS; t += STEPS) {
-        UNROLL
-        for (ptrdiff_t k = 0; k < STEPS; k++)
-            add_term(tile, &a, has_table ? a_end[t + k] : (size_t)k, x + x_end[t + k], sum, shape);
-        if (!has_table)
-            skip_terms(&a, STEPS, 1, shape);
-    }
-    for (; t != 0; t++) {
-        add_term(tile, &a, has_table ? a_end[t] : 0, x + x_end[t], sum, shape);
-        if (!has_table)
-            skip_terms(&a, 1, 1, shape);
-    }
+    __builtin_prefetch((const void *)address, 0, 2); /* NOLINT(performance-no-int-to-ptr) */
 }
 
-INLINE void add_strided_terms(struct tile *tile, vec sum[ROWS][WIDE], struct shape shape)
+INLINE void add_terms(struct tile *tile, vec sum[ROWS][WIDE], struct shape shape)
 {
-    const bool steps_at_once = shape.adjacent == ADJACENT_TERMS;
-    const size_t a_term = tile->a_term, x_row = tile->x_row, ahead_step = tile->ahead_step;
-    const float *x = tile->x;
-    struct factors a = factors_of(tile, shape);
+    const float *a = tile->a, *x = tile->x;
     uintptr_t ahead = tile->ahead;
-    size_t left = tile->terms;
+    const bool unrolls = STEPS > 1 && shape.rows * shape.wide > ROWS;
+    size_t left = tile->terms, lines = tile->line_count;
+    struct offsets offsets = {{0}};
 
-    for (; shape.adjacent != ADJACENT_NONE && left >= STEPS; left -= STEPS) {
-        if (ahead_step != 0) {
-            UNROLL
-            for (size_t k = 0; k < PREFETCHES; k++) /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
-                __builtin_prefetch((const void *)(ahead + 64 * k), 0, 2);
-            ahead += ahead_step;
+    UNROLL
+    for (size_t i = 1; i <= BASE_ROWS; i++) {
+        size_t offset = offsets.row[i - 1] + tile->a_row * sizeof *a;
+
+        OPAQUE(offset);
+        offsets.row[i] = offset;
+    }
+    if (shape.indexed) {
+        const size_t *a_end = tile->a_at + left, *x_end = tile->at + left;
+
+        for (ptrdiff_t t = -(ptrdiff_t)left; t != 0; t++) {
+            const float *column = a + a_end[t];
+
+            OPAQUE(column);
+            add_term(tile, column, &offsets, x + x_end[t], sum, shape);
         }
+        return;
+    }
+    for (; unrolls && left >= STEPS && lines > 0; left -= STEPS) {
+        prefetch(tile->lines[--lines]);
         UNROLL
-        for (size_t k = 0; k < STEPS; k++, x += x_row) {
+        for (size_t k = 0; k < STEPS; k++, a += tile->a_term, x += tile->x_row) {
+            OPAQUE(a);
             OPAQUE(x);
-            add_term(tile, &a, steps_at_once ? k : 0, x, sum, shape);
-            if (!steps_at_once)
-                skip_terms(&a, 1, a_term, shape);
+            add_term(tile, a, &offsets, x, sum, shape);
         }
-        if (steps_at_once)
-            skip_terms(&a, STEPS, 1, shape);
     }
-    for (; left > 0; left--, x += x_row) {
-        add_term(tile, &a, 0, x, sum, shape);
-        skip_terms(&a, 1, a_term, shape);
+    tile->line_count = lines;
+    for (; unrolls && left >= STEPS; left -= STEPS) {
+        UNROLL
+        for (size_t k = 0; k < STEPS; k++, a += tile->a_term, x += tile->x_row) {
+            OPAQUE(a);
+            OPAQUE(x);
+            if (k < PREFETCHES)
+                prefetch(ahead + 64 * k);
+            add_term(tile, a, &offsets, x, sum, shape);
+        }
+        ahead += tile->ahead_step;
     }
+    for (; left > 0; left--, a += tile->a_term, x += tile->x_row)
+        add_term(tile, a, &offsets, x, sum, shape);
     tile->ahead = ahead;
 }
 
@@ -267,10 +205,7 @@ INLINE void run_tile(struct tile *tile, struct shape shape)
     } else {
         EACH_SUM sum[i][v] = vec_all(0.0f);
     }
-    if (shape.indexed)
-        add_indexed_terms(tile, sum, shape);
-    else
-        add_strided_terms(tile, sum, shape);
+    add_terms(tile, sum, shape);
     OPAQUE(tile); /* no address of y occupies a register during the loop */
     const size_t y_row = tile->y_row, cols = tile->cols;
     float *y = tile->y;
@@ -290,43 +225,27 @@ INLINE void run_tile(struct tile *tile, struct shape shape)
 
 typedef void tile_fn(struct tile *tile);
 
-/* Only tiles of more than half the height are worth a version for each layout of a. */
-#define IS_TALL(rows) (STEPS > 1 && 2 * (rows) > ROWS)
-
-#define TILE(name, rows, wide, indexed, adjacent)                                                  \
+#define TILE(name, rows, wide, indexed)                                                            \
     static void name##_##rows(struct tile *tile)                                                   \
     {                                                                                              \
-        if ((rows) <= ROWS && ((adjacent) == ADJACENT_NONE || IS_TALL(rows)))                      \
-            run_tile(tile, (struct shape){rows, wide, indexed, adjacent});                         \
+        if ((rows) <= ROWS)                                                                        \
+            run_tile(tile, (struct shape){rows, wide, indexed});                                   \
     }
 /* A table by half the number of rows. */
-#define TILES_OF(name, wide, indexed, adjacent)                                                    \
-    TILE(name, 1, wide, indexed, adjacent)                                                         \
-    TILE(name, 2, wide, indexed, adjacent)                                                         \
-    TILE(name, 4, wide, indexed, adjacent)                                                         \
-    TILE(name, 6, wide, indexed, adjacent)                                                         \
-    TILE(name, 8, wide, indexed, adjacent)                                                         \
-    TILE(name, 12, wide, indexed, adjacent)                                                        \
+#define TILES_OF(name, wide, indexed)                                                              \
+    TILE(name, 1, wide, indexed)                                                                   \
+    TILE(name, 2, wide, indexed)                                                                   \
+    TILE(name, 4, wide, indexed)                                                                   \
+    TILE(name, 6, wide, indexed)                                                                   \
+    TILE(name, 8, wide, indexed)                                                                   \
+    TILE(name, 12, wide, indexed)                                                                  \
     static tile_fn *const name[] = {name##_1, name##_2, name##_4, name##_6,                        \
                                     name##_8, NULL,     name##_12}
 
-TILES_OF(wide_strided, WIDE, false, ADJACENT_NONE);
-TILES_OF(wide_strided_terms, WIDE, false, ADJACENT_TERMS);
-TILES_OF(wide_strided_rows, WIDE, false, ADJACENT_ROWS);
-TILES_OF(wide_indexed, WIDE, true, ADJACENT_NONE);
-TILES_OF(wide_indexed_terms, WIDE, true, ADJACENT_TERMS);
-TILES_OF(wide_indexed_rows, WIDE, true, ADJACENT_ROWS);
-TILES_OF(narrow_strided, 1, false, ADJACENT_NONE);
-TILES_OF(narrow_indexed, 1, true, ADJACENT_NONE);
-
-INLINE tile_fn *wide_tile(const struct tile *tile, size_t rows)
-{
-    if (IS_TALL(rows) && tile->a_row == 1)
-        return (tile->at ? wide_indexed_rows : wide_strided_rows)[rows / 2];
-    if (IS_TALL(rows) && tile->a_term == 1)
-        return (tile->at ? wide_indexed_terms : wide_strided_terms)[rows / 2];
-    return (tile->at ? wide_indexed : wide_strided)[rows / 2];
-}
+TILES_OF(wide_strided, WIDE, false);
+TILES_OF(wide_indexed, WIDE, true);
+TILES_OF(narrow_strided, 1, false);
+TILES_OF(narrow_indexed, 1, true);
 
 /* The height of the next tile.  Avoids a low last tile, and more rows in one cache set than it has
  * ways. */
@@ -351,7 +270,7 @@ struct block {
 INLINE void run_panel(struct tile *tile, size_t rows, size_t cols)
 {
     if (cols >= PANEL) {
-        wide_tile(tile, rows)(tile);
+        (tile->at ? wide_indexed : wide_strided)[rows / 2](tile);
         return;
     }
     for (size_t j = 0; j < cols; j += VEC, tile->x += VEC, tile->y += VEC) {
@@ -370,14 +289,6 @@ INLINE void prefetch_result(const struct tile *tile, size_t rows)
     }
 }
 
-INLINE void prefetch_a(const struct tile *tile, size_t rows, struct range floats)
-{
-    for (size_t j = floats.first; j < floats.end; j += LANES) {
-        for (size_t i = 0; i < rows; i++)
-            __builtin_prefetch(tile->a + i * tile->a_row + j, 0, 2);
-    }
-}
-
 INLINE void run_block(const struct rows *job, const struct block *block, struct tile *tile,
                       struct range range, bool prefetches)
 {
@@ -385,7 +296,6 @@ INLINE void run_block(const struct rows *job, const struct block *block, struct 
     for (size_t i = range.first, rows; i < range.end; i += rows, tile->a += rows * tile->a_row) {
         rows = next_rows(range.end - i, tile->a_row);
         tile->start = job->start == NULL ? NULL : job->start + i;
-        prefetch_a(tile, rows, job->next_a);
         for (size_t p = 0; p * PANEL < block->cols; p++) {
             tile->x = block->x + p * block->x_panel;
             tile->y = job->y + i * job->y_row + block->y_at[p];
@@ -407,13 +317,15 @@ INLINE void init_tile(struct tile *tile, const struct rows *job)
 {
     tile->a_at = tile->at = NULL;
     tile->a_row = job->a_row;
-    tile->a_term = job->a_at == NULL ? job->a_term : 0;
+    tile->a_term = job->a_term;
     tile->x_row = job->x_row;
     tile->y_row = job->y_row;
     tile->y_level = job->y_level;
     tile->cols = VEC;
     tile->ahead = (uintptr_t)tile;
     tile->ahead_step = 0;
+    tile->lines = job->lines;
+    tile->line_count = job->line_count;
 }
 
 static void fill_offsets(size_t *at, size_t count, size_t step)
@@ -504,7 +416,7 @@ static void multiply_direct(const struct rows *job, size_t x_first, size_t y_fir
             if (packs_a)
                 run_transposed(job, block, tile);
             else
-                run_block(job, &block, &tile, (struct range){0, job->rows}, job->prefetches_y);
+                run_block(job, &block, &tile, (struct range){0, job->rows}, false);
         }
     }
 }

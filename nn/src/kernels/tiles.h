@@ -35,8 +35,10 @@ struct rows {
     bool resumes;        /* start from y */
     bool streams;        /* a hint: a is contiguous and not in the cache */
     const float *next_x; /* a hint, or NULL: the next product reads as much x from here on */
-    struct range next_a; /* a hint: these floats of each row of a are read soon, if a_term is 1 */
-    bool prefetches_y;   /* a hint: the next product is right of this, and not in the cache */
+    /* A hint: the addresses of cache lines that are needed soon.  Without `at`, they are prefetched
+     * one by one between the multiply-adds, as many as there is time for. */
+    const uintptr_t *lines;
+    size_t line_count;
     /* The matrices at y - y_level, y - 2 y_level ... are added to the product, `merges` of them in
      * this order.  The sum replaces the last, and y is clobbered. */
     size_t merges;

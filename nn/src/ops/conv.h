@@ -24,8 +24,8 @@ struct conv_memory conv_weight_gradient_memory(const struct node *node, size_t c
 void conv_input_gradient(const struct op_pass *pass, const float *dy);
 struct conv_memory conv_input_gradient_memory(const struct node *node, size_t count);
 
-/* From this many samples on, the memory of every pass grows with their number, apart from the copy
- * that is saved when padding is skipped. */
+/* From this many samples on, the memory of every pass grows with their number, apart from what
+ * multiples of 8 or 32 save by skipping pixels or padding. */
 enum { CONV_FEW_SAMPLES = 8 };
 
 #endif

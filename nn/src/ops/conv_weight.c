@@ -26,7 +26,8 @@ enum {
     SHORT_POSITIONS = 1024,
     STRIP_CHANNELS = 8, /* transposed together: few enough streams for the hardware to prefetch */
     STRIP_ITEMS = 64,
-    DOTS_ROWS = 6, /* a register tile of `struct dots`, in its widest build */
+    SAMPLED_POSITIONS = 8, /* transposed together, so they must be samples of one pixel */
+    DOTS_ROWS = 6,         /* a register tile of `struct dots`, in its widest build */
     DOTS_COLS = 4,
     CACHE_FLOATS = 100 * 1024 /* of x that may be expected to stay in the second-level cache */
 };
@@ -160,9 +161,11 @@ void conv_bias_gradient(const struct op_pass *pass, const float *dy)
 
 /* A group's channels as (count, position mod LANES, position / LANES, width). */
 struct panels {
-    const float *from; /* (channels, positions) */
+    const float *from; /* (channels, plane) */
     float *to;
     size_t channels, positions;
+    size_t plane; /* floats of a channel; more than its positions if `sampled` is set */
+    const struct op_pass *sampled; /* only the pixels that this 1 x 1 kernel meets; or NULL: all */
     size_t count, width;
     size_t lane;  /* floats from one position to the next */
     size_t block; /* panels that are multiplied together */
@@ -194,6 +197,7 @@ static struct panels panels_of(size_t channels, size_t positions, size_t width)
 {
     return (struct panels){.channels = channels,
                            .positions = positions,
+                           .plane = positions,
                            .count = div_ceil(channels, width),
                            .width = width,
                            .lane = (div_ceil(positions, LANES) | 1) * width,
@@ -210,17 +214,26 @@ static size_t offset_of(const struct panels *p, size_t position)
     return position % LANES * p->lane + position / LANES * p->width;
 }
 
+/* A 1 x 1 kernel with a stride meets only some pixels.  The others need not be transposed. */
+static bool samples_x(const struct node *node, size_t count)
+{
+    return node->layer.kernel[0] == 1 && node->layer.kernel[1] == 1 && node_has_stride(node) &&
+           count % SAMPLED_POSITIONS == 0;
+}
+
 static struct product product_of(const struct node *node, size_t count)
 {
     const struct nn_layer *l = &node->layer;
+    const struct nn_shape x = samples_x(node, count) ? node->out : node->in;
     struct product p = {
-        .x = panels_of(node->in.channels / l->groups, positions_of(node->in, count), X_PANEL),
+        .x = panels_of(node->in.channels / l->groups, positions_of(x, count), X_PANEL),
         .dy = panels_of(l->units / l->groups, positions_of(node->out, count), DY_PANEL),
         .taps = (size_t)l->kernel[0] * l->kernel[1],
         .shared = size_min(count & -count, LANES),
         .terms = node->out.height * div_ceil(node->out.width * count, LANES)};
 
     assert(p.dy.positions > 0);
+    p.x.plane = positions_of(node->in, count);
     /* Short sums keep their operands in the cache, and long sums their results. */
     p.sweep = size_max(CACHE_FLOATS / (p.dy.positions * X_PANEL), 1);
     if (p.sweep == 1) {
@@ -258,9 +271,12 @@ static void fill_table(const struct product *p, size_t lane, size_t tap, size_t 
                 x += l->stride[1];
             if (x >= width)
                 continue;
+            const size_t position = run * len + j;
+
             terms++;
-            table[terms] = offset_of(&p->dy, run * len + j);
-            table[terms + p->terms] = offset_of(&p->x, (y * width + x) * count + sample);
+            table[terms] = offset_of(&p->dy, position);
+            table[terms + p->terms] =
+                offset_of(&p->x, p->x.sampled ? position : (y * width + x) * count + sample);
         }
     }
     table[0] = terms;
@@ -274,18 +290,33 @@ static void fill_tables(const void *arg, struct part part)
         fill_table(p, i / p->taps * p->shared, i % p->taps, table_of(p, i));
 }
 
+/* Where a position of sampled panels is in its channel. */
+static size_t sampled_offset(const struct op_pass *pass, size_t position)
+{
+    const struct node *node = pass->node;
+    const size_t pixel = position / pass->count;
+    const size_t y = pixel / node->out.width * node->layer.stride[0];
+    const size_t x = pixel % node->out.width * node->layer.stride[1];
+
+    return (y * node->in.width + x) * pass->count + position % pass->count;
+}
+
 static void transpose_strip(const struct panels *p, size_t channel, struct range items)
 {
     const struct tiles *tiles = tiles_best();
+    const size_t end = size_min(items.end * LANES, p->positions);
+    const size_t cols = p->sampled ? SAMPLED_POSITIONS : LANES;
+    const float *from = p->from + channel * p->plane;
     float *to = p->to + channel / p->width * LANES * p->lane + channel % p->width;
 
-    for (size_t i = items.first; i < items.end; i++) {
-        tiles->transpose(&(struct copy){.to = to + i * p->width,
-                                        .to_row = p->lane,
-                                        .from = p->from + channel * p->positions + i * LANES,
-                                        .from_row = p->positions,
-                                        .rows = size_min(p->channels - channel, STRIP_CHANNELS),
-                                        .cols = size_min(p->positions - i * LANES, LANES)});
+    for (size_t i = items.first * LANES; i < end; i += cols) {
+        tiles->transpose(
+            &(struct copy){.to = to + offset_of(p, i),
+                           .to_row = p->lane,
+                           .from = from + (p->sampled ? sampled_offset(p->sampled, i) : i),
+                           .from_row = p->plane,
+                           .rows = size_min(p->channels - channel, STRIP_CHANNELS),
+                           .cols = size_min(end - i, cols)});
     }
 }
 
@@ -422,12 +453,13 @@ static void multiply_transposed(const struct op_pass *pass, const float *dy)
            blocks_of(&p.x) * blocks_of(&p.dy) < 4 * threads)
         (2 * p.x.block > p.dy.block && p.x.block > 1 ? &p.x : &p.dy)->block--;
     p.pass = pass;
+    p.x.sampled = samples_x(node, pass->count) ? pass : NULL;
     p.x.to = pass->scratch;
     p.dy.to = p.x.to + panels_floats(&p.x);
     p.tables = (size_t *)(void *)(p.dy.to + panels_floats(&p.dy));
     split(pass, tables, tables * p.terms * COST_OF_VALUE, fill_tables, &p);
     for (size_t group = 0; group < node->layer.groups; group++) {
-        p.x.from = pass->x[0] + group * p.x.channels * p.x.positions;
+        p.x.from = pass->x[0] + group * p.x.channels * p.x.plane;
         p.dy.from = dy + group * p.dy.channels * p.dy.positions;
         p.grad = pass->grad + node->at.weight + group * p.dy.channels * node_fan_in(node);
         transpose(pass, &p.dy);

@@ -10,6 +10,7 @@ enum {
     /* A panel's pixels, of which the outer two may be cut. */
     SEGMENTS_MAX = ROWS_PANEL / SAMPLES_MIN + 1,
     LINE_FLOATS = 16,
+    LINES_MAX = 768, /* about as many as one panel's product has time to prefetch */
 
     /* A block's weights and sums stay in the second-level cache. */
     BLOCK_TERMS = 144,
@@ -145,41 +146,75 @@ static void unfold(const struct block *b, size_t panel, struct terms terms, floa
     }
 }
 
-/* Each panel prefetches its share of the channels that follow these. */
-static void prefetch_image(const struct block *b, size_t panel, struct range channels)
+/* What the product of one panel prefetches.  The addresses may lie outside the operands. */
+struct lines {
+    uintptr_t list[LINES_MAX];
+    size_t count;
+};
+
+/* Adds these floats of some rows of a matrix. */
+static void want(struct lines *lines, const float *matrix, size_t stride, struct range rows,
+                 struct range floats)
 {
-    const size_t count = size_min(channels.end - channels.first, b->c->in - channels.end);
+    size_t count = lines->count;
 
-    for (size_t i = count * panel / b->panels; i < count * (panel + 1) / b->panels; i++) {
-        const float *plane = b->image + (channels.end + i) * b->c->image.plane;
+    for (size_t at = floats.first; at < floats.end; at += LINE_FLOATS) {
+        const size_t end = count + size_min(rows.end - rows.first, LINES_MAX - count);
+        uintptr_t address = (uintptr_t)matrix + (rows.first * stride + at) * sizeof *matrix;
 
-        for (size_t at = b->reads.first; at < b->reads.end; at += LINE_FLOATS)
-            __builtin_prefetch(plane + at, 0, 2);
+        for (; count < end; address += stride * sizeof *matrix)
+            lines->list[count++] = address;
     }
+    lines->count = count;
+}
+
+/* Each panel prefetches a share of the image and the weights for the terms after these.  After the
+ * last terms, it is the image for the next block of columns. */
+static void want_operands(struct lines *lines, const struct block *b, size_t panel,
+                          struct range channels, struct range later)
+{
+    const struct correlation *c = b->c;
+    const size_t first = channels.end == c->in ? 0 : channels.end;
+    const size_t count = size_min(channels.end - channels.first, c->in - first);
+    const size_t shift =
+        later.first < later.end ? 0 : b->cols * c->axis[0].stride * c->axis[1].stride;
+    const struct range images = {first + count * panel / b->panels,
+                                 first + count * (panel + 1) / b->panels};
+    const struct range rows = {b->job.rows * panel / b->panels,
+                               b->job.rows * (panel + 1) / b->panels};
+
+    if (b->reads.first < b->reads.end)
+        want(lines, b->image, c->image.plane, images,
+             (struct range){b->reads.first + shift, b->reads.end + shift});
+    want(lines, b->job.a, b->job.a_row, rows, later);
 }
 
 /* Adds some terms to all sums of the block.  `done` terms came before them. */
 static void add_terms(const struct block *b, struct terms terms, size_t done)
 {
     _Alignas(64) float x[BLOCK_TERMS * ROWS_PANEL];
+    const size_t count =
+        (terms.channels.end - terms.channels.first) * (terms.taps.end - terms.taps.first);
+    const struct range later = {done + count, size_min(done + 2 * count, b->job.a_row)};
+    const struct range rows = {0, b->job.rows}, next_panel = {ROWS_PANEL, 2 * ROWS_PANEL};
     struct rows job = b->job;
+    struct lines lines;
 
-    job.terms = (terms.channels.end - terms.channels.first) * (terms.taps.end - terms.taps.first);
+    job.terms = count;
     job.a += done;
     job.x = x;
     job.resumes = done > 0;
-    const size_t later = size_min(job.terms, job.a_row - done - job.terms);
-    const size_t share = whole_lines(div_ceil(later, b->panels));
-
-    if (later > 0)
+    job.lines = lines.list;
+    if (later.first < later.end)
         job.merges = 0;
-    job.prefetches_y = done == 0 || job.merges > 0;
     for (size_t panel = 0; panel < b->panels; panel++, job.y += ROWS_PANEL) {
+        lines.count = 0;
+        want_operands(&lines, b, panel, terms.channels, later);
+        if (done == 0 || job.merges > 0)
+            want(&lines, job.merges > 0 ? job.y - job.y_level : job.y, job.y_row, rows, next_panel);
+        job.line_count = lines.count;
         job.cols = size_min(b->cols - panel * ROWS_PANEL, ROWS_PANEL);
-        job.next_a.first = job.terms + size_min(panel * share, later);
-        job.next_a.end = job.terms + size_min((panel + 1) * share, later);
         unfold(b, panel, terms, x);
-        prefetch_image(b, panel, terms.channels);
         tiles_best()->rows(&job);
     }
 }
