@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * The bits of gradients and outputs, on shapes that reach every blocking and fusion path.  The
- * expected hashes come from earlier kernels (commits 564f708 and 6b54c4c), or for fast math from
- * its first version.  Each case also runs
- * with its layers split into parts, and evaluates in slices.  It needs no test library, so that it
- * can be cross-compiled.
+ * expected hashes come from earlier kernels (commits 564f708, 6b54c4c and 0f4c96c), or for fast
+ * math from its first version.  Each case also runs with its layers split into parts, and evaluates
+ * in slices.  It needs no test library, so that it can be cross-compiled.
  */
 #include "nn/parallel.h"
 
@@ -29,6 +28,17 @@ static const struct example {
     "{'conv':34,'kernel':5,'stride':[1,2],'pad':3},{'max_pool':3,'stride':1,'pad':1,'name':'a'},"  \
     "{'conv':36,'kernel':3,'stride':2,'pad':1,'groups':2,'name':'b'},"                             \
     "{'conv':36,'kernel':1,'stride':2,'from':'a'},'batch_norm',{'add':'b'}"
+#define SHORTCUTS                                                                                  \
+    "{'conv':32,'kernel':3,'pad':1},'batch_norm','relu',{'max_pool':3,'stride':2,'pad':1,'name':'" \
+    "a'},"                                                                                         \
+    "{'conv':32,'kernel':3,'pad':1},'batch_norm',{'add':'a'},{'relu':true,'name':'b'},"            \
+    "{'conv':5,'kernel':1},{'conv':32,'kernel':1},'batch_norm',{'add':'b'},{'relu':true,'name':'"  \
+    "c'},"                                                                                         \
+    "{'conv':34,'kernel':3,'stride':2,'pad':1},{'batch_norm':true,'name':'d'},"                    \
+    "{'conv':34,'kernel':1,'stride':2,'from':'c'},'batch_norm',{'add':'d'},'relu'"
+#define GATED(channels)                                                                            \
+    "{'conv':" #channels ",'kernel':1,'name':'a'},'tanh','batch_norm',{'add':'a'},'relu',"         \
+    "{'conv':64,'kernel':[1,2],'pad':[0,1]}"
 #define WIDE  "{'conv':33,'kernel':1},{'conv':100,'kernel':3,'pad':1}"
 #define DENSE "{'dense':290},'relu',{'dense':270},'relu'"
     {"[2,9,8]", RESIDUAL, 1, 0x7702783213e72326},
@@ -44,6 +54,12 @@ static const struct example {
      0x93f8449b08eb4e2a},
     {"[33,35,5]", "{'conv':26,'kernel':1,'stride':[1,2]},{'max_pool':3,'stride':2,'pad':1}", 17,
      0x17d6394a991bf769},
+    {"[2,9,6]", SHORTCUTS, 8, 0x44c411e0170202a5},
+    {"[2,5,6]", SHORTCUTS, 11, 0x7a22ae8b744daca8},
+    {"[1,9,7]", GATED(32), 9, 0x39cd7c012ac81e74},
+    {"[1,2,2]", GATED(266), 8, 0xcd13def02dd8a782},
+    {"[64,5,4]", "{'conv':66,'kernel':[2,3],'stride':[1,2],'pad':1,'groups':2},{'max_pool':2}", 12,
+     0x486c02906549a9d5},
     {"[300]", DENSE, 1, 0x2357c0cf7090208c},
     {"[300]", DENSE, 21, 0xcfc40cc94a285c20},
     {"[300]", DENSE, 80, 0xf3a38dd70799bf14},

@@ -286,9 +286,33 @@ START_TEST(leaf__inference_scratch_gives_the_same_outputs)
 }
 END_TEST
 
+START_TEST(plan__shortcuts_share_one_gated_gradient)
+{
+    static const char residual[] =
+        "{\"input\":[8,8],\"layers\":[{\"conv\":4,\"kernel\":1},\"batch_norm\",\"relu\","
+        "{\"max_pool\":3,\"stride\":2,\"name\":\"a\"},"
+        "{\"conv\":4,\"kernel\":1},{\"conv\":4,\"kernel\":1},\"batch_norm\",{\"add\":\"a\"},"
+        "{\"relu\":true,\"name\":\"b\"},"
+        "{\"conv\":4,\"kernel\":1},{\"conv\":4,\"kernel\":1},\"batch_norm\",{\"add\":\"b\"},"
+        "\"relu\",{\"dense\":3}],\"loss\":\"mse\"}";
+    struct nn_model *network;
+    struct layout layout;
+
+    ck_assert_int_eq(nn_model_open(&network, residual, strlen(residual), NULL), 0);
+    plan_layout(&layout, &network->plan, 8);
+    ck_assert_uint_eq(network->plan.count, 6); /* five convolutions and the dense layer */
+    ck_assert_uint_eq(layout.dy[0], layout.dy[2]);
+    ck_assert_uint_eq(layout.dy[2], layout.dy[4]);
+    ck_assert(network->plan.steps[2].dy_is_gated);
+    ck_assert(!network->plan.steps[4].dy_is_gated); /* a dense layer cannot do it */
+    nn_model_free(network);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
+        plan__shortcuts_share_one_gated_gradient,
         leaf__bits_do_not_depend_on_place,
         leaf__threads_in_parallel_give_the_bits_of_one,
         leaf__fast_math_gives_a_lone_image_the_bits_of_a_batch,
