@@ -6,31 +6,38 @@
 #include "winograd.h"
 
 #include <float.h>
-#include <stdatomic.h>
 #include <string.h>
+
+enum { SLICES_MAX = 256 };
 
 struct search {
     const float *x;
-    _Atomic uint32_t *largest;
+    size_t count, slices;
+    uint32_t *largest; /* (slices) */
 };
 
-static void search_part(const void *arg, struct part part)
+static void search_slices(const void *arg, struct part part)
 {
-    const struct search *search = arg;
-    const uint32_t bits = kernels_best()->magnitude(search->x + part.first, part.end - part.first);
-    uint32_t seen = atomic_load(search->largest);
+    const struct search *s = arg;
 
-    while (seen < bits && !atomic_compare_exchange_weak(search->largest, &seen, bits))
-        continue;
+    for (size_t i = part.first; i < part.end; i++) {
+        const size_t first = s->count * i / s->slices, end = s->count * (i + 1) / s->slices;
+
+        s->largest[i] = kernels_best()->magnitude(s->x + first, end - first);
+    }
 }
 
-/* As `magnitude` of struct kernels.  A value is only read, so it counts half. */
+/* As `magnitude` of struct kernels.  A value is only read, so it costs half. */
 static uint32_t magnitude(const struct op_pass *pass, const float *x, size_t count)
 {
-    _Atomic uint32_t bits = 0;
+    const size_t cost = count * COST_OF_VALUE / 2;
+    const size_t slices = size_min(split_width(pass, cost), SLICES_MAX);
+    uint32_t of_slice[SLICES_MAX], bits = 0;
 
-    split(pass, count, count * COST_OF_VALUE / 2, search_part, &(struct search){x, &bits});
-    return atomic_load(&bits);
+    split(pass, slices, cost, search_slices, &(struct search){x, count, slices, of_slice});
+    for (size_t i = 0; i < slices; i++)
+        bits = of_slice[i] > bits ? of_slice[i] : bits;
+    return bits;
 }
 
 static double largest(const struct op_pass *pass, const float *x, size_t count)
