@@ -130,7 +130,15 @@ add_library(nn STATIC
   src/graph/graph.c
   src/io/hash.c
   src/io/idx.c
+  src/inference/batches.c
+  src/inference/direct.c
   src/inference/inference.c
+  src/inference/ops.c
+  src/inference/plan.c
+  src/inference/tiled.c
+  src/inference/value.c
+  src/inference/weights.c
+  src/inference/window.c
   src/model/init.c
   src/ops/join.c
   src/model/leaf.c
@@ -175,7 +183,8 @@ set(NN_LOOPS_OPTIONS gradwire_options)
 if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(NN_LOOPS -O1)
   # In unrolled tiles these checks take most of the compile time.  Accesses are still checked.
-  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c PROPERTIES COMPILE_OPTIONS
+  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c src/kernels/blocked.c
+    PROPERTIES COMPILE_OPTIONS
     "-fno-sanitize=pointer-overflow,null,alignment,object-size;-fno-sanitize-address-use-after-scope")
   # At -O1 this file takes eight times as long to compile.
   set_source_files_properties(src/kernels/transforms.c PROPERTIES COMPILE_OPTIONS -Og)
@@ -200,7 +209,7 @@ function(nn_loops file isa)
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles rows dots transforms)
+foreach(file kernels steps tiles rows dots transforms blocked)
   nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
     nn_loops(${file} avx2 -mavx2 -mfma)

@@ -61,6 +61,12 @@ gradwire_script_test(NAME test_nn_embed LABELS nn checks
     ${CMAKE_CURRENT_BINARY_DIR}/readme.c ${CMAKE_CURRENT_BINARY_DIR}/embed)
 
 # A level that the CPU lacks runs as its best.
+gradwire_test(NAME test_packed_inference SOURCES test_packed_inference.c nets.c reference.c LIBS nn
+  LABELS nn)
+foreach(isa sse2 avx2)
+  gradwire_script_test(NAME test_packed_inference_${isa} LABELS nn
+    COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:test_packed_inference>)
+endforeach()
 nn_program(engine_bits engine_bits.c)
 foreach(isa sse2 avx2 avx512)
   gradwire_script_test(NAME test_engine_bits_${isa} LABELS nn

@@ -2,6 +2,7 @@
 /* Chooses among the builds of the loops in this folder; their bits are the same, their speed
  * is not. */
 #include "../base/cpu.h"
+#include "blocked.h"
 #include "kernels.h"
 #include "nn/parallel.h"
 #include "steps.h"
@@ -76,6 +77,11 @@ const char *nn_isa_warning(void)
         return "GRADWIRE_ISA is ignored: it must be sse2, avx2 or avx512, and supported by this "
                "CPU";
     return NULL;
+}
+
+const struct blocked *blocked_best(void)
+{
+    BEST(blocked);
 }
 
 const struct kernels *kernels_best(void)

@@ -34,6 +34,9 @@
 #define UNROLL _Pragma("GCC unroll 16")
 #endif
 
+/* Hides how a value was computed, so that the compiler keeps it in one register as written. */
+#define OPAQUE(value) __asm__("" : "+r"(value))
+
 /* The name of a function in this build: FOR_ISA(rows) is rows_avx2. */
 #define JOIN_TOKENS(name, isa) name##_##isa
 #define JOIN(name, isa)        JOIN_TOKENS(name, isa)

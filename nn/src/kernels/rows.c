@@ -68,9 +68,6 @@ INLINE vec load(const struct tile *tile, const float *from, struct shape shape)
     return shape.wide == 1 ? vec_load_first(from, tile->cols) : vec_load(from);
 }
 
-/* Hides how a value was computed, so that the compiler keeps it in one register as written. */
-#define OPAQUE(value) __asm__("" : "+r"(value))
-
 /* In an unrolled loop gcc would move the sums from register to register. */
 INLINE vec fma_in_place(vec a, vec b, vec sum)
 {

@@ -27,6 +27,11 @@ static const struct op *const ops[NN_KINDS] = {
     [NN_CONCAT] = &op_concat,         [NN_NORMALIZE] = &op_normalize,
 };
 
+const struct op *plan_op(enum nn_kind kind)
+{
+    return ops[kind];
+}
+
 /* ---------- steps ---------- */
 
 /* The only node that reads node idx; NULL if there are several, or none. */

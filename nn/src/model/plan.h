@@ -36,6 +36,9 @@ struct plan {
     bool fuses_last;                  /* the loss computes the final softmax or sigmoid */
 };
 
+/* NULL for NN_FLATTEN. */
+const struct op *plan_op(enum nn_kind kind);
+
 /* The graph is borrowed.  Unless fused every node but the last softmax has a step of its own. */
 void plan_steps(struct plan *out, const struct graph *graph, bool fused);
 

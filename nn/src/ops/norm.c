@@ -4,7 +4,8 @@
  * leaf for each channel (Ioffe and Szegedy 2015), or over each sample (Ba, Kiros, Hinton 2016).
  * `normalize` learns nothing: its means and deviations are given.
  */
-#include "../kernels/kernels.h"
+#include "norm.h"
+
 #include "../kernels/tiles.h"
 #include "signs.h"
 #include "split.h"
@@ -257,6 +258,15 @@ const struct op op_batch_norm = {.reads = OP_READS_X,
                                  .workspace = batch_workspace,
                                  .forward = batch_forward,
                                  .backward = batch_backward};
+
+struct affine batch_norm_running_map(const struct node *node, const float *weights, size_t channel)
+{
+    const float inverse = inverse_deviation((double)weights[node->at.variance + channel]);
+
+    return (struct affine){weights[node->at.mean + channel],
+                           inverse * weights[node->at.weight + channel],
+                           node->layer.no_bias ? 0.0f : weights[node->at.bias + channel]};
+}
 
 /* ---------- by constants ---------- */
 

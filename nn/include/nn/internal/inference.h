@@ -23,7 +23,7 @@ size_t nn_inference_bytes(const struct nn_model *model);
 struct nn_inference_scratch;
 
 /* The model is borrowed, and `threads` is copied.  With NULL the caller works alone.  Every thread
- * must have called nn_thread_init.  NN_ENOMEM. */
+ * must have called nn_thread_init, and needs 1 MiB of stack.  NN_ENOMEM. */
 int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn_model *model,
                               const struct nn_pool_config *threads);
 void nn_inference_scratch_free(struct nn_inference_scratch *scratch);

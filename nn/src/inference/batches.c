@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: MIT */
+#include "batches.h"
+
+#include "../kernels/tiles.h"
+#include "plan.h"
+
+enum {
+    ARENA_FLOATS_MAX = 4 << 20, /* beyond this, nn_infer would cut a batch into slices */
+    TRANSPOSED_INPUTS = 64
+};
+
+static bool is_padded_conv(const struct node *node)
+{
+    return node->layer.kind == NN_CONV && (node->layer.pad[0] > 0 || node->layer.pad[1] > 0);
+}
+
+static bool is_small(const struct nn_model *model)
+{
+    struct layout layout;
+
+    plan_inference_layout(&layout, &model->plan, BATCH_UNIT);
+    return layout.floats <= ARENA_FLOATS_MAX && model->inputs * BATCH_UNIT <= ARENA_FLOATS_MAX;
+}
+
+int infer_batches_open(struct infer_batches *batches, const struct nn_model *model,
+                       const struct nn_pool_config *threads)
+{
+    const struct graph *graph = &model->graph;
+
+    *batches = (struct infer_batches){.model = model, .unit = BATCH_UNIT};
+    for (const struct node *node = graph->nodes; node < graph->nodes + graph->count; node++) {
+        batches->has_padding |= is_padded_conv(node);
+        if (node->layer.kind == NN_CONV && infer_method_of(node) == INFER_OP)
+            batches->unit = GROUP_SAMPLES;
+    }
+    const bool is_mostly_in_doubt =
+        batches->has_padding && graph->nodes[graph->count - 1].layer.kind == NN_RELU;
+
+    if (is_mostly_in_doubt || !is_small(model))
+        return 0;
+    batches->x = nn_floats(model->inputs * BATCH_MAX);
+    if (batches->x == NULL || nn_scratch_open_inference(&batches->scratch, model, BATCH_MAX) < 0)
+        return NN_ENOMEM;
+    if (threads == NULL)
+        return 0;
+    if (nn_pool_open(&batches->pool, model, BATCH_MAX, threads) < 0)
+        return NN_ENOMEM;
+    nn_scratch_use_pool(batches->scratch, batches->pool);
+    return 0;
+}
+
+void infer_batches_close(struct infer_batches *batches)
+{
+    nn_scratch_free(batches->scratch);
+    nn_pool_free(batches->pool);
+    nn_floats_free(batches->x);
+    *batches = (struct infer_batches){.model = NULL};
+}
+
+bool infer_batches_allow(const struct nn_model *model, const float *weights)
+{
+    for (uint32_t i = 0; i < model->graph.count; i++) {
+        const struct node *node = &model->graph.nodes[i];
+        const float *from = node->frozen ? model->constants : weights;
+
+        if (is_padded_conv(node) &&
+            !nn_all_finite(from + node->at.weight, node->layer.units * node_fan_in(node)))
+            return false;
+    }
+    return true;
+}
+
+/* An item is TRANSPOSED_INPUTS columns of the matrix. */
+static void transpose_columns(const void *arg, struct part part)
+{
+    const struct copy *whole = arg;
+
+    for (size_t i = part.first; i < part.end; i++) {
+        const size_t first = i * TRANSPOSED_INPUTS;
+        struct copy columns = *whole;
+
+        columns.to += first * whole->to_row;
+        columns.from += first;
+        columns.cols = size_min(whole->cols - first, TRANSPOSED_INPUTS);
+        tiles_best()->transpose(&columns);
+    }
+}
+
+void infer_batches_run(const struct infer_batches *batches, const float *weights,
+                       const float *samples, size_t count, float *outputs)
+{
+    const size_t inputs = batches->model->inputs, width = batches->model->outputs;
+
+    split(&(struct op_pass){.threads = batches->pool}, div_ceil(inputs, TRANSPOSED_INPUTS),
+          count * inputs * COST_OF_VALUE, transpose_columns,
+          &(struct copy){batches->x, count, samples, inputs, count, inputs});
+    nn_infer(batches->scratch, weights, &(struct nn_batch){.x = batches->x, .count = count});
+    tiles_best()->transpose(
+        &(struct copy){outputs, width, nn_outputs(batches->scratch), count, width, count});
+}
+
+bool infer_batches_doubt(const struct infer_batches *batches, const float *outputs)
+{
+    for (size_t i = 0; batches->has_padding && i < batches->model->outputs; i++) {
+        if (outputs[i] == 0.0f)
+            return true;
+    }
+    return false;
+}
