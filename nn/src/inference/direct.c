@@ -111,5 +111,5 @@ void infer_direct(const struct infer_pass *pass)
 
     d.tiles = div_ceil(d.pixels, blocked_best()->tile_pixels);
     d.chunks = chunks_for(&d, infer_threads(pass, cost));
-    split(&pass->op, d.chunks * d.panels, cost, run_items, &d);
+    infer_split(pass, d.chunks * d.panels, cost, run_items, &d);
 }

@@ -25,6 +25,18 @@ static inline size_t infer_threads(const struct infer_pass *pass, size_t cost)
     return size_min(split_width(&pass->op, cost), pool->config.available(pool->config.context));
 }
 
+/* As split, for products.  They repeat no packing, so finer parts cost nothing, and a few large
+ * items would not divide evenly among coarse ones. */
+static inline void infer_split(const struct infer_pass *pass, size_t count, size_t cost,
+                               split_fn *fn, const void *arg)
+{
+    enum { FINE_PART_COST = 1 << 21, PARTS_A_THREAD_MAX = 16 };
+    const size_t threads = infer_threads(pass, cost);
+    const size_t fine = size_min(cost / FINE_PART_COST, threads * PARTS_A_THREAD_MAX);
+
+    split_into(&pass->op, count, threads == 1 ? 1 : size_max(fine, threads), fn, arg);
+}
+
 /* For the results from this block on. */
 static inline struct finish infer_finish(const struct infer_pass *pass, size_t block)
 {

@@ -194,7 +194,7 @@ static void run_stored(struct round r)
         r.chunks =
             size_max(div_ceil(r.count, CHUNK_TILES), size_min(div_ceil(threads, r.panels), most));
         split_inputs(&r);
-        split(&r.pass->op, r.chunks * r.panels, cost_of(node, r.count), run_items, &r);
+        infer_split(r.pass, r.chunks * r.panels, cost_of(node, r.count), run_items, &r);
     }
 }
 
@@ -211,8 +211,8 @@ static void run_unstored(struct round r)
         r.count = size_min(tiles - r.first, FEW_TILES);
         split_inputs(&r);
         /* Transforming the kernels costs as much again. */
-        split(&r.pass->op, div_ceil(node->layer.units, BLOCK), cost_of(node, 2 * FEW_TILES),
-              run_few_tiles, &r);
+        infer_split(r.pass, div_ceil(node->layer.units, BLOCK), cost_of(node, 2 * FEW_TILES),
+                    run_few_tiles, &r);
     }
 }
 

@@ -40,12 +40,18 @@ static void run_part(void *arg, uint32_t part, uint32_t thread)
                            loop->pool->workspaces + thread * loop->pool->workspace_size});
 }
 
-void split(const struct op_pass *pass, size_t count, size_t cost, split_fn *fn, const void *arg)
+void split_into(const struct op_pass *pass, size_t count, size_t parts, split_fn *fn,
+                const void *arg)
 {
-    struct loop loop = {pass->threads, count, size_min(split_width(pass, cost), count), fn, arg};
+    struct loop loop = {pass->threads, count, size_min(parts, count), fn, arg};
 
     if (loop.parts > 1)
         loop.pool->config.run(loop.pool->config.context, (uint32_t)loop.parts, run_part, &loop);
     else
         fn(arg, (struct part){0, count, pass->workspace});
+}
+
+void split(const struct op_pass *pass, size_t count, size_t cost, split_fn *fn, const void *arg)
+{
+    split_into(pass, count, split_width(pass, cost), fn, arg);
 }
