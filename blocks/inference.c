@@ -1,8 +1,47 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/inference.h>
 
+#include <cluster/threads/thread_system.h>
+#include <cluster/threads/thread_tuner.h>
+#include <nn/internal/inference.h>
+
+#include <math.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+
+enum {
+    THREAD_COST_MIN = 1 << 24, /* about 0.3 ms of work, since a helper must first be woken */
+    FIRST_THREADS_MAX = 16,    /* for one sample, until more have proved faster */
+
+    /* A caller that can use helpers needs a workspace for each thread of the pool.  Further callers
+     * compute alone, or the memory would grow with the square of the threads. */
+    WORKSPACES_MAX = 2048
+};
+
+/* The share of a sample's time that further threads do not shorten, as in Amdahl's law. */
+static const double serial_share = 0.04;
+
+/* The memory of one call at a time. */
+struct caller {
+    _Atomic(struct caller *) next;
+    uint32_t idx;
+    atomic_bool is_taken;
+    struct layer_lease lease;
+    struct nn_inference_scratch *scratch; /* NULL until its first call */
+};
+
+struct inference {
+    const struct nn_model *model;
+    struct nn_model *own_model; /* the same, or NULL if it is borrowed */
+    struct nn_inference *weights;
+    size_t weights_len;
+    _Atomic(struct caller *) callers; /* the list only grows */
+
+    /* Only a caller that has the pool to itself uses the tuner.  Any may read its outcome. */
+    struct thread_tuner tuner;
+    _Atomic uint32_t sample_threads; /* the best for one sample; 0: the tuner is not set up */
+};
 
 struct packed_model *packed_model_new(size_t parameters, const char *json, size_t json_len,
                                       size_t *len)
@@ -19,76 +58,193 @@ struct packed_model *packed_model_new(size_t parameters, const char *json, size_
     return packed;
 }
 
-static void discard(struct prepared_model *prepared)
+struct block inference_block(const struct nn_model *model, size_t model_len)
 {
-    nn_floats_free(prepared->x);
-    nn_scratch_free(prepared->scratch);
-    nn_model_free(prepared->model);
-    *prepared = (struct prepared_model){.model = NULL};
+    double flops = 0;
+
+    for (uint32_t i = 0; i < nn_model_layers(model); i++)
+        flops += nn_model_layer(model, i).flops;
+    return (struct block){.op = BLOCK_INFER,
+                          .batch = 1,
+                          .n = nn_model_outputs(model),
+                          .k = nn_model_inputs(model),
+                          .model_len = model_len,
+                          .sample_flops = (uint64_t)flops};
 }
 
-void inference_close(struct inference *inference)
+uint32_t inference_threads_max(const struct block *block)
 {
-    for (size_t i = 0; i < INFERENCE_MODELS; i++)
-        discard(&inference->models[i]);
+    return (uint32_t)fmin(1 + block_cost(block) / THREAD_COST_MIN, THREAD_POOL_MAX);
 }
 
-static struct prepared_model *prepare(struct inference *inference,
-                                      const struct packed_model *packed, size_t len)
+double inference_speedup(const struct block *block, double threads)
 {
+    const double used = fmin(threads, inference_threads_max(block));
+
+    return used / (1 + serial_share * (used - 1));
+}
+
+/* ---------- open and free ---------- */
+
+int inference_open(struct inference **out, const struct nn_model *model, const float *weights)
+{
+    struct inference *inference = calloc(1, sizeof *inference);
+
+    if (!inference || nn_inference_open(&inference->weights, model, weights) < 0) {
+        free(inference);
+        return NN_ENOMEM;
+    }
+    inference->model = model;
+    inference->weights_len = nn_inference_bytes(model);
+    *out = inference;
+    return 0;
+}
+
+int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len)
+{
+    struct nn_model *model;
     struct nn_error error;
 
     if (len < sizeof *packed || packed->parameters > (len - sizeof *packed) / sizeof(float))
-        return NULL;
+        return NN_EINVAL;
     const char *json = (const char *)(packed->weights + packed->parameters);
     const size_t json_len = len - sizeof *packed - packed->parameters * sizeof(float);
-    const uint64_t hash = nn_hash64(json, json_len);
+    int err = nn_model_open(&model, json, json_len, &error);
 
-    for (size_t i = 0; i < INFERENCE_MODELS; i++)
-        if (inference->models[i].x && inference->models[i].hash == hash)
-            return &inference->models[i];
-    struct prepared_model *prepared = &inference->models[inference->replaced++ % INFERENCE_MODELS];
-    discard(prepared);
-    prepared->hash = hash;
-    if (nn_model_open(&prepared->model, json, json_len, &error) == 0 &&
-        nn_scratch_open_inference(&prepared->scratch, prepared->model, INFERENCE_BATCH) == 0)
-        prepared->x = nn_floats(INFERENCE_BATCH * nn_model_inputs(prepared->model));
-    return prepared->x ? prepared : NULL;
+    if (err < 0)
+        return err == NN_ENOMEM ? err : NN_EINVAL;
+    const bool has_all_weights = nn_model_parameters(model) == packed->parameters;
+
+    err = has_all_weights ? inference_open(out, model, packed->weights) : NN_EINVAL;
+    if (err < 0)
+        nn_model_free(model);
+    else
+        (*out)->own_model = model;
+    return err;
 }
 
-/* nn sums in another order for a single sample.  It is therefore computed twice, side by side, so
- * that outputs never depend on how samples were batched. */
-static void run_batch(const struct prepared_model *prepared, const float *weights,
-                      const float *samples, size_t count, float *outputs)
+void inference_free(struct inference *inference)
 {
-    const size_t k = nn_model_inputs(prepared->model), n = nn_model_outputs(prepared->model);
-    const struct nn_batch batch = {.x = prepared->x, .count = count + (count == 1)};
-    const size_t stride = count == 1 ? 0 : k;
+    if (!inference)
+        return;
+    for (struct caller *caller = inference->callers, *next; caller; caller = next) {
+        next = caller->next;
+        nn_inference_scratch_free(caller->scratch);
+        free(caller);
+    }
+    nn_inference_free(inference->weights);
+    nn_model_free(inference->own_model);
+    free(inference);
+}
 
-    for (size_t j = 0; j < k; j++)
-        for (size_t i = 0; i < batch.count; i++)
-            prepared->x[j * batch.count + i] = samples[i * stride + j];
-    nn_infer(prepared->scratch, weights, &batch);
-    const float *y = nn_outputs(prepared->scratch); /* (n, batch.count) */
-    for (size_t i = 0; i < count; i++)
-        for (size_t j = 0; j < n; j++)
-            outputs[i * n + j] = y[j * batch.count + i];
+size_t inference_len(const struct inference *inference)
+{
+    return inference->weights_len;
+}
+
+/* ---------- running ---------- */
+
+/* Returns the caller that is there afterwards.  NULL: there is no memory. */
+static struct caller *add_caller(_Atomic(struct caller *) *link, uint32_t idx)
+{
+    struct caller *added = calloc(1, sizeof *added), *found = NULL;
+
+    if (!added)
+        return NULL;
+    added->idx = idx;
+    if (atomic_compare_exchange_strong(link, &found, added))
+        return added;
+    free(added);
+    return found;
+}
+
+/* Takes the first that is free.  NULL: there is no memory. */
+static struct caller *take_caller(struct inference *inference)
+{
+    _Atomic(struct caller *) *link = &inference->callers;
+
+    for (uint32_t idx = 0;; idx++) {
+        struct caller *caller = *link ? *link : add_caller(link, idx);
+
+        if (!caller || !atomic_exchange(&caller->is_taken, true))
+            return caller;
+        link = &caller->next;
+    }
+}
+
+static bool open_scratch(const struct inference *inference, struct caller *caller,
+                         const struct layer_threads *helpers)
+{
+    if (!helpers)
+        return nn_inference_scratch_open(&caller->scratch, inference->model, NULL) == 0;
+    const struct nn_pool_config loops = layer_lease_config(&caller->lease, helpers->pool_size);
+
+    return nn_inference_scratch_open(&caller->scratch, inference->model, &loops) == 0;
+}
+
+static uint32_t smaller(uint64_t a, uint64_t b)
+{
+    return (uint32_t)(a < b ? a : b);
+}
+
+static uint64_t tuned_threads(const struct inference *inference, uint64_t samples)
+{
+    const uint32_t tuned = inference->sample_threads;
+
+    return samples * (tuned > 0 ? tuned : FIRST_THREADS_MAX);
+}
+
+/* Only lone samples are timed, since those are alike.  The caller has the pool. */
+static void run_timed(struct inference *inference, struct caller *caller, uint32_t threads_max,
+                      const float *sample, float *outputs)
+{
+    struct thread_tuner *tuner = &inference->tuner;
+
+    if (inference->sample_threads == 0)
+        thread_tuner_init(tuner, smaller(threads_max, FIRST_THREADS_MAX), threads_max);
+    caller->lease.wanted = tuner->current;
+    const uint64_t started_ns = thread_clock_ns();
+
+    nn_inference_run(inference->weights, caller->scratch, sample, 1, outputs);
+    if (!caller->lease.has_rivals)
+        thread_tuner_record(tuner, thread_clock_ns() - started_ns, 1);
+    inference->sample_threads = tuner->chosen;
+}
+
+static void run_with_helpers(struct inference *inference, struct caller *caller,
+                             const struct block *block, struct layer_threads *helpers,
+                             const float *samples, float *outputs)
+{
+    const uint32_t threads_max = smaller(helpers->count, inference_threads_max(block));
+    const bool is_tuned = helpers->is_tuned && threads_max > 1;
+    const uint64_t wanted = is_tuned ? tuned_threads(inference, block->m) : threads_max;
+
+    layer_lease_begin(&caller->lease, helpers, smaller(wanted, threads_max));
+    if (is_tuned && block->m == 1 && layer_lease_take_if_alone(&caller->lease))
+        run_timed(inference, caller, threads_max, samples, outputs);
+    else
+        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
+    layer_lease_end(&caller->lease);
 }
 
 bool inference_run(struct inference *inference, const struct block *block,
-                   const struct packed_model *packed, const float *samples, float *outputs)
+                   struct layer_threads *helpers, const float *samples, float *outputs)
 {
-    const struct prepared_model *prepared = prepare(inference, packed, block->model_len);
-
-    if (!prepared || nn_model_parameters(prepared->model) != packed->parameters ||
-        nn_model_inputs(prepared->model) != block->k ||
-        nn_model_outputs(prepared->model) != block->n)
+    if (nn_model_inputs(inference->model) != block->k ||
+        nn_model_outputs(inference->model) != block->n)
         return false;
-    for (size_t first = 0; first < block->m; first += INFERENCE_BATCH) {
-        const size_t left = block->m - first;
+    struct caller *caller = take_caller(inference);
 
-        run_batch(prepared, packed->weights, samples + first * block->k,
-                  left < INFERENCE_BATCH ? left : INFERENCE_BATCH, outputs + first * block->n);
-    }
-    return true;
+    if (!caller)
+        return false;
+    if (helpers && caller->idx >= WORKSPACES_MAX / helpers->pool_size)
+        helpers = NULL;
+    const bool has_scratch = caller->scratch || open_scratch(inference, caller, helpers);
+
+    if (has_scratch && helpers)
+        run_with_helpers(inference, caller, block, helpers, samples, outputs);
+    else if (has_scratch)
+        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
+    caller->is_taken = false;
+    return has_scratch;
 }

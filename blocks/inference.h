@@ -2,12 +2,13 @@
 #ifndef BLOCKS_INFERENCE_H
 #define BLOCKS_INFERENCE_H
 
-/* Applying a model that is packed into one span of bytes, so that it travels like a matrix. */
+/* Applying a model, which is packed into one span of bytes so that it travels like a matrix. */
 
+#include <blocks/layer_threads.h>
 #include <cluster/proto/blocks.h>
 #include <nn/nn.h>
 
-enum { INFERENCE_BATCH = 64, INFERENCE_MODELS = 16 };
+enum { INFERENCE_BATCH = 64 };
 
 /* Followed by the weights and then the model's JSON. */
 struct packed_model {
@@ -20,21 +21,36 @@ struct packed_model {
 struct packed_model *packed_model_new(size_t parameters, const char *json, size_t json_len,
                                       size_t *len);
 
-/* One thread's working memory for the models that it has used last.  It starts zeroed. */
-struct inference {
-    struct prepared_model {
-        uint64_t hash; /* of the JSON */
-        struct nn_model *model;
-        struct nn_scratch *scratch;
-        float *x;
-    } models[INFERENCE_MODELS];
-    size_t replaced;
-};
+/* The block that applies a model of `model_len` bytes.  The caller sets `m`. */
+struct block inference_block(const struct nn_model *model, size_t model_len);
 
-void inference_close(struct inference *inference);
+/* The most threads that the work of such a block is worth. */
+uint32_t inference_threads_max(const struct block *block);
 
-/* outputs (m, n) of samples (m, k).  false: out of memory, or the model does not fit the block. */
+/* As tile_speedup. */
+double inference_speedup(const struct block *block, double threads);
+
+/*
+ * A model that is ready to run: its weights in the order of the kernels, and the activations of as
+ * many callers as it has had at one time.  All threads of a process share it.
+ *
+ * It is never looked up by an address or a hash.  Whoever owns the weights also owns it, and frees
+ * it before they change.
+ */
+struct inference;
+
+/* Both borrow their arguments.  NN_ENOMEM; for the second also NN_EINVAL: the bytes are no model.
+ */
+int inference_open(struct inference **out, const struct nn_model *model, const float *weights);
+int inference_open_packed(struct inference **out, const struct packed_model *packed, size_t len);
+void inference_free(struct inference *inference);
+
+/* The bytes of its own copy of the weights. */
+size_t inference_len(const struct inference *inference);
+
+/* outputs (m, n) of samples (m, k).  Any number of threads may call it at once, but all with the
+ * same `helpers`, which may be NULL.  false: out of memory, or the model does not fit the block. */
 bool inference_run(struct inference *inference, const struct block *block,
-                   const struct packed_model *packed, const float *samples, float *outputs);
+                   struct layer_threads *helpers, const float *samples, float *outputs);
 
 #endif

@@ -12,7 +12,6 @@ const struct block tile_probe = {
 
 void tile_context_close(struct tile_context *context)
 {
-    inference_close(&context->inference);
     scratch_close(&context->widened[BLOCK_A]);
     scratch_close(&context->widened[BLOCK_B]);
     scratch_close(&context->search);
@@ -71,4 +70,11 @@ size_t tile_thread_len(const struct block *block)
     const struct tile_op *op = tile_op_of(block);
 
     return op->thread_len ? op->thread_len(block) : 0;
+}
+
+double tile_speedup(const struct block *block, double threads)
+{
+    const struct tile_op *op = tile_op_of(block);
+
+    return op->speedup && threads > 1 ? op->speedup(block, threads) : 1;
 }

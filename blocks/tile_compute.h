@@ -11,7 +11,7 @@
 
 /* One thread's state.  It starts zeroed; tile_context_close frees it. */
 struct tile_context {
-    struct inference inference;
+    struct layer_threads *helpers;    /* borrowed; NULL: none */
     struct nn_device *device;         /* multiplies instead of the CPU; NULL: none */
     int device_error;                 /* the latest that made the CPU take over */
     const _Atomic bool *is_cancelled; /* once true, a long tile fails early; NULL: never */
@@ -42,5 +42,10 @@ bool tile_compute(struct tile_context *context, const struct tile *tile,
 
 /* The bytes that a thread needs beside the panels and C.  0: too few to plan for. */
 size_t tile_thread_len(const struct block *block);
+
+/* An estimate of how many times faster a tile is computed if it has this many threads to itself.
+ * Forecasts divide by it, and measured times are multiplied by it, so speeds stay those of one
+ * thread and an error of the estimate cancels out. */
+double tile_speedup(const struct block *block, double threads);
 
 #endif

@@ -91,6 +91,8 @@ LAYERS = {
     "coordinator/driver/in_process.c": ({"coordinator/", "cluster/", "node/"} | PUBLIC, ANY),
     "train/":               ({"cluster/", "nn/include/"},    PURE | {"stdatomic.h"}),
     "blocks/":              ({"cluster/", "nn/include/"},    PURE | {"fenv.h"}),
+    "blocks/inference.c":   ({"blocks/", "cluster/", "nn/include/"}, PURE | {"stdatomic.h"}),
+    "blocks/layer_threads.c": ({"blocks/", "cluster/", "nn/include/"}, PURE | {"stdatomic.h"}),
     "blocks/kernel.c":      ({"blocks/", "cluster/", "nn/include/"}, PURE | {"semaphore.h"}),
     "blocks/screen.c":      ({"blocks/", "nn/include/"},     PURE | {"sys/auxv.h"}),
     "blocks/file_fingerprint.c": ({"blocks/", "nn/include/"}, PURE | {"unistd.h"}),

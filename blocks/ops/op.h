@@ -14,6 +14,7 @@ struct tile_op {
     const char *failure; /* what it means if that fails; NULL: there is no memory */
 
     bool calls_blas;
+    bool needs_model;    /* the `model` of its data, made from B by inference_open_packed */
     bool can_use_device; /* the context's, for any rows of a tile that have no gaps in C */
 
     /* A thread takes one tile at a time, however small, so that no answer waits for a later one. */
@@ -23,6 +24,9 @@ struct tile_op {
 
     /* The bytes that a thread needs beside the panels and C.  NULL: too few to plan for. */
     size_t (*thread_len)(const struct block *block);
+
+    /* As tile_speedup.  NULL: one thread computes a tile. */
+    double (*speedup)(const struct block *block, double threads);
 
     /* For a result that grows while it is computed; both are NULL if it is the matrix C.  The first
      * returns the `c` of a block_data, or NULL without memory, and borrows the bounds.  The second

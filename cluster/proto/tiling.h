@@ -43,6 +43,7 @@ struct block_data {
     const void *operands[2];
     void *c;                  /* SEARCH: a struct search_task */
     const void *const *terms; /* COMBINE, instead of B: its rows; or NULL */
+    struct inference *model;  /* INFER: B, ready to run; see blocks/inference.h */
 };
 
 uint64_t tiling_count(const struct block *whole, struct tiling tiling);

@@ -166,6 +166,7 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
                                           .nodes = nodes,
                                           .progress = &server.progress,
                                           .is_service = true,
+                                          .runs_models = given.models_count > 0,
                                           .context = &server,
                                           .on_turn = on_turn};
     struct nn_error error;

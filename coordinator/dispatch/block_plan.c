@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/block_plan.h>
 
+#include <blocks/tile_compute.h>
 #include <coordinator/dispatch/ops/op.h>
 
 #include <math.h>
@@ -96,8 +97,12 @@ static double estimate(const struct block *whole, const bool kept[2],
     const struct tile tile = tiling_at(whole, tiling, 0);
     const double tiles = (double)tiling_count(whole, tiling);
     const double threads = (double)tiling_count(whole, tiling_even(whole, 1 << 10));
+    const double parts = fmax(threads, tiles);
+    const double node_threads = capacity->fastest / capacity->thread_speed;
+    const double speedup =
+        tile_speedup(&tile.block, node_threads * fmin(tiles, capacity->nodes) / parts);
     const double speed = fmin(fmin(capacity->speed, tiles * capacity->fastest),
-                              fmax(threads, tiles) * capacity->thread_speed);
+                              parts * speedup * capacity->thread_speed);
     const double returned = dispatch_op_of(whole)->returned_len(whole, tiling);
     const double compute_ns = block_cost(whole) / speed;
     const double transfer_ns = (cut_sent_len(whole, kept) + returned) / capacity->link;

@@ -125,6 +125,15 @@ static void on_prepared(struct dispatcher *d, struct operation *operation)
     operation->state = OPERATION_NEW;
 }
 
+/* The time that one thread would have taken without the help of idle ones. */
+static uint64_t thread_ns_of(const struct dispatcher *d, const struct local_task *task,
+                             const struct block *tile, uint64_t computing_ns)
+{
+    const double threads = (double)d->config.threads / task->concurrent;
+
+    return (uint64_t)((double)computing_ns * tile_speedup(tile, threads));
+}
+
 static void on_task_done(struct dispatcher *d, struct local_task *task)
 {
     struct operation *operation = task->operation;
@@ -146,7 +155,8 @@ static void on_task_done(struct dispatcher *d, struct local_task *task)
         tasks_complete(&operation->tasks, task->idx);
         row_bounds_on_merged(operation->bounds, task->idx, 0);
         if (!task->error)
-            speed_sample(&d->scheduler.local, &tile.block, computing_ns);
+            speed_sample(&d->scheduler.local, &tile.block,
+                         thread_ns_of(d, task, &tile.block, computing_ns));
         count_done(d, operation);
         break;
     case LOCAL_HASH:
@@ -908,6 +918,14 @@ static struct local_task *choose_task(const struct dispatcher *d, enum local_kin
     return task && d->running[kind] < threads_for(d, task) + LOCAL_OVERTAKERS_MAX ? task : NULL;
 }
 
+static void count_concurrent(const struct dispatcher *d, struct local_task *task)
+{
+    const uint32_t tiles = d->running[LOCAL_QUICK] + d->running[LOCAL_LARGE];
+
+    if (tiles > task->concurrent)
+        task->concurrent = tiles;
+}
+
 struct local_task *dispatcher_next_task(struct dispatcher *d)
 {
     for (enum local_kind kind = 0; kind < LOCAL_KINDS; kind++) {
@@ -917,6 +935,7 @@ struct local_task *dispatcher_next_task(struct dispatcher *d)
             local_queue_remove(&d->waiting[kind], task);
             d->running[kind]++;
             task->operation->threads[kind]++;
+            count_concurrent(d, task);
             return task;
         }
     }
@@ -934,6 +953,7 @@ struct operation *dispatcher_next_finished(struct dispatcher *d)
 
 void dispatcher_task_done(struct dispatcher *d, struct local_task *task)
 {
+    count_concurrent(d, task);
     d->running[task->kind]--;
     task->operation->threads[task->kind]--;
     local_queue_push(&d->returned, task);

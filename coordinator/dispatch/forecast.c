@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/forecast.h>
 
+#include <blocks/tile_compute.h>
 #include <coordinator/dispatch/ops/op.h>
 
 #include <math.h>
@@ -18,7 +19,8 @@ static const double late_max_ns = 1e15, resend_max_ns = 5e9;
 double forecast_block_ns(const struct node_queue *node, const struct block *block)
 {
     const struct tiling tiling = tiling_even(block, block->exact ? 1 : node->threads);
-    const double threads = fmin((double)tiling_count(block, tiling), node->threads);
+    const double parts = fmin((double)tiling_count(block, tiling), node->threads);
+    const double threads = parts * tile_speedup(block, node->threads / parts);
 
     return block_cost(block) / speed_for(&node->speed, block) / threads;
 }

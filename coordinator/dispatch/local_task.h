@@ -25,6 +25,9 @@ struct local_task {
     uint64_t idx;   /* of the tile */
     uint8_t *bytes; /* owned, without gaps.  READ allocates it; STORE: the result */
 
+    /* QUICK and LARGE: the most tiles that were running at its start or end, itself included. */
+    uint32_t concurrent;
+
     /* READ */
     enum block_side side;
     struct panel panel;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/dispatch/scheduler.h>
 
+#include <blocks/tile_compute.h>
 #include <coordinator/dispatch/affinity.h>
 #include <coordinator/dispatch/forecast.h>
 #include <coordinator/dispatch/ops/op.h>
@@ -87,7 +88,9 @@ void scheduler_plan(struct scheduler *scheduler, struct operation *operation, do
         return;
     capacity.backlog_ns = fmax(capacity.backlog_ns, remote / capacity.speed);
     const struct block_plan plan = plan_nodes(block, operation->kept, &capacity);
-    const double threads = fmin(scheduler->threads, (double)tiling_count(block, operation->tiling));
+    const double tiles = fmin(scheduler->threads, (double)tiling_count(block, operation->tiling));
+    const struct block tile = operation_tile(operation, 0).block;
+    const double threads = tiles * tile_speedup(&tile, scheduler->threads / tiles);
     const double local_ns = (waiting / scheduler->threads + block_cost(block) / threads) /
                             speed_for(&scheduler->local, block);
 

@@ -155,6 +155,7 @@ const char *tile_io_load(struct tile_io *io, struct tile *slice, struct block_da
     if (error)
         return error;
     data->terms = operation->io[BLOCK_B].context ? NULL : operation->data.terms;
+    data->model = operation->data.model;
     return tile_widen(io->context, slice, data) ? NULL : operation_no_memory;
 }
 

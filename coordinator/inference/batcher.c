@@ -28,14 +28,15 @@ static void on_finished(struct operation *operation)
 static void run_batch(const struct batcher *batcher, struct waiter *leader)
 {
     const size_t k = batcher->block.k, n = batcher->block.n;
-    struct operation operation = {
-        .block = batcher->block,
-        .data = {{leader->request->samples, batcher->model}, leader->request->outputs, NULL},
-        .where = batcher->where,
-        .keys[BLOCK_B] = batcher->key,
-        .kept[BLOCK_B] = true,
-        .finished = on_finished,
-        .context = &leader->woken};
+    struct operation operation = {.block = batcher->block,
+                                  .data = {.operands = {leader->request->samples, batcher->packed},
+                                           .c = leader->request->outputs,
+                                           .model = batcher->model},
+                                  .where = batcher->where,
+                                  .keys[BLOCK_B] = batcher->key,
+                                  .kept[BLOCK_B] = true,
+                                  .finished = on_finished,
+                                  .context = &leader->woken};
     size_t total = 0, at = 0;
 
     for (const struct waiter *w = leader; w; w = w->next)
@@ -44,8 +45,10 @@ static void run_batch(const struct batcher *batcher, struct waiter *leader)
     float *joined = leader->next ? malloc(total * (k + n) * sizeof *joined) : NULL;
     for (const struct waiter *w = leader; w && joined; at += w->request->count * k, w = w->next)
         memcpy(joined + at, w->request->samples, w->request->count * k * sizeof *joined);
-    if (joined)
-        operation.data = (struct block_data){{joined, batcher->model}, joined + at, NULL};
+    if (joined) {
+        operation.data.operands[BLOCK_A] = joined;
+        operation.data.c = joined + at;
+    }
     if (leader->next && !joined) {
         operation.error = "not enough memory for the batch";
     } else {

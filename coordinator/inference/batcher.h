@@ -24,8 +24,9 @@ struct batch_request {
 /* The owner fills in the first group, and initializes the mutex. */
 struct batcher {
     struct dispatch_loop *loop;
-    struct block block; /* for any number of samples */
-    const void *model;
+    struct block block;                /* for any number of samples */
+    const struct packed_model *packed; /* for the nodes */
+    struct inference *model;           /* for this process */
     uint64_t key;
     enum operation_where where;
     uint32_t threads; /* of the coordinator */

@@ -13,7 +13,6 @@ static int read_version(struct model_version *version, const char *dir, struct n
 {
     struct setup *setup = &version->setup;
     char weights[PATH_MAX];
-    double flops = 0;
     size_t len;
 
     text_format(weights, sizeof weights, "%s/model.safetensors", dir);
@@ -34,16 +33,10 @@ static int read_version(struct model_version *version, const char *dir, struct n
         nn_safetensors_read(weights, setup->model, version->packed->weights, error) < 0)
         return -1;
     nn_weights_hash(version->packed->weights, parameters, version->hash);
-    for (uint32_t i = 0; i < nn_model_layers(setup->model); i++)
-        flops += nn_model_layer(setup->model, i).flops;
-    version->batcher.model = version->packed;
-    version->batcher.block = (struct block){.op = BLOCK_INFER,
-                                            .batch = 1,
-                                            .n = nn_model_outputs(setup->model),
-                                            .k = nn_model_inputs(setup->model),
-                                            .model_len = len,
-                                            .sample_flops = (uint64_t)flops};
-    return 0;
+    version->batcher.packed = version->packed;
+    version->batcher.block = inference_block(setup->model, len);
+    text_format(error->text, sizeof error->text, "not enough memory");
+    return inference_open(&version->batcher.model, setup->model, version->packed->weights);
 }
 
 /* Changes when one of the files of a model is replaced or rewritten. */
@@ -171,6 +164,7 @@ void models_release(struct model_version *version)
     if (!version || --version->users > 0)
         return;
     dispatch_loop_forget(version->batcher.loop, version->batcher.key);
+    inference_free(version->batcher.model);
     setup_close(&version->setup);
     free(version->packed);
     free(version);

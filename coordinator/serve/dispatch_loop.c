@@ -48,8 +48,9 @@ struct dispatch_loop {
     char logs[LOGS_MAX]; /* directory of the local nodes' logs; "": none */
     pthread_t threads[THREADS_MAX];
     uint32_t threads_count, tasks_out;
-    struct meter meter;      /* of the local tasks */
-    uint64_t busy_ns;        /* with any running, since the last one finished */
+    struct layer_threads helpers; /* of those threads, when they run a model */
+    struct meter meter;           /* of the local tasks */
+    uint64_t busy_ns;             /* with any running, since the last one finished */
     double task_ns, file_ns; /* of recent tiles: their time, and its part in reads and writes */
     uint64_t operations;     /* finished */
     struct in_process_waker wake; /* of the loop without a network */
@@ -135,10 +136,15 @@ void dispatch_loop_forget(struct dispatch_loop *loop, uint64_t key)
     unlock_and_wake(loop);
 }
 
+static bool computes_tile(const struct local_task *task)
+{
+    return task->kind == LOCAL_QUICK || task->kind == LOCAL_LARGE;
+}
+
 /* Tasks that run side by side share the time. */
 static void measure_task(struct dispatch_loop *loop, const struct local_task *task)
 {
-    if (task->kind != LOCAL_QUICK && task->kind != LOCAL_LARGE)
+    if (!computes_tile(task))
         return;
     const struct tile tile = operation_tile(task->operation, task->idx);
     meter_add_work(&loop->meter, block_flops(&tile.block), loop->busy_ns);
@@ -209,7 +215,9 @@ static struct pooled_context *take_context(struct dispatch_loop *loop, enum loca
         assert(loop->contexts_count < THREADS_MAX);
         loop->contexts_count++;
         pooled->context =
-            (struct local_context){.cache = &loop->cache, .now_ns = dispatch_loop_now_ns};
+            (struct local_context){.compute.helpers = loop->helpers.pool ? &loop->helpers : NULL,
+                                   .cache = &loop->cache,
+                                   .now_ns = dispatch_loop_now_ns};
         pooled->kind = kind;
     }
     pooled->is_taken = true;
@@ -235,6 +243,7 @@ static void *run_tasks(void *arg)
         const uint64_t started_ns = dispatch_loop_now_ns();
         local_task_run(task, &pooled->context);
         task->busy_ns = dispatch_loop_now_ns() - started_ns;
+        loop->helpers.tiles -= computes_tile(task);
         pthread_mutex_lock(&loop->mutex);
         *running = NULL;
         pooled->is_taken = false;
@@ -257,6 +266,7 @@ static void start_task(struct dispatch_loop *loop, struct local_task *task)
 {
     if (++loop->tasks_out > loop->threads_count && loop->threads_count < THREADS_MAX)
         start_thread(loop);
+    loop->helpers.tiles += computes_tile(task);
     pthread_mutex_lock(&loop->mutex);
     local_queue_push(&loop->todo, task);
     pthread_mutex_unlock(&loop->mutex);
@@ -416,6 +426,17 @@ static int open_dispatcher(struct dispatch_loop *loop)
     return dispatcher_open(&loop->dispatcher, &config);
 }
 
+/* If its threads do not start, each tile is computed by one thread. */
+static void open_helpers(struct dispatch_loop *loop)
+{
+    struct layer_threads *helpers = &loop->helpers;
+
+    helpers->pool_size = helpers->count = loop->config.budget.threads;
+    helpers->is_tuned = loop->config.args->threads == 0;
+    if (loop->config.runs_models && helpers->count > 1)
+        thread_pool_open(&helpers->pool, helpers->count, nn_thread_init);
+}
+
 static int make_logs(struct dispatch_loop *loop)
 {
     const char *base = getenv("TMPDIR");
@@ -489,10 +510,12 @@ int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_co
     loop->has_mail = true; /* no thread wakes the loop before it exists */
 
     /* Later, clients or local nodes may have taken all threads that are allowed. */
-    if (start_thread(loop))
-        return 0;
-    text_format(why, cap, "cannot start a thread " MACHINE_THREADS_HINT);
-    return EXIT_NOT_STARTED;
+    if (!start_thread(loop)) {
+        text_format(why, cap, "cannot start a thread " MACHINE_THREADS_HINT);
+        return EXIT_NOT_STARTED;
+    }
+    open_helpers(loop);
+    return 0;
 }
 
 int dispatch_loop_listen(struct dispatch_loop *loop, char *why, size_t cap)
@@ -509,6 +532,7 @@ int dispatch_loop_close(struct dispatch_loop *loop, int code, char *why, size_t 
     if (!loop)
         return code;
     dispatch_loop_stop(loop);
+    thread_pool_free(loop->helpers.pool);
     driver_close(&loop->driver);
     dispatcher_free(loop->dispatcher);
     code = remote_config_fini(&loop->remote, code, why, cap);

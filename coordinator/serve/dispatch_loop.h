@@ -19,6 +19,7 @@ struct dispatch_loop_config {
     bool shares_kernel; /* nodes must use the BLAS kernel of this process, and not their best */
     uint64_t needed;    /* as in struct block_welcome */
     bool is_service;
+    bool runs_models;
     void *context;
     void (*on_turn)(void *context, struct dispatcher *dispatcher, uint64_t now_ns);
 };

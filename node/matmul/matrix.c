@@ -44,6 +44,7 @@ struct matrix {
     struct matrix_task tasks[BLOCK_DEPTH_MAX];
     uint32_t computing;
     double cost;
+    struct stored_panel *loading; /* instead, it makes this panel's model for them; or NULL */
 
     bool failed, warned;
     struct matrix_result *results;
@@ -175,7 +176,17 @@ static void run_blocks(struct job *job)
         matrix->failed = !matrix_engine_run(&matrix->engine, matrix->tasks, matrix->computing);
 }
 
-static uint32_t busy_threads(const struct matrix *matrix)
+/* This is a job of its own, so that it does not count against the node's speed. */
+static void load_model(struct job *job)
+{
+    struct matrix *matrix = (struct matrix *)job;
+    struct stored_panel *panel = matrix->loading;
+    const void *packed = panel->bytes;
+
+    matrix->failed = inference_open_packed(&panel->model, packed, panel->len) < 0;
+}
+
+static double busy_threads(const struct matrix *matrix)
 {
     if (matrix->computing == 0)
         return 1; /* the probe */
@@ -217,6 +228,25 @@ static void choose_slices(struct matrix *matrix)
     }
 }
 
+/* Gives the chosen tasks their models.  Returns a panel whose model must be made first, or NULL. */
+static struct stored_panel *attach_models(struct matrix *matrix)
+{
+    for (uint32_t i = 0; i < matrix->computing; i++) {
+        const struct queued_tile *tile = matrix->tiles[i];
+        struct stored_panel *panel = STAILQ_FIRST(&tile->waiting)->operands[BLOCK_B];
+
+        if (!tile->op->needs_model)
+            continue;
+        /* Until it is made, the model counts as large as its weights. */
+        panel_store_use_model(&matrix->store, panel,
+                              panel->model ? inference_len(panel->model) : panel->len);
+        if (!panel->model)
+            return panel;
+        matrix->tasks[i].data.model = panel->model;
+    }
+    return NULL;
+}
+
 static const char *advance(void *state)
 {
     struct matrix *matrix = state;
@@ -226,10 +256,14 @@ static const char *advance(void *state)
     panel_exchange_advance(&matrix->exchange);
     if (matrix->uplink->jobs > 0 || (is_measured && matrix->queue.slices_count == 0))
         return NULL;
-    if (is_measured)
+    if (is_measured && matrix->computing == 0)
         choose_slices(matrix);
+    matrix->loading = attach_models(matrix);
     const double cost = is_measured ? matrix->cost : block_cost(&tile_probe);
-    matrix->job = (struct job){run_blocks, JOB_BLOCKS, cost / busy_threads(matrix)};
+    if (matrix->loading)
+        matrix->job = (struct job){load_model, JOB_PREPARE, 0};
+    else
+        matrix->job = (struct job){run_blocks, JOB_BLOCKS, cost / busy_threads(matrix)};
     uplink_compute(matrix->uplink, &matrix->job);
     return NULL;
 }
@@ -318,7 +352,8 @@ static struct node_job_error on_computed(void *state, const struct input *input)
     struct matrix *matrix = state;
     const uint64_t busy_ns = input->busy_ns;
     const int device_error = matrix->engine.contexts[matrix->engine.threads].device_error;
-    const uint32_t done = matrix->computing, threads = busy_threads(matrix);
+    const uint32_t done = matrix->computing;
+    const double threads = busy_threads(matrix);
 
     if (device_error != 0 && !matrix->warned) {
         matrix->warned = true;
@@ -331,6 +366,8 @@ static struct node_job_error on_computed(void *state, const struct input *input)
 
         return (struct node_job_error){.text = failure ? failure : no_memory};
     }
+    if (matrix->loading)
+        return (struct node_job_error){.text = NULL};
     if (done == 0)
         on_probed(matrix, busy_ns);
     else
@@ -342,7 +379,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
         if (!matrix->tiles[i]->is_cancelled)
             meter_add_work(&matrix->uplink->meter, block_flops(block), share_ns);
         meter_add_step(&matrix->uplink->meter, busy_ns);
-        if (!report_slice(matrix, matrix->tiles[i], share_ns * threads))
+        if (!report_slice(matrix, matrix->tiles[i], (uint64_t)((double)share_ns * threads)))
             return (struct node_job_error){.text = no_memory};
     }
     matrix->computing = 0;

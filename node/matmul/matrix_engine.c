@@ -128,6 +128,17 @@ static void open_device(struct matrix_engine *engine, struct nn_device *device)
     engine->device_gain = 1 / (1 - device_share_of(&engine->shares[0]));
 }
 
+static void open_helpers(struct matrix_engine *engine, const struct node_config *config)
+{
+    engine->helpers =
+        (struct layer_threads){.pool = engine->pool,
+                               .pool_size = engine->threads + (config->device != NULL),
+                               .count = engine->threads,
+                               .is_tuned = config->tunes_threads};
+    for (uint32_t i = 0; engine->threads > 1 && i < engine->threads; i++)
+        engine->contexts[i].helpers = &engine->helpers;
+}
+
 int matrix_engine_open(struct matrix_engine *engine, const struct node_config *config,
                        const uint8_t *body, size_t len, struct nn_error *error)
 {
@@ -157,6 +168,7 @@ int matrix_engine_open(struct matrix_engine *engine, const struct node_config *c
     engine->probe = (struct matrix_task){
         .block = tile_probe,
         .data = {.operands = {probe + TILE_PROBE_LEN, probe + TILE_PROBE_LEN}, .c = probe}};
+    open_helpers(engine, config);
     engine->device_gain = 1;
     if (has_device)
         open_device(engine, config->device);
@@ -175,8 +187,14 @@ void matrix_engine_close(struct matrix_engine *engine)
 
 /* ---------- computing ---------- */
 
-/* Tasks that run together.  The device takes the first `device_tasks` whole, and the first
- * `device_strips` of the next one. */
+/*
+ * Tasks that run together.  The device takes the first `device_tasks` whole, and the first
+ * `device_strips` of the next one.  The rest is cut into parts for the CPU.
+ *
+ * The pool runs one worker for the device and at most one for each thread of the CPU, and those
+ * take the next part until none is left.  So the device's thread never takes over work of the CPU,
+ * which would falsify both speeds, and a small round always uses the same few contexts.
+ */
 struct round {
     struct matrix_engine *engine;
     const struct matrix_task *tasks;
@@ -186,6 +204,7 @@ struct round {
     uint64_t device_strips;
     double costs[SHARE_SIDES];
     uint64_t started_ns;
+    _Atomic uint64_t next_part; /* counted through all tasks */
     _Atomic uint64_t taken_ns[SHARE_SIDES];
     _Atomic bool failed;
 };
@@ -222,16 +241,22 @@ static struct tiling tiling_on_cpu(const struct matrix_engine *engine, const str
     return tiling_even(block, block->exact || count >= engine->threads ? 1 : engine->threads);
 }
 
-uint32_t matrix_engine_busy_threads(const struct matrix_engine *engine,
-                                    const struct matrix_task *tasks, uint32_t count)
+double matrix_engine_busy_threads(const struct matrix_engine *engine,
+                                  const struct matrix_task *tasks, uint32_t count)
 {
+    const struct block *costliest = &tasks[0].block;
     uint64_t parts = 0;
 
     if (suits_device(engine, tasks, count))
         return engine->threads;
-    for (uint32_t i = 0; i < count; i++)
-        parts += tiling_count(&tasks[i].block, tiling_on_cpu(engine, &tasks[i].block, count));
-    return parts < engine->threads ? (uint32_t)parts : engine->threads;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct block *block = &tasks[i].block;
+
+        parts += tiling_count(block, tiling_on_cpu(engine, block, count));
+        costliest = block_cost(block) > block_cost(costliest) ? block : costliest;
+    }
+    const double workers = fmin((double)parts, engine->threads);
+    return workers * tile_speedup(costliest, engine->threads / workers);
 }
 
 void matrix_engine_probe(struct matrix_engine *engine)
@@ -277,11 +302,11 @@ static bool is_cancelled(const struct matrix_task *task)
     return task->is_cancelled && *task->is_cancelled;
 }
 
-static void compute_part(struct round *round, uint32_t thread, const struct matrix_task *task,
+static void compute_part(struct round *round, uint32_t worker, const struct matrix_task *task,
                          struct tiling tiling, uint64_t idx)
 {
     struct tile tile = tiling_at(&task->block, tiling, idx);
-    struct tile_context *context = &round->engine->contexts[thread];
+    struct tile_context *context = &round->engine->contexts[worker];
 
     tile.adds = task->adds;
     tile.continues = task->continues;
@@ -291,14 +316,16 @@ static void compute_part(struct round *round, uint32_t thread, const struct matr
     context->is_cancelled = NULL;
 }
 
-static void work_on_device(struct round *round, uint32_t thread)
+static void work_on_device(struct round *round)
 {
+    const uint32_t worker = round->engine->threads;
     const struct matrix_task *task = round->tasks;
 
     for (; task < round->tasks + round->device_tasks; task++)
-        compute_part(round, thread, task, tiling_even(&task->block, 1), 0);
+        compute_part(round, worker, task, tiling_even(&task->block, 1), 0);
     if (round->device_strips > 0)
-        compute_part(round, thread, task, strips_of(&task->block, round->device_strips), 0);
+        compute_part(round, worker, task, strips_of(&task->block, round->device_strips), 0);
+    round->taken_ns[SHARE_DEVICE] = now_ns() - round->started_ns;
 }
 
 /* Beside a device, even an exact block is cut: a thread with a whole one would hold up the round.
@@ -316,34 +343,65 @@ static struct tiling tiling_in_round(const struct round *round, uint32_t idx)
     return tiling_even(block, is_even ? 1 : (PARTS_PER_THREAD * threads + left - 1) / left);
 }
 
-static void work_on_cpu(struct round *round, uint32_t thread)
+/* The parts of a task that the CPU computes: `count` of them, from `first` on. */
+struct cpu_parts {
+    struct tiling tiling;
+    uint64_t first, count;
+};
+
+static struct cpu_parts cpu_parts_of(const struct round *round, uint32_t idx)
 {
-    uint64_t turn = 0;
+    const struct tiling tiling = tiling_in_round(round, idx);
+    const uint64_t first = idx == round->device_tasks ? round->device_strips : 0;
+
+    return (struct cpu_parts){tiling, first,
+                              tiling_count(&round->tasks[idx].block, tiling) - first};
+}
+
+/* The last part to end leaves the time of the CPU. */
+static void work_on_cpu(struct round *round, uint32_t worker)
+{
+    uint64_t part = round->next_part++;
+    uint64_t before = 0; /* the parts of earlier tasks */
 
     for (uint32_t i = round->device_tasks; i < round->count; i++) {
-        const struct tiling tiling = tiling_in_round(round, i);
-        const uint64_t parts = tiling_count(&round->tasks[i].block, tiling);
+        const struct cpu_parts parts = cpu_parts_of(round, i);
 
-        for (uint64_t part = i == round->device_tasks ? round->device_strips : 0; part < parts;
-             part++)
-            if (turn++ % round->engine->threads == thread)
-                compute_part(round, thread, &round->tasks[i], tiling, part);
+        for (; part < before + parts.count; part = round->next_part++) {
+            compute_part(round, worker, &round->tasks[i], parts.tiling,
+                         parts.first + part - before);
+            if (round->uses_device)
+                round->taken_ns[SHARE_CPU] = now_ns() - round->started_ns;
+        }
+        before += parts.count;
     }
 }
 
-/* The last thread of each side leaves its time. */
-static void work(void *arg, uint32_t thread, uint32_t pool_thread)
+/* The device comes first, so that it never waits for a thread. */
+static void work(void *arg, uint32_t worker, uint32_t thread)
 {
     struct round *round = arg;
-    const enum share_side side = thread < round->engine->threads ? SHARE_CPU : SHARE_DEVICE;
 
-    (void)pool_thread;
-    if (side == SHARE_CPU)
-        work_on_cpu(round, thread);
+    (void)thread;
+    if (round->uses_device && worker == 0)
+        work_on_device(round);
     else
-        work_on_device(round, thread);
-    if (round->uses_device)
-        round->taken_ns[side] = now_ns() - round->started_ns;
+        work_on_cpu(round, worker - round->uses_device);
+}
+
+static void run_workers(struct round *round)
+{
+    struct matrix_engine *engine = round->engine;
+    uint64_t parts = 0;
+
+    for (uint32_t i = round->device_tasks; i < round->count; i++)
+        parts += cpu_parts_of(round, i).count;
+    const uint32_t on_cpu = parts < engine->threads ? (uint32_t)parts : engine->threads;
+    const uint32_t workers = on_cpu + round->uses_device;
+
+    engine->helpers.is_nested = workers > 1;
+    thread_pool_set_limit(engine->pool, engine->threads + round->uses_device);
+    thread_pool_run(engine->pool, workers, work, round);
 }
 
 bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *tasks,
@@ -358,7 +416,7 @@ bool matrix_engine_run(struct matrix_engine *engine, const struct matrix_task *t
 
     if (round.uses_device)
         divide_round(&round, device_share_of(share));
-    thread_pool_run(engine->pool, engine->threads + round.uses_device, work, &round);
+    run_workers(&round);
     const uint64_t taken_ns[] = {round.taken_ns[SHARE_CPU], round.taken_ns[SHARE_DEVICE]};
     if (round.uses_device)
         device_share_sample(share, round.costs, taken_ns);

@@ -24,6 +24,7 @@ struct matrix_engine {
     uint64_t fingerprint;
     uint32_t slowdown; /* nn_blas_slowdown of a kernel that the coordinator has chosen, or 0 */
     struct thread_pool *pool;
+    struct layer_threads helpers;  /* the same pool, for the layers of a model */
     struct tile_context *contexts; /* (threads + 1); the last is that of the device */
     struct device_share shares[2]; /* for float32 and float64 */
     double device_gain;            /* the speed of the whole node over that of its CPU threads */
@@ -42,8 +43,8 @@ void *matrix_engine_alloc(size_t len);
 uint8_t *matrix_engine_alloc_panel(size_t len, void **allocation);
 
 /* The number of threads to which the time of these tasks is charged. */
-uint32_t matrix_engine_busy_threads(const struct matrix_engine *engine,
-                                    const struct matrix_task *tasks, uint32_t count);
+double matrix_engine_busy_threads(const struct matrix_engine *engine,
+                                  const struct matrix_task *tasks, uint32_t count);
 
 /* Computes tile_probe on one thread of the CPU. */
 void matrix_engine_probe(struct matrix_engine *engine);

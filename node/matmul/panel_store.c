@@ -6,12 +6,40 @@
 #include <stdlib.h>
 #include <string.h>
 
+static void drop_model(struct panel_store *store, struct stored_panel *panel)
+{
+    store->models_len -= panel->model_len;
+    panel->model_len = 0;
+    inference_free(panel->model);
+    panel->model = NULL;
+}
+
+/* Leaves `spare_len` bytes of the limit, unless the models that are in use take them. */
+static void trim_models(struct panel_store *store, size_t spare_len)
+{
+    while (store->models_len > 0 && store->held + store->models_len + spare_len > store->limit) {
+        struct stored_panel *oldest = NULL;
+
+        for (uint32_t slot = 0; slot < store->capacity; slot++) {
+            struct stored_panel *panel = store->slots[slot];
+            const bool has_idle_model = panel && panel->model_len > 0 && panel->users == 0;
+
+            if (has_idle_model && (!oldest || panel->model_use < oldest->model_use))
+                oldest = panel;
+        }
+        if (!oldest)
+            return;
+        drop_model(store, oldest);
+    }
+}
+
 static void empty_slot(struct panel_store *store, uint32_t slot)
 {
     struct stored_panel *panel = panel_store_at(store, slot);
 
     if (!panel)
         return;
+    drop_model(store, panel);
     store->held -= panel->len;
     store->incomplete -= panel->received < panel->len;
     store->slots[slot] = NULL;
@@ -65,6 +93,7 @@ const char *panel_store_replace(struct panel_store *store, struct panel_place pl
         return NULL;
     if (len > store->limit - store->held)
         return "received more operands than the memory limit allows";
+    trim_models(store, len);
     struct stored_panel *panel = calloc(1, sizeof *panel + len / PANEL_PART_LEN + 1);
     void *allocation;
     uint8_t *bytes = matrix_engine_alloc_panel(len, &allocation);
@@ -106,4 +135,13 @@ void panel_store_fill(struct panel_store *store, struct stored_panel *panel, uin
     memset(panel->has_part, true, panel->len / PANEL_PART_LEN + 1);
     panel->received = panel->len;
     store->incomplete--;
+}
+
+void panel_store_use_model(struct panel_store *store, struct stored_panel *panel, size_t len)
+{
+    assert(panel->users > 0);
+    store->models_len = store->models_len - panel->model_len + len;
+    panel->model_len = len;
+    panel->model_use = ++store->model_uses;
+    trim_models(store, 0);
 }

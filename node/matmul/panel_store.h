@@ -5,6 +5,7 @@
 /* The numbered slots in which a node holds panels.  The coordinator decides what is in them.
  * Functions that return a string return NULL, or why the node must drop its connection. */
 
+#include <blocks/inference.h>
 #include <cluster/proto/panels.h>
 
 #include <sys/queue.h>
@@ -26,6 +27,12 @@ struct stored_panel {
 
     struct disk_task *read; /* that is filling it; NULL: none */
 
+    /* The model that the bytes describe, ready to run; NULL: none.  It is freed with them, so it
+     * never has old weights.  The compute thread may set it while the panel has users. */
+    struct inference *model;
+    size_t model_len;   /* that it takes or is about to take; 0: none */
+    uint64_t model_use; /* the number of its latest use */
+
     bool has_part[];
 };
 
@@ -35,6 +42,9 @@ struct panel_store {
     struct stored_panel **slots;
     uint32_t capacity;
     uint32_t incomplete; /* panels */
+
+    /* The coordinator does not know of the models, so they get the memory that panels leave. */
+    uint64_t models_len, model_uses;
 };
 
 void panel_store_close(struct panel_store *store);
@@ -53,5 +63,9 @@ bool panel_store_add_part(struct panel_store *store, struct stored_panel *panel,
 /* Gives a panel that has no memory all of its bytes. */
 void panel_store_fill(struct panel_store *store, struct stored_panel *panel, uint8_t *bytes,
                       void *allocation);
+
+/* Notes a use of the model of a panel that has users, and that it takes `len` bytes.  Beyond the
+ * limit, the models that have been unused for longest are freed. */
+void panel_store_use_model(struct panel_store *store, struct stored_panel *panel, size_t len);
 
 #endif

@@ -134,7 +134,7 @@ static void use_files(unsigned mask)
         *io = (struct matrix_io){read_file, write_file, is_file ? &matrices[i] : NULL};
         memory[i] = is_file ? NULL : matrices[i].values;
     }
-    operation.data = (struct block_data){{memory[BLOCK_A], memory[BLOCK_B]}, memory[BLOCK_C], NULL};
+    operation.data = (struct block_data){{memory[BLOCK_A], memory[BLOCK_B]}, .c = memory[BLOCK_C]};
     operation.partials = memory[PARTIALS];
 }
 
@@ -269,7 +269,7 @@ static void *node_result(uint64_t idx, struct tile_context *context)
         read_file(&uncounted[BLOCK_A], &slice.panels[BLOCK_A], a);
         read_file(&uncounted[BLOCK_B], &slice.panels[BLOCK_B], b);
         packed.adds = i > 0;
-        tile_compute(context, &packed, &(struct block_data){{a, b}, c, NULL});
+        tile_compute(context, &packed, &(struct block_data){{a, b}, .c = c});
     }
     free(a);
     free(b);

@@ -19,7 +19,7 @@ static struct dispatcher *dispatcher;
 static struct operation operation;
 static struct actions actions;
 static uint64_t now, probe_ns;
-static uint32_t threads;
+static uint32_t threads, own_threads = 1;
 static uint64_t given[NODES], answered[NODES];
 
 static void feed(struct input input)
@@ -114,8 +114,8 @@ static void open_job(uint32_t nodes, uint64_t rows)
         .welcome.kernel = "Zen",
         .fingerprint = 5,
         .probe_ns = 100 * MS,
-        .threads = 1,
-        .cpus = 1,
+        .threads = own_threads,
+        .cpus = own_threads,
         .is_service = nodes == 0};
 
     close_job();
@@ -126,7 +126,7 @@ static void open_job(uint32_t nodes, uint64_t rows)
     memset(answered, 0, sizeof answered);
     ck_assert_int_eq(dispatcher_open(&dispatcher, &config), 0);
     operation = (struct operation){.block = {.batch = 1, .m = rows, .n = COLS, .k = 2},
-                                   .data = {{a, b}, c, NULL}};
+                                   .data = {{a, b}, .c = c}};
     if (nodes > 0) {
         operation.block.exact = true;
         operation.where = OPERATION_NODES;
@@ -336,6 +336,27 @@ START_TEST(service__uses_nodes_only_when_that_is_faster)
 }
 END_TEST
 
+START_TEST(service__a_lone_sample_goes_where_most_threads_can_share_it)
+{
+    const struct {
+        uint32_t own_threads, node_threads;
+        uint64_t probe_ms; /* the coordinator's is 100 */
+        bool is_local;
+    } cases[] = {{1, 1, 100, true}, {2, 8, 100, false}, {1, 1, 50, false}, {8, 1, 50, true}};
+
+    own_threads = cases[_i].own_threads;
+    open_job(0, 0);
+    threads = cases[_i].node_threads;
+    probe_ns = cases[_i].probe_ms * MS;
+    join(1);
+    operation.block = samples(1 << 30);
+    operation.block.m = 1;
+    dispatcher_submit(dispatcher, &operation);
+    pass(0);
+    ck_assert_int_eq(operation.is_local, cases[_i].is_local);
+}
+END_TEST
+
 /* The coordinator's probe took 100 ms. */
 START_TEST(service__a_noisy_probe_does_not_exclude_the_nodes)
 {
@@ -408,6 +429,7 @@ int main(void)
     tcase_add_test(tcase, members__who_returns_no_block_is_lost);
     tcase_add_test(tcase, service__uses_nodes_only_when_that_is_faster);
     tcase_add_loop_test(tcase, service__a_noisy_probe_does_not_exclude_the_nodes, 0, 2);
+    tcase_add_loop_test(tcase, service__a_lone_sample_goes_where_most_threads_can_share_it, 0, 4);
     tcase_add_test(tcase, service__late_samples_are_computed_locally);
     tcase_add_test(tcase, service__a_cancelled_operation_is_not_written_to);
     suite_add_tcase(suite, tcase);

@@ -168,7 +168,7 @@ static void search(void)
 
     task.bounds = bounds;
     ck_assert(
-        tile_compute(&context, &tile, &(struct block_data){{values[0], values[1]}, &task, NULL}));
+        tile_compute(&context, &tile, &(struct block_data){{values[0], values[1]}, .c = &task}));
 }
 
 static enum search_verdict check(uint64_t seed)

@@ -79,7 +79,7 @@ static void assert_product(const struct block *block, struct tiling tiling)
 {
     const size_t len = block_len(block, BLOCK_C);
     void *a = new_operand(block, BLOCK_A), *b = new_operand(block, BLOCK_B);
-    const struct block_data data = {{a, b}, memset(malloc(len), 0xff, len), NULL};
+    const struct block_data data = {{a, b}, .c = memset(malloc(len), 0xff, len)};
 
     ck_assert(block_ok(block));
     for (uint64_t idx = 0; idx < tiling_count(block, tiling); idx++) {
@@ -168,7 +168,7 @@ START_TEST(vector__zero_times_infinity_is_nan_and_denormals_are_kept)
     double y[32];
 
     nn_thread_init();
-    ck_assert(tile_compute(&context, &tile, &(struct block_data){{a, x}, y, NULL}));
+    ck_assert(tile_compute(&context, &tile, &(struct block_data){{a, x}, .c = y}));
     ck_assert(isnan(y[0]));
     ck_assert_double_eq(y[1], 0x1p-140);
 }

@@ -6,6 +6,7 @@
 #include <blocks/tile_compute.h>
 #include <cluster/proto/panels.h>
 #include <cluster/util/text.h>
+#include <nn/internal/inference.h>
 #include <node/node.h>
 
 #include "tests/cluster/actions.h"
@@ -333,6 +334,108 @@ START_TEST(matrix__b25_a_b_larger_than_the_machine_is_refused_with_its_size)
 }
 END_TEST
 
+/* ---------- models ---------- */
+
+enum { MODEL_LEN = 1500 }; /* two fit the memory beside their panels */
+
+static uint32_t packings;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names */
+int __real_nn_inference_open(struct nn_inference **, const struct nn_model *, const float *);
+int __wrap_nn_inference_open(struct nn_inference **, const struct nn_model *, const float *);
+size_t __wrap_nn_inference_bytes(const struct nn_model *model);
+
+int __wrap_nn_inference_open(struct nn_inference **out, const struct nn_model *model,
+                             const float *weights)
+{
+    packings++;
+    return __real_nn_inference_open(out, model, weights);
+}
+
+size_t __wrap_nn_inference_bytes(const struct nn_model *model)
+{
+    (void)model;
+    return MODEL_LEN;
+}
+/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+
+/* All of its weights and its bias have this value.  Returns its block for the sample `a`. */
+static struct block send_model(uint32_t slot, float value)
+{
+    static const char json[] = "{\"input\": [4], \"loss\": \"mse\", \"layers\": [{\"dense\": 1}]}";
+    const size_t parameters = 5;
+    size_t len;
+    struct packed_model *packed = packed_model_new(parameters, json, sizeof json - 1, &len);
+
+    for (size_t i = 0; i < parameters; i++)
+        packed->weights[i] = value;
+    hear((struct message){.kind = MSG_OPERAND, .first = slot, .total_len = len}, packed, len);
+    free(packed);
+    return (struct block){BLOCK_INFER, .batch = 1, .m = 1, .n = 1, .k = 4, .model_len = len};
+}
+
+static void expect_model(struct block block, uint32_t slot, float value, uint32_t packed_so_far)
+{
+    const float output = (1 + 2 + 3 + 4) * value + value;
+
+    send_block(block, 0, slot);
+    compute();
+    ck_assert(!bench.aborted);
+    ck_assert_mem_eq(bench.result.body, &output, sizeof output);
+    ck_assert_uint_eq(packings, packed_so_far);
+}
+
+START_TEST(matrix__packs_a_model_once_and_again_when_its_slot_gets_other_weights)
+{
+    get_ready();
+    const struct block block = send_model(1, 1);
+    send_model(2, 2);
+    expect_model(block, 1, 1, 1);
+    expect_model(block, 2, 2, 2);
+    expect_model(block, 1, 1, 2);
+    send_model(1, 3);
+    expect_model(block, 1, 3, 3);
+    expect_model(block, 2, 2, 3);
+    close_bench();
+}
+END_TEST
+
+START_TEST(matrix__packed_models_give_way_to_panels_and_newer_models)
+{
+    static const uint8_t large[MODEL_LEN];
+
+    get_ready();
+    const struct block block = send_model(1, 1);
+    send_model(2, 2);
+    send_model(3, 3);
+    expect_model(block, 1, 1, 1);
+    expect_model(block, 2, 2, 2);
+    expect_model(block, 1, 1, 2);
+    expect_model(block, 3, 3, 3); /* the second has been unused for longest */
+    expect_model(block, 1, 1, 3);
+    expect_model(block, 2, 2, 4);
+    hear((struct message){.kind = MSG_OPERAND, .first = 4, .total_len = sizeof large}, large,
+         sizeof large);
+    expect_model(block, 2, 2, 4);
+    expect_model(block, 1, 1, 5);
+    close_bench();
+}
+END_TEST
+
+START_TEST(matrix__a_tile_can_be_cancelled_while_its_model_is_packed)
+{
+    get_ready();
+    const struct block block = send_model(1, 1);
+    send_block(block, 0, 1);
+    hear((struct message){.kind = MSG_CANCEL, .step = 9}, NULL, 0);
+    compute();
+    ck_assert_uint_eq(bench.result.head.step, 9);
+    ck_assert_uint_eq(bench.result.body_len, 0);
+    expect_model(block, 1, 1, 1);
+    close_bench();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("matrix");
@@ -349,6 +452,9 @@ int main(void)
     tcase_add_test(tcase, matrix__survives_any_message);
     tcase_add_test(tcase, matrix__a_lost_connection_begins_anew);
     tcase_add_test(tcase, matrix__b25_a_b_larger_than_the_machine_is_refused_with_its_size);
+    tcase_add_test(tcase, matrix__packs_a_model_once_and_again_when_its_slot_gets_other_weights);
+    tcase_add_test(tcase, matrix__packed_models_give_way_to_panels_and_newer_models);
+    tcase_add_test(tcase, matrix__a_tile_can_be_cancelled_while_its_model_is_packed);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     const int failed = srunner_ntests_failed(runner);

@@ -6,6 +6,7 @@
 
 #include <check.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { TASKS = 3, ORDER = 200, INNER = 24, BATCH_MAX = 2 };
 
@@ -29,6 +30,19 @@ int nn_device_gemm_add(struct nn_device *device, const struct nn_gemm *gemm)
     nn_gemm_add(gemm);
     return 0;
 }
+
+static _Atomic uint32_t latest_parts; /* of a loop, which wakes a thread for all but one */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names */
+void __real_thread_pool_run(struct thread_pool *, uint32_t, thread_part_fn *, void *);
+void __wrap_thread_pool_run(struct thread_pool *, uint32_t, thread_part_fn *, void *);
+
+void __wrap_thread_pool_run(struct thread_pool *pool, uint32_t parts, thread_part_fn *fn, void *arg)
+{
+    latest_parts = parts;
+    __real_thread_pool_run(pool, parts, fn, arg);
+}
+/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
 
 static struct matrix_engine open_engine(const char *kernel, bool has_device)
 {
@@ -96,6 +110,43 @@ START_TEST(engine__device_and_threads_compute_each_row_once_with_any_share)
         }
         ck_assert_uint_eq(count_wrong(block.batch), 0);
     }
+    matrix_engine_close(&engine);
+}
+END_TEST
+
+START_TEST(engine__wakes_only_threads_that_have_a_part)
+{
+    const struct block block = {.exact = true, .batch = 1, .m = 2, .n = 2, .k = 2};
+    struct matrix_engine engine = open_engine("", _i); /* the tiles are too thin for a device */
+    struct matrix_task tasks[5];
+    float results[5][4];
+
+    for (uint32_t count = 1; count <= 5; count++) {
+        static const float x[] = {1, 2, 3, 4}, squared[] = {7, 10, 15, 22};
+
+        memset(results, 0, sizeof results);
+        for (uint32_t i = 0; i < count; i++)
+            tasks[i] = (struct matrix_task){block, {{x, x}, .c = results[i]}, .adds = true};
+        ck_assert(matrix_engine_run(&engine, tasks, count));
+        ck_assert_uint_eq(latest_parts, count < 3 ? count : 3);
+        ck_assert_double_eq(matrix_engine_busy_threads(&engine, tasks, count), latest_parts);
+        for (uint32_t i = 0; i < count; i++)
+            ck_assert_mem_eq(results[i], squared, sizeof squared);
+    }
+    matrix_engine_close(&engine);
+}
+END_TEST
+
+START_TEST(engine__charges_a_lone_sample_for_the_threads_that_help_it)
+{
+    struct matrix_engine engine = open_engine("", false);
+    struct matrix_task task = {
+        .block = {BLOCK_INFER, .batch = 1, .m = 1, .n = 1, .k = 1, .model_len = 64}};
+
+    ck_assert_double_eq(matrix_engine_busy_threads(&engine, &task, 1), 1);
+    task.block.sample_flops = 1 << 30;
+    ck_assert_double_gt(matrix_engine_busy_threads(&engine, &task, 1), 2.5);
+    ck_assert_double_le(matrix_engine_busy_threads(&engine, &task, 1), 3);
     matrix_engine_close(&engine);
 }
 END_TEST
@@ -181,6 +232,8 @@ int main(void)
 
     tcase_add_loop_test(tcase, engine__device_and_threads_compute_each_row_once_with_any_share, 0,
                         3);
+    tcase_add_loop_test(tcase, engine__wakes_only_threads_that_have_a_part, 0, 2);
+    tcase_add_test(tcase, engine__charges_a_lone_sample_for_the_threads_that_help_it);
     tcase_add_loop_test(tcase, engine__the_share_finds_the_speeds_and_outlasts_a_stall, 0, 3);
     tcase_add_loop_test(tcase, engine__each_job_chooses_its_kernel_anew, 0, 2);
     tcase_add_test(tcase, engine__buffers_of_an_earlier_job_count_against_the_address_space);
