@@ -81,7 +81,7 @@ add_library(coordinator_run STATIC
   setup/assessment.c setup/class_weights.c setup/datasets.c setup/image_loading.c setup/setup.c setup/template.c
   setup/rarity.c setup/tuning.c setup/untrained.c
   run/ending.c run/result.c run/resume.c run/session.c run/training.c
-  serve/dispatch_budget.c serve/dispatch_loop.c inference/prediction.c
+  serve/dispatch_budget.c serve/dispatch_loop.c inference/dataset_outputs.c inference/prediction.c
   run/advice.c run/closing.c run/safeguards.c
   matmul/advice.c matmul/failure.c matmul/input_file.c matmul/journal_writer.c matmul/matmul.c matmul/operands.c
   matmul/earlier_work.c matmul/input_hasher.c matmul/match_files.c matmul/match_formats.c matmul/output_file.c

@@ -3,6 +3,7 @@
 #include <coordinator/cmd/command.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/inference/dataset_outputs.h>
 #include <coordinator/inference/prediction.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/store/csv_writer.h>
@@ -13,40 +14,6 @@
 #include <limits.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { BATCH = 64 };
-
-/* outputs: (samples, model outputs), logits or values in the units of the training file. */
-static bool infer(const struct setup *setup, const float *weights, float *outputs)
-{
-    const size_t width = nn_model_outputs(setup->model);
-    const uint64_t total = nn_dataset_count(setup->test);
-    float *x = nn_floats(BATCH * nn_model_inputs(setup->model));
-    struct nn_scratch *scratch = NULL;
-    const bool ok = x && nn_scratch_open_inference(&scratch, setup->model, BATCH) == 0;
-
-    for (uint64_t next = 0; ok && next < total;) {
-        struct nn_batch batch = {.x = x};
-        uint64_t ids[BATCH];
-
-        while (batch.count < BATCH && next < total)
-            ids[batch.count++] = next++;
-        const size_t count = batch.count;
-        if (count == 1) /* alone, it would get other low-order bits than in a batch */
-            ids[batch.count++] = ids[0];
-        nn_dataset_gather(setup->test, &setup->normalize, ids, batch.count, x, NULL);
-        nn_infer(scratch, weights, &batch);
-        const float *y = nn_outputs(scratch); /* (width, batch.count) */
-        for (size_t i = 0; i < count; i++, outputs += width) {
-            for (size_t k = 0; k < width; k++)
-                outputs[k] = y[k * batch.count + i];
-            nn_schema_restore(setup->schema, outputs, width);
-        }
-    }
-    nn_scratch_free(scratch);
-    nn_floats_free(x);
-    return ok;
-}
 
 static int write_all(const struct setup *setup, const float *outputs, const char *path,
                      struct nn_error *error)
@@ -94,7 +61,7 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
     } else if (!weights || nn_safetensors_read(args->first, setup->model, weights, error) == 0) {
         datasets_print_notes(&setup->notes, false);
         text_format(error->text, sizeof error->text, "not enough memory to predict");
-        code = weights && outputs && infer(setup, weights, outputs)
+        code = weights && outputs && dataset_outputs(setup, weights, args->threads, outputs)
                    ? write_all(setup, outputs, args->out, error)
                    : EXIT_OTHER;
     }
@@ -141,7 +108,7 @@ const struct command predict_command = {
     .name = "predict",
     .summary = "  predict DIR DATA     apply a trained run to new data and write CSV\n",
     .operands = {2, 2, "DIR and DATA"},
-    .shared = "--set -o",
+    .shared = "--set --threads -o",
     .help = "predict options:\n"
             "  -o OUT.csv           output file (default: standard output)\n",
     .run = run,

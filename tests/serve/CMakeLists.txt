@@ -25,6 +25,7 @@ gradwire_script_test(NAME serve_files TIMEOUT 300 LABELS serve e2e
 serve_test(clients c_client threads)
 serve_test(operating status_drain_stop threads)
 serve_test(inference failures_and_reloads threads)
+serve_test(inference shared_layers threads)
 foreach(case bad_clients socket_rules)
   serve_test(clients ${case})
 endforeach()

@@ -43,8 +43,8 @@ def tensor(values, name="input", datatype="UINT8", **changes):
     return {"name": name, "datatype": datatype, "shape": values.shape, "data": values.ravel().tolist(), **changes}
 
 
-def predict(place, run, data):
-    return list(csv.reader(io.StringIO(e2e.finish(place.coordinator("predict", run, data))[0])))[1:]
+def predict(place, run, data, *words):
+    return list(csv.reader(io.StringIO(e2e.finish(place.coordinator("predict", run, data, *words))[0])))[1:]
 
 
 def trained(place, run="m", seed=1):
@@ -82,6 +82,31 @@ def images():
         e2e.finish(place.start(*curl, "@in", "-H", f"Inference-Header-Content-Length: {len(head)}", "-o", "out"))
         assert (place.path / "out").read_bytes().endswith(b"}" + want.tobytes())
         service.stop()
+
+
+def shared_layers():
+    """A model that is worth several threads has the outputs of one, however its samples are grouped and placed."""
+    with e2e.Place(2, 1) as place, ThreadPoolExecutor(2) as pool:
+        wide = [{"conv": 104, "kernel": 3, "pad": 1}, "relu"]
+        place.config["model"].update(input=[10, 10], layers=[*wide, *wide, "global_pool", {"dense": 5}])
+        place.write()
+        place.train("m", "--standalone", 0, "--threads", 1)
+        np.save(place.path / "x.npy", IMAGES[:4])
+        np.save(place.path / "one.npy", IMAGES[:1])
+        rows = predict(place, "m", "x.npy", "--threads", 1)
+        assert predict(place, "m", "x.npy", "--threads", 3) == rows and predict(place, "m", "one.npy") == rows[:1]
+        want = np.array([row[1:] for row in rows], "f4")
+        for words in (("--standalone", 0), ("--standalone", 0, "--threads", 4), ("--standalone", 1, "--distribute")):
+            service = Service(place, *words, "--model", "m=m")
+
+            def check(part, service=service):
+                assert np.array_equal(scores(service.request(INFER, {"inputs": [tensor(IMAGES[part])]})), want[part])
+
+            parts = [slice(0, 1), slice(1, 4), slice(3, 4)]
+            for part in parts:
+                check(part)
+            list(pool.map(check, parts))
+            service.stop()
 
 
 def tables():
@@ -305,4 +330,5 @@ def tritonclient():
         service.stop()
 
 
-main(images, tables, bad_requests, access, queue_and_drain, failures_and_reloads, switched_during_load, tritonclient)
+main(images, shared_layers, tables, bad_requests, access, queue_and_drain, failures_and_reloads, switched_during_load,
+     tritonclient)
