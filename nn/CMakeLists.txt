@@ -116,6 +116,8 @@ add_library(nn STATIC
   src/loader/split.c
   src/data/dataset.c
   src/ops/dense.c
+  src/ops/dense_panels.c
+  src/model/group.c
   src/ops/dropout.c
   src/base/elementary.c
   src/base/fail.c
@@ -183,7 +185,7 @@ set(NN_LOOPS_OPTIONS gradwire_options)
 if(GRADWIRE_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(NN_LOOPS -O1)
   # In unrolled tiles these checks take most of the compile time.  Accesses are still checked.
-  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c src/kernels/blocked.c
+  set_source_files_properties(src/kernels/rows.c src/kernels/dots.c src/kernels/blocked.c src/kernels/sparse.c
     PROPERTIES COMPILE_OPTIONS
     "-fno-sanitize=pointer-overflow,null,alignment,object-size;-fno-sanitize-address-use-after-scope")
   # At -O1 this file takes eight times as long to compile.
@@ -209,7 +211,7 @@ function(nn_loops file isa)
   target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_${table}>)
 endfunction()
 
-foreach(file kernels steps tiles rows dots transforms blocked)
+foreach(file kernels steps tiles rows dots transforms blocked sparse)
   nn_loops(${file} base)
   if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64|AMD64")
     nn_loops(${file} avx2 -mavx2 -mfma)

@@ -2,7 +2,7 @@
 #include "packed.h"
 
 #include "../ops/dense.h"
-#include "nn/parallel.h"
+#include "nn/internal/merge.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -18,7 +18,7 @@ static const struct node *factored_node(const struct nn_model *model,
         const struct node *node = &model->graph.nodes[i];
 
         if (node->layer.kind == NN_DENSE && !node->frozen && node->at.weight == tensor->offset)
-            return samples < tensor->count / dense_factors_size(node, 1) ? node : NULL;
+            return dense_factors_are_smaller(node, samples) ? node : NULL;
     }
     return NULL;
 }
@@ -95,21 +95,28 @@ void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, 
 void nn_packed_merge(const struct nn_packed *packed, const struct nn_tile *tile, float *top,
                      size_t merges, size_t stride)
 {
+    nn_packed_merge_ahead(packed, tile,
+                          &(struct nn_merge){.top = top, .merges = merges, .stride = stride});
+}
+
+void nn_packed_merge_ahead(const struct nn_packed *packed, const struct nn_tile *tile,
+                           const struct nn_merge *merge)
+{
     assert(tile->tensor < packed->model->tensor_count);
     const struct nn_tensor *tensor = &packed->model->tensors[tile->tensor];
     const struct packed_tensor *from = &packed->tensors[tile->tensor];
     const size_t cols = nn_tensor_cols(tensor);
+    float *top = merge->top;
 
     assert(tile->col + tile->cols <= cols);
     assert((tile->row + tile->rows) * cols <= tensor->count);
     if (from->factored != NULL) {
-        dense_expand(from->factored, from->floats, packed->samples, tile,
-                     (struct tile_stack){top, merges, stride});
+        dense_expand(from->factored, from->floats, packed->samples, tile, merge);
         return;
     }
     for (size_t i = 0; i < tile->rows; i++)
         memcpy(top + i * tile->cols, from->floats + (tile->row + i) * cols + tile->col,
                tile->cols * sizeof *top);
-    for (; merges > 0; merges--, top -= stride)
-        nn_add(top - stride, top, tile->rows * tile->cols);
+    for (size_t i = 0; i < merge->merges; i++, top -= merge->stride)
+        nn_add(top - merge->stride, top, tile->rows * tile->cols);
 }

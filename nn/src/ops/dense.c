@@ -7,14 +7,20 @@
  */
 #include "dense.h"
 
-#include "../kernels/tiles.h"
+#include "../kernels/kernels.h"
+#include "../kernels/sparse.h"
 #include "split.h"
 
+#include <float.h>
 #include <string.h>
 
-/* The factors are x transposed, in panels of (count, PANEL) so that a tile reads contiguous memory,
- * and then dy. */
-enum { PANEL = ROWS_PANEL };
+/* The start of the factors.  After it, from the next cache line on, come x transposed, in panels of
+ * (count, width) so that a tile reads contiguous memory, and then dy. */
+struct factors_head {
+    uint32_t largest_x; /* the bits of its magnitude */
+    bool skips;         /* the zeros of dy */
+    uint64_t masks[];   /* of the rows of dy */
+};
 
 /* x turned round for the gradient of the weights. */
 static size_t scratch(const struct node *node, const struct tail *tail, size_t count)
@@ -34,9 +40,8 @@ static size_t cost_of(const struct op_pass *pass)
     return pass->node->layer.units * shape_size(pass->node->in) * size_max(pass->count, 8);
 }
 
-static void forward_units(const void *arg, struct part part)
+void dense_output_range(const struct op_pass *pass, struct range part, const float *next_x)
 {
-    const struct op_pass *pass = arg;
     const struct node *node = pass->node;
     const size_t units = part.end - part.first, count = pass->count, inputs = shape_size(node->in);
     const float *weight = pass->weights + node->at.weight + part.first * inputs;
@@ -53,7 +58,8 @@ static void forward_units(const void *arg, struct part part)
                                           .x = pass->x[0],
                                           .x_row = count,
                                           .start = bias,
-                                          .streams = true,
+                                          .streams = next_x == NULL,
+                                          .next_x = next_x,
                                           .y = y,
                                           .y_row = count});
     } else {
@@ -73,14 +79,18 @@ static void forward_units(const void *arg, struct part part)
     tail_forward(&pass->tail, y, units * count);
 }
 
+static void forward_units(const void *arg, struct part part)
+{
+    dense_output_range(arg, (struct range){part.first, part.end}, NULL);
+}
+
 static void forward(const struct op_pass *pass)
 {
     split(pass, pass->node->layer.units, cost_of(pass), forward_units, pass);
 }
 
-static void backward_inputs(const void *arg, struct part part)
+void dense_input_gradient_range(const struct op_pass *pass, struct range part)
 {
-    const struct op_pass *pass = arg;
     const struct node *node = pass->node;
     const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
     const float *weight = pass->weights + node->at.weight + part.first;
@@ -108,9 +118,20 @@ static void backward_inputs(const void *arg, struct part part)
     tiles_best()->rows(count == 1 ? &single : &side_by_side);
 }
 
+static void backward_inputs(const void *arg, struct part part)
+{
+    dense_input_gradient_range(arg, (struct range){part.first, part.end});
+}
+
 void dense_input_gradient(const struct op_pass *pass)
 {
     split(pass, shape_size(pass->node->in), cost_of(pass), backward_inputs, pass);
+}
+
+/* dx is as large as x and is written afterwards, so using it keeps one array out of the cache. */
+static float *transposed_x(const struct op_pass *pass)
+{
+    return pass->dx[0] != NULL ? pass->dx[0] : pass->scratch;
 }
 
 static void backward_units(const void *arg, struct part part)
@@ -124,7 +145,7 @@ static void backward_units(const void *arg, struct part part)
                                       .a = pass->dy + part.first * count,
                                       .a_row = count,
                                       .a_term = 1,
-                                      .x = count > 1 ? pass->scratch : pass->x[0],
+                                      .x = count > 1 ? transposed_x(pass) : pass->x[0],
                                       .x_row = inputs,
                                       .y = pass->grad + pass->node->at.weight + part.first * inputs,
                                       .y_row = inputs});
@@ -141,8 +162,8 @@ static bool backward(const struct op_pass *pass)
         return true;
     }
     if (count > 1)
-        tiles_best()->transpose(
-            &(struct copy){pass->scratch, inputs, pass->x[0], count, inputs, count});
+        sparse_best()->transpose(
+            &(struct copy){transposed_x(pass), inputs, pass->x[0], count, inputs, count});
     split(pass, units, cost_of(pass), backward_units, pass);
     if (!node->layer.no_bias)
         sum_rows(pass->grad + node->at.bias, pass->dy, units, count);
@@ -151,39 +172,110 @@ static bool backward(const struct op_pass *pass)
     return op_gradient_is_finite(pass);
 }
 
-size_t dense_factors_size(const struct node *node, size_t count)
+/* Measured against whole products, which also wait for memory: skipping pays if about half of the
+ * operands are zero. */
+size_t dense_skipping_cost(size_t operands, size_t nonzeros)
 {
-    return (shape_size(node->in) + node->layer.units) * count;
+    return nonzeros * 3 / 2 + operands / 4;
 }
 
-static size_t panel_width(size_t inputs, size_t first)
+bool dense_factors_are_smaller(const struct node *node, size_t count)
 {
-    return inputs - first < PANEL ? inputs - first : PANEL;
+    const size_t units = node->layer.units, inputs = shape_size(node->in);
+
+    return count < units * inputs / (units + inputs);
+}
+
+static size_t head_floats(const struct node *node, size_t count)
+{
+    const size_t masks = node->layer.units * div_ceil(count, SPARSE_TERMS);
+
+    return whole_lines((sizeof(struct factors_head) + masks * sizeof(uint64_t)) / sizeof(float));
+}
+
+size_t dense_factors_size(const struct node *node, size_t count)
+{
+    return head_floats(node, count) + (shape_size(node->in) + node->layer.units) * count;
+}
+
+float *dense_factors_dy(const struct node *node, float *factors, size_t count)
+{
+    return factors + head_floats(node, count) + shape_size(node->in) * count;
+}
+
+/* The inputs of the panel that holds input `col`.  Panels are those of struct sparse while the
+ * inputs fill them, and then those of struct rows. */
+static struct range panel_of(size_t inputs, size_t col)
+{
+    const size_t wide = sparse_best()->cols;
+    const size_t width = (col | (wide - 1)) < inputs ? wide : ROWS_PANEL;
+    const size_t first = col & ~(width - 1);
+
+    return (struct range){first, size_min(first + width, inputs)};
+}
+
+/* `job` has a whole panel, but any number of terms.  Its masks are among those of `units` rows. */
+static void expand_panel(struct sparse_rows *job, size_t units)
+{
+    const size_t merges = job->merges;
+
+    for (size_t left = job->terms; left > SPARSE_TERMS; left -= SPARSE_TERMS) {
+        job->terms = SPARSE_TERMS;
+        job->merges = 0;
+        sparse_best()->rows(job);
+        job->a += SPARSE_TERMS;
+        job->x += SPARSE_TERMS * sparse_best()->cols;
+        job->masks = job->masks == NULL ? NULL : job->masks + units;
+        job->resumes = true;
+        job->terms = left - SPARSE_TERMS;
+    }
+    job->merges = merges;
+    sparse_best()->rows(job);
 }
 
 void dense_expand(const struct node *node, const float *factors, size_t count,
-                  const struct nn_tile *tile, struct tile_stack out)
+                  const struct nn_tile *tile, const struct nn_merge *out)
 {
+    const struct factors_head *head = (const void *)factors;
     const size_t inputs = shape_size(node->in), end = tile->col + tile->cols;
-    const struct tiles *tiles = tiles_best();
+    const float *x = factors + head_floats(node, count), *dy = x + (inputs + tile->row) * count;
 
     for (size_t col = tile->col, cols; col < end; col += cols) {
-        const size_t skip = col % PANEL, panel = col - skip;
+        const struct range panel = panel_of(inputs, col);
+        const float *columns = x + panel.first * count + (col - panel.first);
+        float *y = out->top + (col - tile->col);
 
-        cols = panel_width(end, panel) - skip;
-        tiles->rows(&(struct rows){.rows = tile->rows,
-                                   .cols = cols,
-                                   .terms = count,
-                                   .a = factors + (inputs + tile->row) * count,
-                                   .a_row = count,
-                                   .a_term = 1,
-                                   .x = factors + panel * count + skip,
-                                   .x_row = panel_width(inputs, panel),
-                                   .next_x = factors + (panel + panel_width(inputs, panel)) * count,
-                                   .merges = out.merges,
-                                   .y_level = (ptrdiff_t)out.stride,
-                                   .y = out.top + (col - tile->col),
-                                   .y_row = tile->cols});
+        cols = size_min(end, panel.end) - col;
+        if (cols == sparse_best()->cols) {
+            expand_panel(
+                &(struct sparse_rows){.rows = tile->rows,
+                                      .terms = count,
+                                      .a = dy,
+                                      .a_row = count,
+                                      .a_term = 1,
+                                      .masks = head->skips ? head->masks + tile->row : NULL,
+                                      .x = columns,
+                                      .y = y,
+                                      .y_row = tile->cols,
+                                      .merges = out->merges,
+                                      .y_level = (ptrdiff_t)out->stride,
+                                      .ahead = out->ahead},
+                node->layer.units);
+            continue;
+        }
+        tiles_best()->rows(&(struct rows){.rows = tile->rows,
+                                          .cols = cols,
+                                          .terms = count,
+                                          .a = dy,
+                                          .a_row = count,
+                                          .a_term = 1,
+                                          .x = columns,
+                                          .x_row = panel.end - panel.first,
+                                          .next_x = x + panel.end * count,
+                                          .merges = out->merges,
+                                          .y_level = (ptrdiff_t)out->stride,
+                                          .y = y,
+                                          .y_row = tile->cols});
     }
 }
 
@@ -191,12 +283,12 @@ static bool product_is_finite(const struct node *node, const float *factors, siz
 {
     const size_t inputs = shape_size(node->in);
     struct nn_tile tile = {.rows = 1};
-    float values[PANEL];
+    float values[ROWS_PANEL];
 
-    for (; tile.col < inputs; tile.col += PANEL) {
-        tile.cols = panel_width(inputs, tile.col);
+    for (; tile.col < inputs; tile.col += ROWS_PANEL) {
+        tile.cols = size_min(inputs - tile.col, ROWS_PANEL);
         for (tile.row = 0; tile.row < node->layer.units; tile.row++) {
-            dense_expand(node, factors, count, &tile, (struct tile_stack){.top = values});
+            dense_expand(node, factors, count, &tile, &(struct nn_merge){.top = values});
             if (!nn_all_finite(values, tile.cols))
                 return false;
         }
@@ -204,25 +296,84 @@ static bool product_is_finite(const struct node *node, const float *factors, siz
     return true;
 }
 
-bool dense_factor(const struct op_pass *pass, float *factors, float *bias)
+/* Marks the zeros of dy.  Are there enough of them? */
+static bool should_skip(const struct op_pass *pass, uint64_t *masks)
+{
+    const size_t units = pass->node->layer.units, operands = units * pass->count;
+
+    if (shape_size(pass->node->in) < sparse_best()->cols)
+        return false;
+    const size_t nonzeros =
+        sparse_best()->mark_rows(&(struct marks){masks, pass->dy, units, pass->count});
+
+    return dense_skipping_cost(operands, nonzeros) < operands;
+}
+
+struct packing {
+    const struct op_pass *pass;
+    float *to;
+};
+
+/* The items are as wide as the widest panel. */
+static void pack_x(const void *arg, struct part part)
+{
+    const struct packing *packing = arg;
+    const struct op_pass *pass = packing->pass;
+    const size_t count = pass->count, inputs = shape_size(pass->node->in);
+    const size_t end = size_min(part.end * SPARSE_COLS_MAX, inputs);
+
+    for (size_t col = part.first * SPARSE_COLS_MAX, width; col < end; col += width) {
+        width = panel_of(inputs, col).end - col;
+        sparse_best()->transpose(&(struct copy){packing->to + col * count, width,
+                                                pass->x[0] + col * count, count, width, count});
+    }
+}
+
+void dense_factor_x(const struct op_pass *pass, float *factors)
+{
+    const size_t inputs = shape_size(pass->node->in), values = inputs * pass->count;
+    struct factors_head *head = (void *)factors;
+
+    split(pass, div_ceil(inputs, SPARSE_COLS_MAX), 2 * values * COST_OF_VALUE, pack_x,
+          &(struct packing){pass, factors + head_floats(pass->node, pass->count)});
+    head->largest_x = kernels_best()->magnitude(pass->x[0], values);
+}
+
+/* As op_gradient_is_bounded, without reading x again. */
+static bool product_is_bounded(const struct op_pass *pass, const struct factors_head *head)
+{
+    const uint32_t bits[2] = {
+        head->largest_x,
+        kernels_best()->magnitude(pass->dy, pass->node->layer.units * pass->count)};
+    float largest[2];
+
+    memcpy(largest, bits, sizeof largest);
+    return (double)pass->count * (double)largest[0] * (double)largest[1] < (double)FLT_MAX / 2.0;
+}
+
+bool dense_factor_dy(const struct op_pass *pass, float *factors, float *bias)
 {
     const struct node *node = pass->node;
-    const size_t units = node->layer.units, count = pass->count, inputs = shape_size(node->in);
+    const size_t units = node->layer.units, count = pass->count;
+    struct factors_head *head = (void *)factors;
+    float *dy = dense_factors_dy(node, factors, count);
 
     tail_backward(&pass->tail, pass->y, pass->dy, units * count);
-    for (size_t col = 0; col < inputs; col += PANEL) {
-        const size_t width = panel_width(inputs, col);
-
-        tiles_best()->transpose(&(struct copy){factors + col * count, width,
-                                               pass->x[0] + col * count, count, width, count});
-    }
-    memcpy(factors + inputs * count, pass->dy, units * count * sizeof *factors);
+    head->skips = head->largest_x < INFINITY_BITS && should_skip(pass, head->masks);
+    if (dy != pass->dy)
+        memcpy(dy, pass->dy, units * count * sizeof *dy);
     if (bias != NULL) {
         sum_rows(bias, pass->dy, units, count);
         if (!nn_all_finite(bias, units))
             return false;
     }
-    return op_gradient_is_bounded(pass) || product_is_finite(node, factors, count);
+    return product_is_bounded(pass, head) || product_is_finite(node, factors, count);
+}
+
+bool dense_factor(const struct op_pass *pass, float *factors, float *bias)
+{
+    dense_factor_x(pass, factors);
+    return dense_factor_dy(pass, factors, bias);
 }
 
 const struct op op_dense = {.reads = OP_READS_X,
