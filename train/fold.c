@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <train/fold.h>
 
-#include <nn/parallel.h>
+#include <nn/internal/merge.h>
 
 #include <assert.h>
 #include <string.h>
@@ -12,12 +12,16 @@
  * last leaf it is added up from the top.  Between groups the bottom of the stack is kept in the
  * subtree's vector and the rest in the carries.  Only one subtree is unfinished at a time, so all
  * use the same carries.
+ *
+ * A tile of a dense weight is computed from rows of one factor and columns of the other.  So the
+ * tiles go column by column through a band of rows, which keeps both in the cache.
  */
 
 enum {
     STRIP_ROWS = 6,
     TILE_ROWS = 8 * STRIP_ROWS,
     TILE_COLS = 128,
+    BAND_TILES = 6, /* one above the other */
     TILE_FLOATS = TILE_ROWS * TILE_COLS
 };
 
@@ -88,9 +92,14 @@ static void fold_tile(const struct fold *fold, size_t part, const struct window 
     for (uint32_t leaf = first; leaf < end; leaf++) {
         const uint32_t done = leaf + 1 - span.first;
         const size_t keep = done == span.count ? 1 : depth_after(done);
+        const size_t col = (size_t)(leaf - first) * NN_AHEAD_FLOATS;
+        struct nn_merge merge = {
+            .top = stack + depth * TILE_FLOATS, .merges = depth + 1 - keep, .stride = TILE_FLOATS};
 
-        nn_packed_merge(fold->packed[leaf - group.first], tile, stack + depth * TILE_FLOATS,
-                        depth + 1 - keep, TILE_FLOATS);
+        /* Each of the first leaves fetches some columns of the place where the sum goes. */
+        if (col < tile->cols)
+            merge.ahead = (struct nn_ahead){fold->sums[part] + window->first + col, window->stride};
+        nn_packed_merge_ahead(fold->packed[leaf - group.first], tile, &merge);
         depth = keep;
     }
     for (size_t level = 0; level < depth; level++)
@@ -116,44 +125,85 @@ static struct window rows_in_range(const struct fold *fold, uint32_t idx)
                            .stride = cols};
 }
 
-static struct window tile_at(struct window window, size_t row, size_t rows, size_t col)
+/* At most so many rows and columns of a window, from (row, col) on. */
+static struct window cut(struct window window, size_t row, size_t rows, size_t col, size_t cols)
 {
     window.first += row * window.stride + col;
     window.tile.row += row;
     window.tile.col += col;
-    window.tile.rows = rows;
-    window.tile.cols = smaller(window.tile.cols - col, TILE_COLS);
+    window.tile.rows = smaller(window.tile.rows - row, rows);
+    window.tile.cols = smaller(window.tile.cols - col, cols);
     return window;
 }
 
-/* The first row of a tensor's window that starts at or after this place in the vector.  It is
- * rounded up to whole strips, which the kernels compute fastest. */
-static size_t row_from(const struct window *window, size_t place)
-{
-    const size_t strip_floats = STRIP_ROWS * window->stride;
-    const size_t floats_before = place > window->first ? place - window->first : 0;
-    const size_t strips = (floats_before + strip_floats - 1) / strip_floats;
+/* A walk over all tiles of the range, which counts their floats.  A part folds the tiles that it
+ * reaches when the count is from `first` to before `end`. */
+struct walk {
+    const struct fold *fold;
+    float *stack;
+    size_t first, end, count;
+    size_t tile_floats; /* about those of a part, so that every part gets a tile */
+};
 
-    return smaller(strips * STRIP_ROWS, window->tile.rows);
+static size_t floats_of(const struct window *window)
+{
+    return window->tile.rows * window->tile.cols;
+}
+
+/* Counts the window if none of its tiles is the part's, and returns whether that is so. */
+static bool passes_over(struct walk *walk, const struct window *window)
+{
+    if (walk->count + floats_of(window) > walk->first && walk->count < walk->end)
+        return false;
+    walk->count += floats_of(window);
+    return true;
+}
+
+static void walk_band(struct walk *walk, const struct window *band, size_t tile_rows)
+{
+    for (size_t col = 0; col < band->tile.cols; col += TILE_COLS) {
+        const struct window column = cut(*band, 0, band->tile.rows, col, TILE_COLS);
+
+        if (passes_over(walk, &column))
+            continue;
+        for (size_t row = 0; row < column.tile.rows; row += tile_rows) {
+            const struct window tile = cut(column, row, tile_rows, 0, TILE_COLS);
+            const bool is_own = walk->count >= walk->first && walk->count < walk->end;
+
+            for (size_t subtree = 0; is_own && subtree < walk->fold->parts_count; subtree++)
+                fold_tile(walk->fold, subtree, &tile, walk->stack);
+            walk->count += floats_of(&tile);
+        }
+    }
+}
+
+/* A tile has whole strips of rows, which the kernels compute fastest. */
+static void walk_tensor(struct walk *walk, const struct window *whole)
+{
+    const size_t strips = walk->tile_floats / (STRIP_ROWS * smaller(whole->tile.cols, TILE_COLS));
+    const size_t tile_rows = smaller(strips > 0 ? strips * STRIP_ROWS : STRIP_ROWS, TILE_ROWS);
+    const size_t band_rows = BAND_TILES * tile_rows;
+
+    for (size_t row = 0; row < whole->tile.rows; row += band_rows) {
+        const struct window band = cut(*whole, row, band_rows, 0, whole->tile.cols);
+
+        if (!passes_over(walk, &band))
+            walk_band(walk, &band, tile_rows);
+    }
 }
 
 void fold_run(const struct fold *fold, uint32_t part, uint32_t parts, float *stack)
 {
-    const size_t first = fold->range.first + fold->range.count * part / parts;
-    const size_t end = fold->range.first + fold->range.count * (part + 1) / parts;
+    struct walk walk = {.fold = fold,
+                        .first = fold->range.count * part / parts,
+                        .end = fold->range.count * (part + 1) / parts,
+                        .tile_floats = fold->range.count / parts};
 
-    for (uint32_t i = 0; i < nn_model_tensors(fold->model); i++) {
+    walk.stack = stack;
+    for (uint32_t i = 0; i < nn_model_tensors(fold->model) && walk.count < walk.end; i++) {
         const struct window whole = rows_in_range(fold, i);
-        const size_t end_row = row_from(&whole, end);
 
-        for (size_t row = row_from(&whole, first); row < end_row; row += TILE_ROWS) {
-            for (size_t col = 0; col < whole.tile.cols; col += TILE_COLS) {
-                const struct window window =
-                    tile_at(whole, row, smaller(end_row - row, TILE_ROWS), col);
-
-                for (size_t subtree = 0; subtree < fold->parts_count; subtree++)
-                    fold_tile(fold, subtree, &window, stack);
-            }
-        }
+        if (!passes_over(&walk, &whole))
+            walk_tensor(&walk, &whole);
     }
 }

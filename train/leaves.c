@@ -3,6 +3,7 @@
 
 #include <cluster/threads/thread_system.h>
 #include <cluster/util/text.h>
+#include <nn/internal/group.h>
 #include <nn/parallel.h>
 #include <train/fold.h>
 #include <train/samples.h>
@@ -19,6 +20,9 @@
  * A range of the sum is final only once every leaf has reached it.  To finish ranges early, the
  * last leaves of the last group each keep a lane and pause their backward pass after every range.
  * All other leaves run to the end in their thread's lane, which stays in the cache.
+ *
+ * Where it is faster, all leaves of a group go through the layers together instead (nn_group),
+ * and all of them pause.  The lanes then serve only evaluations.
  */
 
 enum {
@@ -35,6 +39,12 @@ struct lane { /* the inputs and activations of one leaf */
     struct sample_buffers samples;
 };
 
+struct together {           /* the same of a group whose leaves go through the layers together */
+    struct nn_group *group; /* NULL: each leaf is computed alone, in a lane */
+    struct sample_buffers *samples; /* (group_max) */
+    uint32_t count;                 /* of the samples that are open */
+};
+
 struct leaves {
     struct leaves_config config;
     size_t parameters;
@@ -44,6 +54,7 @@ struct leaves {
     struct lane *lanes;   /* one for each owner, then more for paused leaves */
     uint32_t lanes_count, lanes_max;
     uint32_t group_max;
+    struct together together;
     float *stacks; /* (threads, stack_size), for fold_run */
     size_t stack_size;
     struct nn_result *leaf_results; /* (leaves of a batch) */
@@ -78,6 +89,22 @@ static size_t slice_samples(const struct leaves_config *config, size_t samples)
     return slice < samples ? slice : samples;
 }
 
+static bool computes_together(const struct leaves_config *config)
+{
+    return nn_group_suits(config->model, config->schedule.leaf);
+}
+
+/* What a leaf keeps beside its packed gradient until its group is folded. */
+static size_t activation_bytes(const struct leaves_config *config)
+{
+    const size_t values = nn_model_inputs(config->model) + nn_model_outputs(config->model);
+
+    if (!computes_together(config))
+        return 0;
+    return nn_group_leaf_bytes(config->model, config->schedule.leaf) +
+           values * config->schedule.leaf * sizeof(float);
+}
+
 struct demand leaves_demand(const struct leaves_config *config, uint64_t test_samples)
 {
     const struct nn_model *model = config->model;
@@ -87,11 +114,13 @@ struct demand leaves_demand(const struct leaves_config *config, uint64_t test_sa
         nn_model_cost(model, slice_samples(config, samples), false).arena_bytes;
     const uint32_t pieces = schedule_pieces_max(&config->schedule);
     const size_t floats = values + fold_stack_size(pieces);
+    const size_t task_len =
+        nn_packed_bytes(model, config->schedule.leaf) + activation_bytes(config);
 
     return (struct demand){.threads = config->threads,
                            .least_len = (double)arena_len,
                            .thread_len = (double)(arena_len + floats * sizeof(float)),
-                           .task_len = (double)nn_packed_bytes(model, config->schedule.leaf),
+                           .task_len = (double)task_len,
                            .tasks = pieces};
 }
 
@@ -143,10 +172,14 @@ static int open_tables(struct leaves *leaves)
     const size_t values = nn_model_inputs(config->model) + nn_model_outputs(config->model);
     const size_t lane_bytes =
         nn_model_cost(config->model, samples, false).arena_bytes + values * samples * sizeof(float);
+    const size_t packed_bytes = nn_packed_bytes(config->model, samples);
 
     leaves->owners =
         lane_bytes > SLICE_BYTES && pieces > 0 ? smaller(config->threads, pieces) : config->threads;
-    leaves->group_max = within_budget(leaves, nn_packed_bytes(config->model, samples));
+    /* Activations take the budget of the lanes, of which none are then added for paused leaves. */
+    leaves->group_max =
+        smaller(within_budget(leaves, packed_bytes),
+                within_budget(leaves, (packed_bytes + activation_bytes(config)) / 2));
     /* However small its arena, a lane has tables of its own. */
     leaves->lanes_max = smaller(within_budget(leaves, lane_bytes), THREAD_POOL_MAX);
     leaves->stack_size = fold_stack_size(pieces);
@@ -176,6 +209,25 @@ static int open_threads(struct leaves *leaves, size_t samples)
                         &leaves->threads.for_nn);
 }
 
+static int open_together(struct leaves *leaves)
+{
+    const struct leaves_config *config = &leaves->config;
+    struct together *together = &leaves->together;
+
+    together->samples = calloc(leaves->group_max, sizeof *together->samples);
+    if (!together->samples)
+        return NN_ENOMEM;
+    return nn_group_open(&together->group, config->model, config->schedule.leaf, leaves->pool);
+}
+
+static void close_together(struct together *together)
+{
+    nn_group_free(together->group);
+    for (uint32_t i = 0; i < together->count; i++)
+        samples_close(&together->samples[i]);
+    free(together->samples);
+}
+
 int leaves_open(struct leaves **out, const struct leaves_config *config, struct nn_error *error)
 {
     struct leaves *leaves = calloc(1, sizeof *leaves);
@@ -190,6 +242,8 @@ int leaves_open(struct leaves **out, const struct leaves_config *config, struct 
     leaves->parameters = nn_model_parameters(config->model);
     if (open_tables(leaves) < 0 || open_threads(leaves, samples) < 0 ||
         grow_lanes(leaves, leaves->owners, samples) < 0)
+        goto out;
+    if (computes_together(config) && open_together(leaves) < 0)
         goto out;
     *out = leaves;
     return 0;
@@ -207,6 +261,7 @@ void leaves_free(struct leaves *leaves)
     if (!leaves)
         return;
     step_threads_close(&leaves->threads);
+    close_together(&leaves->together);
     nn_pool_free(leaves->pool);
     for (uint32_t i = 0; i < leaves->lanes_count; i++)
         close_lane(&leaves->lanes[i]);
@@ -249,6 +304,21 @@ static void set_work(struct leaves *leaves, const struct leaves_work *work)
                                           work->span, leaves->fold.parts);
 }
 
+static int grow_together(struct leaves *leaves, uint32_t count)
+{
+    struct together *together = &leaves->together;
+
+    for (; together->count < count; together->count++) {
+        struct sample_buffers *buffers = &together->samples[together->count];
+
+        if (samples_open(buffers, leaves->config.model, leaves->config.schedule.leaf) < 0) {
+            samples_close(buffers);
+            return NN_ENOMEM;
+        }
+    }
+    return nn_group_reserve(together->group, count);
+}
+
 int leaves_reserve(struct leaves *leaves, const struct leaves_work *work)
 {
     const uint32_t group = smaller(work->span.count, leaves->group_max);
@@ -267,6 +337,8 @@ int leaves_reserve(struct leaves *leaves, const struct leaves_work *work)
                 return NN_ENOMEM;
         }
     }
+    if (leaves->together.group)
+        return grow_together(leaves, group);
     return work->overlap ? grow_lanes(leaves, smaller(group, leaves->lanes_max), samples) : 0;
 }
 
@@ -280,15 +352,22 @@ static struct lane *lane_of(struct leaves *leaves, uint32_t part, uint32_t threa
 }
 
 /* idx counts from the start of the group. */
-static void forward(struct leaves *leaves, struct lane *lane, uint32_t idx)
+static struct nn_batch gather(const struct leaves *leaves, const struct sample_buffers *buffers,
+                              uint32_t idx)
 {
     const struct leaves_config *config = &leaves->config;
     const struct leaves_work *work = &leaves->work;
     const struct slice slice =
         schedule_piece(&config->schedule, work->batch, leaves->fold.group.first + idx);
-    const struct nn_batch batch =
-        samples_for_training(&lane->samples, config, work, slice, &leaves->threads);
-    const int err = nn_forward(lane->scratch, work->weights, &batch, leaves->fold.packed[idx]);
+
+    return samples_for_training(buffers, config, work, slice, &leaves->threads);
+}
+
+static void forward(struct leaves *leaves, struct lane *lane, uint32_t idx)
+{
+    const struct nn_batch batch = gather(leaves, &lane->samples, idx);
+    const int err =
+        nn_forward(lane->scratch, leaves->work.weights, &batch, leaves->fold.packed[idx]);
 
     assert(err == 0); /* a configuration's samples have what its loss wants */
 }
@@ -321,6 +400,38 @@ static void advance_paused_leaf(void *arg, uint32_t part, uint32_t thread)
     nn_backward(lane->scratch, fold->range.first, &leaves->leaf_results[fold->group.first + idx]);
 }
 
+static void advance_alone(struct leaves *leaves)
+{
+    struct thread_pool *pool = leaves->threads.pool;
+
+    if (is_first_range(leaves))
+        thread_pool_run(pool, leaves->fold.group.count - leaves->paused, compute_whole_leaf,
+                        leaves);
+    thread_pool_run(pool, leaves->paused, advance_paused_leaf, leaves);
+}
+
+static void load_leaf(void *arg, uint32_t part, uint32_t thread)
+{
+    const struct leaves *leaves = arg;
+    const struct nn_batch batch = gather(leaves, &leaves->together.samples[part], part);
+
+    (void)thread;
+    nn_group_load(leaves->together.group, part, &batch);
+}
+
+static void advance_together(struct leaves *leaves)
+{
+    const struct together *together = &leaves->together;
+    const struct fold *fold = &leaves->fold;
+
+    if (is_first_range(leaves)) {
+        nn_group_begin(together->group, leaves->work.weights, fold->packed, fold->group.count);
+        thread_pool_run(leaves->threads.pool, fold->group.count, load_leaf, leaves);
+        nn_group_forward(together->group);
+    }
+    nn_group_backward(together->group, fold->range.first, leaves->leaf_results + fold->group.first);
+}
+
 static void fold_part(void *arg, uint32_t part, uint32_t thread)
 {
     struct leaves *leaves = arg;
@@ -336,10 +447,10 @@ static void advance_group(struct leaves *leaves, size_t first)
 
     assert(first < fold->range.first);
     fold->range = (struct vector_range){first, fold->range.first - first};
-    if (is_first_range(leaves))
-        thread_pool_run(threads->pool, fold->group.count - leaves->paused, compute_whole_leaf,
-                        leaves);
-    thread_pool_run(threads->pool, leaves->paused, advance_paused_leaf, leaves);
+    if (leaves->together.group)
+        advance_together(leaves);
+    else
+        advance_alone(leaves);
     leaves->parts =
         step_threads_parts(threads, fold->range.count * fold->group.count, FOLD_PART_TERMS_MIN);
     thread_pool_run(threads->pool, leaves->parts, fold_part, leaves);

@@ -62,7 +62,7 @@ struct leaves_work {
     struct slice batch;
     struct span span;
     bool overlap;   /* pause backward passes between calls of leaves_advance */
-    bool synthetic; /* compute on zeros instead of samples */
+    bool synthetic; /* compute on invented values instead of samples */
 };
 
 /* Takes and keeps the memory for this work; that for a whole batch also serves smaller whole

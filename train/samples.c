@@ -105,6 +105,16 @@ static void augment_part(void *arg, uint32_t part, uint32_t thread)
                request->count, request->buffers->x + first * channel_floats);
 }
 
+/* Values from -1 to 1.  Zeros would be skipped, and take less time than real samples. */
+static void invent_values(float *x, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const uint32_t bits = (uint32_t)((i * i + i) * UINT64_C(0x9e3779b97f4a7c15) >> 48);
+
+        x[i] = (float)bits / 32768.0f - 1.0f;
+    }
+}
+
 struct nn_batch samples_for_training(const struct sample_buffers *buffers,
                                      const struct leaves_config *config,
                                      const struct leaves_work *work, struct slice slice,
@@ -117,7 +127,7 @@ struct nn_batch samples_for_training(const struct sample_buffers *buffers,
                               .epoch = work->epoch};
 
     if (work->synthetic) {
-        memset(buffers->x, 0, slice.count * nn_model_inputs(config->model) * sizeof *buffers->x);
+        invent_values(buffers->x, slice.count * nn_model_inputs(config->model));
         memset(buffers->labels, 0, slice.count * sizeof *buffers->labels);
         return (struct nn_batch){.x = buffers->x, .labels = buffers->labels, .count = slice.count};
     }

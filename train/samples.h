@@ -18,8 +18,8 @@ struct sample_buffers {
 int samples_open(struct sample_buffers *buffers, const struct nn_model *model, size_t samples);
 void samples_close(struct sample_buffers *buffers);
 
-/* The training samples at this place in the epoch's order, or zeros if the work is synthetic.  They
- * must be held.  The batch points into the buffers. */
+/* The training samples at this place in the epoch's order, or invented ones if the work is
+ * synthetic.  They must be held.  The batch points into the buffers. */
 struct nn_batch samples_for_training(const struct sample_buffers *buffers,
                                      const struct leaves_config *config,
                                      const struct leaves_work *work, struct slice slice,

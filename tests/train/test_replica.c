@@ -45,6 +45,13 @@ static const struct nn_layer heavy_layers[] = {{.kind = NN_CONV, .units = 520, .
 static const struct nn_description heavy = {
     .input = {57, 3, 3}, .layers = heavy_layers, .count = COUNT(heavy_layers)};
 
+/* Its leaves go through the layers together, and a group has at most eight of 32 samples. */
+static const struct nn_layer chain_layers[] = {
+    {.kind = NN_DENSE, .units = 2100}, {.kind = NN_RELU}, {.kind = NN_DROPOUT, .value = 0.5},
+    {.kind = NN_DENSE, .units = 80},   {.kind = NN_RELU}, {.kind = NN_DENSE, .units = 5}};
+static const struct nn_description chain = {
+    .input = {79, 1, 1}, .layers = chain_layers, .count = COUNT(chain_layers)};
+
 /* ---------- the reference ---------- */
 
 struct reference {
@@ -250,6 +257,17 @@ START_TEST(replica__matches_the_reference_with_buckets_inside_dense_layers)
 }
 END_TEST
 
+START_TEST(replica__matches_the_reference_when_leaves_go_together)
+{
+    for (uint32_t i = 0; i < 3; i++)
+        check_training(&chain, (struct schedule){.samples = 41, .batch = 36, .leaf = 7 + 9 * i}, i);
+    check_training(&chain, (struct schedule){.samples = 353, .batch = 353, .leaf = 32}, 0);
+    check_training(
+        &chain,
+        (struct schedule){.samples = 40, .batch = 20, .leaf = 4, .workers = 2, .sync_every = 2}, 1);
+}
+END_TEST
+
 START_TEST(replica__matches_the_reference_with_more_leaves_than_lanes)
 {
     check_training(&lenet, (struct schedule){.samples = 400, .batch = 400, .leaf = 32}, 4);
@@ -388,6 +406,7 @@ int main(void)
     const TTest *const tests[] = {
         replica__matches_the_reference_for_random_networks,
         replica__matches_the_reference_with_buckets_inside_dense_layers,
+        replica__matches_the_reference_when_leaves_go_together,
         replica__matches_the_reference_with_more_leaves_than_lanes,
         replica__matches_the_reference_with_several_groups,
         replica__matches_the_reference_with_the_most_leaves,

@@ -5,6 +5,7 @@
 #include "blocked.h"
 #include "kernels.h"
 #include "nn/parallel.h"
+#include "sparse.h"
 #include "steps.h"
 #include "tiles.h"
 #include "transforms.h"
@@ -87,6 +88,11 @@ const struct blocked *blocked_best(void)
 const struct kernels *kernels_best(void)
 {
     BEST(kernels);
+}
+
+const struct sparse *sparse_best(void)
+{
+    BEST(sparse);
 }
 
 const struct steps *steps_best(void)

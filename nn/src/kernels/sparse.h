@@ -58,14 +58,6 @@ extern const struct sparse sparse_base;
 extern const struct sparse sparse_avx2, sparse_avx512;
 #endif
 
-/* The build that goes with tiles_best. */
-static inline const struct sparse *sparse_best(void)
-{
-#if defined(__x86_64__)
-    if (tiles_best() != &tiles_base)
-        return tiles_best() == &tiles_avx512 ? &sparse_avx512 : &sparse_avx2;
-#endif
-    return &sparse_base;
-}
+const struct sparse *sparse_best(void);
 
 #endif
