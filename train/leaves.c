@@ -50,7 +50,7 @@ struct leaves {
     size_t parameters;
     struct step_threads threads;
     struct nn_pool *pool; /* NULL: one thread */
-    uint32_t owners;      /* leaves that can run at once: one for each thread, or a whole batch */
+    uint32_t owners;      /* leaves that can run at once: each in its own lane */
     struct lane *lanes;   /* one for each owner, then more for paused leaves */
     uint32_t lanes_count, lanes_max;
     uint32_t group_max;
@@ -164,6 +164,19 @@ static uint32_t within_budget(const struct leaves *leaves, size_t bytes)
     return count;
 }
 
+/* Threads beyond the number of leaves only help with layers, so they need no lane.  Large lanes are
+ * not added for the sake of evaluation either. */
+static uint32_t count_owners(const struct leaves_config *config, size_t lane_bytes)
+{
+    const uint32_t pieces = schedule_pieces_max(&config->schedule);
+    const bool counts_test = config->test && (lane_bytes <= SLICE_BYTES || pieces == 0);
+    const uint64_t test_leaves =
+        counts_test ? schedule_eval_leaves(nn_dataset_count(config->test)) : 0;
+    const uint64_t most = test_leaves > pieces ? test_leaves : pieces;
+
+    return most > 0 && most < config->threads ? (uint32_t)most : config->threads;
+}
+
 static int open_tables(struct leaves *leaves)
 {
     const struct leaves_config *config = &leaves->config;
@@ -174,8 +187,7 @@ static int open_tables(struct leaves *leaves)
         nn_model_cost(config->model, samples, false).arena_bytes + values * samples * sizeof(float);
     const size_t packed_bytes = nn_packed_bytes(config->model, samples);
 
-    leaves->owners =
-        lane_bytes > SLICE_BYTES && pieces > 0 ? smaller(config->threads, pieces) : config->threads;
+    leaves->owners = count_owners(config, lane_bytes);
     /* Activations take the budget of the lanes, of which none are then added for paused leaves. */
     leaves->group_max =
         smaller(within_budget(leaves, packed_bytes),
