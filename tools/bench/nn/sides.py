@@ -126,10 +126,12 @@ def started(case: Case, python: str, avx2: bool = False) -> Iterator[dict[Side, 
         for number, (side, command) in enumerate(zip(case.sides, _commands(case, directory, python), strict=True)):
             # The sides warm up at the same time. Each already has as many cores as later, because libraries count them.
             own_cores = [cores[(number + i) % len(cores)] for i in range(side.threads)]
-            environment: dict[str, str] = _peer_environment(python) if side.peer else os.environ.copy()
+            environment = _peer_environment(python) if side.peer else dict(os.environ)
+            if avx2:
+                environment |= workloads.AVX2
             process = subprocess.Popen(
                 ["taskset", "-c", ",".join(map(str, own_cores)), *command],
-                env=environment | (workloads.AVX2 if avx2 else {}),
+                env=environment,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
