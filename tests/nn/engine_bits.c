@@ -87,7 +87,7 @@ static void run_backwards(void *context, uint32_t parts, nn_part_fn *fn, void *a
 {
     ++*(size_t *)context;
     while (parts-- > 0)
-        fn(arg, parts, parts);
+        fn(arg, parts, parts % THREADS);
 }
 
 static struct nn_model *open_model(const struct example *example, const char *math)
