@@ -15,7 +15,8 @@ enum {
     FLIP_BLOCK = 16, /* channels */
     /* A block of the gradient that is still in the second-level cache when it is gated. */
     GATED_CHANNELS = 264,
-    GATED_COLS = 512
+    GATED_COLS = 256,
+    GATED_UNFOLDED_COLS = 512 /* every band reads all weights, and these kernels are larger */
 };
 
 struct phase {
@@ -183,7 +184,8 @@ static void gate(const struct op_pass *pass, struct patch patch)
 static void compute_gated_patch(const void *arg, struct patch patch)
 {
     const struct phase *p = arg;
-    const size_t band = size_max(GATED_COLS / (p->c.axis[1].outputs * p->pass->count), 1);
+    const size_t cols = p->unfolds ? GATED_UNFOLDED_COLS : GATED_COLS;
+    const size_t band = size_max(cols / (p->c.axis[1].outputs * p->pass->count), 1);
     struct patch block = patch;
 
     for (size_t y = patch.rows.first; y < patch.rows.end; y += band) {

@@ -152,18 +152,19 @@ struct lines {
     size_t count;
 };
 
-/* Adds these floats of some rows of a matrix. */
+/* Adds these floats of some rows of a matrix, for as many rows as fit. */
 static void want(struct lines *lines, const float *matrix, size_t stride, struct range rows,
                  struct range floats)
 {
+    const size_t per_row = div_ceil(floats.end - floats.first, LINE_FLOATS);
     size_t count = lines->count;
 
-    for (size_t at = floats.first; at < floats.end; at += LINE_FLOATS) {
-        const size_t end = count + size_min(rows.end - rows.first, LINES_MAX - count);
-        uintptr_t address = (uintptr_t)matrix + (rows.first * stride + at) * sizeof *matrix;
+    for (size_t i = rows.first; i < rows.end && count + per_row <= LINES_MAX; i++) {
+        const uintptr_t row = (uintptr_t)matrix + (i * stride + floats.first) * sizeof *matrix;
 
-        for (; count < end; address += stride * sizeof *matrix)
-            lines->list[count++] = address;
+        for (size_t j = 0; j < per_row; j++)
+            lines->list[count + j] = row + j * LINE_FLOATS * sizeof *matrix;
+        count += per_row;
     }
     lines->count = count;
 }
