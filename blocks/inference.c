@@ -16,7 +16,7 @@ enum {
 
     /* A caller that can use helpers needs a workspace for each thread of the pool.  Further callers
      * compute alone, or the memory would grow with the square of the threads. */
-    WORKSPACES_MAX = 2048
+    WORKSPACES_MAX = 512
 };
 
 /* The share of a sample's time that further threads do not shorten, as in Amdahl's law. */
@@ -25,7 +25,6 @@ static const double serial_share = 0.04;
 /* The memory of one call at a time. */
 struct caller {
     _Atomic(struct caller *) next;
-    uint32_t idx;
     atomic_bool is_taken;
     struct layer_lease lease;
     struct nn_inference_scratch *scratch; /* NULL until its first call */
@@ -36,7 +35,8 @@ struct inference {
     struct nn_model *own_model; /* the same, or NULL if it is borrowed */
     struct nn_inference *weights;
     size_t weights_len;
-    _Atomic(struct caller *) callers; /* the list only grows */
+    /* Both lists only grow.  A caller with helpers needs much more memory. */
+    _Atomic(struct caller *) lone_callers, helped_callers;
 
     /* Only a caller that has the pool to itself uses the tuner.  Any may read its outcome. */
     struct thread_tuner tuner;
@@ -123,15 +123,21 @@ int inference_open_packed(struct inference **out, const struct packed_model *pac
     return err;
 }
 
-void inference_free(struct inference *inference)
+static void free_callers(struct caller *first)
 {
-    if (!inference)
-        return;
-    for (struct caller *caller = inference->callers, *next; caller; caller = next) {
+    for (struct caller *caller = first, *next; caller; caller = next) {
         next = caller->next;
         nn_inference_scratch_free(caller->scratch);
         free(caller);
     }
+}
+
+void inference_free(struct inference *inference)
+{
+    if (!inference)
+        return;
+    free_callers(inference->lone_callers);
+    free_callers(inference->helped_callers);
     nn_inference_free(inference->weights);
     nn_model_free(inference->own_model);
     free(inference);
@@ -145,31 +151,29 @@ size_t inference_len(const struct inference *inference)
 /* ---------- running ---------- */
 
 /* Returns the caller that is there afterwards.  NULL: there is no memory. */
-static struct caller *add_caller(_Atomic(struct caller *) *link, uint32_t idx)
+static struct caller *add_caller(_Atomic(struct caller *) *link)
 {
     struct caller *added = calloc(1, sizeof *added), *found = NULL;
 
     if (!added)
         return NULL;
-    added->idx = idx;
     if (atomic_compare_exchange_strong(link, &found, added))
         return added;
     free(added);
     return found;
 }
 
-/* Takes the first that is free.  NULL: there is no memory. */
-static struct caller *take_caller(struct inference *inference)
+/* Takes the first of a list that is free.  NULL: `most` are taken, or there is no memory. */
+static struct caller *take_caller(_Atomic(struct caller *) *link, uint32_t most)
 {
-    _Atomic(struct caller *) *link = &inference->callers;
-
-    for (uint32_t idx = 0;; idx++) {
-        struct caller *caller = *link ? *link : add_caller(link, idx);
+    for (uint32_t idx = 0; idx < most; idx++) {
+        struct caller *caller = *link ? *link : add_caller(link);
 
         if (!caller || !atomic_exchange(&caller->is_taken, true))
             return caller;
         link = &caller->next;
     }
+    return NULL;
 }
 
 static bool open_scratch(const struct inference *inference, struct caller *caller,
@@ -215,7 +219,8 @@ static void run_with_helpers(struct inference *inference, struct caller *caller,
                              const struct block *block, struct layer_threads *helpers,
                              const float *samples, float *outputs)
 {
-    const uint32_t threads_max = smaller(helpers->count, inference_threads_max(block));
+    const uint32_t threads_max =
+        smaller(smaller(helpers->count, helpers->pool_size), inference_threads_max(block));
     const bool is_tuned = helpers->is_tuned && threads_max > 1;
     const uint64_t wanted = is_tuned ? tuned_threads(inference, block->m) : threads_max;
 
@@ -227,24 +232,60 @@ static void run_with_helpers(struct inference *inference, struct caller *caller,
     layer_lease_end(&caller->lease);
 }
 
+/* A caller that has helpers keeps at least one other thread from being a caller. */
+static uint32_t helped_callers_max(uint32_t pool_size)
+{
+    return smaller(WORKSPACES_MAX / pool_size, (pool_size + 1) / 2);
+}
+
+double inference_helped_len(const struct nn_model *model, uint32_t pool_size)
+{
+    if (pool_size == 1)
+        return 0;
+    return helped_callers_max(pool_size) * (double)nn_inference_scratch_bytes(model, pool_size);
+}
+
+/* NULL: it is to compute alone. */
+static struct caller *take_helped_caller(struct inference *inference, const struct block *block,
+                                         const struct layer_threads *helpers)
+{
+    if (!helpers || inference_threads_max(block) == 1 || layer_threads_expected(helpers) == 1)
+        return NULL;
+    const uint32_t most = helpers->is_nested ? helped_callers_max(helpers->pool_size) : 1;
+    struct caller *caller = take_caller(&inference->helped_callers, most);
+
+    if (!caller || caller->scratch || open_scratch(inference, caller, helpers))
+        return caller;
+    caller->is_taken = false;
+    return NULL;
+}
+
+static bool run_alone(struct inference *inference, const struct block *block, const float *samples,
+                      float *outputs)
+{
+    struct caller *caller = take_caller(&inference->lone_callers, UINT32_MAX);
+
+    if (!caller)
+        return false;
+    const bool has_scratch = caller->scratch || open_scratch(inference, caller, NULL);
+
+    if (has_scratch)
+        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
+    caller->is_taken = false;
+    return has_scratch;
+}
+
 bool inference_run(struct inference *inference, const struct block *block,
                    struct layer_threads *helpers, const float *samples, float *outputs)
 {
     if (nn_model_inputs(inference->model) != block->k ||
         nn_model_outputs(inference->model) != block->n)
         return false;
-    struct caller *caller = take_caller(inference);
+    struct caller *caller = take_helped_caller(inference, block, helpers);
 
     if (!caller)
-        return false;
-    if (helpers && caller->idx >= WORKSPACES_MAX / helpers->pool_size)
-        helpers = NULL;
-    const bool has_scratch = caller->scratch || open_scratch(inference, caller, helpers);
-
-    if (has_scratch && helpers)
-        run_with_helpers(inference, caller, block, helpers, samples, outputs);
-    else if (has_scratch)
-        nn_inference_run(inference->weights, caller->scratch, samples, block->m, outputs);
+        return run_alone(inference, block, samples, outputs);
+    run_with_helpers(inference, caller, block, helpers, samples, outputs);
     caller->is_taken = false;
-    return has_scratch;
+    return true;
 }

@@ -48,6 +48,9 @@ void inference_free(struct inference *inference);
 /* The bytes of its own copy of the weights. */
 size_t inference_len(const struct inference *inference);
 
+/* The most bytes that the callers of one model take for the sake of their helpers. */
+double inference_helped_len(const struct nn_model *model, uint32_t pool_size);
+
 /* outputs (m, n) of samples (m, k).  Any number of threads may call it at once, but all with the
  * same `helpers`, which may be NULL.  false: out of memory, or the model does not fit the block. */
 bool inference_run(struct inference *inference, const struct block *block,

@@ -15,16 +15,24 @@ static bool take_pool(struct layer_lease *lease)
     return lease->has_pool;
 }
 
+uint32_t layer_threads_expected(const struct layer_threads *threads)
+{
+    if (threads->is_nested)
+        return thread_pool_available(threads->pool);
+    const uint32_t tiles = threads->tiles;
+    const uint32_t other_tiles = tiles > 1 ? tiles - 1 : 0;
+    const uint32_t idle = other_tiles < threads->count ? threads->count - other_tiles : 1;
+
+    return smaller(idle, threads->pool_size);
+}
+
 /* For a caller outside the pool, between its loops. */
 static uint32_t claim_threads(struct layer_lease *lease)
 {
     const struct layer_threads *threads = lease->threads;
-    const uint32_t tiles = threads->tiles;
-    const uint32_t other_tiles = tiles > 1 ? tiles - 1 : 0;
-    const uint32_t idle = other_tiles < threads->count ? threads->count - other_tiles : 1;
-    const uint32_t usable = smaller(idle, lease->wanted);
+    const uint32_t usable = smaller(layer_threads_expected(threads), lease->wanted);
 
-    lease->has_rivals |= other_tiles > 0;
+    lease->has_rivals |= threads->tiles > 1;
     if (usable == 1 || !take_pool(lease))
         return 1;
     thread_pool_set_limit(threads->pool, usable);

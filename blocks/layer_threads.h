@@ -8,7 +8,7 @@
  * DESIGN: a thread that computes its own samples never waits for another, so that is the fastest
  * way to use a busy machine.  Layers are therefore shared only with the threads that no tile needs.
  * A caller finds out before each layer how many those are.  So it leaves threads to a request that
- * arrives, and gains those of one that ends.
+ * arrives, and gains those of one that ends.  One that starts without any stays alone.
  *
  * A pool takes one outside thread at a time.  The first caller that can use helpers keeps it to the
  * end of its samples, and the others compute alone until then.
@@ -28,6 +28,9 @@ struct layer_threads {
     _Atomic uint32_t tiles; /* being computed outside the pool, as counted by the owner */
     _Atomic bool is_taken;  /* by a lease */
 };
+
+/* The threads that a caller could use now, including itself. */
+uint32_t layer_threads_expected(const struct layer_threads *threads);
 
 /* One caller's use of the threads, for one batch of samples. */
 struct layer_lease {

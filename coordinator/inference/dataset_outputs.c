@@ -11,8 +11,7 @@
 
 enum {
     BATCH_VALUES_MAX = 1 << 20, /* of the inputs of a batch */
-    BATCHES_PER_THREAD = 4,     /* so that slow cores take fewer */
-    ACTIVATION_COPIES = 4       /* of the largest layer's outputs that a thread holds, roughly */
+    BATCHES_PER_THREAD = 4      /* so that slow cores take fewer */
 };
 
 struct pass {
@@ -26,28 +25,29 @@ struct pass {
     _Atomic bool has_failed;
 };
 
-static double thread_len(const struct pass *pass)
+static bool fit_the_machine(const struct pass *pass, const struct machine_limits *machine,
+                            uint32_t threads)
 {
     const struct nn_model *model = pass->setup->model;
-    double largest = 0;
+    const double inputs_len = 2.0 * (double)(pass->batch * pass->block.k) * sizeof(float);
+    const struct demand demand = {.threads = threads,
+                                  .fixed_len = inference_helped_len(model, threads),
+                                  .thread_len =
+                                      inputs_len + (double)nn_inference_scratch_bytes(model, 1)};
 
-    for (uint32_t i = 0; i < nn_model_layers(model); i++) {
-        const struct nn_shape out = nn_model_layer(model, i).out;
-
-        largest = fmax(largest, (double)out.channels * out.height * out.width);
-    }
-    const double sample_values = 2.0 * (double)pass->block.k + ACTIVATION_COPIES * largest;
-    return (double)pass->batch * sample_values * sizeof(float);
+    return budget_for(machine, &demand).threads == threads;
 }
 
 /* As many as the machine has space for, and the work is worth. */
 static uint32_t fit_threads(const struct pass *pass, uint32_t given)
 {
     const struct machine_limits machine = machine_here();
-    const struct demand demand = {.threads = given, .thread_len = thread_len(pass)};
-    const uint32_t fitting = budget_for(&machine, &demand).threads;
+    const uint32_t wanted = budget_for(&machine, &(struct demand){.threads = given}).wanted;
+    uint32_t threads = (uint32_t)fmin(wanted, inference_threads_max(&pass->block));
 
-    return (uint32_t)fmax(1, fmin(fitting, inference_threads_max(&pass->block)));
+    while (threads > 1 && !fit_the_machine(pass, &machine, threads))
+        threads -= (threads + 7) / 8;
+    return threads;
 }
 
 /* If they cannot all start, it tries half as many. */

@@ -22,8 +22,7 @@ static bool is_small(const struct nn_model *model)
     return layout.floats <= ARENA_FLOATS_MAX && model->inputs * BATCH_UNIT <= ARENA_FLOATS_MAX;
 }
 
-int infer_batches_open(struct infer_batches *batches, const struct nn_model *model,
-                       const struct nn_pool_config *threads)
+void infer_batches_init(struct infer_batches *batches, const struct nn_model *model)
 {
     const struct graph *graph = &model->graph;
 
@@ -36,8 +35,28 @@ int infer_batches_open(struct infer_batches *batches, const struct nn_model *mod
     const bool is_mostly_in_doubt =
         batches->has_padding && graph->nodes[graph->count - 1].layer.kind == NN_RELU;
 
-    if (is_mostly_in_doubt || !is_small(model))
+    batches->is_suited = !is_mostly_in_doubt && is_small(model);
+}
+
+size_t infer_batches_bytes(const struct infer_batches *batches, size_t threads)
+{
+    const struct nn_model *model = batches->model;
+    struct layout layout;
+
+    if (!batches->is_suited)
         return 0;
+    plan_inference_layout(&layout, &model->plan, BATCH_MAX);
+    /* nn_infer may hold a second copy of the inputs, and holds up to three of the outputs. */
+    const size_t values = (2 * model->inputs + 3 * model->outputs) * BATCH_MAX;
+    const size_t workspaces = (threads + 1) * plan_workspace(&model->plan, BATCH_MAX);
+
+    return (size_min(layout.floats, ARENA_FLOATS_MAX) + values + workspaces) * sizeof(float);
+}
+
+static int allocate(struct infer_batches *batches, const struct nn_pool_config *threads)
+{
+    const struct nn_model *model = batches->model;
+
     batches->x = nn_floats(model->inputs * BATCH_MAX);
     if (batches->x == NULL || nn_scratch_open_inference(&batches->scratch, model, BATCH_MAX) < 0)
         return NN_ENOMEM;
@@ -49,12 +68,19 @@ int infer_batches_open(struct infer_batches *batches, const struct nn_model *mod
     return 0;
 }
 
+bool infer_batches_prepare(struct infer_batches *batches, const struct nn_pool_config *threads)
+{
+    if (batches->is_suited && batches->x == NULL && allocate(batches, threads) < 0)
+        infer_batches_close(batches);
+    return batches->is_suited;
+}
+
 void infer_batches_close(struct infer_batches *batches)
 {
     nn_scratch_free(batches->scratch);
     nn_pool_free(batches->pool);
     nn_floats_free(batches->x);
-    *batches = (struct infer_batches){.model = NULL};
+    *batches = (struct infer_batches){.model = batches->model, .unit = batches->unit};
 }
 
 bool infer_batches_allow(const struct nn_model *model, const float *weights)

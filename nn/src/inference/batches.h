@@ -17,16 +17,22 @@ enum { BATCH_UNIT = 32, BATCH_MAX = 64 }; /* samples */
 
 struct infer_batches {
     const struct nn_model *model;
-    struct nn_scratch *scratch; /* NULL: the model is not suited */
+    struct nn_scratch *scratch; /* NULL until the first batch */
     struct nn_pool *pool;
     float *x;    /* (inputs, count) */
     size_t unit; /* it is faster for multiples of this many samples */
     bool has_padding;
+    bool is_suited;
 };
 
-/* `threads` may be NULL.  NN_ENOMEM; close it even then. */
-int infer_batches_open(struct infer_batches *batches, const struct nn_model *model,
-                       const struct nn_pool_config *threads);
+void infer_batches_init(struct infer_batches *batches, const struct nn_model *model);
+
+/* The most that infer_batches_prepare allocates. */
+size_t infer_batches_bytes(const struct infer_batches *batches, size_t threads);
+
+/* Takes the memory at the first call, which a caller with few samples never makes.  `threads` may
+ * be NULL.  false: the model is not suited, or there is no memory. */
+bool infer_batches_prepare(struct infer_batches *batches, const struct nn_pool_config *threads);
 void infer_batches_close(struct infer_batches *batches);
 
 /* Are all weights finite that can meet padding? */

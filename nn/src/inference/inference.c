@@ -96,8 +96,9 @@ static void size_slices(struct nn_inference_scratch *scratch, const struct infer
     scratch->capacity = size_min(slice * threads, most);
 }
 
-static int allocate(struct nn_inference_scratch *scratch, const struct infer_plan *plan,
-                    size_t threads)
+/* Sizes the slices.  Returns the floats that the steps need beside the arena. */
+static size_t lay_out(struct nn_inference_scratch *scratch, const struct infer_plan *plan,
+                      size_t threads)
 {
     size_t floats = 0, workspace = 0;
 
@@ -112,11 +113,35 @@ static int allocate(struct nn_inference_scratch *scratch, const struct infer_pla
             workspace = size_max(workspace, infer_op_workspace(step, scratch->capacity));
         }
     }
+    scratch->pool.workspace_size = workspace;
+    return floats;
+}
+
+size_t nn_inference_scratch_bytes(const struct nn_model *model, size_t threads)
+{
+    struct nn_inference_scratch scratch = {.model = model};
+    struct infer_plan plan;
+
+    if (infer_plan_open(&plan, model) < 0)
+        return SIZE_MAX;
+    const size_t beside = lay_out(&scratch, &plan, threads);
+    const size_t floats =
+        scratch.capacity * plan.sample_floats + beside + threads * scratch.pool.workspace_size;
+
+    infer_plan_close(&plan);
+    infer_batches_init(&scratch.batches, model);
+    return floats * sizeof(float) + infer_batches_bytes(&scratch.batches, threads);
+}
+
+static int allocate(struct nn_inference_scratch *scratch, const struct infer_plan *plan,
+                    size_t threads)
+{
+    const size_t floats = lay_out(scratch, plan, threads);
+
     scratch->arena = nn_floats(scratch->capacity * plan->sample_floats);
     scratch->scratch = nn_floats(floats);
     /* Between loops, the caller borrows the first thread's workspace. */
-    scratch->pool.workspaces = nn_floats(threads * workspace);
-    scratch->pool.workspace_size = workspace;
+    scratch->pool.workspaces = nn_floats(threads * scratch->pool.workspace_size);
     return scratch->arena && scratch->scratch && scratch->pool.workspaces ? 0 : NN_ENOMEM;
 }
 
@@ -133,11 +158,10 @@ int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn
     scratch->model = model;
     if (threads != NULL)
         scratch->pool.config = *threads;
-    int err = allocate(scratch, &plan, threads == NULL ? 1 : threads->threads);
+    const int err = allocate(scratch, &plan, threads == NULL ? 1 : threads->threads);
 
     infer_plan_close(&plan);
-    if (err == 0)
-        err = infer_batches_open(&scratch->batches, model, threads);
+    infer_batches_init(&scratch->batches, model);
     if (err < 0) {
         nn_inference_scratch_free(scratch);
         return err;
@@ -276,7 +300,9 @@ void nn_inference_run(const struct nn_inference *inference, struct nn_inference_
                       const float *samples, size_t count, float *outputs)
 {
     const size_t inputs = scratch->model->inputs, width = scratch->model->outputs;
-    const bool takes_batches = inference->allows_batches && scratch->batches.scratch != NULL;
+    const struct nn_pool_config *threads = scratch->pool.config.run ? &scratch->pool.config : NULL;
+    const bool takes_batches = inference->allows_batches && count >= scratch->batches.unit &&
+                               infer_batches_prepare(&scratch->batches, threads);
     const size_t batched = takes_batches ? count - count % scratch->batches.unit : 0;
 
     assert(inference->model == scratch->model);

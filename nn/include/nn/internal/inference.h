@@ -28,8 +28,12 @@ int nn_inference_scratch_open(struct nn_inference_scratch **out, const struct nn
                               const struct nn_pool_config *threads);
 void nn_inference_scratch_free(struct nn_inference_scratch *scratch);
 
+/* The most that a scratch for so many threads takes.  SIZE_MAX: there is no memory to find out. */
+size_t nn_inference_scratch_bytes(const struct nn_model *model, size_t threads);
+
 /* Takes samples (count, inputs) to outputs (count, outputs), for any count.  The bits are those
- * that nn_outputs gives after nn_infer of two or more samples. */
+ * that nn_outputs gives after nn_infer of two samples.  The first large batch may allocate, and
+ * is only slower if that fails. */
 void nn_inference_run(const struct nn_inference *inference, struct nn_inference_scratch *scratch,
                       const float *samples, size_t count, float *outputs);
 
