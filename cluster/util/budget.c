@@ -177,7 +177,12 @@ static void lower_to_count(struct budget *budget, const struct machine_limits *m
     const double own = (count.allowed - count.used - helpers) * share_of(machine, demand);
     const double fitting = fmax(1, floor(own / started_per_thread(machine, demand)));
 
-    if (count.allowed <= 0 || fitting >= budget->threads)
+    if (count.allowed <= 0)
+        return;
+    const double spare = fmax(0, own - budget->threads * started_per_thread(machine, demand));
+
+    budget->spare_threads = (uint32_t)fmin(budget->spare_threads, spare);
+    if (fitting >= budget->threads)
         return;
     budget->threads = (uint32_t)fitting;
     budget->limit = limit;
@@ -241,6 +246,17 @@ static void divide_for_node(struct budget *budget, const struct machine_limits *
     budget->scratch_len = (uint64_t)fmax(ample_len, ordinary_len);
 }
 
+/* Their stacks may take a part of the address space that the job is not known to need. */
+static uint32_t count_spare_stacks(const struct machine_limits *machine,
+                                   const struct demand *demand, uint32_t threads)
+{
+    if (machine->address_space <= 0 || machine->stack_len <= 0)
+        return threads;
+    const double spare_len = machine->address_space - space_needed(machine, demand, threads);
+
+    return (uint32_t)fmin(threads, fmax(0, spare_len * buffers_share / machine->stack_len));
+}
+
 struct budget budget_for(const struct machine_limits *machine, const struct demand *demand)
 {
     const double cpus =
@@ -263,6 +279,7 @@ struct budget budget_for(const struct machine_limits *machine, const struct dema
         budget.threads = machine->blas_callers;
     lower_threads(&budget, machine, demand, BUDGET_MEMORY);
     lower_threads(&budget, machine, demand, BUDGET_ADDRESS_SPACE);
+    budget.spare_threads = count_spare_stacks(machine, demand, budget.threads);
     lower_to_count(&budget, machine, demand, BUDGET_USER_THREADS);
     lower_to_count(&budget, machine, demand, BUDGET_CGROUP_THREADS);
     if (!demand->calls_blas)

@@ -55,6 +55,7 @@ struct budget {
     uint32_t wanted, threads;       /* no threads: the job is refused */
     enum budget_limit limit;        /* why there are no more */
     double needed_len, allowed_len; /* of that limit: for `wanted` threads, or one if refused */
+    uint32_t spare_threads; /* that may also start and need only a stack; at most `threads` */
     uint32_t blas_callers;
     uint32_t heap_arenas; /* of malloc; 0: any number */
     uint64_t scratch_len; /* for all threads together, if their tiles need much of it */

@@ -430,11 +430,14 @@ static int open_dispatcher(struct dispatch_loop *loop)
 static void open_helpers(struct dispatch_loop *loop)
 {
     struct layer_threads *helpers = &loop->helpers;
+    const struct budget *budget = &loop->config.budget;
 
-    helpers->pool_size = helpers->count = loop->config.budget.threads;
+    helpers->count = budget->threads;
+    helpers->pool_size =
+        budget->spare_threads < budget->threads ? budget->spare_threads + 1 : budget->threads;
     helpers->is_tuned = loop->config.args->threads == 0;
-    if (loop->config.runs_models && helpers->count > 1)
-        thread_pool_open(&helpers->pool, helpers->count, nn_thread_init);
+    if (loop->config.runs_models && helpers->pool_size > 1)
+        thread_pool_open(&helpers->pool, helpers->pool_size, nn_thread_init);
 }
 
 static int make_logs(struct dispatch_loop *loop)
