@@ -335,6 +335,21 @@ static int check_local_nodes(char why[WHY_MAX])
     return value && value[0] ? options_number(&option, value, why) : 0;
 }
 
+/* The most threads that the node wants. */
+static int count_threads(const struct node_args *args, const struct machine_limits *machine,
+                         uint32_t *out, char why[WHY_MAX])
+{
+    const char *share = getenv(MACHINE_CPU_SHARE);
+    uint32_t given = args->threads;
+    const struct option option = {MACHINE_CPU_SHARE, .number = &given, .min = 1,
+                                  .max = BUDGET_THREADS_MAX};
+
+    if (given == 0 && share && share[0] && options_number(&option, share, why) < 0)
+        return -1;
+    *out = budget_for(machine, &(struct demand){.threads = given}).wanted;
+    return 0;
+}
+
 /* From the arguments to what worker and host want.  0 or an exit code. */
 static int configure(const struct node_args *args, struct node_config *node,
                      struct host_config *host, char why[WHY_MAX])
@@ -368,7 +383,8 @@ static int configure(const struct node_args *args, struct node_config *node,
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
     process_choose_name(node->worker.name, args->name);
-    node->worker.threads = budget_for(&machine, &(struct demand){.threads = args->threads}).wanted;
+    if (count_threads(args, &machine, &node->worker.threads, why) < 0)
+        return EXIT_BAD_USAGE;
     node->tunes_threads = args->threads == 0;
     node->data_dir = args->data;
     node->worker.wait_ns = args->waits ? (uint64_t)args->wait_s * 1000000000u : UINT64_MAX;

@@ -138,6 +138,8 @@ static int begin_step(struct replica *replica, const struct replica_work *work)
             rounds_sum(replica->rounds, replica->leaves, &round, replica->gradients[i],
                        &replica->sums[i]);
     }
+    if (replica->parts_count == 0) /* its update must not count as time of an earlier step */
+        step_threads_begin_step(leaves_threads(replica->leaves), 0);
     if (replica->rounds || replica->parts_count == 0)
         return 0;
     if (leaves_reserve(replica->leaves, &batch) < 0)

@@ -75,8 +75,10 @@ static void end_chosen_window(struct thread_tuner *tuner)
 static void end_trial(struct thread_tuner *tuner, double expected_ns)
 {
     const double taken_ns = tuner->window.taken_ns;
+    /* A process that is suspended during a trial must not stop trying for hours. */
+    const double debt_max_ns = FIRST_CREDIT_NS + CREDIT_MAX_WINDOWS * expected_ns;
 
-    tuner->credit_ns -= fmax(taken_ns - expected_ns, 0);
+    tuner->credit_ns -= fmin(fmax(taken_ns - expected_ns, 0), debt_max_ns);
     if (taken_ns * winning_gain >= expected_ns) {
         next_move(tuner);
     } else if (++tuner->wins == WINS_NEEDED) {

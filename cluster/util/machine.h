@@ -9,6 +9,10 @@
 /* A coordinator sets this to N for the nodes of --standalone N. */
 #define MACHINE_LOCAL_NODES "GRADWIRE_LOCAL_NODES"
 
+/* `launch` sets this to its rank's CPUs.  Unlike --threads, it leaves the node free to use fewer.
+ */
+#define MACHINE_CPU_SHARE "GRADWIRE_CPU_SHARE"
+
 /* For a message about a thread that did not start.  Linux does not say which limit was reached. */
 #define MACHINE_THREADS_HINT "(see ulimit -u, ulimit -v and the cgroup's pids.max)"
 

@@ -6,7 +6,6 @@
  */
 #include <coordinator/cmd/launch.h>
 
-#include <cluster/util/budget.h>
 #include <cluster/util/text.h>
 #include <coordinator/job/lifecycle.h>
 #include <coordinator/launch/command_line.h>
@@ -48,14 +47,6 @@ static bool trains(const struct args *args)
     return strcmp(args->job->name, "train") == 0;
 }
 
-/* What a node takes without --threads, which leaves it free to use fewer. */
-static uint32_t own_cpus(void)
-{
-    const struct machine_limits machine = machine_here();
-
-    return budget_for(&machine, &(struct demand){.threads = 0}).wanted;
-}
-
 /* Returns only on failure. */
 static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
 {
@@ -74,9 +65,11 @@ static int exec_node(const char *program, const struct args *args, const struct 
         text_format(count, sizeof count, "%u", launcher->local_ranks);
         setenv(MACHINE_LOCAL_NODES, count, 0);
     }
-    if (args->threads > 0 || cpus != own_cpus()) {
+    if (args->threads > 0) {
         *next++ = "--threads";
         *next++ = threads;
+    } else {
+        setenv(MACHINE_CPU_SHARE, threads, 1);
     }
     if (is_loopback(launcher)) {
         *next++ = "--bind";

@@ -118,12 +118,27 @@ START_TEST(thread_tuner__a_single_lucky_trial_changes_nothing)
 }
 END_TEST
 
+START_TEST(thread_tuner__keeps_trying_after_a_long_pause_in_a_trial)
+{
+    const struct machine machine = {8, 8, 1e7, 1e3, 0};
+    struct thread_tuner tuner;
+
+    thread_tuner_init(&tuner, 1, 8);
+    while (tuner.current == 1)
+        run(&tuner, &machine, 1);
+    thread_tuner_record(&tuner, 60000000000, 64);
+    run(&tuner, &machine, 1000);
+    ck_assert_uint_eq(tuner.chosen, 8);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {thread_tuner__finds_the_best_number_from_any_start,
                                   thread_tuner__follows_a_load_that_comes_and_goes,
                                   thread_tuner__trials_cost_little_in_a_run_of_any_length,
-                                  thread_tuner__a_single_lucky_trial_changes_nothing};
+                                  thread_tuner__a_single_lucky_trial_changes_nothing,
+                                  thread_tuner__keeps_trying_after_a_long_pause_in_a_trial};
 
     return RUN_SUITE("thread_tuner", tests);
 }
