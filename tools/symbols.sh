@@ -68,7 +68,8 @@ row "rdt/core" only "$memory|$string|$compiler|$sanitizer|$mathematics|$crypto|$
 row "rdt/trace" never "$network|$clock|$thread|$process|$chance" rdt -path '*/trace/*'
 row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*'
 row "cluster without host" never "$network|$clock|$thread|$chance" \
-    cluster -not -name host.c.o -not -name process.c.o -not -name lookup.c.o
+    cluster -not -name host.c.o -not -name process.c.o -not -name lookup.c.o \
+    -not -name thread_system.c.o
 row "cluster's signals" never "$network|$thread|$chance" cluster -name process.c.o
 row "coordinator's step function" never "$pure" \
     coordinator -path '*/coordinator_core.dir/*'

@@ -86,9 +86,10 @@ static void log_line(void *session, const char *line)
 }
 
 /* One line for the nodes that had a choice, because they have several threads. */
-static void log_threads(struct session *session, const struct roster *roster)
+static void log_threads(struct session *session, const struct contributions *all)
 {
-    char line[ACTION_TEXT_MAX] = "";
+    const struct roster *roster = all->segments->group->roster;
+    char line[ACTION_TEXT_MAX] = "summary threads used for the steps: ";
     size_t count = 0;
 
     for (const struct coord_node *row = roster->rows; row < roster->rows + roster->rows_count;
@@ -100,8 +101,13 @@ static void log_threads(struct session *session, const struct roster *roster)
     }
     if (count > THREADS_LISTED_MAX)
         text_append(line, sizeof line, ", and those of %zu more nodes", count - THREADS_LISTED_MAX);
-    if (count > 0)
-        session_event(session, EVENT_SUMMARY, "threads used for the steps: %s", line);
+    if (count == 0)
+        return;
+    /* Programs rely on the last epoch being the last line of JSON in a run with one node. */
+    if (session->args->json && !all->has_had_company)
+        rundir_event(&session->dir, line);
+    else
+        log_line(session, line + strlen("summary "));
 }
 
 /* A run may use a directory in which the user has a file of that name. */
@@ -151,7 +157,7 @@ void closing_report(struct session *session, struct contributions *all, const st
 
     if (!all->has_begun || tally.last_step <= tally.first_step)
         return;
-    log_threads(session, all->segments->group->roster);
+    log_threads(session, all);
     if (!all->has_had_company) {
         remove_earlier_work(session);
         return;

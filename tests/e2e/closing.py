@@ -36,7 +36,7 @@ def parts_add_up():
         _, log = place.train("mine", *one_leaf)
         check((place.path / "mine/work.json").read_text() == "[1]" and "left as it is" in log, log)
 
-        _, log = place.train("alone", "--standalone", 1)
+        _, log = place.train("alone", "--standalone", 1, "--threads", 1)
         check("summary" not in log and not (place.path / "alone/work.json").exists(), log)
 
 

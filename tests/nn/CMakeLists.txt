@@ -70,8 +70,8 @@ gradwire_script_test(NAME test_nn_embed LABELS nn checks
 gradwire_test(NAME test_packed_inference SOURCES test_packed_inference.c nets.c reference.c LIBS nn
   LABELS nn)
 foreach(isa sse2 avx2)
-  gradwire_script_test(NAME test_packed_inference_${isa} LABELS nn
-    COMMAND env GRADWIRE_ISA=${isa} $<TARGET_FILE:test_packed_inference>)
+  gradwire_program_test(NAME test_packed_inference_${isa} PROGRAM test_packed_inference
+    ENVIRONMENT GRADWIRE_ISA=${isa} LABELS nn)
 endforeach()
 nn_program(engine_bits engine_bits.c)
 foreach(isa sse2 avx2 avx512)
