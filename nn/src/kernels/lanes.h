@@ -37,6 +37,12 @@
 /* Hides how a value was computed, so that the compiler keeps it in one register as written. */
 #define OPAQUE(value) __asm__("" : "+r"(value))
 
+/* Into the second-level cache.  The address may lie outside any object. */
+INLINE void prefetch(uintptr_t address)
+{
+    __builtin_prefetch((const void *)address, 0, 2); /* NOLINT(performance-no-int-to-ptr) */
+}
+
 /* The name of a function in this build: FOR_ISA(rows) is rows_avx2. */
 #define JOIN_TOKENS(name, isa) name##_##isa
 #define JOIN(name, isa)        JOIN_TOKENS(name, isa)

@@ -111,11 +111,6 @@ INLINE void add_term(const struct tile *tile, const float *a, const struct offse
     }
 }
 
-INLINE void prefetch(uintptr_t address)
-{
-    __builtin_prefetch((const void *)address, 0, 2); /* NOLINT(performance-no-int-to-ptr) */
-}
-
 INLINE void add_terms(struct tile *tile, vec sum[ROWS][WIDE], struct shape shape)
 {
     const float *a = tile->a, *x = tile->x;

@@ -35,20 +35,6 @@ static_assert(SPARSE_COLS_MAX % COLS == 0, "callers size their tiles by the wide
 
 typedef uint32_t vec_bits __attribute__((vector_size(sizeof(vec))));
 
-/* Bit i is set if element i of the comparison is true. */
-INLINE uint64_t bits_of(vec_mask mask)
-{
-#if defined(__AVX512F__)
-    return _mm512_movepi32_mask((__m512i)mask);
-#elif defined(__AVX2__)
-    return (uint64_t)_mm256_movemask_ps((vec)mask);
-#else
-    const vec_bits bits = (vec_bits)mask & (vec_bits){1, 2, 4, 8};
-
-    return bits[0] | bits[1] | bits[2] | bits[3];
-#endif
-}
-
 INLINE vec_mask least_of(vec_mask a, vec_mask b)
 {
 #if defined(__AVX512F__)
@@ -68,15 +54,6 @@ INLINE vec_mask least_of(vec_mask a, vec_mask b)
     UNROLL                                                                                         \
     for (size_t v = 0; v < WIDE; v++)
 
-/* Keeps an address in one register.  The compiler would rather compute one for every sum. */
-#define OPAQUE(value) __asm__("" : "+r"(value))
-
-/* The address may lie outside any object. */
-INLINE void prefetch(uintptr_t address)
-{
-    __builtin_prefetch((const void *)address, 0, 2); /* NOLINT(performance-no-int-to-ptr) */
-}
-
 /* As an integer, -0 is the least of all. */
 INLINE bool has_negative_zero(const vec sum[WIDE])
 {
@@ -87,7 +64,7 @@ INLINE bool has_negative_zero(const vec sum[WIDE])
         even = least_of(even, (vec_mask)sum[v]);
         odd = least_of(odd, (vec_mask)sum[v + 1]);
     }
-    return bits_of(least_of(even, odd) == INT32_MIN) != 0;
+    return vec_mask_bits(least_of(even, odd) == INT32_MIN) != 0;
 }
 
 INLINE size_t lowest_bit(uint64_t mask)
@@ -305,7 +282,7 @@ static size_t mark_rows(const struct marks *shared)
             uint64_t mask = 0;
 
             for (size_t t = 0; t < terms; t += VEC)
-                mask |= bits_of(is_nonzero(a + t, vec_count(terms, t))) << t;
+                mask |= (uint64_t)vec_mask_bits(is_nonzero(a + t, vec_count(terms, t))) << t;
             nonzeros += (size_t)__builtin_popcountll(mask);
             *to++ = mask;
         }
@@ -374,7 +351,7 @@ static bool copy(const struct copy *shared)
             vec_store_first(to + j, value, count);
         }
     }
-    return bits_of(bad != 0) == 0;
+    return vec_mask_bits(bad != 0) == 0;
 }
 
 /* The elements of x and y in turn, from element k of both on. */
@@ -454,7 +431,7 @@ static bool transpose(const struct copy *shared)
                     (struct copy){to, job.to_row, from, job.from_row, height, width});
         }
     }
-    return bits_of(bad != 0) == 0;
+    return vec_mask_bits(bad != 0) == 0;
 }
 
 const struct sparse FOR_ISA(sparse) = {.cols = COLS,

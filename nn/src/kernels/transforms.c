@@ -15,10 +15,9 @@ enum {
 };
 
 /* The address may lie outside of any array. */
-INLINE void prefetch(const float *base, size_t offset)
+INLINE void prefetch_at(const float *base, size_t offset)
 {
-    /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
-    __builtin_prefetch((const void *)((uintptr_t)base + offset * sizeof *base), 0, 2);
+    prefetch((uintptr_t)base + offset * sizeof *base);
 }
 
 /* ---------- columns in an image ---------- */
@@ -126,7 +125,7 @@ INLINE vec load_pixel(const float *x, const struct run *runs, struct strides s, 
             if (has_pixel(&runs[h], i, j))
                 half[h] = _mm256_loadu_ps(x + (runs[h].at + offset));
             if (j % 2 == 1 && (h == 1 || j < TILE_SIDE))
-                prefetch(x, runs[h].at + offset + CHANNELS_AHEAD * s.plane);
+                prefetch_at(x, runs[h].at + offset + CHANNELS_AHEAD * s.plane);
         }
         return _mm512_insertf32x8(_mm512_castps256_ps512(half[0]), half[1], 1);
     }
@@ -134,7 +133,7 @@ INLINE vec load_pixel(const float *x, const struct run *runs, struct strides s, 
     (void)halved;
     if (!has_pixel(runs, i, j))
         return vec_all(0.0f);
-    prefetch(x, runs->at + offset + CHANNELS_AHEAD * s.plane);
+    prefetch_at(x, runs->at + offset + CHANNELS_AHEAD * s.plane);
     return vec_load(x + (runs->at + offset));
 }
 
@@ -252,7 +251,7 @@ INLINE void store_run(float *y, const struct run *run, struct strides s, const f
             copy_floats(to, from, count);
             continue;
         }
-        prefetch(to, CHANNELS_AHEAD * s.plane);
+        prefetch_at(to, CHANNELS_AHEAD * s.plane);
 #if defined(__AVX512F__)
         if (__builtin_constant_p(count) && count == VEC / 2) {
             __m256 half = _mm256_loadu_ps(from);
@@ -295,7 +294,7 @@ static void store_pooled(const struct tile_transform *job, size_t channel, const
             best = vec_select(higher, value, best);
             place = vec_select(higher, vec_all((float)i), place);
         }
-        prefetch(job->to, at + CHANNELS_AHEAD * s.plane);
+        prefetch_at(job->to, at + CHANNELS_AHEAD * s.plane);
         if (run->count == 1)
             copy_floats(job->to + at, (const float *)&best, 1);
         else if (run->count == 2)
@@ -303,7 +302,7 @@ static void store_pooled(const struct tile_transform *job, size_t channel, const
         else
             vec_store_first(job->to + at, best, run->count);
         if (job->place != NULL) {
-            prefetch(job->place, at + CHANNELS_AHEAD * s.plane);
+            prefetch_at(job->place, at + CHANNELS_AHEAD * s.plane);
             vec_store_first(job->place + at, place, run->count);
         }
     }
@@ -423,7 +422,7 @@ INLINE void prefetch_tile(const float *dy, size_t at, struct strides s)
         const size_t i = k / TILE_SIDE, j = k % TILE_SIDE;
 
         if (s.pixel >= LANES || j % 2 == 0)
-            prefetch(dy, at + i * s.row + j * s.pixel);
+            prefetch_at(dy, at + i * s.row + j * s.pixel);
     }
 }
 
@@ -487,7 +486,7 @@ INLINE void prefetch_weights(const struct kernel_transform *job, const float *we
 
     UNROLL
     for (size_t line = 0; line < STAGED_CHANNELS * KERNEL_TAPS / LANES; line++)
-        prefetch(weights, next + line * LANES);
+        prefetch_at(weights, next + line * LANES);
 }
 
 static void kernel(const struct kernel_transform *job)
