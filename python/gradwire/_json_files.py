@@ -18,8 +18,8 @@ def read_object(path: Path) -> dict[str, Any]:
     return value
 
 
-def write_object(path: Path, value: dict[str, Any]) -> None:
-    """An interruption leaves the previous file in place."""
-    partial = path.with_name(f"{path.name}.partial")
+def write_object(path: Path, value: dict[str, Any], *, writer: str = "") -> None:
+    """An interruption leaves the previous file in place. Writers that may overlap must each give their own name."""
+    partial = path.with_name(f"{path.name}{writer}.partial")
     partial.write_text(json.dumps(value, indent=2) + "\n")
     replace_record(partial, path)

@@ -10,9 +10,11 @@ import signal
 import subprocess
 import sys
 import unittest
+from pathlib import Path
 from unittest import mock
 
 from gradwire import cli
+from gradwire._hosting.local import _control
 from gradwire._hosting.local._machine import this_machine
 from gradwire._hosting.host._children import show_notes
 from join_case import LIMIT_S, LOOPBACK, JoinCase, wait_until
@@ -100,6 +102,20 @@ class SessionTest(JoinCase):
         self.assertEqual((out / "output.log").read_text().count("to resume"), 1)
         self.assertIn("is unfinished", self.operate(0, "status", out))
         self.assertIn("ended with exit code 4", self.operate(0, "status"))
+
+    def test_commands_that_end_together_do_not_write_into_one_file(self):
+        _control._directory().mkdir(parents=True, exist_ok=True)
+        write_text = Path.write_text
+
+        def write_beside_a_different_command(path, text):
+            with path.open("w") as file:
+                with mock.patch("os.getpid", return_value=1), mock.patch.object(Path, "write_text", write_text):
+                    _control.note_last({"output": "a much longer description"})
+                file.write(text)
+
+        with mock.patch.object(Path, "write_text", write_beside_a_different_command):
+            _control.note_last({"pid": 2})
+        self.assertEqual(_control.last(), {"pid": 2})
 
     def test_the_host_serves_the_dashboard_and_says_who_failed_and_who_saved(self):
         self.write({"t.py": ENDING})

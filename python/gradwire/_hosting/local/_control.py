@@ -121,7 +121,7 @@ def stop(path: Path) -> None:
 def note_last(description: Description) -> None:
     """Only a later message depends on it, so a cache that cannot be written is no error."""
     with contextlib.suppress(OSError):
-        write_object(_directory() / _LAST, description)
+        write_object(_directory() / _LAST, description, writer=f".{os.getpid()}")
 
 
 def last() -> Description | None:
