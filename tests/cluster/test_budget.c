@@ -196,6 +196,22 @@ START_TEST(budget__local_processes_fit_a_limit_on_threads_together)
 }
 END_TEST
 
+START_TEST(budget__spare_threads_are_those_that_no_limit_needs)
+{
+    const struct demand service = {.is_coordinator = true, .is_service = true};
+    struct machine_limits machine = {.cpus = 16, .memory = 64 * GIB, .stack_len = 8 * MIB};
+
+    ck_assert_uint_eq(budget_for(&machine, &service).spare_threads, 16);
+    machine.user_threads.allowed = 6 + 3 * 16 + 5;
+    ck_assert_uint_eq(budget_for(&machine, &service).spare_threads, 5);
+    machine.user_threads.allowed = 40;
+    ck_assert_uint_eq(budget_for(&machine, &service).spare_threads, 0);
+    machine.user_threads.allowed = 0;
+    machine.address_space = 256 * MIB;
+    ck_assert_uint_le(budget_for(&machine, &service).spare_threads, 4);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("budget");
@@ -211,6 +227,7 @@ int main(void)
     tcase_add_loop_test(tcase, budget__a_service_leaves_address_space_for_matrices_and_models, 0,
                         4);
     tcase_add_loop_test(tcase, budget__local_processes_fit_a_limit_on_threads_together, 0, 2);
+    tcase_add_test(tcase, budget__spare_threads_are_those_that_no_limit_needs);
     tcase_set_timeout(tcase, 60);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);

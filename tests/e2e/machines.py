@@ -85,6 +85,39 @@ def training() -> None:
         assert "of 256 threads" in finish(place.start(*limited, "eval", "free", "run.json", "--threads", 256))[1]
 
 
+def chosen_threads() -> None:
+    """A tiny model on 256 CPUs takes few of them by default, however its node is started, and all that it is given."""
+    with Place(train=64, test=8, epochs=1) as place:
+        coordinator = (*many_cpus(place), COORDINATOR)
+        rank = ("env", "RANK=0", "WORLD_SIZE=1", "MASTER_ADDR=127.0.0.1", f"MASTER_PORT={free_port()}")
+        starts = (
+            (*coordinator, "train", "run.json", "--standalone", 0),
+            (*coordinator, "train", "run.json", "--standalone", 1),
+            (*rank, *coordinator, "launch", "run.json"),
+        )
+        for number, start in enumerate(starts):
+            log = finish(place.start(*start, "--out", f"default{number}"))[1]
+            assert re.search(r"^summary threads used for the steps: 1 of \d+ on ", log, re.M), log
+            log = finish(place.start(*start, "--out", f"given{number}", "--threads", 5))[1]
+            assert "summary threads used for the steps: 5 of 5 on " in log, log
+            assert place.hash(f"default{number}") == place.hash(f"given{number}")
+
+
+def predictions() -> None:
+    """On 256 CPUs, `predict` stays within the limits that one thread fits."""
+    with Place(train=2, test=1, epochs=1) as place:
+        layers = [{"conv": 64, "kernel": 3, "pad": 1}, "relu"] * 2
+        place.config["model"].update(input=[10, 10], layers=[*layers, "global_pool", {"dense": 5}])
+        place.write()
+        place.train("m", "--standalone", 0, "--threads", 1)
+        np.save(place.path / "x.npy", RANDOM.integers(0, 256, (1500, 10, 10), "u1"))
+        words = (COORDINATOR, "predict", "m", "x.npy")
+        expected = finish(place.start(*words, "--threads", 1))[0]
+        cpus = many_cpus(place)
+        assert finish(place.start("prlimit", f"--as={1024 * MIB}", *cpus, *words))[0] == expected
+        assert peak_mib(place.start(*memory_limit(place, 128), *cpus, *words, "-o", "small.csv")) <= 128
+
+
 def few_threads() -> None:
     """256 CPUs under `ulimit -u 50`, as a user who has no other processes."""
     file_access = ("--inh-caps=+dac_override", "--ambient-caps=+dac_override")
@@ -232,4 +265,4 @@ def without_ipv6() -> None:
 
 if __name__ == "__main__":
     cases = (address_space, training, little_memory, busy_cores, many_partial_sums, old_coordinator, newer_cpu)
-    main({case.__name__: case for case in (*cases, few_threads, without_ipv6)})
+    main({case.__name__: case for case in (*cases, few_threads, without_ipv6, chosen_threads, predictions)})

@@ -263,7 +263,7 @@ START_TEST(inference__concurrent_callers_share_one_copy_of_the_weights)
         ck_assert_uint_eq(wrong[i], 0);
     }
     ck_assert_uint_eq(packings, 1);
-    ck_assert_uint_le(scratches, THREADS - 1);
+    ck_assert_uint_le(scratches, THREADS); /* one for each caller, and one with helpers */
     ck_assert(!helpers.is_taken);
 }
 END_TEST
@@ -284,11 +284,12 @@ static uint64_t time_with_further_call(uint32_t threads)
 START_TEST(inference__many_callers_do_not_all_get_workspaces_for_a_large_pool)
 {
     helpers.pool_size = THREAD_POOL_MAX;
+    helpers.is_nested = _i;
     time_on = time_with_further_call;
     time_on(1);
     ck_assert_uint_eq(scratches, MANY_CALLERS);
-    ck_assert_uint_gt(shared_scratches, 1);
-    ck_assert_uint_lt(shared_scratches, MANY_CALLERS / 2);
+    /* From outside, only one caller at a time can use the pool. */
+    ck_assert_uint_eq(shared_scratches, _i ? 2 : 1);
 }
 END_TEST
 
@@ -359,7 +360,8 @@ int main(void)
     tcase_add_test(models, inference__a_lone_sample_shares_its_layers_and_keeps_its_bits);
     tcase_add_test(models, inference__little_work_wakes_no_thread);
     tcase_add_loop_test(models, inference__concurrent_callers_share_one_copy_of_the_weights, 0, 2);
-    tcase_add_test(models, inference__many_callers_do_not_all_get_workspaces_for_a_large_pool);
+    tcase_add_loop_test(models, inference__many_callers_do_not_all_get_workspaces_for_a_large_pool,
+                        0, 2);
     tcase_add_loop_test(models, inference__finds_its_best_threads_unless_they_were_named, 0, 3);
     tcase_add_test(models,
                    inference__refuses_bytes_that_are_no_model_and_a_block_that_does_not_fit);

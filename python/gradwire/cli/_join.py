@@ -72,7 +72,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_memory_argument(parser)
     node = parser.add_argument_group("options for train, matmul, nearest and serve")
     node.add_argument("--idle", action="store_true", help="compute at idle priority, so that other programs come first")
-    node.add_argument("--threads", metavar="N", help="compute threads (default: available CPUs)")
+    node.add_argument("--threads", metavar="N", help="compute threads (default: the fastest number)")
     node.add_argument("--data", metavar="DIR", help="look for the job's data files here first")
 
 
