@@ -33,7 +33,7 @@ enum {
     INVITATIONS_MAX = 4, /* that a thread sends before it runs its own part */
     DEPTH_MAX = 4,       /* a loop that is nested more deeply runs on its caller alone */
     CACHE_LINE = 64,
-    WORD_BITS = 64
+    WORD_THREADS = 16 /* that share one word of the bitmap, and so one cache line */
 };
 
 struct loop {
@@ -47,6 +47,7 @@ struct loop {
     uint32_t parts;
     uint32_t threads; /* that were available when it began */
     struct pool_thread *owner;
+    bool is_inner; /* it runs in a part of a different loop */
 };
 
 struct pool_thread {
@@ -58,13 +59,16 @@ struct pool_thread {
     uint32_t idx;
 
     /* Only the thread itself uses these. */
+    uint32_t last_word;   /* of the bitmap, in which it has found an idle thread */
     uint32_t depth;       /* the number of its loops that are running */
     struct loop *current; /* the loop of the innermost part that it runs, or NULL */
 };
 
 struct thread_pool {
     struct loop task;
-    _Atomic uint64_t idle[THREAD_POOL_MAX / WORD_BITS];
+    struct {
+        alignas(CACHE_LINE) _Atomic uint64_t bits;
+    } idle[THREAD_POOL_MAX / WORD_THREADS];
     alignas(CACHE_LINE) _Atomic uint32_t limit;
     _Atomic bool is_closing;
     void (*start)(void);
@@ -76,23 +80,24 @@ struct thread_pool {
 
 static void mark_idle(const struct pool_thread *self)
 {
-    atomic_fetch_or(&self->pool->idle[self->idx / WORD_BITS], 1ULL << self->idx % WORD_BITS);
+    atomic_fetch_or(&self->pool->idle[self->idx / WORD_THREADS].bits,
+                    1ULL << self->idx % WORD_THREADS);
 }
 
 /* false: the thread was not idle. */
 static bool unmark_idle(struct thread_pool *pool, uint32_t idx)
 {
-    const uint64_t bit = 1ULL << idx % WORD_BITS;
+    const uint64_t bit = 1ULL << idx % WORD_THREADS;
 
-    return (atomic_fetch_and(&pool->idle[idx / WORD_BITS], ~bit) & bit) != 0;
+    return (atomic_fetch_and(&pool->idle[idx / WORD_THREADS].bits, ~bit) & bit) != 0;
 }
 
 /* The bits in this word of the bitmap that belong to threads below the limit. */
 static uint64_t bits_below(uint32_t limit, uint32_t word)
 {
-    const uint32_t count = limit - word * WORD_BITS;
+    const uint32_t count = limit - word * WORD_THREADS;
 
-    return count >= WORD_BITS ? UINT64_MAX : (1ULL << count) - 1;
+    return count >= WORD_THREADS ? UINT64_MAX : (1ULL << count) - 1;
 }
 
 static uint64_t lowest_set_bits(uint64_t bits, int64_t count)
@@ -104,25 +109,38 @@ static uint64_t lowest_set_bits(uint64_t bits, int64_t count)
     return bits & ~higher;
 }
 
-/* Invites up to `wanted` idle threads, and returns their number. */
-static int64_t invite(struct thread_pool *pool, struct loop *loop, int64_t wanted)
+/* The owners of inner loops each return to the threads that helped them last.  If they all searched
+ * from the start, they would contend for one word. */
+static uint32_t first_word(const struct pool_thread *self, const struct loop *loop)
 {
-    const uint32_t limit = pool->limit;
+    if (loop->owner != self)
+        return self->idx / WORD_THREADS;
+    return loop->is_inner ? self->last_word : 0;
+}
+
+/* Invites up to `wanted` idle threads, and returns their number. */
+static int64_t invite(struct pool_thread *self, struct loop *loop, int64_t wanted)
+{
+    struct thread_pool *pool = self->pool;
+    const uint32_t limit = pool->limit, words = (limit + WORD_THREADS - 1) / WORD_THREADS;
+    const uint32_t first = first_word(self, loop);
     int64_t invited = 0;
 
-    for (uint32_t word = 0; invited < wanted && word * WORD_BITS < limit;) {
-        const uint64_t idle = atomic_load(&pool->idle[word]) & bits_below(limit, word);
+    for (uint32_t searched = 0; invited < wanted && searched < words;) {
+        const uint32_t word = (first + searched) % words;
+        const uint64_t idle = atomic_load(&pool->idle[word].bits) & bits_below(limit, word);
         const uint64_t chosen = lowest_set_bits(idle, wanted - invited);
 
         if (chosen == 0) {
-            word++;
+            searched++;
             continue;
         }
+        self->last_word = word;
         /* Other threads may have chosen some of the same ones, and been faster. */
-        for (uint64_t won = atomic_fetch_and(&pool->idle[word], ~chosen) & chosen; won != 0;
+        for (uint64_t won = atomic_fetch_and(&pool->idle[word].bits, ~chosen) & chosen; won != 0;
              won &= won - 1) {
             struct pool_thread *other =
-                &pool->threads[word * WORD_BITS + (uint32_t)__builtin_ctzll(won)];
+                &pool->threads[word * WORD_THREADS + (uint32_t)__builtin_ctzll(won)];
 
             atomic_store(&other->invitation, loop);
             thread_signal_notify(other->signal);
@@ -141,14 +159,14 @@ static int64_t smaller(int64_t a, int64_t b)
 
 /* The caller holds a part of the loop, beside which `untaken` are left.  Returns whether the loop
  * may want more threads later. */
-static bool recruit(struct thread_pool *pool, struct loop *loop, int64_t untaken)
+static bool recruit(struct pool_thread *self, struct loop *loop, int64_t untaken)
 {
     const int64_t wanted = smaller(untaken, INVITATIONS_MAX);
 
     if (wanted == 0 || atomic_load(&loop->vacancies) <= 0)
         return false;
     const int64_t vacancies = atomic_fetch_sub(&loop->vacancies, wanted);
-    const int64_t invited = invite(pool, loop, smaller(wanted, vacancies));
+    const int64_t invited = invite(self, loop, smaller(wanted, vacancies));
 
     if (invited < wanted)
         atomic_fetch_add(&loop->vacancies, wanted - invited);
@@ -164,7 +182,7 @@ static void run_parts(struct pool_thread *self, struct loop *loop)
     for (int64_t untaken; (untaken = atomic_fetch_sub(&loop->untaken, 1)) > 0;) {
         struct pool_thread *const owner = loop->owner;
 
-        recruits = recruits && recruit(self->pool, loop, untaken - 1);
+        recruits = recruits && recruit(self, loop, untaken - 1);
         loop->fn(loop->arg, (uint32_t)(loop->parts - untaken), self->idx);
         if (atomic_fetch_sub(&loop->unfinished, 1) == 1 && owner != self)
             thread_signal_notify(owner->signal);
@@ -346,9 +364,10 @@ void thread_pool_run(struct thread_pool *pool, uint32_t parts, thread_part_fn *f
     loop->parts = parts;
     loop->threads = thread_pool_available(pool);
     loop->owner = self;
+    loop->is_inner = self->current != NULL;
     publish(loop);
     run_parts(self, loop);
-    if (self->current)
+    if (loop->is_inner)
         await_end(self, loop);
     else
         help_until_end(self, loop);
@@ -366,7 +385,7 @@ void thread_pool_start_task(struct thread_pool *pool, thread_part_fn *fn, void *
     task->parts = task->threads = 1;
     task->owner = &pool->threads[0];
     publish(task);
-    invite(pool, task, 1);
+    invite(&pool->threads[0], task, 1);
 }
 
 void thread_pool_finish_task(struct thread_pool *pool)
