@@ -25,8 +25,9 @@ struct thread_tuner {
 
     /* The rest is private. */
     uint32_t most;
-    uint32_t move; /* gives the count of the present or next trial */
-    uint32_t wins; /* of that count, in a row */
+    uint32_t move;     /* gives the count of the present or next trial */
+    uint32_t halvings; /* of that count, after trials that were hardly slower */
+    uint32_t wins;     /* of that count, in a row */
     struct tuner_window window;
     double chosen_cost; /* the time for a unit of work in the last window of `chosen` */
     double credit_ns;   /* the time that trials may still lose */

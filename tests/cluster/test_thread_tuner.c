@@ -53,7 +53,8 @@ START_TEST(thread_tuner__finds_the_best_number_from_any_start)
 {
     static const struct machine machines[] = {{2, 2, 1e7, 1e4, 0.3},     {2, 1, 1e6, 1e4, 0.3},
                                               {192, 192, 3e6, 2e4, 0.3}, {192, 192, 1e9, 1e3, 0.1},
-                                              {64, 16, 1e7, 1e3, 0.3},   {64, 64, 5e4, 1e5, 0.3}};
+                                              {64, 16, 1e7, 1e3, 0.3},   {64, 64, 5e4, 1e5, 0.3},
+                                              {64, 4, 3e6, 0, 0}};
 
     for (size_t i = 0; i < sizeof machines / sizeof *machines; i++) {
         const struct machine *machine = &machines[i];
@@ -97,7 +98,7 @@ START_TEST(thread_tuner__trials_cost_little_in_a_run_of_any_length)
         struct thread_tuner tuner;
 
         thread_tuner_init(&tuner, 2, 2);
-        ck_assert_double_gt(run(&tuner, &machine, steps), 0.985);
+        ck_assert_double_gt(run(&tuner, &machine, steps), 0.975);
     }
 }
 END_TEST

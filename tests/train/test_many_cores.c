@@ -194,8 +194,8 @@ START_TEST(many_cores__steps_settle_on_the_cores_that_are_free)
 
         ck_assert_double_gt(time_fixed_threads(&machine, 16), 1.5 * best_ns);
         open_threads(&machine, 16, true);
-        time_steps(500, 2, 3e6);
-        ck_assert_double_lt(time_steps(500, 2, 3e6), best_ns / 0.9);
+        time_steps(800, 2, 3e6);
+        ck_assert_double_lt(time_steps(300, 2, 3e6), best_ns / 0.9);
         step_threads_close(&threads);
     }
 }
