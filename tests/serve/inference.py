@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: MIT
 """The inference server. `predict` is the oracle, bit for bit."""
+import contextlib
 import csv
 import fcntl
 import io
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -13,6 +15,7 @@ import struct
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from pathlib import Path
 
 import numpy as np
 from service import Service, e2e, main
@@ -84,10 +87,34 @@ def images():
         service.stop()
 
 
+def time_slices(process):
+    """Returns how often each thread has run."""
+    files = Path(f"/proc/{process.pid}/task").glob("*/status")
+    slices = {}
+    for file in files:
+        with contextlib.suppress(OSError):  # The thread of a connection may end meanwhile.
+            slices[file] = re.findall(r"ctxt_switches:\s*(\d+)", file.read_text())
+    return slices
+
+
+def one_sample_wakes_helpers(place):
+    service = Service(place, "--standalone", 0, "--threads", 8, "--model", "m=m")
+    service.request(INFER, {"inputs": [tensor(IMAGES[:1])]})
+    before = time_slices(service.process)
+    service.request(INFER, {"inputs": [tensor(IMAGES[:1])]})
+
+    def count_woken():
+        return sum(file in before and slices != before[file] for file, slices in time_slices(service.process).items())
+
+    # Without helpers, those would be the listener, the event loop, the tile's thread and the last connection's.
+    e2e.wait_until(lambda: count_woken() >= 7, "four helpers")
+    service.stop()
+
+
 def shared_layers():
     """A model that is worth several threads has the outputs of one, however its samples are grouped and placed."""
     with e2e.Place(2, 1) as place, ThreadPoolExecutor(2) as pool:
-        wide = [{"conv": 104, "kernel": 3, "pad": 1}, "relu"]
+        wide = [{"conv": 256, "kernel": 3, "pad": 1}, "relu"]
         place.config["model"].update(input=[10, 10], layers=[*wide, *wide, "global_pool", {"dense": 5}])
         place.write()
         place.train("m", "--standalone", 0, "--threads", 1)
@@ -107,6 +134,7 @@ def shared_layers():
                 check(part)
             list(pool.map(check, parts))
             service.stop()
+        one_sample_wakes_helpers(place)
 
 
 def tables():
