@@ -7,8 +7,8 @@
 
 enum { PARTS_PER_THREAD = 4 }; /* so that a slow or late thread can take fewer */
 
-/* A step starts with one thread for so many operations, which take about 0.2 ms. */
-static const double first_thread_flops = 8e6;
+/* A step starts with one thread for so many operations, which take about 0.25 ms. */
+static const double first_thread_flops = 12e6;
 
 static uint32_t pool_available(void *pool)
 {
