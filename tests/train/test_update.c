@@ -126,7 +126,7 @@ START_TEST(samples__threads_gather_and_augment_a_leaf_as_one_does)
         samples_for_training(&buffers, &config, &(struct leaves_work){.epoch = 2},
                              (struct slice){0, SAMPLES}, replica_threads(replica));
 
-    ck_assert(memcmp(batch.x, x, sizeof *x * INPUTS * SAMPLES) == 0);
+    ck_assert_mem_eq(batch.x, x, sizeof *x * INPUTS * SAMPLES);
     ck_assert_mem_eq(batch.labels, labels, sizeof labels);
     samples_close(&buffers);
     nn_floats_free(x);
