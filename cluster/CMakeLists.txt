@@ -7,8 +7,9 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 
 add_library(collective STATIC collective/buffers.c collective/codec.c collective/collective.c
-  collective/element.c collective/encoding.c collective/equalize.c collective/operation.c
-  collective/packed.c collective/route.c collective/rotated.c collective/terms.c collective/tree.c)
+  collective/element.c collective/encoding.c collective/equalize.c collective/hierarchy.c
+  collective/layout.c collective/operation.c collective/ownership.c collective/packed.c
+  collective/route.c collective/rotated.c collective/terms.c collective/traffic.c collective/tree.c)
 set_target_properties(collective PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 # Fused multiply-adds would change the bits; trapping math would keep the loops scalar.
 set_source_files_properties(collective/codec.c collective/element.c collective/encoding.c
@@ -18,10 +19,10 @@ target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options m)
 
 add_library(peer_group STATIC group/candidates.c group/hello.c group/packing.c group/peers.c
-  group/relay.c group/trial.c group/window.c)
+  group/relay.c group/trial.c group/window.c group/zones.c)
 set_target_properties(peer_group PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden)
 target_include_directories(peer_group PUBLIC ${PROJECT_SOURCE_DIR})
-target_link_libraries(peer_group PUBLIC rdt PRIVATE gradwire_options)
+target_link_libraries(peer_group PUBLIC collective rdt PRIVATE gradwire_options)
 
 add_library(secagg STATIC secagg/client.c secagg/fixed.c secagg/format.c secagg/mask.c
   secagg/secret.c secagg/server.c secagg/shamir.c)

@@ -33,7 +33,8 @@ static const double packed_operation_min_s = 1e-3;
 /* As on the wire.  An empty span marks a total. */
 struct header {
     uint64_t sequence;
-    uint16_t kind;
+    uint8_t kind;
+    uint8_t is_forwarded; /* a term of ROUTE_DIRECT that its sender has received from its rank */
     uint8_t is_encoded, is_packed;
     uint32_t chunk;
     struct span span;
@@ -172,7 +173,7 @@ static struct header header_of(const struct operation *op, const struct chunk *c
                                struct partial partial)
 {
     return (struct header){.sequence = op->sequence,
-                           .kind = (uint16_t)op->call.kind,
+                           .kind = (uint8_t)op->call.kind,
                            .chunk = chunk->idx,
                            .span = partial.span,
                            .loss = partial.loss};
@@ -288,7 +289,7 @@ static void deliver_encoded(struct collective *c, struct operation *op, struct c
     }
     if (weighting->encoded_total)
         memcpy(weighting->encoded_total + weighting->encoded_starts[chunk->idx], bytes, len);
-    route_find(&op->group, chunk->owner, &route);
+    operation_route(op, chunk, &route);
     send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes}, len);
     finish(op, chunk);
 }
@@ -323,7 +324,7 @@ static void deliver(struct collective *c, struct operation *op, struct chunk *ch
         *op->call.loss = loss;
     if (kind == COLLECTIVE_ALL_REDUCE || kind == COLLECTIVE_ALL_GATHER ||
         kind == COLLECTIVE_BROADCAST) {
-        route_find(&op->group, chunk->owner, &route);
+        operation_route(op, chunk, &route);
         send_to(c, op, chunk, &route.down, (struct partial){.values = chunk->out, .loss = loss});
     }
     finish(op, chunk);
@@ -417,7 +418,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         c->terms[count++] = (struct partial){piece->header.span, piece->bytes, piece->header.loss};
     chunk->state = CHUNK_AWAITING_TOTAL;
     op->overtaken_count += !chunk->is_started;
-    route_find(&op->group, chunk->owner, &route);
+    operation_route(op, chunk, &route);
     if (operation_is_weighted(op))
         add_in_leaf_order(c, op, chunk, count);
     else if (op->group.schedule == ROUTE_RING)
@@ -505,7 +506,7 @@ static void start_reduction(struct collective *c, struct operation *op, struct c
 {
     struct route route;
 
-    route_find(&op->group, chunk->owner, &route);
+    operation_route(op, chunk, &route);
     if (operation_encodes(op, false)) {
         start_encoded(c, op, chunk, &route);
         return;
@@ -537,6 +538,16 @@ static bool forwards_terms(const struct operation *op, const struct chunk *chunk
     return operation_is_weighted(op) && chunk->owner != op->group.rank;
 }
 
+static void forward_direct_term(struct collective *c, const struct operation *op,
+                                const struct chunk *chunk, struct header header, struct body body)
+{
+    struct route_ranks ranks;
+
+    operation_forwarding(op, chunk, header.span.first, &ranks);
+    header.is_forwarded = true;
+    send_bytes(c, op, &ranks, header, body);
+}
+
 static bool total_fits(const struct operation *op, const struct chunk *chunk,
                        const struct header *header)
 {
@@ -560,6 +571,8 @@ static bool fits(const struct operation *op, const struct chunk *chunk, const st
 {
     const bool is_total = header->span.count == 0;
 
+    if (header->is_forwarded > (op->group.schedule == ROUTE_DIRECT))
+        return false;
     if (header->kind != op->call.kind || !(is_total ? total_fits : term_fits)(op, chunk, header))
         return false;
     if (header->is_encoded)
@@ -583,9 +596,10 @@ static void receive(struct collective *c, struct operation *op, const struct hea
     } else if (header->span.count == 0) {
         deliver(c, op, chunk, bytes, header->loss);
     } else if (forwards_terms(op, chunk)) {
-        route_find(&op->group, chunk->owner, &route);
+        operation_route(op, chunk, &route);
         send_bytes(c, op, &route.up, *header, (struct body){bytes, len, false});
     } else {
+        forward_direct_term(c, op, chunk, *header, (struct body){bytes, len, false});
         add_term(c, op, chunk, header, bytes, len);
     }
 }
@@ -729,7 +743,7 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
     }
     assert(sender < collective->config.group.size);
     collective->charge = (struct charge){sender, cost_of(&header, body_len)};
-    if (header.span.count == 0)
+    if (header.span.count == 0 || header.is_forwarded)
         settle(collective, &collective->charge);
     at = find(collective, header.sequence);
     if (*at) {

@@ -89,6 +89,9 @@ struct collective_weighting {
 struct collective_call {
     enum collective_kind kind;
     enum route_schedule schedule; /* a ring has only plain and weighted sums */
+    /* NULL, or the ranks' hosts and zones, so that data crosses their links once (hierarchy.h).  A
+     * star, a tree and the sums of a ring ignore it. */
+    const struct layout *layout;
     struct element_op op;
     uint32_t root;
     struct collective_block *blocks; /* collective_blocks() of them */
@@ -135,10 +138,10 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
 /*
  * For flow control.  Each message has a cost, about the memory that it takes to keep it.  A rank
  * that is told its messages' senders adds the cost to the sender's used length once the message has
- * been added or passed on.  A total counts as used on arrival, because ranks forward totals out of
- * turn.  A rank may stop calling collective_advance while the others have not used what it sent,
- * provided that it calls collective_take_early.  This cannot deadlock: a rank that has not started
- * the group's oldest unfinished chunk has nothing unused.
+ * been added or passed on.  A total or a forwarded term counts as used on arrival, because ranks
+ * forward them out of turn.  A rank may stop calling collective_advance while the others have not
+ * used what it sent, provided that it calls collective_take_early.  This cannot deadlock: a rank
+ * that has not started the group's oldest unfinished chunk has nothing unused.
  */
 int collective_on_message_from(struct collective *collective, uint32_t sender, const uint8_t *bytes,
                                size_t len);

@@ -2,15 +2,19 @@
 #include <cluster/collective/operation.h>
 
 #include <assert.h>
+#include <cluster/collective/ownership.h>
 #include <stdlib.h>
 
 /* An all-reduce uses fewer owners rather than smaller messages. */
 enum { SLICE_LEN_MIN = 4096 };
 
+/* Further hops would delay a shorter operation more than its repeated bytes do. */
+enum { HIERARCHY_LEN_MIN = 2048 };
+
 struct slice {
     struct collective_block block;
     size_t first, count;
-    uint32_t owner, chunks_count;
+    uint32_t idx, owner, chunks_count;
 };
 
 /* Where the idx-th of so many equal parts starts. */
@@ -63,7 +67,8 @@ static struct slice slice_of(const struct operation *op, uint32_t idx)
     const uint32_t rank = op->group.rank, size = op->group.size;
     /* Adjacent owners differ in their last turns, so a tree halves the vector from its first hop on
      * even when there are fewer slices than ranks. */
-    struct slice slice = {.block = call->blocks[is_whole ? 0 : idx], .owner = idx % size};
+    struct slice slice = {
+        .block = call->blocks[is_whole ? 0 : idx], .idx = idx, .owner = idx % size};
 
     slice.count = slice.block.count;
     if (is_whole) {
@@ -87,7 +92,7 @@ static struct slice slice_of(const struct operation *op, uint32_t idx)
     return slice;
 }
 
-static uint32_t count_missing(const struct operation *op, uint32_t owner)
+static uint32_t count_missing(const struct operation *op, const struct chunk *chunk)
 {
     const uint32_t rank = op->group.rank;
     struct route route;
@@ -97,8 +102,8 @@ static uint32_t count_missing(const struct operation *op, uint32_t owner)
     if (operation_is_weighted(op)) /* any of them may pass through */
         return op->slices_count - operation_own_leaves(op).count;
     if (op->group.schedule == ROUTE_RING)
-        return rank != (owner + 1) % op->group.size;
-    route_find(&op->group, owner, &route);
+        return rank != (chunk->owner + 1) % op->group.size;
+    operation_route(op, chunk, &route);
     return operation_leaves(op, route.first, route.end).count - operation_own_leaves(op).count;
 }
 
@@ -113,25 +118,87 @@ static struct vector_range next_range(const struct operation *op, struct slice s
         slice.first + first, aligned_start(op, slice.count, slice.chunks_count, idx + 1) - first};
 }
 
-static void add_chunks(struct operation *op, struct slice slice)
+/* With an `ownership`, that chooses each chunk's owner.  The borders of the chunks stay, because
+ * the bits of a codec depend on them. */
+static void add_chunks(struct operation *op, struct slice slice, const struct ownership *ownership)
 {
-    const uint32_t missing = count_missing(op, slice.owner);
-
     for (uint32_t i = 0; i < slice.chunks_count; i++, op->chunks_count++) {
         const struct vector_range range = next_range(op, slice, i);
         const size_t offset = range.first * op->width;
+        const size_t middle = range.first + range.count / 2;
+        struct chunk *chunk = &op->chunks[op->chunks_count];
 
-        op->chunks[op->chunks_count] =
-            (struct chunk){.state = operation_reduces(op) ? CHUNK_COLLECTING : CHUNK_AWAITING_TOTAL,
-                           .idx = op->call.kind == COLLECTIVE_EXCHANGE ? i : op->chunks_count,
-                           .owner = slice.owner,
-                           .missing = missing,
-                           .range = range,
-                           .in = slice.block.in ? (const uint8_t *)slice.block.in + offset : NULL,
-                           .out = slice.block.out ? (uint8_t *)slice.block.out + offset : NULL};
+        *chunk = (struct chunk){
+            .state = operation_reduces(op) ? CHUNK_COLLECTING : CHUNK_AWAITING_TOTAL,
+            .idx = op->call.kind == COLLECTIVE_EXCHANGE ? i : op->chunks_count,
+            .owner =
+                ownership ? ownership_owner(ownership, middle, slice.block.count) : slice.owner,
+            .turn = slice.idx + i,
+            .range = range,
+            .in = slice.block.in ? (const uint8_t *)slice.block.in + offset : NULL,
+            .out = slice.block.out ? (uint8_t *)slice.block.out + offset : NULL};
+        /* Without a hierarchy, the chunks of a slice have the same route. */
+        chunk->missing = i == 0 || op->hierarchy ? count_missing(op, chunk) : chunk[-1].missing;
     }
     if (slice.chunks_count > op->rounds)
         op->rounds = slice.chunks_count;
+}
+
+/* In the unit of hierarchy.h. */
+static uint32_t relative_len(struct codec codec)
+{
+    const size_t floats = CODEC_TOPK_BLOCK;
+    const size_t len = codec_len(codec, floats) * HIERARCHY_VECTOR / (floats * sizeof(float));
+
+    return len > 0 ? (uint32_t)len : 1;
+}
+
+static bool follows_layout(const struct operation *op)
+{
+    const struct collective_call *call = &op->call;
+    const enum route_schedule schedule = op->group.schedule;
+    const uint32_t size = op->group.size;
+    size_t len = 0;
+
+    if (!call->layout || call->kind == COLLECTIVE_EXCHANGE || layout_is_flat(call->layout, size))
+        return false;
+    if (schedule == ROUTE_RING)
+        return !operation_reduces(op) && size <= HIERARCHY_RANKS_MAX;
+    if (schedule != ROUTE_MESH && schedule != ROUTE_DIRECT)
+        return false;
+    for (uint32_t i = 0; i < collective_blocks(call->kind, size); i++)
+        len += call->blocks[i].count * op->width;
+    return len >= HIERARCHY_LEN_MIN || size > ROUTE_FULL_MAX;
+}
+
+/* The owner of a weighted sum, or of a total with a residual, keeps state for its slice. */
+static bool may_choose_owners(const struct operation *op)
+{
+    return op->hierarchy && op->call.kind == COLLECTIVE_ALL_REDUCE &&
+           op->group.schedule == ROUTE_MESH && !operation_is_weighted(op) &&
+           !op->call.total_residual;
+}
+
+static void add_slices(struct operation *op)
+{
+    const bool chooses_owners = may_choose_owners(op);
+    struct ownership ownership;
+
+    if (op->hierarchy) {
+        const struct hierarchy_sum sum = {
+            .cuts = op->call.cuts,
+            .term_len = operation_encodes(op, false) ? relative_len(op->terms.codec) : 0,
+            .adds_at_owner = operation_is_weighted(op) || op->group.schedule == ROUTE_DIRECT};
+
+        hierarchy_init(op->hierarchy, op->call.layout, op->group.size, &sum);
+    }
+    if (chooses_owners)
+        ownership_divide(op->hierarchy, relative_len(op->totals.codec), &ownership);
+    op->slice_starts[0] = 0;
+    for (uint32_t i = 0; i < op->slices_count; i++) {
+        add_chunks(op, slice_of(op, i), chooses_owners ? &ownership : NULL);
+        op->slice_starts[i + 1] = op->chunks_count;
+    }
 }
 
 /* In a star only the hub can add, and with ROUTE_DIRECT no single rank has a total to pass on. */
@@ -173,8 +240,11 @@ struct operation *operation_new(struct route_group group, const struct collectiv
     head.slices_count = count_slices(&head);
     for (uint32_t i = 0; i < head.slices_count; i++)
         head.unfinished += slice_of(&head, i).chunks_count;
+    const bool has_hierarchy = follows_layout(&head);
+
     op = malloc(sizeof *op + head.unfinished * sizeof *op->chunks +
-                (head.slices_count + 1) * sizeof(uint32_t));
+                (head.slices_count + 1) * sizeof(uint32_t) +
+                (has_hierarchy ? sizeof *op->hierarchy : 0));
     if (!op)
         return NULL;
     *op = head;
@@ -182,12 +252,11 @@ struct operation *operation_new(struct route_group group, const struct collectiv
         op->parts[i] = call->parts[i];
     op->call.parts = call->parts ? op->parts : NULL;
     op->call.parts_count = call->parts ? call->parts_count : 1;
-    op->slice_starts = (uint32_t *)(op->chunks + op->unfinished);
-    op->slice_starts[0] = 0;
-    for (uint32_t i = 0; i < op->slices_count; i++) {
-        add_chunks(op, slice_of(op, i));
-        op->slice_starts[i + 1] = op->chunks_count;
-    }
+    void *rest = op->chunks + op->unfinished; /* the hierarchy, if any, and then the starts */
+
+    op->hierarchy = has_hierarchy ? rest : NULL;
+    op->slice_starts = has_hierarchy ? (void *)(op->hierarchy + 1) : rest;
+    add_slices(op);
     op->call.blocks = NULL;
     return op;
 }
@@ -222,6 +291,45 @@ struct span operation_leaves(const struct operation *op, uint32_t first_rank, ui
     if (!cuts)
         return (struct span){first_rank, end_rank - first_rank};
     return (struct span){cuts[first_rank], cuts[end_rank] - cuts[first_rank]};
+}
+
+/* With ROUTE_DIRECT, a term spreads from its rank as a total does from its owner. */
+static void find_spread(const struct operation *op, const struct chunk *chunk, uint32_t origin,
+                        struct route *out)
+{
+    hierarchy_find(op->hierarchy, op->group.rank,
+                   (struct hierarchy_chunk){origin, chunk->turn + origin}, out);
+}
+
+void operation_route(const struct operation *op, const struct chunk *chunk, struct route *out)
+{
+    const uint32_t rank = op->group.rank;
+
+    if (!op->hierarchy) {
+        route_find(&op->group, chunk->owner, out);
+    } else if (op->group.schedule == ROUTE_RING) {
+        hierarchy_find_in_ring(op->hierarchy, rank, chunk->owner, out);
+    } else if (op->group.schedule == ROUTE_DIRECT) {
+        find_spread(op, chunk, rank, out);
+        out->up = out->down;
+        out->down.count = 0;
+    } else {
+        hierarchy_find(op->hierarchy, rank, (struct hierarchy_chunk){chunk->owner, chunk->turn},
+                       out);
+    }
+}
+
+void operation_forwarding(const struct operation *op, const struct chunk *chunk, uint32_t leaf,
+                          struct route_ranks *out)
+{
+    struct route route;
+
+    out->count = 0;
+    if (!op->hierarchy || op->group.schedule != ROUTE_DIRECT ||
+        leaf >= operation_leaves(op, 0, op->group.size).count)
+        return;
+    find_spread(op, chunk, rank_of_leaf(op, leaf), &route);
+    *out = route.down;
 }
 
 static struct chunk *chunk_of(struct operation *op, uint32_t slice, uint32_t idx)

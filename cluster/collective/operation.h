@@ -5,12 +5,14 @@
 /* How an operation is cut: into slices, each with one owner, and those into chunks. */
 
 #include <cluster/collective/collective.h>
+#include <cluster/collective/hierarchy.h>
 
 struct chunk {
     enum { CHUNK_COLLECTING, CHUNK_AWAITING_TOTAL, CHUNK_DONE } state;
     bool is_started;
     uint32_t idx;              /* as on the wire */
     uint32_t owner;            /* in an exchange, the other rank */
+    uint32_t turn;             /* as in struct hierarchy_chunk */
     uint32_t missing;          /* leaves still to arrive; in a ring, messages */
     struct vector_range range; /* elements of its block */
     const void *in;
@@ -23,6 +25,7 @@ struct operation {
     uint64_t sequence;
     struct route_group group;
     struct collective_call call;
+    struct hierarchy *hierarchy; /* NULL: the routes ignore the layout */
     size_t width;
     struct encoding terms, totals;
     struct partial parts[TREE_PARTS_MAX];
@@ -47,6 +50,12 @@ bool operation_encodes(const struct operation *op, bool totals);
 
 struct span operation_own_leaves(const struct operation *op);
 struct span operation_leaves(const struct operation *op, uint32_t first_rank, uint32_t end_rank);
+
+void operation_route(const struct operation *op, const struct chunk *chunk, struct route *out);
+
+/* With ROUTE_DIRECT: the ranks to which this one passes on a term that starts at `leaf`. */
+void operation_forwarding(const struct operation *op, const struct chunk *chunk, uint32_t leaf,
+                          struct route_ranks *out);
 
 /* Each chunk once, from the slices in turn so that all links carry data; then NULL. */
 struct chunk *operation_next_chunk(struct operation *op);

@@ -4,10 +4,11 @@
 
 /*
  * The path of one chunk through a group.  Every chunk has an owner: partial sums travel towards it,
- * and the total travels from it to all other ranks.
+ * and the total travels from it to all other ranks.  hierarchy.h has the routes for ranks that
+ * share links.
  */
 
-#include <stdint.h>
+#include <cluster/collective/layout.h>
 
 enum route_schedule {
     ROUTE_MESH,   /* every rank owns a slice; two hops */
@@ -19,7 +20,7 @@ enum route_schedule {
 };
 
 enum {
-    ROUTE_RANKS_MAX = 1024,
+    ROUTE_RANKS_MAX = LAYOUT_RANKS_MAX,
     ROUTE_FULL_MAX = 64 /* ranks of mesh, star and direct, where one rank talks to all others */
 };
 

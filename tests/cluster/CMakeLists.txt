@@ -22,6 +22,8 @@ gradwire_test(NAME test_schedule SOURCES test_schedule.c LIBS cluster LABELS clu
 gradwire_test(NAME test_text SOURCES test_text.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_options SOURCES test_options.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_collective SOURCES test_collective.c LIBS collective LABELS cluster)
+gradwire_test(NAME test_hierarchy SOURCES test_hierarchy.c LIBS collective LABELS cluster)
+gradwire_test(NAME test_zones SOURCES test_zones.c LIBS peer_group LABELS cluster)
 gradwire_test(NAME test_peer_group SOURCES test_peer_group.c LIBS peer_group LABELS cluster)
 gradwire_test(NAME test_packed SOURCES test_packed.c LIBS collective m LABELS cluster)
 gradwire_test(NAME test_packing_rate SOURCES test_packing_rate.c LIBS peer_group LABELS cluster)
