@@ -100,6 +100,14 @@ static int take_packing(struct group_config *config)
     return 0;
 }
 
+static int take_zone(struct group_config *config)
+{
+    const char *zone = getenv(ZONE_VARIABLE);
+
+    return zone_name_parse(zone, &config->zone) ? 0
+                                                : error_set(GRADWIRE_EINVAL, ZONE_INVALID, zone);
+}
+
 int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options)
 {
     struct gradwire_options own;
@@ -114,6 +122,8 @@ int gradwire_open(struct gradwire_group **out, const struct gradwire_options *op
         err = take_key(&config, own.key_file);
     if (err == 0)
         err = take_packing(&config);
+    if (err == 0)
+        err = take_zone(&config);
     if (err == 0)
         err = stripes_open(out, &config);
     rdt_wipe(config.port.key, sizeof config.port.key);

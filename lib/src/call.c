@@ -4,6 +4,7 @@
 #include "error.h"
 
 #include <assert.h>
+#include <cluster/collective/hierarchy.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -343,23 +344,31 @@ int call_open(struct call *call, const struct gradwire_args *args)
     return 0;
 }
 
-bool call_needs_rtt(const struct call *call)
+/* Two ranks send the same bytes with either schedule.  In a mesh each adds only half of them, and
+ * need not copy what it sends. */
+static bool pair_gains_from_mesh(const struct call *call, uint64_t rtt_ns)
+{
+    const struct collective_call *c = &call->collective;
+    const uint64_t len = c->blocks->count * element_width(c->op.type);
+
+    return call->size == 2 && c->schedule == ROUTE_DIRECT && !call->codec[0] &&
+           len >= PAIR_MESH_LEN_MIN && len / PAIR_MESH_LEN_PER_NS >= rtt_ns;
+}
+
+/* A tree ignores the layout.  It is needed only where a rank would send to too many others. */
+static bool large_group_fits_mesh(const struct call *call, const struct layout *layout)
 {
     const struct collective_call *c = &call->collective;
 
-    return call->size == 2 && c->schedule == ROUTE_DIRECT && !call->codec[0] &&
-           c->blocks->count * element_width(c->op.type) >= PAIR_MESH_LEN_MIN;
+    return c->schedule == ROUTE_TREE && !layout_is_flat(layout, call->size) &&
+           hierarchy_fits(layout, call->size);
 }
 
-/* Two ranks send the same bytes with either schedule.  In a mesh each adds only half of them, and
- * need not copy what it sends. */
-void call_set_rtt(struct call *call, uint64_t rtt_ns)
+void call_set_topology(struct call *call, const struct layout *layout, uint64_t pair_rtt_ns)
 {
-    struct collective_call *c = &call->collective;
-
-    assert(call_needs_rtt(call));
-    if (c->blocks->count * element_width(c->op.type) / PAIR_MESH_LEN_PER_NS >= rtt_ns)
-        c->schedule = ROUTE_MESH;
+    call->collective.layout = layout;
+    if (pair_gains_from_mesh(call, pair_rtt_ns) || large_group_fits_mesh(call, layout))
+        call->collective.schedule = ROUTE_MESH;
 }
 
 void call_close(struct call *call)

@@ -56,10 +56,9 @@ uint32_t call_parts_count(const struct call *call, uint32_t stripes_count);
 int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
                    uint32_t stripes_count);
 
-/* The schedule of a large sum over two ranks depends on their round trip.  Both must give the same
- * time before the call starts. */
-bool call_needs_rtt(const struct call *call);
-void call_set_rtt(struct call *call, uint64_t rtt_ns);
+/* Adapts the routes to the ranks' hosts and zones, and those of two ranks to their round trip.  All
+ * ranks must give the same before the call starts.  The layout is borrowed. */
+void call_set_topology(struct call *call, const struct layout *layout, uint64_t pair_rtt_ns);
 
 const char *call_name(enum call_kind kind);
 

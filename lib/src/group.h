@@ -14,6 +14,7 @@ struct group_config {
     uint32_t io_threads; /* 0: automatic */
     bool has_rendezvous, are_all_listening, times_only_waits;
     bool may_pack;
+    struct zone_name zone;
     struct rank_address rendezvous;
     struct addresses own; /* the first is the advertised one; port 0: that of the socket */
     _Atomic int64_t timeout_ms;

@@ -21,7 +21,9 @@ enum {
     LINK_RECEIPT,
     LINK_EXITED,
     LINK_SOCKETS,
-    LINK_GROWTH
+    LINK_GROWTH,
+    LINK_ROUND_TRIPS,
+    LINK_LAYOUT
 };
 
 /* The contents of an rdt tag; see docs/protocol.md. */

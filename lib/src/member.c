@@ -60,7 +60,12 @@ bool member_open(struct member *member, const struct member_config *config)
         member->bootstrap.addresses[0] = *config->rendezvous;
     member->receipts.links = &member->links;
     mailbox_init(&member->mailbox, &member->receipts, &member->done);
-    return sequencer_open(&member->sequencer, &member->receipts);
+    if (!topology_open(&member->topology, &member->bootstrap))
+        return false;
+    if (sequencer_open(&member->sequencer, &member->receipts, &member->topology))
+        return true;
+    topology_close(&member->topology);
+    return false;
 }
 
 static void fail_requests(struct member *member)
@@ -86,6 +91,7 @@ void member_close(struct member *member)
 {
     member->links.ep = NULL;
     member_abort(member, GRADWIRE_EABORTED, "closed the group");
+    topology_close(&member->topology);
     links_close(&member->links);
 }
 
@@ -152,6 +158,10 @@ static void deliver(struct member *member, struct peer *peer, const struct rdt_e
                            event->len);
     else if (tag == LINK_GROWTH)
         growth_on_message(member->growth, &member->links, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_ROUND_TRIPS)
+        topology_on_round_trips(&member->topology, peer->rank, event->bytes, event->len);
+    else if (tag == LINK_LAYOUT)
+        topology_on_layout(&member->topology, peer->rank, event->bytes, event->len);
     else if (tag == PEERS_TAG_FAILURE)
         member->links.failure = read_failure(event->bytes, event->len);
     else if (!relay_on_message(&member->links.relay, peer, tag))
@@ -292,8 +302,7 @@ static bool advance(struct member *member)
     const size_t end_len = window->unacknowledged_len + LEN_PER_STEP;
     bool has_more = true;
 
-    if (member->bootstrap.is_done)
-        sequencer_measure_pair(&member->sequencer);
+    topology_advance(&member->topology, completed);
     for (int i = 0; has_more && i < CHUNKS_PER_STEP && window->unacknowledged_len < end_len; i++) {
         has_more = sequencer_advance(&member->sequencer);
         has_more = mailbox_advance(&member->mailbox) || has_more;

@@ -12,6 +12,7 @@
 struct member {
     struct links links;
     struct bootstrap bootstrap;
+    struct topology topology;
     struct receipts receipts;
     struct sequencer sequencer;
     struct mailbox mailbox;

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-static_assert(sizeof(struct receipt) == 40, "no padding");
+static_assert(sizeof(struct receipt) == 32, "no padding");
 
 static uint64_t larger(uint64_t a, uint64_t b)
 {
@@ -24,8 +24,7 @@ void receipts_on_message(struct receipts *receipts, uint32_t rank, const uint8_t
     *known = (struct receipt){larger(known->collectives, receipt.collectives),
                               larger(known->chunk_len, receipt.chunk_len),
                               larger(known->messages, receipt.messages),
-                              larger(known->fragment_len, receipt.fragment_len),
-                              larger(known->pair_rtt_ns, receipt.pair_rtt_ns)};
+                              larger(known->fragment_len, receipt.fragment_len)};
 }
 
 void receipts_send(struct receipts *receipts)
@@ -39,10 +38,10 @@ void receipts_send(struct receipts *receipts)
     for (uint32_t r = 0; r < links->size; r++) {
         struct receipt *sent = &receipts->sent[r];
         const struct receipt *due = &receipts->due[r];
-        const bool has_news =
-            due->collectives != sent->collectives || due->messages != sent->messages ||
-            due->fragment_len != sent->fragment_len || due->pair_rtt_ns != sent->pair_rtt_ns ||
-            (!is_congested && due->chunk_len - sent->chunk_len >= step_len);
+        const bool has_news = due->collectives != sent->collectives ||
+                              due->messages != sent->messages ||
+                              due->fragment_len != sent->fragment_len ||
+                              (!is_congested && due->chunk_len - sent->chunk_len >= step_len);
 
         if (has_news && r != links->rank && !links_has_left(links, r)) {
             links_send(links, r, LINK_RECEIPT, due, sizeof *due);

@@ -19,7 +19,6 @@ struct receipt {
     uint64_t chunk_len;    /* collective_used_len of the other rank */
     uint64_t messages;     /* that have arrived whole from the other rank */
     uint64_t fragment_len; /* that the other rank may send in addition to its first allowance */
-    uint64_t pair_rtt_ns;  /* from rank 0 of two: the round trip that both choose schedules by */
 };
 
 /* Starts zeroed, apart from `links`. */

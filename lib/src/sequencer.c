@@ -21,13 +21,14 @@ static void lend_chunk(void *links, uint8_t *message, const void *values, uint64
     links_borrow(links, message, COLLECTIVE_HEADER, values, sequence);
 }
 
-bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts)
+bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts,
+                    const struct topology *topology)
 {
     struct links *links = receipts->links;
     const struct collective_config config = {
         {ROUTE_MESH, links->rank, links->size}, new_chunk, links, lend_chunk};
 
-    *sequencer = (struct sequencer){.links = links, .receipts = receipts};
+    *sequencer = (struct sequencer){.links = links, .receipts = receipts, .topology = topology};
     return collective_open(&sequencer->engine, &config) == 0;
 }
 
@@ -93,37 +94,16 @@ void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const ui
     }
 }
 
-void sequencer_measure_pair(struct sequencer *sequencer)
-{
-    struct links *links = sequencer->links;
-    struct receipt *due = &sequencer->receipts->due[1];
-
-    if (links->size != 2 || links->rank != 0 || due->pair_rtt_ns != 0)
-        return;
-    const uint64_t rtt_ns = links_rtt_ns(links, 1);
-
-    due->pair_rtt_ns = rtt_ns > 0 ? rtt_ns : UINT64_MAX;
-}
-
-/* 0: rank 0's measurement is still on its way. */
-static uint64_t pair_rtt_ns(const struct sequencer *sequencer)
-{
-    const struct receipts *receipts = sequencer->receipts;
-
-    if (sequencer->links->rank == 0)
-        return receipts->due[1].pair_rtt_ns;
-    return links_has_left(sequencer->links, 0) ? UINT64_MAX : receipts->received[0].pair_rtt_ns;
-}
-
 static bool may_start(const struct sequencer *sequencer, const struct gradwire_request *request)
 {
     return request && sequencer->started - sequencer->completed < SEQUENCER_ACTIVE_MAX &&
-           (!call_needs_rtt(&request->call) || pair_rtt_ns(sequencer) != 0);
+           topology_survey(sequencer->topology, sequencer->started);
 }
 
 static void start(struct sequencer *sequencer, struct gradwire_request *request)
 {
     struct early_signature **list = &sequencer->early[sequencer->started % SEQUENCER_ACTIVE_MAX];
+    const struct survey *survey = topology_survey(sequencer->topology, sequencer->started);
     struct links *links = sequencer->links;
 
     assert(request->call.kind < CALL_SEND);
@@ -145,8 +125,7 @@ static void start(struct sequencer *sequencer, struct gradwire_request *request)
         buffers_give(&links->buffers, early);
     }
     request->ordinal = ++sequencer->started;
-    if (call_needs_rtt(&request->call))
-        call_set_rtt(&request->call, pair_rtt_ns(sequencer));
+    call_set_topology(&request->call, &survey->layout, survey->pair_rtt_ns);
     collective_start(sequencer->engine, &request->call.collective);
 }
 

@@ -11,6 +11,7 @@
 
 #include "receipts.h"
 #include "request.h"
+#include "topology.h"
 
 #include <cluster/group/packing.h>
 
@@ -19,6 +20,7 @@ enum { SEQUENCER_ACTIVE_MAX = 128 };
 struct sequencer {
     struct links *links;
     struct receipts *receipts;
+    const struct topology *topology;
     struct packing packing;
     struct collective *engine;
     struct requests waiting, active, unconfirmed;
@@ -27,16 +29,14 @@ struct sequencer {
 };
 
 /* false: no memory. */
-bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts);
+bool sequencer_open(struct sequencer *sequencer, struct receipts *receipts,
+                    const struct topology *topology);
 
 /* Fails its requests that have no result with the group's failure.  May be repeated. */
 void sequencer_close(struct sequencer *sequencer);
 
 void sequencer_on_signature(struct sequencer *sequencer, uint32_t rank, const uint8_t *bytes,
                             size_t len);
-
-/* Once the group has connected.  May be repeated. */
-void sequencer_measure_pair(struct sequencer *sequencer);
 
 /* Starts waiting calls and sends one chunk.  false: there was no chunk, or it has to wait. */
 bool sequencer_advance(struct sequencer *sequencer);

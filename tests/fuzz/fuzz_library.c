@@ -80,6 +80,29 @@ static void take_growth(const uint8_t *bytes, size_t len)
     links_close(&links);
 }
 
+/* As rank 0 and as another rank. */
+static void take_topology(uint32_t rank, const uint8_t *bytes, size_t len)
+{
+    static struct links links;
+    static struct bootstrap bootstrap = {.links = &links, .is_done = true};
+    static struct topology topology;
+
+    memset(&links, 0, sizeof links);
+    links_open(&links, &(struct identity){.size = RANKS, .id = rank}, 1);
+    if (!topology_open(&topology, &bootstrap))
+        abort();
+    for (uint32_t sender = 1; rank == 0 && sender < RANKS; sender++)
+        topology_on_round_trips(&topology, sender, bytes, len);
+    if (rank != 0)
+        topology_on_layout(&topology, 0, bytes, len);
+    topology_advance(&topology, 0);
+    const struct survey *survey = topology_survey(&topology, 0);
+
+    assert(!survey || layout_is_valid(&survey->layout, RANKS));
+    topology_close(&topology);
+    links_close(&links);
+}
+
 static void receive(struct member *member, uint8_t choice, struct fuzz_input *input)
 {
     const struct fuzz_input message = fuzz_take(input, fuzz_u8(input));
@@ -87,8 +110,10 @@ static void receive(struct member *member, uint8_t choice, struct fuzz_input *in
     uint8_t *bytes = fuzz_copy(message.at, message.left);
     struct fuzz_input header = message;
 
-    for (uint32_t own = 0; choice == CHOICES - 2 && own < 2; own++)
+    for (uint32_t own = 0; choice == CHOICES - 2 && own < 2; own++) {
         take_sockets(own, bytes, message.left);
+        take_topology(own, bytes, message.left);
+    }
     if (choice == CHOICES - 2)
         take_growth(bytes, message.left);
     if (choice == CHOICES - 1)
@@ -112,6 +137,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 
     if (!member_open(&member, &(struct member_config){.size = RANKS, .dead_ns = 1}))
         abort();
+    /* Ranks 0 and 1 share a host in the first calls, and all do in the later ones. */
+    member.topology.known_count = TOPOLOGY_SURVEYS;
+    member.topology.surveys[0].layout.first[LAYOUT_HOST][2] = 2;
     for (int i = 0; i < STEPS_MAX && input.left > 0 && member.links.failure.code == 0; i++) {
         const uint8_t choice = fuzz_u8(&input) % CHOICES;
 

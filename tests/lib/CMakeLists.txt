@@ -17,6 +17,8 @@ gradwire_test(NAME test_lib_faults SOURCES test_faults.c network.c LIBS gradwire
 gradwire_test(NAME test_lib_borrowing SOURCES test_borrowing.c network.c LIBS gradwire_objects
   LABELS lib)
 gradwire_test(NAME test_lib_paths SOURCES test_paths.c network.c LIBS gradwire_objects LABELS lib)
+gradwire_test(NAME test_lib_topology SOURCES test_topology.c network.c LIBS gradwire_objects
+  LABELS lib)
 gradwire_label(heavy test_lib_members test_lib_paths)
 if(NOT GRADWIRE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   gradwire_script_test(NAME lib_installed LABELS lib e2e TIMEOUT 180

@@ -18,20 +18,29 @@ struct datagram {
 
 struct network network;
 uint64_t network_dead_ns = RDT_FOREVER;
+struct layout network_layout;
 
 static struct queue {
     struct datagram *oldest, **end;
     uint64_t busy_until_ns;
-} queues[NETWORK_RANKS_MAX][NETWORK_PATHS]; /* by sender */
+} queues[NETWORK_RANKS_MAX][NETWORK_PATHS], far_queues[NETWORK_RANKS_MAX]; /* by sender */
+static uint64_t zone_busy_until_ns[NETWORK_RANKS_MAX];
+
+/* The ranks of a host have the address of its first one, with different ports. */
+enum { FIRST_PORT = 7171 };
 
 struct rdt_addr network_address(uint32_t rank, uint32_t path)
 {
-    return rdt_addr_v4(10, (uint8_t)path, network.ranks[rank].moves, (uint8_t)(rank + 1), 7171);
+    const bool has_hosts = layout_count(&network_layout, network.size, LAYOUT_HOST) > 1;
+    const uint32_t host = has_hosts ? network_layout.first[LAYOUT_HOST][rank] : rank;
+
+    return rdt_addr_v4(10, (uint8_t)path, network.ranks[rank].moves, (uint8_t)(host + 1),
+                       (uint16_t)(FIRST_PORT + rank - host));
 }
 
 static uint32_t rank_at(const struct rdt_addr *addr)
 {
-    return addr->ip[15] - 1U;
+    return addr->ip[15] - 1U + addr->port - FIRST_PORT;
 }
 
 static void open_member(uint32_t r, uint32_t size, bool has_rendezvous)
@@ -51,6 +60,7 @@ void network_open(uint32_t size, bool has_rendezvous)
 {
     memset(&network, 0, sizeof network);
     memset(queues, 0, sizeof queues);
+    memset(zone_busy_until_ns, 0, sizeof zone_busy_until_ns);
     network.size = size;
     network.now_ns = network.random = 1;
     for (uint32_t r = 0; r < size; r++) {
@@ -73,19 +83,24 @@ void network_reopen(uint32_t rank, uint32_t size)
     open_member(rank, size, false);
 }
 
+static void empty(struct queue *queue)
+{
+    while (queue->oldest) {
+        struct datagram *datagram = queue->oldest;
+
+        queue->oldest = datagram->next;
+        free(datagram);
+    }
+}
+
 void network_close(void)
 {
     for (uint32_t r = 0; r < network.size; r++) {
         network_kill(r);
         member_close(&network.ranks[r].member);
-        for (struct queue *queue = queues[r]; queue < queues[r] + NETWORK_PATHS; queue++) {
-            while (queue->oldest) {
-                struct datagram *datagram = queue->oldest;
-
-                queue->oldest = datagram->next;
-                free(datagram);
-            }
-        }
+        for (uint32_t path = 0; path < NETWORK_PATHS; path++)
+            empty(&queues[r][path]);
+        empty(&far_queues[r]);
     }
 }
 
@@ -107,9 +122,20 @@ void network_leave(uint32_t rank)
     network.ranks[rank].step_ns = 0;
 }
 
+/* When a datagram that reaches the link of a zone at `at_ns` arrives. */
+static uint64_t cross_zone_link(uint32_t zone, uint64_t at_ns, size_t len)
+{
+    uint64_t *busy_until_ns = &zone_busy_until_ns[zone];
+
+    *busy_until_ns =
+        (at_ns > *busy_until_ns ? at_ns : *busy_until_ns) + len * network.zone_link.byte_ns;
+    return *busy_until_ns + network.zone_link.delay_ns;
+}
+
 static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *bytes, size_t len)
 {
     const uint32_t to = rank_at(target), path = target->ip[13];
+    const uint16_t *zones = network_layout.first[LAYOUT_ZONE];
     struct network_rank *sender = &network.ranks[from];
     struct queue *queue = &queues[from][path];
     const bool needs_hairpin =
@@ -132,6 +158,10 @@ static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *byt
         NULL, network_address(from, path), *target,
         queue->busy_until_ns + sender->delay_ns + network.paths[path].delay_ns, len};
     memcpy(datagram->bytes, bytes, len);
+    if (zones[from] != zones[to]) {
+        datagram->due_ns = cross_zone_link(zones[from], datagram->due_ns, len);
+        queue = &far_queues[from];
+    }
     *(queue->oldest ? queue->end : &queue->oldest) = datagram;
     queue->end = &datagram->next;
 }
@@ -143,12 +173,11 @@ static bool has_cpu(uint32_t r)
     return period_ms == 0 || network.now_ns / NS_PER_MS % period_ms == r * 7919 % period_ms;
 }
 
-static void deliver(uint32_t from, uint32_t path)
+static void deliver(uint32_t from, struct queue *queue)
 {
-    struct queue *queue = &queues[from][path];
-
     for (struct datagram **at = &queue->oldest; *at && (*at)->due_ns <= network.now_ns;) {
         struct datagram *datagram = *at;
+        const uint32_t path = datagram->to.ip[13];
         const struct network_rank *to = &network.ranks[rank_at(&datagram->to)];
         const struct rdt_addr current = network_address(rank_at(&datagram->to), path);
         const struct rdt_arrival arrival = {
@@ -193,9 +222,11 @@ void network_run_ms(uint64_t ms)
 {
     for (uint64_t i = 0; i < ms; i++) {
         network.now_ns += TICK_NS;
-        for (uint32_t r = 0; r < network.size; r++)
+        for (uint32_t r = 0; r < network.size; r++) {
             for (uint32_t path = 0; path < NETWORK_PATHS; path++)
-                deliver(r, path);
+                deliver(r, &queues[r][path]);
+            deliver(r, &far_queues[r]);
+        }
         for (uint32_t r = 0; r < network.size; r++)
             if (network.ranks[r].ep && has_cpu(r))
                 turn(r);

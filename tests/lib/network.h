@@ -31,6 +31,7 @@ struct network_rank {
 struct network {
     struct network_rank ranks[NETWORK_RANKS_MAX];
     struct network_path paths[NETWORK_PATHS];
+    struct network_path zone_link; /* each zone has one, for what it sends to the others */
     uint32_t size;
     uint32_t period_ms; /* each rank runs once in this time; 0: always */
     uint32_t loss_percent;
@@ -39,7 +40,8 @@ struct network {
 };
 
 extern struct network network;
-extern uint64_t network_dead_ns; /* for network_open */
+extern uint64_t network_dead_ns;     /* for network_open */
+extern struct layout network_layout; /* likewise; zeroed: each rank has a host of its own */
 
 struct rdt_addr network_address(uint32_t rank, uint32_t path);
 

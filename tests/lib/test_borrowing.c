@@ -21,8 +21,10 @@ static float term(size_t rank, size_t i)
 static void open_group(uint32_t size, bool is_short)
 {
     network_open(size, true);
-    network.ranks[0].member.receipts.due[1].pair_rtt_ns = is_short && size == 2;
     network_connect();
+    network_run_ms(20);
+    for (uint32_t r = 0; is_short && r < size; r++)
+        network.ranks[r].member.topology.surveys[0].pair_rtt_ns = 1;
 }
 
 static void start(uint32_t rank, enum call_kind kind)
@@ -112,19 +114,13 @@ START_TEST(a_buffer__is_free_after_an_abort)
 }
 END_TEST
 
-/* Rank 1 makes its call as if rank 0's measurement had not reached it yet. */
 START_TEST(two_ranks__take_the_extra_hop_only_on_a_short_path)
 {
     const bool is_short = _i == 0;
 
     open_group(2, is_short);
-    ck_assert_uint_le(network.ranks[0].member.receipts.due[1].pair_rtt_ns, 4000000);
-    network_run_ms(10);
-    network.ranks[1].member.receipts.received[0].pair_rtt_ns = 0;
+    ck_assert_uint_le(network.ranks[1].member.topology.surveys[0].pair_rtt_ns, 4000000);
     start(1, CALL_ALL_REDUCE);
-    network_run_ms(10);
-    ck_assert_uint_eq(network.ranks[1].member.sequencer.started, 0);
-    network.ranks[0].member.receipts.sent[1].pair_rtt_ns = 0;
     start(0, CALL_ALL_REDUCE);
     network_run_ms(100);
     for (uint32_t r = 0; r < 2; r++) {
