@@ -6,8 +6,9 @@
  * reduce and reduce-scatter only the first, all-gather and broadcast only the second.  The chunks
  * of an exchange are totals for one rank.
  *
- * A weighted sum takes the same routes, but only the owner adds.  A partial sum would have to be
- * encoded again, and then its bits would depend on the route.
+ * A weighted sum takes the same routes, but adds from left to right.  Apart from the owner, only
+ * the host or zone with the first leaves can therefore add.  It sends that prefix unencoded,
+ * because encoding it would make the bits depend on the route.
  *
  * Packing concerns one hop.  A message is unpacked on arrival, so nothing else sees the difference.
  */
@@ -276,7 +277,7 @@ static uint8_t *rotated_total_of(const struct operation *op, const struct chunk 
 
 /* The owner decodes its own total too, so that all ranks have the same. */
 static void deliver_encoded(struct collective *c, struct operation *op, struct chunk *chunk,
-                            const uint8_t *bytes, size_t len)
+                            const uint8_t *bytes, size_t len, double spread)
 {
     const struct collective_weighting *weighting = &op->call.weighting;
     struct route route;
@@ -289,8 +290,9 @@ static void deliver_encoded(struct collective *c, struct operation *op, struct c
     }
     if (weighting->encoded_total)
         memcpy(weighting->encoded_total + weighting->encoded_starts[chunk->idx], bytes, len);
+    terms_count_spread(op, chunk, spread);
     operation_route(op, chunk, &route);
-    send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes}, len);
+    send_encoded(c, op, chunk, &route.down, (struct partial){.values = bytes, .loss = spread}, len);
     finish(op, chunk);
 }
 
@@ -302,7 +304,7 @@ static void deliver_rotated(struct collective *c, struct operation *op, struct c
 
     assert(bytes);
     rotated_encode(rotation, total, chunk->range.count, bytes);
-    deliver_encoded(c, op, chunk, bytes, encoding_len(&op->totals, chunk->range));
+    deliver_encoded(c, op, chunk, bytes, encoding_len(&op->totals, chunk->range), 0);
 }
 
 static void deliver(struct collective *c, struct operation *op, struct chunk *chunk,
@@ -316,7 +318,7 @@ static void deliver(struct collective *c, struct operation *op, struct chunk *ch
     if (op->call.op.reduction == ELEMENT_AVG && chunk->owner == op->group.rank)
         element_divide(op->call.op.type, chunk->out, chunk->range.count, op->group.size);
     if (operation_encodes(op, true)) {
-        deliver_encoded(c, op, chunk, c->scratch, terms_encode_total(op, chunk, c->scratch));
+        deliver_encoded(c, op, chunk, c->scratch, terms_encode_total(op, chunk, c->scratch), loss);
         return;
     }
     /* In a ring every chunk adds the losses in a different order. */
@@ -392,15 +394,20 @@ static struct partial add_in_list_order(struct collective *c, const struct opera
     return sum;
 }
 
+/* The `loss` of the total is the chunk's spread. */
 static void add_in_leaf_order(struct collective *c, struct operation *op, struct chunk *chunk,
-                              size_t count)
+                              const struct route *route, size_t count)
 {
-    assert(chunk->owner == op->group.rank);
+    struct partial sum;
+
     qsort(c->terms, count, sizeof *c->terms, by_first_leaf);
-    if (terms_add_weighted(op, chunk, c->terms, count))
-        deliver(c, op, chunk, chunk->out, 0);
-    else
+    if (!terms_add_weighted(op, chunk, c->terms, count, &sum)) {
         c->err = COLLECTIVE_EPROTOCOL;
+        return;
+    }
+    if (chunk->owner == op->group.rank)
+        sum.loss -= element_sampled_squares(sum.values, chunk->range.count);
+    pass_on(c, op, chunk, route, sum);
 }
 
 /* Everything that the route brings here has arrived: the chunk's pieces, and `last` unless NULL. */
@@ -420,7 +427,7 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
     op->overtaken_count += !chunk->is_started;
     operation_route(op, chunk, &route);
     if (operation_is_weighted(op))
-        add_in_leaf_order(c, op, chunk, count);
+        add_in_leaf_order(c, op, chunk, &route, count);
     else if (op->group.schedule == ROUTE_RING)
         pass_on(c, op, chunk, &route, add_in_list_order(c, op, count, chunk->range.count));
     else
@@ -483,8 +490,7 @@ static void start_encoded(struct collective *c, struct operation *op, struct chu
                           const struct route *route)
 {
     const struct span own = operation_own_leaves(op);
-    const bool only_sends = chunk->owner != op->group.rank &&
-                            (operation_is_weighted(op) || route->end - route->first == 1);
+    const bool only_sends = !operation_adds_here(op, chunk, route);
 
     assert(own.count > 0);
     for (uint32_t i = 0; i < own.count && c->err == 0; i++) {
@@ -535,7 +541,7 @@ static void start_chunk(struct collective *c, struct operation *op, struct chunk
 
 static bool forwards_terms(const struct operation *op, const struct chunk *chunk)
 {
-    return operation_is_weighted(op) && chunk->owner != op->group.rank;
+    return operation_is_weighted(op) && chunk->owner != op->group.rank && !op->hierarchy;
 }
 
 static void forward_direct_term(struct collective *c, const struct operation *op,
@@ -560,8 +566,12 @@ static bool term_fits(const struct operation *op, const struct chunk *chunk,
 {
     if (header->span.count > chunk->missing)
         return false;
-    if (operation_is_weighted(op))
-        return chunk->state != CHUNK_DONE && header->is_encoded && header->span.count == 1;
+    if (operation_is_weighted(op)) {
+        const bool is_prefix = op->hierarchy && header->span.first == 0 && header->span.count > 1;
+
+        return chunk->state != CHUNK_DONE &&
+               (header->is_encoded ? header->span.count == 1 : is_prefix);
+    }
     return chunk->state == CHUNK_COLLECTING &&
            (!header->is_encoded || operation_encodes(op, false));
 }
@@ -592,7 +602,7 @@ static void receive(struct collective *c, struct operation *op, const struct hea
     }
     chunk->missing -= header->span.count;
     if (header->span.count == 0 && header->is_encoded) {
-        deliver_encoded(c, op, chunk, bytes, len);
+        deliver_encoded(c, op, chunk, bytes, len, header->loss);
     } else if (header->span.count == 0) {
         deliver(c, op, chunk, bytes, header->loss);
     } else if (forwards_terms(op, chunk)) {

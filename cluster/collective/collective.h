@@ -69,8 +69,8 @@ struct collective_block {
 
 /*
  * A weighted sum adds weight times term in the order of the leaves.  Every rank has a leaf or more.
- * Leaf j owns slice j, cut as by encoding_chunk, and the terms reach it as they were encoded, so
- * the bits depend on neither the ranks nor the route.  The call's `in`, `residual` and
+ * Slice j, cut as by encoding_chunk, belongs to leaf j.  No term or partial sum is encoded twice,
+ * so the bits depend on neither the ranks nor the route.  The call's `in`, `residual` and
  * `total_residual` are those of this rank's first leaf; the last covers only the leaf's slice.
  */
 struct collective_weighting {

@@ -51,6 +51,13 @@ bool hierarchy_fits(const struct layout *layout, uint32_t size)
 
 /* ---------- which runs add ---------- */
 
+enum hierarchy_adding hierarchy_adding_of(enum route_schedule schedule, bool is_weighted)
+{
+    if (schedule == ROUTE_DIRECT)
+        return HIERARCHY_ADDS_NOTHING;
+    return is_weighted ? HIERARCHY_ADDS_PREFIX : HIERARCHY_ADDS_SUBTREES;
+}
+
 static struct span leaves_of(const struct hierarchy_sum *sum, struct run run)
 {
     if (!sum->cuts)
@@ -59,13 +66,24 @@ static struct span leaves_of(const struct hierarchy_sum *sum, struct run run)
 }
 
 /* The length of the plain sums of the run's subtrees. */
-static uint32_t added_len(const struct hierarchy *h, const struct hierarchy_sum *sum,
-                          struct run run)
+static uint32_t subtrees_len(const struct hierarchy *h, const struct hierarchy_sum *sum,
+                             struct run run)
 {
     const uint32_t leaves = leaves_of(sum, (struct run){0, h->size}).count;
     struct span subtrees[TREE_PARTS_MAX];
 
     return HIERARCHY_VECTOR * (uint32_t)tree_parts(leaves, leaves_of(sum, run), subtrees);
+}
+
+/* What the run would send if it added its terms.  UINT32_MAX: it may not. */
+static uint32_t len_after_adding(const struct hierarchy *h, const struct hierarchy_sum *sum,
+                                 struct run run)
+{
+    if (sum->adding == HIERARCHY_ADDS_SUBTREES)
+        return subtrees_len(h, sum, run);
+    const bool is_prefix = sum->adding == HIERARCHY_ADDS_PREFIX && run.first == 0 && run.end > 1;
+
+    return is_prefix ? HIERARCHY_VECTOR : UINT32_MAX;
 }
 
 static void count_ranks(struct hierarchy *h, enum layout_level level)
@@ -88,12 +106,12 @@ static void choose_adding(struct hierarchy *h, const struct hierarchy_sum *sum,
 {
     for (uint32_t first = 0; first < h->size;) {
         const struct run run = run_of(h, level, first);
-        const uint32_t sums_len = added_len(h, sum, run);
+        const uint32_t sums_len = len_after_adding(h, sum, run);
         uint32_t separate_len = 0;
 
         for (uint32_t rank = run.first; rank < run.end; rank++)
             separate_len += lens[rank];
-        const bool adds = !sum->adds_at_owner && sums_len < separate_len;
+        const bool adds = sums_len < separate_len;
 
         for (uint32_t rank = run.first; rank < run.end; rank++) {
             h->adds[level][rank] = adds;
@@ -117,7 +135,7 @@ void hierarchy_init(struct hierarchy *hierarchy, const struct layout *layout, ui
         const struct run alone = {rank, rank + 1};
 
         lens[rank] = sum->term_len > 0 ? sum->term_len * leaves_of(sum, alone).count
-                                       : added_len(hierarchy, sum, alone);
+                                       : subtrees_len(hierarchy, sum, alone);
     }
     for (int level = 0; level < LAYOUT_LEVELS; level++) {
         count_ranks(hierarchy, (enum layout_level)level);

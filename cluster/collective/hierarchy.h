@@ -22,11 +22,15 @@ enum {
     HIERARCHY_VECTOR = 1 << 10 /* the length of the plain vector, in the unit of lengths here */
 };
 
-/* What a sum sends. */
+/* What a sum sends, and what ranks other than the owner may add. */
 struct hierarchy_sum {
     const uint32_t *cuts; /* as in struct collective_call; NULL: rank r has leaf r */
     uint32_t term_len;    /* of one leaf's encoded term; 0: ranks send plain sums of subtrees */
-    bool adds_at_owner;   /* no other rank may add */
+    enum hierarchy_adding {
+        HIERARCHY_ADDS_SUBTREES,
+        HIERARCHY_ADDS_PREFIX, /* the sum runs from left to right, so only the first run can add */
+        HIERARCHY_ADDS_NOTHING
+    } adding;
 };
 
 struct hierarchy {
@@ -42,6 +46,8 @@ struct hierarchy {
 
 /* Whether no rank would send a total to more than ROUTE_FULL_MAX others. */
 bool hierarchy_fits(const struct layout *layout, uint32_t size);
+
+enum hierarchy_adding hierarchy_adding_of(enum route_schedule schedule, bool is_weighted);
 
 void hierarchy_init(struct hierarchy *hierarchy, const struct layout *layout, uint32_t size,
                     const struct hierarchy_sum *sum);

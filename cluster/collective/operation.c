@@ -99,7 +99,7 @@ static uint32_t count_missing(const struct operation *op, const struct chunk *ch
 
     if (!operation_reduces(op))
         return 0;
-    if (operation_is_weighted(op)) /* any of them may pass through */
+    if (operation_is_weighted(op) && !op->hierarchy) /* any of them may pass through */
         return op->slices_count - operation_own_leaves(op).count;
     if (op->group.schedule == ROUTE_RING)
         return rank != (chunk->owner + 1) % op->group.size;
@@ -171,12 +171,11 @@ static bool follows_layout(const struct operation *op)
     return len >= HIERARCHY_LEN_MIN || size > ROUTE_FULL_MAX;
 }
 
-/* The owner of a weighted sum, or of a total with a residual, keeps state for its slice. */
+/* The owner of a total with a residual keeps that for its slice. */
 static bool may_choose_owners(const struct operation *op)
 {
     return op->hierarchy && op->call.kind == COLLECTIVE_ALL_REDUCE &&
-           op->group.schedule == ROUTE_MESH && !operation_is_weighted(op) &&
-           !op->call.total_residual;
+           op->group.schedule == ROUTE_MESH && !op->call.total_residual;
 }
 
 static void add_slices(struct operation *op)
@@ -188,7 +187,7 @@ static void add_slices(struct operation *op)
         const struct hierarchy_sum sum = {
             .cuts = op->call.cuts,
             .term_len = operation_encodes(op, false) ? relative_len(op->terms.codec) : 0,
-            .adds_at_owner = operation_is_weighted(op) || op->group.schedule == ROUTE_DIRECT};
+            .adding = hierarchy_adding_of(op->group.schedule, operation_is_weighted(op))};
 
         hierarchy_init(op->hierarchy, op->call.layout, op->group.size, &sum);
     }
@@ -317,6 +316,16 @@ void operation_route(const struct operation *op, const struct chunk *chunk, stru
         hierarchy_find(op->hierarchy, rank, (struct hierarchy_chunk){chunk->owner, chunk->turn},
                        out);
     }
+}
+
+/* In a tree, the terms of a weighted sum only pass through the ranks on their way. */
+bool operation_adds_here(const struct operation *op, const struct chunk *chunk,
+                         const struct route *route)
+{
+    const bool collects = route->end - route->first > 1;
+
+    return chunk->owner == op->group.rank ||
+           (collects && (!operation_is_weighted(op) || op->hierarchy));
 }
 
 void operation_forwarding(const struct operation *op, const struct chunk *chunk, uint32_t leaf,

@@ -53,6 +53,10 @@ struct span operation_leaves(const struct operation *op, uint32_t first_rank, ui
 
 void operation_route(const struct operation *op, const struct chunk *chunk, struct route *out);
 
+/* Whether this rank adds encoded terms of the chunk, instead of sending them on as they are. */
+bool operation_adds_here(const struct operation *op, const struct chunk *chunk,
+                         const struct route *route);
+
 /* With ROUTE_DIRECT: the ranks to which this one passes on a term that starts at `leaf`. */
 void operation_forwarding(const struct operation *op, const struct chunk *chunk, uint32_t leaf,
                           struct route_ranks *out);

@@ -41,24 +41,35 @@ size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint3
 }
 
 bool terms_add_weighted(const struct operation *op, const struct chunk *chunk,
-                        const struct partial *terms, size_t count)
+                        const struct partial *terms, size_t count, struct partial *out)
 {
-    const struct collective_weighting *weighting = &op->call.weighting;
     const size_t len = encoding_len(&op->terms, chunk->range), floats = chunk->range.count;
+    const bool has_prefix = terms->span.first == 0 && terms->span.count > 1;
     float values[ENCODING_CHUNK], *total = chunk->out;
-    double mean_squares = 0;
+    double mean_squares = has_prefix ? terms->loss : 0;
+    uint32_t leaf = has_prefix ? terms->span.count : 0;
 
-    memset(total, 0, floats * sizeof *total);
-    for (size_t leaf = 0; leaf < count; leaf++) {
-        if (terms[leaf].span.first != leaf ||
-            !encoding_read(&op->terms, chunk->range, terms[leaf].values, len, values))
+    if (has_prefix)
+        memmove(total, terms->values, floats * sizeof *total);
+    else
+        memset(total, 0, floats * sizeof *total);
+    for (size_t i = has_prefix; i < count; i++, leaf++) {
+        if (terms[i].span.first != leaf || terms[i].span.count != 1 ||
+            !encoding_read(&op->terms, chunk->range, terms[i].values, len, values))
             return false;
-        element_add_scaled(total, weighting->weights[leaf], values, floats);
-        mean_squares += element_sampled_squares(values, floats) / (double)count;
+        element_add_scaled(total, op->call.weighting.weights[leaf], values, floats);
+        mean_squares += element_sampled_squares(values, floats) / (double)op->slices_count;
     }
-    if (weighting->spread)
-        *weighting->spread += mean_squares - element_sampled_squares(total, floats);
+    *out = (struct partial){{0, leaf}, total, mean_squares};
     return true;
+}
+
+void terms_count_spread(const struct operation *op, const struct chunk *chunk, double spread)
+{
+    const struct span slice = {chunk->idx / op->rounds, 1};
+
+    if (op->call.weighting.spread && span_contains(operation_own_leaves(op), slice))
+        *op->call.weighting.spread += spread;
 }
 
 /* The leaf that owns the chunk has a residual for its slice alone. */

@@ -11,10 +11,15 @@
 size_t terms_encode(const struct operation *op, const struct chunk *chunk, uint32_t idx,
                     uint8_t *bytes);
 
-/* Writes the weighted sum of the encoded terms, one for each leaf in order, to the chunk's output.
- * false: one is missing or malformed. */
+/* Writes the weighted sum of the first leaves to the chunk's output, and describes it in `out`. The
+ * terms are encoded, one for each leaf in order, except that the first may be such a sum itself.
+ * Its `loss` is the leaves' part of the terms' mean sampled squares.  false: one is missing or
+ * malformed. */
 bool terms_add_weighted(const struct operation *op, const struct chunk *chunk,
-                        const struct partial *terms, size_t count);
+                        const struct partial *terms, size_t count, struct partial *out);
+
+/* Adds the chunk's spread to the caller's, if its slice belongs to one of this rank's leaves. */
+void terms_count_spread(const struct operation *op, const struct chunk *chunk, double spread);
 
 /* Encodes the total, which is in the chunk's output, and returns its length. */
 size_t terms_encode_total(const struct operation *op, const struct chunk *chunk, uint8_t *bytes);

@@ -23,16 +23,11 @@ static uint32_t to_len(double ratio)
     return len > 0 ? len : 1;
 }
 
-/* In a weighted sum, each leaf owns a slice. */
-static double share_of(const struct traffic_problem *problem, const struct ownership *ownership,
-                       uint32_t rank)
+static double share_of(const struct ownership *ownership, uint32_t rank)
 {
-    const uint32_t *cuts = problem->cuts;
     const uint32_t start = rank > 0 ? ownership->ends[rank - 1] : 0;
 
-    if (!problem->is_weighted)
-        return (double)(ownership->ends[rank] - start) / OWNERSHIP_WHOLE;
-    return cuts ? (double)(cuts[rank + 1] - cuts[rank]) / cuts[problem->size] : 1.0 / problem->size;
+    return (double)(ownership->ends[rank] - start) / OWNERSHIP_WHOLE;
 }
 
 static void describe(const struct traffic_problem *problem, struct parts *out)
@@ -40,10 +35,10 @@ static void describe(const struct traffic_problem *problem, struct parts *out)
     const bool is_encoded = problem->term_ratio > 0 || problem->is_weighted;
     const double term_ratio = problem->term_ratio > 0 ? problem->term_ratio : 1;
     const double total_ratio = problem->total_ratio > 0 ? problem->total_ratio : 1;
-    const struct hierarchy_sum sum = {.cuts = problem->cuts,
-                                      .term_len = is_encoded ? to_len(term_ratio) : 0,
-                                      .adds_at_owner = problem->is_weighted ||
-                                                       problem->schedule == ROUTE_DIRECT};
+    const struct hierarchy_sum sum = {
+        .cuts = problem->cuts,
+        .term_len = is_encoded ? to_len(term_ratio) : 0,
+        .adding = hierarchy_adding_of(problem->schedule, problem->is_weighted)};
     struct hierarchy hierarchy;
     struct ownership ownership;
 
@@ -56,7 +51,7 @@ static void describe(const struct traffic_problem *problem, struct parts *out)
         for (int level = 0; level < LAYOUT_LEVELS; level++) {
             struct part *part = &out->list[level][problem->layout->first[level][rank]];
 
-            part->share += share_of(problem, &ownership, rank);
+            part->share += share_of(&ownership, rank);
             part->term_len += (double)hierarchy.term_lens[level][rank] / HIERARCHY_VECTOR;
             part->ranks_count++;
         }

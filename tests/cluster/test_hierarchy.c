@@ -50,6 +50,7 @@ static struct collective *ranks[RANKS_MAX];
 static float terms[LEAVES_MAX][FLOATS_MAX], weights[LEAVES_MAX];
 static struct result {
     float output[FLOATS_MAX], residual[FLOATS_MAX];
+    double spread;
 } results[RANKS_MAX], expected[RANKS_MAX];
 static struct link_traffic counted[LAYOUT_LEVELS][RANKS_MAX];
 
@@ -182,7 +183,8 @@ static void describe_codec(uint32_t r, struct collective_call *call)
     }
     if (group.job == WEIGHTED) {
         call->cuts = group.cuts;
-        call->weighting = (struct collective_weighting){.weights = weights, .stride = FLOATS_MAX};
+        call->weighting = (struct collective_weighting){
+            .weights = weights, .stride = FLOATS_MAX, .spread = &results[r].spread};
     }
 }
 
@@ -234,6 +236,7 @@ static void run(const struct layout *layout)
 
         memset(results[r].output, 0, group.count * sizeof(float));
         memset(results[r].residual, 0, group.count * sizeof(float));
+        results[r].spread = 0;
         err |= collective_open(&ranks[r], &config);
         packets[packets_count++] = (struct packet){.to = r};
     }
@@ -260,6 +263,7 @@ static void run(const struct layout *layout)
 static void keep_results(void)
 {
     for (uint32_t r = 0; r < group.size; r++) {
+        expected[r].spread = results[r].spread;
         memcpy(expected[r].output, results[r].output, group.count * sizeof(float));
         memcpy(expected[r].residual, results[r].residual, group.count * sizeof(float));
     }
@@ -268,6 +272,7 @@ static void keep_results(void)
 static void expect_kept_results(void)
 {
     for (uint32_t r = 0; r < group.size; r++) {
+        ck_assert_double_eq_tol(results[r].spread, expected[r].spread, 1e-6);
         ck_assert_mem_eq(results[r].output, expected[r].output, group.count * sizeof(float));
         ck_assert_mem_eq(results[r].residual, expected[r].residual, group.count * sizeof(float));
     }
@@ -338,7 +343,8 @@ static const struct {
     {"abababab", PLAIN, ROUTE_MESH, 2.5},           /* no two terms of a host may be added */
     {"aaaabbbb", BF16, ROUTE_MESH, 0.75},           /* sums in f32, and totals in bf16 */
     {"aabb", INT8_WITH_RESIDUAL, ROUTE_MESH, 0.38}, /* two terms are shorter than their sum */
-    {"aaaabbbb", WEIGHTED, ROUTE_MESH, 1.75},       /* six terms and a total, of half the vector */
+    {"aaaabbbb", WEIGHTED, ROUTE_MESH, 0.917}, /* the first host sends its sum, and owns a sixth */
+    {"aabb/ccdd", WEIGHTED, ROUTE_MESH, 0.917},
     {"aaaabbbb", PLAIN, ROUTE_DIRECT, 4},
     {"aab/cdd/ee", PLAIN, ROUTE_DIRECT, 6},
     {"aaaabbbb", REDUCE_SCATTER, ROUTE_MESH, 0.5},
@@ -400,8 +406,8 @@ START_TEST(traffic__the_estimate_agrees_with_the_counted_bytes)
                                                .is_weighted = job == WEIGHTED},
                      &traffic);
     for (int level = 0; level < LAYOUT_LEVELS; level++) {
-        /* A weighted sum has only a few chunks, so its leaders cannot take equal turns. */
-        const double tolerance = job == WEIGHTED && level == LAYOUT_HOST ? 0.35 : 0.1;
+        /* A weighted sum has only a few chunks, which cannot be divided evenly. */
+        const double tolerance = job == WEIGHTED ? 0.35 : 0.1;
 
         for (uint32_t r = 0; r < group.size; r++) {
             const struct link_traffic estimated = traffic.links[level][r];

@@ -44,7 +44,8 @@ static int one_call(struct collective *collective, const struct collective_call 
     const uint8_t op = fuzz_u8(input);
     const struct codec codec = {(enum codec_kind)(op / 8 % CODEC_KINDS), CODEC_PPM / 4};
     struct collective_block blocks[RANKS_MAX];
-    struct collective_call call = {.schedule = sum->schedule, .blocks = blocks};
+    struct collective_call call = {
+        .schedule = sum->schedule, .layout = sum->layout, .blocks = blocks};
 
     assert(group->size > 0);
     for (uint32_t r = 0; r < group->size; r++)
@@ -70,17 +71,33 @@ static int one_call(struct collective *collective, const struct collective_call 
     return collective_start_now(collective, &call);
 }
 
+/* With more than one rank on a host, a zone has two hosts. */
+static struct layout equal_hosts(uint32_t per_host)
+{
+    struct layout layout = {0};
+
+    for (uint32_t r = 0; per_host > 1 && r < RANKS_MAX; r++) {
+        layout.first[LAYOUT_HOST][r] = (uint16_t)(r - r % per_host);
+        layout.first[LAYOUT_ZONE][r] = (uint16_t)(r - r % (2 * per_host));
+    }
+    return layout;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input input = {.at = bytes, .left = len};
-    struct route_group group = {.schedule =
-                                    (enum route_schedule)(fuzz_u8(&input) % ROUTE_SCHEDULES)};
+    const uint8_t routes = fuzz_u8(&input);
+    struct route_group group = {.schedule = (enum route_schedule)(routes % ROUTE_SCHEDULES)};
+    const struct layout layout = equal_hosts(1 + routes / ROUTE_SCHEDULES % 4U);
     uint32_t cuts[RANKS_MAX + 1] = {0};
     struct span spans[TREE_PARTS_MAX];
     struct partial parts[TREE_PARTS_MAX];
     struct collective_block block;
-    struct collective_call sum = {
-        .schedule = group.schedule, .blocks = &block, .cuts = cuts, .parts = parts};
+    struct collective_call sum = {.schedule = group.schedule,
+                                  .layout = &layout,
+                                  .blocks = &block,
+                                  .cuts = cuts,
+                                  .parts = parts};
     struct collective *collective;
 
     group.size = 1 + fuzz_u8(&input) % RANKS_MAX;
