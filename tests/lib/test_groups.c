@@ -289,6 +289,17 @@ START_TEST(groups__share_a_fixed_port)
 }
 END_TEST
 
+START_TEST(an_invalid_zone__is_refused)
+{
+    const struct gradwire_options options = ranks_options(0, 1);
+
+    setenv("GRADWIRE_ZONE", "main office", 1);
+    expect_error(gradwire_open(&groups[0], &options), GRADWIRE_EINVAL,
+                 "GRADWIRE_ZONE is \"main office\" (allowed: up to 63 letters");
+    unsetenv("GRADWIRE_ZONE");
+}
+END_TEST
+
 START_TEST(addresses__follow_the_options)
 {
     static const struct {
@@ -419,6 +430,7 @@ int main(void)
     tcase_add_test(tcase, a_signal__interrupts_a_wait);
     tcase_add_test(tcase, subgroups__run_beside_a_parent_that_several_threads_use);
     tcase_add_test(tcase, groups__share_a_fixed_port);
+    tcase_add_test(tcase, an_invalid_zone__is_refused);
     tcase_add_test(tcase, addresses__follow_the_options);
     tcase_add_test(tcase, subgroups__inherit_the_key);
     tcase_add_test(tcase, bad_arguments__are_explained_and_leave_the_group_working);
