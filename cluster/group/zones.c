@@ -11,8 +11,8 @@
 
 enum {
     /* Differences below this come from the hosts' load, and not from the distance. */
-    RTT_FLOOR_NS = 300 * 1000,
-    GAP_RATIO_MIN = 4
+    RTT_FLOOR_NS = 400 * 1000,
+    GAP_RATIO_MIN = 3
 };
 
 static const uint64_t unmeasured_ns = UINT64_MAX, relayed_ns = UINT64_C(1000000000);

@@ -20,6 +20,7 @@ static const struct example {
     {"abcd", "aabb", "    ", 20, 900, 0, "abcd", "aaaa"},      /* busy hosts of one network */
     {"abcd", "aabb", "    ", 6000, 80000, 0, "abcd", "aabb"},  /* two regions */
     {"abcd", "aabb", "    ", 20000, 45000, 0, "abcd", "aaaa"}, /* each at home */
+    {"abcd", "aabb", "    ", 3000, 10000, 0, "abcd", "aabb"},  /* two offices with Wi-Fi */
     {"abcde", "aabbz", "     ", 200, 20000, 150000, "abcde", "aabbz"},
     {"abcd", "aabb", "    ", 200, RELAYED, 0, "abcd", "aabb"},
     {"abcde", "aabbz", "     ", 400, 4000, RELAYED, "abcde", "aabbz"},
