@@ -55,6 +55,9 @@ time for endpoint calls, and *rdt_uring_stats*() the counters and backend.
 *rdt_uring_route_datagram*() supply the endpoint's _entropy_,
 _receive_buffer_bytes_ and _datagram_first_.
 
+If _bind_ is an IPv4 address whose _scope_id_ is not 0, the socket sends through
+the interface with that index.
+
 *rdt_uring_turn*() runs timers, sends and receives. With _sleep_ it waits for
 work, at most until _until_ns_. Take the events after each turn, and turn at
 least every fifth of the peer's _dead_ns_. *rdt_uring_is_due*() tells whether a

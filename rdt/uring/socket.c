@@ -201,6 +201,10 @@ static int bind_to(struct udp_socket *s, const struct udp_socket_config *config)
         return 0;
     if (config->reuse_port && set_option(s->fd, SOL_SOCKET, SO_REUSEPORT, 1) < 0)
         return RDT_ESYS;
+    /* Unlike SO_BINDTODEVICE, this needs no privilege, and any interface may still receive. */
+    if (!s->dual && config->bind.scope_id != 0 &&
+        set_option(s->fd, IPPROTO_IP, IP_UNICAST_IF, (int)htonl(config->bind.scope_id)) < 0)
+        return RDT_ESYS;
     if (bind_patiently(s->fd, &name, len) < 0)
         return RDT_ESYS;
     len = sizeof name;

@@ -34,7 +34,8 @@ enum rdt_uring_backend {
 struct rdt_uring_config {
     size_t size;              /* sizeof(struct rdt_uring_config) */
     struct rdt_addr bind;     /* all zero: any address (IPv4 and IPv6), any port; an address of
-                                 IPv4, 0.0.0.0 too: IPv4 alone, which saves the kernel work */
+                                 IPv4, 0.0.0.0 too: IPv4 alone, which saves the kernel work.
+                                 Its scope_id, unless 0, is the index of the interface to send on */
     uint32_t receive_buffers; /* 16; a power of two up to 4096; each takes a whole GRO train of
                                  64 KiB */
     uint32_t send_buffers;    /* 16 trains under way, at most 4096 */
