@@ -8,7 +8,7 @@ add_library(gradwire_objects OBJECT src/address.c src/api.c src/bootstrap.c src/
   src/compression.c src/group.c src/links.c src/mailbox.c src/member.c src/mux.c src/port.c
   src/request.c src/sequencer.c src/stages.c src/subgroup.c
   src/assembly.c src/receipts.c src/sockets.c src/stripes.c src/timeouts.c src/topology.c
-  src/growth.c src/load.c src/standby.c src/stripe.c
+  src/balance.c src/growth.c src/load.c src/paths.c src/shares.c src/standby.c src/stripe.c
   src/files/files.c src/matrix/service_api.c src/matrix/service_arrays.c src/matrix/service_buffers.c
   src/matrix/service_calls.c src/matrix/service_future.c src/matrix/service_link.c)
 set(elastic_sources api.c block.c buckets.c comparison.c contribution.c cost_fit.c costs.c delta_guard.c division.c

@@ -30,6 +30,15 @@ bool addresses_equal(const struct addresses *a, const struct addresses *b)
     return a->count == b->count;
 }
 
+uint32_t addresses_find_ip(const struct addresses *addresses, const struct rdt_addr *addr)
+{
+    uint32_t i = 0;
+
+    while (i < addresses->count && memcmp(addresses->list[i].ip, addr->ip, sizeof addr->ip) != 0)
+        i++;
+    return i;
+}
+
 bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen)
 {
     return has_address(addresses, seen) || (rdt_addr_is_loopback(seen) && addresses->count > 0 &&
@@ -61,10 +70,7 @@ void wire_contact(struct wire_cursor *c, struct contact *contact)
 
 static bool has_ip(const struct addresses *addresses, const struct rdt_addr *addr)
 {
-    for (uint32_t i = 0; i < addresses->count; i++)
-        if (memcmp(addresses->list[i].ip, addr->ip, sizeof addr->ip) == 0)
-            return true;
-    return false;
+    return addresses_find_ip(addresses, addr) < addresses->count;
 }
 
 static bool leads_here(const struct addresses *own, const struct rdt_addr *addr)

@@ -29,6 +29,9 @@ struct contact {
 void addresses_add(struct addresses *addresses, const struct rdt_addr *addr);
 bool addresses_equal(const struct addresses *a, const struct addresses *b);
 
+/* The index of the first with that IP, whatever its port, or else their count. */
+uint32_t addresses_find_ip(const struct addresses *addresses, const struct rdt_addr *addr);
+
 /* `seen` is one of them, or their port on loopback, so no NAT has translated it. */
 bool addresses_include(const struct addresses *addresses, const struct rdt_addr *seen);
 

@@ -195,6 +195,17 @@ void peers_set_contact(struct peers *peers, struct peer *peer, struct contact co
     peers->deadline_ns = 0;
 }
 
+void peers_prefer(struct peers *peers, struct peer *peer, const struct addresses *preferred)
+{
+    const uint32_t used_place = addresses_find_ip(preferred, &peer->addr);
+
+    peer->preferred = *preferred;
+    for (uint32_t i = 0; peer->link && i < peer->candidates.count; i++)
+        if (addresses_find_ip(preferred, &peer->candidates.list[i].addr) < used_place)
+            peer->candidates.list[i].attempts = 0;
+    peers->deadline_ns = 0;
+}
+
 void peers_redial(struct peers *peers)
 {
     for (struct peer *peer = peers->list; peer < peers->list + peers->count; peer++)
@@ -290,24 +301,28 @@ static bool measure(struct peers *peers, struct peer_link *link)
     return has_passed(peers, trial_end_ns(&link->trial));
 }
 
-/* Retires either the spare link or the one in use, once it is known which is faster. */
+/* Retires either the spare link or the one in use, once it is known which is better. */
 static void compare(struct peers *peers, struct peer_link *spare)
 {
-    struct peer_link *used = spare->peer->link, *slower = spare;
+    struct peer_link *used = spare->peer->link, *worse = spare;
+    const uint32_t spare_place = addresses_find_ip(&spare->peer->preferred, &spare->addr);
+    const uint32_t used_place = addresses_find_ip(&spare->peer->preferred, &used->addr);
+    bool is_better = spare_place < used_place;
 
-    if (!rdt_addr_equal(&spare->addr, &used->addr)) {
+    if (spare_place == used_place && !rdt_addr_equal(&spare->addr, &used->addr)) {
         const bool knows_used = measure(peers, used), knows_spare = measure(peers, spare);
 
         if (!knows_used || !knows_spare) {
             spare->peer->is_comparing = true;
             return;
         }
-        if (trial_is_faster(&spare->trial, &used->trial)) {
-            use_link(peers, spare);
-            slower = used;
-        }
+        is_better = trial_is_faster(&spare->trial, &used->trial);
     }
-    slower->is_retiring = true;
+    if (is_better) {
+        use_link(peers, spare);
+        worse = used;
+    }
+    worse->is_retiring = true;
 }
 
 static void retire(struct peers *peers, struct peer_link *link)

@@ -75,17 +75,18 @@ struct peer {
     uint64_t instance;    /* 0: unknown before its HELLO; the user may set it */
     struct rdt_addr addr; /* of its connection, or else the best guess */
     struct candidates candidates;
-    struct peer_link *link; /* NULL: relayed */
-    uint64_t changed_ns;    /* when its candidates changed, or it gained or lost its link */
-    bool is_partner;        /* it is outside the view, and has no rank */
-    bool has_contact;       /* which may lack a usable address */
-    bool is_urgent;         /* it is dialled without delay */
-    bool is_opening;        /* a link to it is verified, but not open */
-    bool is_dialling;       /* a dial awaits its HELLO */
-    bool is_comparing;      /* a faster link may replace the present one at any moment */
-    bool has_settled;       /* it has connected, or has had its time to */
-    bool has_connected;     /* a link has been open */
-    bool has_relayed;       /* messages to it have gone through the hub */
+    struct addresses preferred; /* see peers_prefer */
+    struct peer_link *link;     /* NULL: relayed */
+    uint64_t changed_ns;        /* when its candidates changed, or it gained or lost its link */
+    bool is_partner;            /* it is outside the view, and has no rank */
+    bool has_contact;           /* which may lack a usable address */
+    bool is_urgent;             /* it is dialled without delay */
+    bool is_opening;            /* a link to it is verified, but not open */
+    bool is_dialling;           /* a dial awaits its HELLO */
+    bool is_comparing;          /* a faster link may replace the present one at any moment */
+    bool has_settled;           /* it has connected, or has had its time to */
+    bool has_connected;         /* a link has been open */
+    bool has_relayed;           /* messages to it have gone through the hub */
     /* Only with relay.h: */
     bool has_left;     /* it is not dialled again */
     bool is_flushing;  /* FLUSH awaits its answer */
@@ -169,6 +170,11 @@ struct peer *peers_add_partner(struct peers *peers, uint32_t id);
 
 /* Starts dialling the addresses that are new.  The first call starts the peer's time to connect. */
 void peers_set_contact(struct peers *peers, struct peer *peer, struct contact contact);
+
+/* If this member chooses the path, it keeps the connection whose IP comes first in `preferred`,
+ * without measuring the others.  Addresses that are better than the one in use are dialled again.
+ */
+void peers_prefer(struct peers *peers, struct peer *peer, const struct addresses *preferred);
 
 /* This member's address has changed, so peers without a connection are dialled again soon. */
 void peers_redial(struct peers *peers);

@@ -142,3 +142,77 @@ struct addresses interfaces_list(const struct rdt_addr *bound, const char *names
     freeifaddrs(all);
     return addresses;
 }
+
+static void add_named(struct interfaces *interfaces, const struct ifaddrs *entry,
+                      const struct rdt_addr *addr)
+{
+    const struct sockaddr_in *netmask = (const void *)entry->ifa_netmask;
+    const uint32_t index = if_nametoindex(entry->ifa_name);
+    uint32_t i = 0;
+
+    while (i < interfaces->count && interfaces->list[i].index != index)
+        i++;
+    if (i == INTERFACES_MAX)
+        return;
+    if (i == interfaces->count) {
+        interfaces->list[interfaces->count++] = (struct interface){
+            .index = index,
+            .netmask = netmask && rdt_addr_is_v4(addr) ? netmask->sin_addr.s_addr : 0};
+    }
+    addresses_add(&interfaces->list[i].addresses, addr);
+}
+
+struct interfaces interfaces_named(const struct rdt_addr *bound, const char *names)
+{
+    const struct preferences preferences = {.names = names, .has_v6 = !rdt_addr_is_v4(bound)};
+    struct interfaces interfaces = {.count = 0};
+    struct ifaddrs *all;
+
+    if (!names || !interfaces_is_wildcard(bound) || getifaddrs(&all) < 0)
+        return interfaces;
+    for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
+        struct rdt_addr addr = {.port = 0};
+
+        if (read_address(at, &preferences, &addr) != UNUSABLE && !(at->ifa_flags & IFF_LOOPBACK))
+            add_named(&interfaces, at, &addr);
+    }
+    freeifaddrs(all);
+    return interfaces;
+}
+
+const struct interface *interfaces_find(const struct interfaces *interfaces,
+                                        const struct rdt_addr *addr)
+{
+    for (uint32_t i = 0; i < interfaces->count; i++) {
+        const struct addresses *addresses = &interfaces->list[i].addresses;
+
+        if (addresses_find_ip(addresses, addr) < addresses->count)
+            return &interfaces->list[i];
+    }
+    return NULL;
+}
+
+bool interface_has_in_subnet(const struct interface *interface, const struct rdt_addr *addr)
+{
+    if (interface->netmask == 0 || !rdt_addr_is_v4(addr))
+        return false;
+    const uint32_t own = interfaces_to_ipv4(&interface->addresses.list[0]);
+
+    return ((own ^ interfaces_to_ipv4(addr)) & interface->netmask) == 0;
+}
+
+uint32_t interfaces_to_ipv4(const struct rdt_addr *addr)
+{
+    uint32_t ipv4;
+
+    memcpy(&ipv4, addr->ip + V4_OFFSET, sizeof ipv4);
+    return ipv4;
+}
+
+struct rdt_addr interfaces_from_ipv4(uint32_t ipv4, uint16_t port)
+{
+    struct rdt_addr addr = rdt_addr_v4(0, 0, 0, 0, port);
+
+    memcpy(addr.ip + V4_OFFSET, &ipv4, sizeof ipv4);
+    return addr;
+}

@@ -34,8 +34,8 @@ static struct rdt_addr from_system(const struct sockaddr *address)
     return out;
 }
 
-/* Connecting a UDP socket consults the routing table and sends nothing.  Returns an errno. */
-static int find_source(struct rdt_addr *out, const struct rdt_addr *target)
+/* Connecting a UDP socket consults the routing table and sends nothing. */
+int address_find_source(struct rdt_addr *out, const struct rdt_addr *target)
 {
     union socket_address address = {
         .v6 = {.sin6_family = AF_INET6, .sin6_scope_id = target->scope_id}};
@@ -68,7 +68,7 @@ static int resolve(struct rdt_addr *out, const char *field, const char *text)
     if (count <= 0)
         return error_set(GRADWIRE_EINVAL, "%s: %s", field, why);
     for (int i = 0; i < count; i++) {
-        const bool has_route = count == 1 || find_source(&source, &found[i]) == 0;
+        const bool has_route = count == 1 || address_find_source(&source, &found[i]) == 0;
         const int merit = 2 * has_route + rdt_addr_is_v4(&found[i]);
 
         if (merit > best) {
@@ -129,7 +129,7 @@ static int add_route(struct addresses *out, const char *host)
     if (rdt_addr_is_loopback(&target) && rdt_addr_parse(&found, text) < 0 &&
         strcmp(host, "localhost") != 0)
         return 0;
-    const int err = find_source(&found, &target);
+    const int err = address_find_source(&found, &target);
 
     if (err != 0)
         return error_set(GRADWIRE_ESYS, "no interface leads to %s: %s", host, strerror(err));

@@ -15,6 +15,9 @@ struct rank_address {
     uint64_t instance; /* selects a group on a shared port; 0: the default one */
 };
 
+/* The address that this machine would send from to reach `target`.  Returns 0 or an errno. */
+int address_find_source(struct rdt_addr *out, const struct rdt_addr *target);
+
 /* Resolves a name to an address that has a route, preferably IPv4.  `field` names the text in the
  * thread's error message. */
 int address_resolve(struct rank_address *out, const char *field, const char *text);

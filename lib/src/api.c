@@ -75,6 +75,7 @@ static int take_addresses(struct group_config *config, const struct gradwire_opt
         (config->port.is_shared || options->advertise || config->port.impair[0]))
         config->io_threads = 1;
     config->port.bind = bind.addr;
+    config->interfaces = interfaces_named(&bind.addr, options->interfaces);
     if (listens && bind.addr.port == 0)
         config->port.bind.port = rendezvous->port;
     return address_list_own(&config->own, options, &bind.addr, listens ? rendezvous : NULL);

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: MIT */
 #include "assembly.h"
 
-int assembly_split(struct gradwire_request *whole, uint32_t stripes_count)
+int assembly_split(struct gradwire_request *whole, const struct shares *shares)
 {
     const struct call *call = &whole->call;
-    const uint32_t parts_count = call_parts_count(call, stripes_count);
+    const uint32_t parts_count = call_parts_count(call, shares->count);
     struct gradwire_request *last = whole;
 
     for (uint32_t i = 0; i < parts_count; i++) {
+        if (i > 0 && shares->weights[i] == 0)
+            continue;
         struct gradwire_request *part = request_new(call->kind, call->rank, call->size);
 
         last->next_part = part;
-        if (!part || call_open_part(&part->call, call, i, stripes_count) < 0)
+        if (!part || call_open_part(&part->call, call, i, shares) < 0)
             return GRADWIRE_ENOMEM;
         part->whole = whole;
         part->timeout_ms = whole->timeout_ms;

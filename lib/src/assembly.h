@@ -15,9 +15,9 @@ struct assembly {
     bool has_failed_call;   /* then all later ones fail too */
 };
 
-/* Gives the whole a part for each stripe that its call needs, out of `stripes_count`.  Sets the
- * thread's error message. */
-int assembly_split(struct gradwire_request *whole, uint32_t stripes_count);
+/* Gives the whole a part for the first stripe, and for each other one that has a share of its call.
+ * Sets the thread's error message. */
+int assembly_split(struct gradwire_request *whole, const struct shares *shares);
 
 /* Takes a reference to the whole, whose parts have been submitted. */
 void assembly_add(struct assembly *assembly, struct gradwire_request *whole);

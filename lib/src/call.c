@@ -402,11 +402,11 @@ uint32_t call_parts_count(const struct call *call, uint32_t stripes_count)
 
 /* Empty if the block has no range with that index. */
 static struct collective_block range_of(const struct call *call, struct collective_block block,
-                                        uint32_t idx, uint32_t stripes_count)
+                                        uint32_t idx, const struct shares *shares)
 {
-    const uint64_t count = ranges_count(call, block.count, stripes_count);
-    const size_t first = (size_t)(block.count * (idx < count ? idx : count) / count);
-    const size_t end = (size_t)(block.count * (idx < count ? idx + 1 : count) / count);
+    const uint32_t count = ranges_count(call, block.count, shares->count);
+    const size_t first = shares_border(shares, count, idx, block.count);
+    const size_t end = shares_border(shares, count, idx + 1, block.count);
     const size_t offset = first * element_width(call->collective.op.type);
 
     return (struct collective_block){.in = block.in ? (const uint8_t *)block.in + offset : NULL,
@@ -415,7 +415,7 @@ static struct collective_block range_of(const struct call *call, struct collecti
 }
 
 int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
-                   uint32_t stripes_count)
+                   const struct shares *shares)
 {
     const uint32_t count = collective_blocks(whole->collective.kind, whole->size);
     struct collective_block *blocks = calloc(count, sizeof *blocks);
@@ -424,7 +424,7 @@ int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
     if (!blocks)
         return error_set(GRADWIRE_ENOMEM, "not enough memory for a call");
     for (uint32_t i = 0; i < count; i++)
-        blocks[i] = range_of(whole, whole->collective.blocks[i], idx, stripes_count);
+        blocks[i] = range_of(whole, whole->collective.blocks[i], idx, shares);
     *part = *whole;
     part->collective.blocks = blocks;
     part->input_copy = NULL;

@@ -4,6 +4,8 @@
 
 /* Checks the arguments of an operation and translates them for the collective engine. */
 
+#include "shares.h"
+
 #include <cluster/collective/collective.h>
 #include <gradwire/gradwire.h>
 
@@ -54,7 +56,7 @@ void call_close(struct call *call);
  * ranges, borrow the whole, and have its signature.  Opening one is like call_open. */
 uint32_t call_parts_count(const struct call *call, uint32_t stripes_count);
 int call_open_part(struct call *part, const struct call *whole, uint32_t idx,
-                   uint32_t stripes_count);
+                   const struct shares *shares);
 
 /* Adapts the routes to the ranks' hosts and zones, and those of two ranks to their round trip.  All
  * ranks must give the same before the call starts.  The layout is borrowed. */

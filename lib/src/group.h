@@ -16,7 +16,8 @@ struct group_config {
     bool may_pack;
     struct zone_name zone;
     struct rank_address rendezvous;
-    struct addresses own; /* the first is the advertised one; port 0: that of the socket */
+    struct addresses own;         /* the first is the advertised one; port 0: that of the socket */
+    struct interfaces interfaces; /* that the caller has named */
     _Atomic int64_t timeout_ms;
     struct port_config port;
 };

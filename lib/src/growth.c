@@ -43,10 +43,23 @@ static uint32_t threads_of_rank(const struct growth *growth, uint32_t size, uint
     return smaller(1 + spare / MILLICORES_PER_CORE, share / 2 / MILLICORES_PER_CORE);
 }
 
+uint32_t growth_paths_count(const struct growth *growth, uint32_t size)
+{
+    uint32_t most = 0;
+
+    for (uint32_t r = 0; r < size; r++)
+        if (growth->reports[r].paths_count > most)
+            most = growth->reports[r].paths_count;
+    return most;
+}
+
 uint32_t growth_threads_count(const struct growth *growth, uint32_t size)
 {
+    const uint32_t paths_count = growth_paths_count(growth, size);
     uint32_t count = GROWTH_THREADS_MAX;
 
+    if (paths_count > 1)
+        return smaller(paths_count, GROWTH_THREADS_MAX);
     for (uint32_t r = 0; r < size; r++)
         count = smaller(count, threads_of_rank(growth, size, r));
     return count > 0 ? count : 1;
@@ -71,6 +84,7 @@ static void wire_report(struct wire_cursor *c, struct growth_report *report)
     wire_u32(c, &report->cores.idle);
     wire_u32(c, &report->cores.quota);
     wire_u32(c, &report->cores.used);
+    wire_narrow(c, &report->paths_count, 1);
     sockets_wire_list(c, report->sockets, GROWTH_THREADS_MAX - 1);
     wire_u64(c, &report->calls_count);
 }

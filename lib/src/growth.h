@@ -17,7 +17,7 @@ enum { GROWTH_THREADS_MAX = 4, MILLICORES_PER_CORE = 1000 };
 /* The values are on the wire. */
 enum growth_stage {
     GROWTH_SILENT,
-    GROWTH_MEASURED,  /* `cores` is final */
+    GROWTH_MEASURED,  /* `cores` and `paths_count` are final */
     GROWTH_OPENED,    /* `sockets` is final */
     GROWTH_CONNECTED, /* its further stripes reach all ranks directly */
     GROWTH_PAUSED,    /* it holds back the collectives after `calls_count` */
@@ -36,6 +36,7 @@ struct cores {
 struct growth_report {
     uint32_t stage; /* enum growth_stage */
     struct cores cores;
+    uint32_t paths_count; /* see paths.h */
     struct extra_socket sockets[GROWTH_THREADS_MAX - 1];
     uint64_t calls_count;
 };
@@ -44,14 +45,18 @@ struct growth_report {
 struct growth {
     struct growth_report reports[GRADWIRE_RANKS_MAX];
     uint32_t sent_stage;
-    bool is_wanted; /* some rank's thread has been the limit */
+    bool is_wanted; /* some rank has several paths, or its thread has been the limit */
     bool has_news;  /* set by each report, for the owner to clear */
 };
 
 /* The stage that all ranks have reached, or GROWTH_DECLINED if any has declined. */
 enum growth_stage growth_common_stage(const struct growth *growth, uint32_t size);
 
-/* From GROWTH_MEASURED: the number of threads for which every rank has cores.  At least 1. */
+/* The most that any rank has reported so far. */
+uint32_t growth_paths_count(const struct growth *growth, uint32_t size);
+
+/* From GROWTH_MEASURED: a thread for each path, or with only one path as many as every rank has
+ * cores for.  1 to GROWTH_THREADS_MAX. */
 uint32_t growth_threads_count(const struct growth *growth, uint32_t size);
 
 /* At GROWTH_PAUSED: the index of the first collective that no rank has started. */

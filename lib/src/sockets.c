@@ -3,13 +3,15 @@
 
 #include <assert.h>
 
-enum { ENTRY_LEN = 8 + 2, EXTRA_MAX = GRADWIRE_IO_THREADS_MAX - 1 };
+enum { ENTRY_LEN = 8 + 2 + 4 + 1, EXTRA_MAX = GRADWIRE_IO_THREADS_MAX - 1 };
 
 void sockets_wire_list(struct wire_cursor *c, struct extra_socket *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         wire_u64(c, &list[i].instance);
         wire_u16(c, &list[i].port);
+        wire_bytes(c, &list[i].ipv4, sizeof list[i].ipv4);
+        wire_bool(c, &list[i].has_interfaces);
     }
 }
 
@@ -20,6 +22,14 @@ uint32_t sockets_common_count(const struct sockets *sockets, uint32_t size)
     for (uint32_t r = 0; r < size; r++)
         count = sockets->counts[r] < count ? sockets->counts[r] : count;
     return count;
+}
+
+bool sockets_have_interfaces(const struct sockets *sockets, uint32_t size)
+{
+    for (uint32_t r = 0; r < size; r++)
+        if (sockets->lists[r][0].has_interfaces)
+            return true;
+    return false;
 }
 
 void sockets_send(struct sockets *sockets, struct links *links)

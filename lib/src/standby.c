@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "standby.h"
 
+#include "paths.h"
 #include "stripe.h"
 
 #include <string.h>
@@ -21,11 +22,21 @@ static bool has_ended(const struct standby *standby)
     return standby->is_cancelled || links->failure.code != 0 || links->relay.left_count > 0;
 }
 
+static struct growth_report *own_report(struct standby *standby)
+{
+    return &standby->growth.reports[standby->first->config.rank];
+}
+
 bool standby_observe(struct standby *standby)
 {
     const struct member *member = &standby->first->member;
     struct growth *growth = &standby->growth;
 
+    if (member->bootstrap.is_done && !standby->has_counted_paths) {
+        standby->has_counted_paths = true;
+        own_report(standby)->paths_count = paths_count(standby->first);
+        growth->is_wanted = growth->is_wanted || own_report(standby)->paths_count > 1;
+    }
     if (growth->is_wanted) {
         if (growth->has_news || has_ended(standby))
             rdt_thread_notify(standby->first->thread);
@@ -41,11 +52,6 @@ bool standby_observe(struct standby *standby)
             growth->is_wanted = load_sample(&standby->load, has_work, now_ns, load_thread_cpu_ns());
     }
     return growth->is_wanted && member->bootstrap.is_done && !has_ended(standby);
-}
-
-static struct growth_report *own_report(struct standby *standby)
-{
-    return &standby->growth.reports[standby->first->config.rank];
 }
 
 /* With the lock, as are the next three. */
@@ -75,11 +81,10 @@ static bool reach_together(struct standby *standby, enum growth_stage stage)
     return await_stage(standby, stage, RDT_FOREVER) == stage;
 }
 
-static uint32_t agree_on_threads(struct standby *standby)
+static void measure_cores(struct standby *standby)
 {
     struct rdt_thread *thread = standby->first->thread;
     const struct machine_load before = load_of_machine("");
-    uint32_t count = 1;
 
     rdt_thread_lock(thread);
     await_stage(standby, GROWTH_MEASURED, rdt_thread_now(thread) + MEASURE_NS);
@@ -90,19 +95,39 @@ static uint32_t agree_on_threads(struct standby *standby)
     rdt_thread_lock(thread);
     if (own_report(standby)->stage == GROWTH_SILENT) /* tests report cores of their own */
         own_report(standby)->cores = cores;
+    rdt_thread_unlock(thread);
+}
+
+static uint32_t agree_on_threads(struct standby *standby)
+{
+    struct rdt_thread *thread = standby->first->thread;
+    const uint32_t size = standby->first->config.size;
+    uint32_t count = 1;
+
+    rdt_thread_lock(thread);
+    const bool do_cores_decide = growth_paths_count(&standby->growth, size) <= 1;
+
+    rdt_thread_unlock(thread);
+    if (do_cores_decide)
+        measure_cores(standby);
+    rdt_thread_lock(thread);
     if (reach_together(standby, GROWTH_MEASURED))
-        count = growth_threads_count(&standby->growth, standby->first->config.size);
+        count = growth_threads_count(&standby->growth, size);
     rdt_thread_unlock(thread);
     return count;
 }
 
 static bool open_extras(struct standby *standby, struct sockets *sockets, uint32_t count)
 {
-    const struct gradwire_group *first = standby->first;
+    struct gradwire_group *first = standby->first;
     const size_t list_len = sizeof own_report(standby)->sockets;
 
     for (uint32_t i = 0; i < count; i++) {
-        if (stripe_open(&standby->extras[i], &first->config, sockets, i + 1) < 0)
+        rdt_thread_lock(first->thread);
+        const struct interface *interface = paths_interface(first, i + 1);
+
+        rdt_thread_unlock(first->thread);
+        if (stripe_open(&standby->extras[i], &first->config, sockets, i + 1, interface) < 0)
             return false;
         standby->extras_count++;
     }

@@ -19,7 +19,7 @@ struct standby {
     /* Under the lock of the first stripe's thread: */
     struct growth growth;
     struct thread_load load;
-    bool is_cancelled;
+    bool has_counted_paths, is_cancelled;
 };
 
 /* On the first stripe's thread, around each step.  true: further threads are wanted. */

@@ -3,6 +3,7 @@
 #include "stripes.h"
 
 #include "assembly.h"
+#include "balance.h"
 #include "standby.h"
 #include "stripe.h"
 
@@ -13,12 +14,12 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { HELD_CHECK_MS = 100 };
+enum { HELD_CHECK_MS = 100, JOINING_NS = 1000000000 };
 
 /* What happens to a new collective. */
 enum mode {
     MODE_PLAIN,  /* it goes to the first stripe as it is */
-    MODE_PAUSED, /* it is held until the ranks agree on `first_striped_call` */
+    MODE_PAUSED, /* it is held until the ranks agree on `first_striped_call`, or on its shares */
     MODE_STRIPED /* it is split into parts */
 };
 
@@ -33,18 +34,38 @@ struct stripes {
     pthread_t supervisor;
     bool has_supervisor, has_tried_growth; /* under the lock of the first stripe's thread */
     pthread_mutex_t
-        submit_lock; /* gives all stripes the same order of calls; guards the next four */
+        submit_lock; /* gives all stripes the same order of calls; guards the next five */
     enum mode mode;
     uint64_t calls_count, first_striped_call;
     struct requests held;
+    struct balance balance;
     pthread_mutex_t lock;   /* guards the rest */
     pthread_cond_t changed; /* for the supervisor, and for a close while it `is_growing` */
     struct assembly assembly;
     struct gradwire_request *connecting; /* its parts belong to the supervisor */
+    struct gradwire_request *joining;    /* a connect that waits for the stripes of further paths */
+    uint64_t joining_until_ns;           /* 0 until the first stripe has connected */
+    const struct gradwire_request *awaited_review; /* by the held calls; NULL: none */
+    struct meter meters[GRADWIRE_IO_THREADS_MAX];
     bool has_spread_failure, is_growing, is_stopping;
 };
 
 /* ---------- failures and progress ---------- */
+
+/* With the lock, as is the next. */
+static bool has_review_ended(const struct stripes *stripes)
+{
+    const struct gradwire_request *review = stripes->awaited_review;
+
+    return review && (request_has_result(review) || request_is_done(review));
+}
+
+static void sample_meter(struct stripes *stripes, const struct member *member)
+{
+    for (uint32_t i = 0; stripes->count > 1 && i < stripes->count; i++)
+        if (member == &stripes->groups[i]->member)
+            meter_sample(&stripes->meters[i], member);
+}
 
 /* With the lock of the member's thread, before and after each step.  So a failure reaches all
  * stripes before other ranks can send it back, with a different code. */
@@ -65,7 +86,8 @@ static void synchronize(void *context, struct member *member)
     else if (stripes->assembly.failure.code != 0)
         member_fail(member, &stripes->assembly.failure);
     assembly_collect(&stripes->assembly);
-    if (stripes->connecting || stripes->assembly.failure.code != 0)
+    sample_meter(stripes, member);
+    if (stripes->connecting || stripes->assembly.failure.code != 0 || has_review_ended(stripes))
         pthread_cond_signal(&stripes->changed);
     pthread_mutex_unlock(&stripes->lock);
 }
@@ -109,17 +131,65 @@ static void fail(struct stripes *stripes, int code, const char *why)
 
 /* ---------- parts ---------- */
 
-/* With `submit_lock`. */
+/* With `submit_lock`, as are the next four. */
+static void start_balance(struct stripes *stripes, uint32_t count)
+{
+    const uint32_t size = stripes->groups[0]->config.size;
+
+    balance_init(&stripes->balance, count,
+                 count > 1 && sockets_have_interfaces(&stripes->sockets, size));
+}
+
+static int start_review(struct stripes *stripes)
+{
+    struct work own[GRADWIRE_IO_THREADS_MAX];
+
+    pthread_mutex_lock(&stripes->lock);
+    for (uint32_t i = 0; i < GRADWIRE_IO_THREADS_MAX; i++) {
+        own[i] = stripes->meters[i].finished;
+        stripes->meters[i].finished = (struct work){0};
+    }
+    pthread_mutex_unlock(&stripes->lock);
+    return balance_review(&stripes->balance, stripes->groups[1], own);
+}
+
+/* true: the call's shares depend on a review in flight, at whose end the supervisor resumes. */
+static bool pause_for_review(struct stripes *stripes, const struct gradwire_request *whole)
+{
+    if (!balance_is_due(&stripes->balance, &whole->call) || balance_may_review(&stripes->balance))
+        return false;
+    stripes->mode = MODE_PAUSED;
+    pthread_mutex_lock(&stripes->lock);
+    stripes->awaited_review = stripes->balance.review;
+    pthread_cond_signal(&stripes->changed);
+    pthread_mutex_unlock(&stripes->lock);
+    return true;
+}
+
+static int split(struct stripes *stripes, struct gradwire_request *whole)
+{
+    struct shares shares;
+
+    if (stripes->calls_count < stripes->first_striped_call) {
+        shares_init(&shares, 1);
+        return assembly_split(whole, &shares);
+    }
+    const int err = balance_is_due(&stripes->balance, &whole->call) ? start_review(stripes) : 0;
+
+    shares = balance_next_shares(&stripes->balance, &whole->call);
+    return err < 0 ? err : assembly_split(whole, &shares);
+}
+
 static int submit_parts(struct stripes *stripes, struct gradwire_request *whole)
 {
-    const bool is_striped = stripes->calls_count >= stripes->first_striped_call;
-    struct gradwire_group **group = stripes->groups;
-    int err = assembly_split(whole, is_striped ? stripes->count : 1);
+    int err = split(stripes, whole);
 
-    if (err < 0)
+    if (err < 0) { /* The shares have counted the call, so it cannot be repeated. */
+        fail(stripes, err, gradwire_last_error());
         return err;
+    }
     for (struct gradwire_request *part = whole->next_part; part; part = part->next_part) {
-        err = group_submit(*group++, part, NULL);
+        err = group_submit(stripes->groups[part->call.part_idx], part, NULL);
         assert(err == 0); /* every stripe has connected or failed */
     }
     stripes->calls_count++;
@@ -161,7 +231,8 @@ static void resume(struct stripes *stripes)
     struct failure failure = {0};
 
     stripes->mode = MODE_STRIPED;
-    for (struct gradwire_request *whole; (whole = requests_pop(&stripes->held));) {
+    while (stripes->held.head && !pause_for_review(stripes, stripes->held.head)) {
+        struct gradwire_request *whole = requests_pop(&stripes->held);
         const int err = submit_parts(stripes, whole);
 
         if (err == 0) {
@@ -169,7 +240,6 @@ static void resume(struct stripes *stripes)
             continue;
         }
         failure_set(&failure, err, "%s", gradwire_last_error());
-        fail(stripes, err, failure.text);
         requests_push(&unstarted, whole);
     }
     requests_complete(&unstarted, &failure);
@@ -195,9 +265,34 @@ static bool adopt_standby(struct stripes *stripes)
         stripes->count = ++stripes->open_count;
     }
     stripes->first_striped_call = first_call;
+    start_balance(stripes, stripes->count);
     resume(stripes);
     pthread_mutex_unlock(&stripes->submit_lock);
     return is_agreed;
+}
+
+/* With the lock.  The first stripe has connected or failed. */
+static void end_joining(struct stripes *stripes)
+{
+    if (!stripes->joining)
+        return;
+    assembly_add(&stripes->assembly, stripes->joining);
+    gradwire_request_free(stripes->joining);
+    stripes->joining = NULL;
+}
+
+/* A connect waits for the stripes of further paths, so that the very first call uses them.  Behind
+ * a firewall, or if a rank has an explicit number of threads, it soon stops waiting. */
+static void review_joining(struct stripes *stripes, uint64_t now_ns)
+{
+    pthread_mutex_lock(&stripes->lock);
+    if (stripes->joining && assembly_are_parts_done(stripes->joining)) {
+        if (stripes->joining_until_ns == 0)
+            stripes->joining_until_ns = now_ns + JOINING_NS;
+        if (!stripes->is_growing || now_ns >= stripes->joining_until_ns)
+            end_joining(stripes);
+    }
+    pthread_mutex_unlock(&stripes->lock);
 }
 
 static bool grow(struct stripes *stripes)
@@ -209,6 +304,7 @@ static bool grow(struct stripes *stripes)
         standby_give_up(&stripes->standby);
     pthread_mutex_lock(&stripes->lock);
     stripes->is_growing = false;
+    end_joining(stripes);
     pthread_cond_broadcast(&stripes->changed);
     pthread_mutex_unlock(&stripes->lock);
     return has_grown;
@@ -270,6 +366,7 @@ static void connect_all(struct stripes *stripes, struct gradwire_request *whole)
 
     pthread_mutex_lock(&stripes->submit_lock);
     stripes->mode = count > 1 ? MODE_STRIPED : MODE_PLAIN;
+    start_balance(stripes, count);
     pthread_mutex_unlock(&stripes->submit_lock);
 
     pthread_mutex_lock(&stripes->lock);
@@ -280,6 +377,17 @@ static void connect_all(struct stripes *stripes, struct gradwire_request *whole)
     gradwire_request_free(whole);
 }
 
+/* With the lock, which it releases meanwhile. */
+static void resume_after_review(struct stripes *stripes)
+{
+    stripes->awaited_review = NULL;
+    pthread_mutex_unlock(&stripes->lock);
+    pthread_mutex_lock(&stripes->submit_lock);
+    resume(stripes);
+    pthread_mutex_unlock(&stripes->submit_lock);
+    pthread_mutex_lock(&stripes->lock);
+}
+
 static void *supervise(void *context)
 {
     struct stripes *stripes = context;
@@ -288,9 +396,13 @@ static void *supervise(void *context)
     if (stripes->standby.first && !grow(stripes))
         return NULL;
     pthread_mutex_lock(&stripes->lock);
-    while (stripes->connecting || !stripes->is_stopping) {
+    while (stripes->connecting || stripes->awaited_review || !stripes->is_stopping) {
         struct gradwire_request *whole = stripes->connecting;
 
+        if (has_review_ended(stripes)) {
+            resume_after_review(stripes);
+            continue;
+        }
         if (!whole) {
             await_change(stripes);
             continue;
@@ -334,12 +446,14 @@ static void observe(void *context, struct member *member)
 
     if (stripes->has_supervisor)
         synchronize(stripes, member);
-    if (!standby_observe(&stripes->standby) || stripes->has_tried_growth)
-        return;
-    stripes->has_tried_growth = true;
-    pthread_mutex_lock(&stripes->lock);
-    stripes->is_growing = start_supervisor(stripes) == 0;
-    pthread_mutex_unlock(&stripes->lock);
+    if (standby_observe(&stripes->standby) && !stripes->has_tried_growth) {
+        stripes->has_tried_growth = true;
+        pthread_mutex_lock(&stripes->lock);
+        stripes->is_growing = start_supervisor(stripes) == 0;
+        pthread_mutex_unlock(&stripes->lock);
+    }
+    if (stripes->standby.first->config.interfaces.count > 1)
+        review_joining(stripes, member->links.peers.now_ns);
 }
 
 /* ---------- opening ---------- */
@@ -361,8 +475,10 @@ static void free_stripes(struct stripes *stripes)
     for (uint32_t i = 0; i < stripes->open_count; i++)
         if (stripes->groups[i])
             group_free(stripes->groups[i]);
+    end_joining(stripes);
     assembly_collect(&stripes->assembly);
     assert(!stripes->assembly.pending.head);
+    balance_close(&stripes->balance);
     pthread_cond_destroy(&stripes->changed);
     pthread_mutex_destroy(&stripes->lock);
     pthread_mutex_destroy(&stripes->submit_lock);
@@ -395,7 +511,7 @@ static int open_explicit(struct stripes *stripes, const struct group_config *con
     stripes->sockets.counts[config->rank] = config->io_threads - 1;
     /* The first comes last, because it may report the others as soon as it is open. */
     for (uint32_t i = 1; err == 0 && i < config->io_threads; i++)
-        err = stripe_open(&stripes->groups[i], config, &stripes->sockets, i);
+        err = stripe_open(&stripes->groups[i], config, &stripes->sockets, i, NULL);
     if (err == 0)
         err = group_open(&stripes->groups[0], config, &stripes->sockets);
     if (err == 0)
@@ -438,7 +554,7 @@ int stripes_connect(struct gradwire_group *group, const struct rank_address *add
 {
     struct stripes *stripes = group->stripes;
 
-    if (!stripes || stripes->standby.first)
+    if (!stripes || (stripes->standby.first && group->config.interfaces.count < 2))
         return group_connect(group, addresses, out);
     struct gradwire_request *whole =
         request_new(CALL_CONNECT, group->config.rank, group->config.size);
@@ -450,9 +566,13 @@ int stripes_connect(struct gradwire_group *group, const struct rank_address *add
     if (err == 0) {
         atomic_fetch_add(&whole->references, 1);
         pthread_mutex_lock(&stripes->lock);
-        stripes->connecting = whole;
+        *(stripes->standby.first ? &stripes->joining : &stripes->connecting) = whole;
         pthread_cond_signal(&stripes->changed);
         pthread_mutex_unlock(&stripes->lock);
+        /* The first stripe may have finished already, and only its next step notices. */
+        rdt_thread_lock(group->thread);
+        rdt_thread_wake(group->thread);
+        rdt_thread_unlock(group->thread);
     }
     return request_hand_out_or_wait(whole, err, out);
 }
@@ -482,7 +602,7 @@ static int start_whole(struct stripes *stripes, enum call_kind kind,
 
     if (err < 0)
         return err;
-    if (stripes->mode == MODE_STRIPED)
+    if (stripes->mode == MODE_STRIPED && !pause_for_review(stripes, whole))
         return submit_parts(stripes, whole);
     atomic_fetch_add(&whole->references, 1);
     requests_push(&stripes->held, whole);

@@ -16,6 +16,9 @@
  * out to be the limit, it tries once to add more (standby.h).  Opening them in advance would cost
  * every group their sockets and memory, and a delay behind a firewall.
  *
+ * A group that is given several interfaces adds a stripe for each as soon as it has connected
+ * (paths.h), and divides calls by the stripes' speeds (balance.h).
+ *
  * These are the functions of group.h for any number of threads.  With one, they add nothing.
  */
 

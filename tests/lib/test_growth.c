@@ -12,7 +12,7 @@
 
 #define NO_QUOTA UINT32_MAX
 
-enum { MS = 1000000, REPORT_LEN = 67 };
+enum { MS = 1000000, REPORT_LEN = 83 };
 
 /* Each rank has its machine, mask, and allowed, idle, quota and used thousandths of a core. */
 static const struct {
@@ -64,6 +64,16 @@ START_TEST(threads__fit_the_free_cores_of_every_rank)
     const uint32_t count = growth_threads_count(&growth, 2);
 
     ck_assert_msg(count == cases[_i].threads, "%s: %u threads", cases[_i].name, count);
+}
+END_TEST
+
+START_TEST(threads__are_as_many_as_the_paths_of_any_rank)
+{
+    growth.reports[0] = (struct growth_report){.paths_count = 1};
+    growth.reports[1] = (struct growth_report){.paths_count = 3};
+    ck_assert_uint_eq(growth_threads_count(&growth, 2), 3);
+    growth.reports[1].paths_count = UINT8_MAX;
+    ck_assert_uint_eq(growth_threads_count(&growth, 2), 4);
 }
 END_TEST
 
@@ -128,7 +138,7 @@ END_TEST
 START_TEST(reports__may_be_reordered_but_not_malformed)
 {
     static struct links links;
-    const uint8_t paused[REPORT_LEN + 1] = {4, [59] = 7}, opened[REPORT_LEN] = {2};
+    const uint8_t paused[REPORT_LEN + 1] = {4, [75] = 7}, opened[REPORT_LEN] = {2};
     const uint8_t unknown[REPORT_LEN] = {6};
 
     links_open(&links, &(struct identity){.size = 2}, 1);
@@ -150,6 +160,7 @@ int main(void)
 
     tcase_add_loop_test(tcase, threads__fit_the_free_cores_of_every_rank, 0,
                         sizeof cases / sizeof *cases);
+    tcase_add_test(tcase, threads__are_as_many_as_the_paths_of_any_rank);
     tcase_add_test(tcase, a_thread__is_the_limit_only_if_busy_during_calls);
     tcase_add_test(tcase, idle_time__counts_only_within_the_affinity_mask);
     tcase_add_loop_test(tcase, reports__may_be_reordered_but_not_malformed, 0, 3);

@@ -424,6 +424,56 @@ START_TEST(bad_settings__are_explained)
 }
 END_TEST
 
+/* Rank 0 is three calls ahead.  The shares of the third depend on the review before the second. */
+START_TEST(a_call_that_awaits_its_shares__runs_or_ends_with_the_group)
+{
+    static const int codes[] = {0, GRADWIRE_ETIMEOUT, GRADWIRE_EABORTED, GRADWIRE_EABORTED};
+    struct gradwire_request *sums[2][RANKS];
+
+    join(0, options_with(0, 2, 2), "127.0.0.1:0");
+    rdt_thread_lock(groups[0]->thread);
+    groups[0]->member.bootstrap.sockets->lists[0][0].has_interfaces = true;
+    rdt_thread_unlock(groups[0]->thread);
+    join(1, options_with(1, 2, 2), gradwire_address(groups[0]));
+    ranks_expect(0, "");
+    if (_i == 1)
+        gradwire_set_timeout(groups[0], 200);
+    const int callers_count = _i == 0 ? 2 : 1;
+
+    for (int r = 0; r < callers_count; r++) {
+        for (int i = 0; i < RANKS * COUNT; i++)
+            data[r][i] = (float)(i + r);
+        for (int call = 0; call < RANKS; call++) {
+            float *values = data[r] + call * COUNT;
+
+            expect_error(gradwire_all_reduce(
+                             groups[r], GRADWIRE_ARGS(.in = values, .out = values, .count = COUNT),
+                             &sums[r][call]),
+                         0, "");
+        }
+        if (_i == 0 && r == 0)
+            ck_assert_ptr_null(sums[0][2]->next_part);
+    }
+    if (_i == 2)
+        gradwire_abort(groups[0]);
+    if (_i == 3) {
+        gradwire_close(groups[0]);
+        groups[0] = NULL;
+    }
+    for (int i = 0; i < RANKS * COUNT; i++)
+        expected[0][i] = (float)(2 * i + 1);
+    for (int r = 0; r < callers_count; r++) {
+        for (int call = 0; call < RANKS; call++) {
+            expect_error(gradwire_wait(sums[r][call], GRADWIRE_FOREVER), codes[_i], "");
+            gradwire_request_free(sums[r][call]);
+        }
+        if (_i == 0)
+            ck_assert(memcmp((void *)data[r], (void *)expected[0], sizeof(float) * RANKS * COUNT) ==
+                      0);
+    }
+}
+END_TEST
+
 /* ---------- an automatic number of threads ---------- */
 
 static void (*library_hook)(void *context, struct member *member);
@@ -603,6 +653,7 @@ int main(void)
     tcase_add_test(tcase, a_failure_of_an_idle_stripe__fails_the_group);
     tcase_add_loop_test(tcase, subgroups__inherit_the_threads_and_the_key, 0, 2);
     tcase_add_test(tcase, bad_settings__are_explained);
+    tcase_add_loop_test(tcase, a_call_that_awaits_its_shares__runs_or_ends_with_the_group, 0, 4);
     tcase_add_test(tcase, growing__stripes_only_the_calls_that_no_rank_has_started);
     tcase_add_loop_test(tcase, a_held_call__ends_by_timeout_abort_or_close, 0, 4);
     tcase_add_test(tcase, blocked_ports__leave_the_group_with_one_thread);

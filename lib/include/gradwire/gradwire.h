@@ -98,13 +98,15 @@ struct gradwire_options {
     const char *impair;   /* simulates a bad incoming link: "loss=5%,delay=10ms" */
     const char *key_file; /* from `gradwire-coordinator keygen`, the same on all ranks: encrypts the
                              group and its subgroups; NULL: no encryption */
-    const char *interfaces; /* the only ones whose addresses other ranks are given: "eth0,ib0" */
+    const char *interfaces; /* the only ones whose addresses other ranks are given: "eth0,eth1".
+                               Large collectives are divided among them */
     const char
         *advertise; /* "host" or "host:port" for gradwire_address, such as a forwarded port */
     uint64_t flags; /* of enum gradwire_option_flag */
     /* Threads that share the work of large collectives.  The group uses the smallest
      * number of any rank.  Each has a socket: with a fixed port in `bind`, on the next ports.
-     * Default: one, and up to four once that one is the limit and all ranks have free cores. */
+     * Default: one for each of several `interfaces`.  Otherwise one, and up to four once that one
+     * is the limit and all ranks have free cores. */
     int64_t io_threads;
 };
 
