@@ -21,6 +21,10 @@ extern "C" {
 
 enum { ARGS_MESSAGE_MAX = 64 << 20 };
 
+/* In bulk, every program sends from one chunk and receives into several in turn.  A smaller buffer
+ * would stay in the cache, and one that was never written would be the kernel's page of zeros. */
+enum { CHUNK_DEFAULT = 1 << 20, CHUNKS_AHEAD = 8 };
+
 struct args {
     const char *role;
     const char *ip;     /* recv, pong, mirror, hold: bind to it; the others: go there */

@@ -11,8 +11,6 @@
 #include <stdlib.h>
 
 enum {
-    CHUNK_DEFAULT = 1 << 20,
-    CHUNKS_AHEAD = 8, /* posted by the receiver, pending at the sender */
     BULK_CHANNEL = 1,
 };
 

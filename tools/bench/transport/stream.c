@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 enum {
@@ -21,13 +22,14 @@ static size_t get_cap(const struct stream_ops *ops)
     return ops->put_bytes > STREAM_CALL_BYTES ? ops->put_bytes : STREAM_CALL_BYTES;
 }
 
-static bool put_all(const struct stream_ops *ops, intptr_t connection, size_t len)
+static bool put_all(const struct stream_ops *ops, intptr_t connection, const char *from, size_t len)
 {
     while (len > 0) {
-        const long n = ops->put(connection, bytes, len < ops->put_bytes ? len : ops->put_bytes);
+        const long n = ops->put(connection, from, len < ops->put_bytes ? len : ops->put_bytes);
 
         if (n <= 0)
             return false;
+        from += n;
         len -= (size_t)n;
     }
     return true;
@@ -46,6 +48,28 @@ static bool get_all(const struct stream_ops *ops, intptr_t connection, size_t le
 }
 
 /* ---------- bulk ---------- */
+
+/* The part of `bytes` that a side goes through again and again. */
+struct span {
+    size_t len, call_len, offset;
+};
+
+static struct span span_prepare(size_t len, size_t call_len)
+{
+    const struct span span = {.len = len > call_len ? len : call_len, .call_len = call_len};
+
+    memset(bytes, 1, span.len);
+    return span;
+}
+
+/* Where the next call goes, after one that has moved `moved_len` bytes. */
+static char *span_advance(struct span *span, size_t moved_len)
+{
+    span->offset += moved_len;
+    if (span->offset + span->call_len > span->len)
+        span->offset = 0;
+    return bytes + span->offset;
+}
 
 static struct {
     double begin; /* of the first byte */
@@ -87,9 +111,10 @@ static void count(uint64_t n, double settle)
 static void receive(const struct args *args, const struct stream_ops *ops)
 {
     static double secs;
+    struct span span = span_prepare((size_t)CHUNKS_AHEAD * CHUNK_DEFAULT, get_cap(ops));
     pthread_t thread;
     intptr_t connection;
-    long n;
+    long n = 0;
 
     secs = args->secs;
     if (!ops->limit && pthread_create(&thread, NULL, cut_off, &secs)) {
@@ -99,7 +124,7 @@ static void receive(const struct args *args, const struct stream_ops *ops)
     connection = ops->accept(args);
     if (ops->limit)
         ops->limit(connection, args->secs);
-    while ((n = ops->get(connection, bytes, get_cap(ops))) > 0) {
+    while ((n = ops->get(connection, span_advance(&span, (size_t)n), span.call_len)) > 0) {
         count((uint64_t)n, args->settle);
         if (meter.got >= args->bytes || meter.last - meter.begin > args->secs)
             break;
@@ -122,6 +147,8 @@ static void receive_interval(const struct args *args, const struct stream_ops *o
 static void send_all(const struct args *args, const struct stream_ops *ops)
 {
     const size_t chunk = args->chunk && args->chunk < ops->put_bytes ? args->chunk : ops->put_bytes;
+    struct span span = span_prepare(CHUNK_DEFAULT, chunk);
+    const char *from = bytes;
     intptr_t connection;
 
     interval_await(args);
@@ -129,8 +156,9 @@ static void send_all(const struct args *args, const struct stream_ops *ops)
     for (uint64_t left = args->bytes; left > 0;) {
         const size_t n = left < chunk ? (size_t)left : chunk;
 
-        if (!put_all(ops, connection, n))
+        if (!put_all(ops, connection, from, n))
             break;
+        from = span_advance(&span, n);
         left -= n;
     }
     if (ops->shut)
@@ -150,7 +178,8 @@ static void pong(const struct args *args, const struct stream_ops *ops)
 {
     const intptr_t connection = ops->accept(args);
 
-    while (get_all(ops, connection, args->size) && put_all(ops, connection, answer_len(args)))
+    while (get_all(ops, connection, args->size) &&
+           put_all(ops, connection, bytes, answer_len(args)))
         continue;
 }
 
@@ -168,7 +197,8 @@ static void ping(const struct args *args, const struct stream_ops *ops)
     while (count < args->count && clock_seconds() - start < args->secs) {
         const double sent = clock_seconds();
 
-        if (!put_all(ops, connection, args->size) || !get_all(ops, connection, answer_len(args))) {
+        if (!put_all(ops, connection, bytes, args->size) ||
+            !get_all(ops, connection, answer_len(args))) {
             fprintf(stderr, "%s: the connection ended after %zu replies\n", ops->program, count);
             exit(1);
         }
