@@ -23,7 +23,7 @@ class Case(NamedTuple):
 
 _TRANSPORT = Suite("transport/headline.py", "transport.md", programs=("cc",))
 _WITH_QUIC = _TRANSPORT._replace(libraries=("libngtcp2 >= 1.11", "libngtcp2_crypto_gnutls", "gnutls"))
-_ALL_REDUCE = Suite("train/all_reduce_headline.py", "all-reduce.md", ("torch",), ("mpirun", "tc", "chrt"))
+_ALL_REDUCE = Suite("train/all_reduce_headline.py", "all-reduce.md", ("torch",), ("mpirun", "tc", "chrt", "hostname"))
 _MATRICES = Suite("matmul/headline.py", "matrices.md", ("dask.array", "faiss", "psutil", "scipy", "threadpoolctl"))
 _SEARCHES = _MATRICES._replace(page="neighbours.md", files=("$DATA/embeddings.npy",))
 _MATRIX_NODES = _MATRICES._replace(
@@ -54,6 +54,8 @@ CASES = {
     "request-tail": Case(_WITH_QUIC, "A 70 kB request and reply with 1 % loss, 95th percentile", 95),
     "all-reduce": Case(_ALL_REDUCE, "An all-reduce over gigabit, with lossless packing", 65),
     "all-reduce-unlimited": Case(_ALL_REDUCE, "An all-reduce limited only by the CPU", 25),
+    "two-hosts-gloo": Case(_ALL_REDUCE, "An all-reduce on two hosts of four ranks, against Gloo", 80),
+    "two-hosts-mpi": Case(_ALL_REDUCE, "An all-reduce on two hosts of four ranks, against Open MPI", 70),
     "product": Case(_MATRICES, "A matrix product on one core", 30),
     "product-nodes": Case(_MATRIX_NODES, "A matrix product on eight nodes", 130),
     "embeddings": Case(_SEARCHES, "The 10 nearest neighbours of every embedding", 130),

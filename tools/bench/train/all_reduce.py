@@ -18,6 +18,13 @@ Only contenders with -packed pack their chunks, in any suite. Sent bytes lack mo
 ddp: the same links, and whole steps of a transformer of 25 MiB under DistributedDataParallel. Equal hashes mean equal
 final weights. gloo-bf16-hook rounds the gradients to bfloat16.
 
+hosts: two hosts of --ranks ranks sum 6 MiB over a veth pair that is limited to --mbit. A round's time is the median of
+5 calls, each until its slowest rank has the result. Vectors are the bytes that the busier host sends, over 6 MiB. Open
+MPI uses shared memory within a host.
+
+links: the same with one rank on each host and two such links, which GLOO_SOCKET_IFNAME names. Gloo gives whole calls to
+its links in turn, so it sums the two halves of the vector in concurrent calls.
+
 loss: the pooled times of all ranks on an emulated link. The p99 rests on a few calls, and varies between runs.
 """
 import argparse
@@ -42,7 +49,7 @@ import tables  # noqa: E402
 from all_reduce_sides import SUITES  # noqa: E402
 
 SIZE_MAX = 1 << 30
-COLUMNS = {"cpu_s_per_gb": "CPU s/GB", "sent_mb": "MB sent"}
+COLUMNS = {"cpu_s_per_gb": "CPU s/GB", "sent_mb": "MB sent", "vectors": "Vectors sent"}
 
 
 def size(text: str) -> int:
@@ -68,10 +75,11 @@ def parse() -> argparse.Namespace:
     add("--sizes", type=lambda text: [size(word) for word in text.split(",")],
         default="4K,32K,256K,1M,4M,25M,128M,512M",
         help="sweep: bytes, with K for KiB and M for MiB (%(default)s)")
-    add("--rounds", type=int, default=3, help="sweep, wired and ddp: repetitions (3)")
+    add("--rounds", type=int, default=3, help="all but loss: repetitions (3)")
     add("--rates", type=rates, default="1000,2500,10000", help="wired and ddp: Mbit/s (%(default)s)")
+    add("--mbit", type=rates, default="100", help="hosts and links: Mbit/s; two rates give unequal links (100)")
     add("--link", default="rate=1gbit,delay=500us,jitter=100us,loss=1%", help="loss: a link or profile (%(default)s)")
-    add("--ranks", type=int, default=4, help="loss: processes (4)")
+    add("--ranks", type=int, default=4, help="loss: processes; hosts: processes on each host (4)")
     add("--bytes", type=size, default="256K", help="loss: the array's size (256K)")
     add("--calls", type=int, default=500, help="loss: timed calls (500)")
     add("--build", type=Path, default=network.build_directory(), help="build directory (build)")
@@ -82,6 +90,8 @@ def parse() -> argparse.Namespace:
         parser.error(f"unknown contender {', '.join(unknown)}; choose from {', '.join(sides)}")
     if options.ranks < 2 or options.calls < 1 or options.rounds < 1:
         parser.error("the minimum is 2 ranks, 1 call and 1 round")
+    if len(options.mbit) > (2 if options.suite == "links" else 1):
+        parser.error("--mbit takes one rate, or in the suite links two")
     if options.link in links.profiles():
         options.link = links.profiles()[options.link][0]
     return options
@@ -149,6 +159,15 @@ class Session:
         for index, length in enumerate(options.sizes):
             tables.show(f"One all-reduce of {length:,} bytes", sweep_rows(results, index))
 
+    def shaped(self) -> None:
+        options = self.options
+        ranks_per_host, mbits = options.ranks, options.mbit
+        if options.suite == "links":
+            ranks_per_host, mbits = 1, [mbits[0], mbits[-1]]
+        results = self.rounds(all_reduce_runs.shaped, ranks_per_host, mbits)
+        tables.show(f"One all-reduce of 6 MiB over {2 * ranks_per_host} ranks on two hosts, at "
+                    f"{' and '.join(map(str, mbits))} Mbit/s", sweep_rows(results, 0))
+
     def loss(self) -> None:
         options = self.options
         case = (options.link, options.ranks, options.bytes, options.calls)
@@ -169,6 +188,8 @@ def main() -> int:
         session.sweep()
     elif options.suite == "loss":
         session.loss()
+    elif options.suite in ("hosts", "links"):
+        session.shaped()
     else:
         session.wired()
     return int(session.has_failed)

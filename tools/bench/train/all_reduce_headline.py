@@ -14,6 +14,9 @@ from all_reduce_sides import SUITES, Side  # noqa: E402
 from records import Record  # noqa: E402
 
 _PEERS = {"Gloo": "gloo", "Gloo, SCHED_BATCH": "gloo-batch", "Open MPI": "mpi", "Open MPI, ring": "mpi-ring"}
+_GLOO_ON_HOSTS = {"Gloo": "gloo", "Gloo, SCHED_BATCH": "gloo-batch"}
+_MPI_ON_HOSTS = {"Open MPI": "mpi", "Open MPI, ring": "mpi-ring"}
+_RANKS_PER_HOST, _HOST_MBIT = 4, 100
 
 
 def compare(figures: Callable[[Side], list[Record]], is_trial: bool) -> Record:
@@ -33,5 +36,23 @@ def unlimited(is_trial: bool) -> Record:
     return compare(lambda side: all_reduce_runs.sweep(side, [4096 if is_trial else 25 << 20]), is_trial)
 
 
+def on_two_hosts(peers: dict[str, str], is_trial: bool) -> Record:
+    def seconds(key: str, _round: int) -> float:
+        length = 4096 if is_trial else all_reduce_runs.SHAPED_BYTES
+        figures = all_reduce_runs.shaped(SUITES["hosts"][key], _RANKS_PER_HOST, [_HOST_MBIT], length)[0]
+        print(f"{key}: a host sends {figures['vectors']:.2f} vectors")
+        return figures["ms"] / 1000
+
+    sides = {name: partial(seconds, key) for name, key in peers.items()}
+    return comparison.compare(partial(seconds, "gradwire"), sides, 1 if is_trial else 3)
+
+
 if __name__ == "__main__":
-    comparison.main({"all-reduce": on_gigabit, "all-reduce-unlimited": unlimited})
+    comparison.main(
+        {
+            "all-reduce": on_gigabit,
+            "all-reduce-unlimited": unlimited,
+            "two-hosts-gloo": partial(on_two_hosts, _GLOO_ON_HOSTS),
+            "two-hosts-mpi": partial(on_two_hosts, _MPI_ON_HOSTS),
+        }
+    )

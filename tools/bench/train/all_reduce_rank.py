@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: MIT
-"""One rank of all_reduce.py: DIRECTORY [RANK]. Reads the job from DIRECTORY/job, and writes DIRECTORY/RANK.json."""
+"""The ranks of one host of all_reduce.py: DIRECTORY HOST. Under mpirun, one rank: DIRECTORY.
+
+Each reads the job from DIRECTORY/job, and writes DIRECTORY/RANK.json.
+"""
 import contextlib
 import ctypes
 import functools
 import json
+import multiprocessing
 import os
 import statistics
 import sys
@@ -20,6 +24,7 @@ Library = Callable[[Values], Call]  # prepares the in-place sum of an array
 
 LOSS_WARMUP = 20
 WIRED_WARMUP, WIRED_CALLS, WIRED_SHAPE = 2, 9, (6400, 1024)  # 25 MiB
+SHAPED_WARMUP, SHAPED_CALLS = 2, 5
 # Every sum of two ranks doubles the values. They start so small that 230 sums stay exact.
 PATTERN = np.ldexp(np.arange(1, 65522, dtype=np.float32), -125)
 
@@ -42,8 +47,9 @@ def gradient_like(rank: int) -> Values:
 
 
 def sent_bytes() -> int:
-    counters = Path("/proc/self/net/dev").read_text().partition("link0:")[2].split()
-    return int(counters[8])
+    """On all links of this host."""
+    lines = Path("/proc/self/net/dev").read_text().splitlines()
+    return sum(int(line.partition(":")[2].split()[8]) for line in lines if line.strip().startswith("link"))
 
 
 def wired_figures(prepare: Call, call: Call) -> dict[str, object]:
@@ -57,9 +63,8 @@ def wired_figures(prepare: Call, call: Call) -> dict[str, object]:
 
 
 class Rank:
-    def __init__(self) -> None:
-        self.directory = Path(sys.argv[1])
-        self.rank = int(sys.argv[2] if sys.argv[2:] else os.environ["OMPI_COMM_WORLD_RANK"])
+    def __init__(self, directory: Path, rank: int) -> None:
+        self.directory, self.rank = directory, rank
         self.job = json.loads((self.directory / "job").read_text())
         self.ranks = self.job["ranks"]
         self.cleanup = contextlib.ExitStack()
@@ -76,7 +81,15 @@ class Rank:
         torch.distributed.init_process_group(self.job["library"], (self.directory / "store").as_uri(), rank=self.rank,
                                              world_size=self.ranks)
         self.cleanup.callback(torch.distributed.destroy_process_group)
-        return lambda values: functools.partial(torch.distributed.all_reduce, torch.from_numpy(values))
+        calls_count = self.job.get("calls_per_vector", 1)
+        if calls_count == 1:
+            return lambda values: functools.partial(torch.distributed.all_reduce, torch.from_numpy(values))
+
+        def sum_together(parts: tuple[torch.Tensor, ...]) -> None:
+            for work in [torch.distributed.all_reduce(part, async_op=True) for part in parts]:
+                work.wait()
+
+        return lambda values: functools.partial(sum_together, torch.from_numpy(values).chunk(calls_count))
 
     def mpi(self) -> Library:
         mpi = ctypes.CDLL("libmpi.so.40", ctypes.RTLD_GLOBAL)
@@ -132,6 +145,24 @@ class Rank:
                 sys.exit(f"rank {self.rank}: wrong sum")
         return results
 
+    def shaped(self, library: Library) -> dict[str, object]:
+        """The time of each call, and the bytes that this rank's host sends for one."""
+        pattern = np.resize(PATTERN, self.job["bytes"] // 4)
+        total = pattern * (self.ranks * (self.ranks + 1) // 2)
+        values = np.empty_like(pattern)
+        all_reduce, barrier = library(values), library(np.zeros(self.ranks, np.float32))
+        times, lengths = [], []
+        for _ in range(SHAPED_WARMUP + SHAPED_CALLS):
+            np.multiply(pattern, self.rank + 1, out=values)
+            before = sent_bytes()
+            barrier()
+            times.append(milliseconds(all_reduce))
+            barrier()
+            lengths.append(sent_bytes() - before)
+            if not np.array_equal(values, total):
+                sys.exit(f"rank {self.rank}: wrong sum")
+        return {"ms": times[SHAPED_WARMUP:], "sent_bytes": statistics.median(lengths[SHAPED_WARMUP:])}
+
     def ddp(self, library: Library) -> list[dict[str, object]]:
         from all_reduce_model import Training
         barrier, results = library(np.zeros(1, np.float32)), []
@@ -151,7 +182,27 @@ class Rank:
             time.sleep(0.05)
 
 
-if __name__ == "__main__":
-    rank = Rank()
+def run_rank(directory: Path, number: int) -> None:
+    rank = Rank(directory, number)
     with rank.cleanup:
         rank.run()
+
+
+def run_host(directory: Path, host: int) -> None:
+    count = json.loads((directory / "job").read_text())["ranks_per_host"]
+    if count > 1:
+        import torch  # noqa: F401 (once for all ranks, because it takes seconds)
+    fork = multiprocessing.get_context("fork")
+    others = [fork.Process(target=run_rank, args=(directory, host * count + i), daemon=True) for i in range(1, count)]
+    for process in others:
+        process.start()
+    run_rank(directory, host * count)
+    for process in others:
+        process.join()
+
+
+if __name__ == "__main__":
+    if sys.argv[2:]:
+        run_host(Path(sys.argv[1]), int(sys.argv[2]))
+    else:
+        run_rank(Path(sys.argv[1]), int(os.environ["OMPI_COMM_WORLD_RANK"]))

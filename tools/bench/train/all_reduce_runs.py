@@ -23,6 +23,7 @@ HERE = Path(__file__).resolve().parent
 NOBODY = 65534
 CORES = sorted(os.sched_getaffinity(0))
 CALLS_MIN, CALLS_MAX, BYTES_PER_SIZE = 3, 200, 300 << 20  # all_reduce_rank.PATTERN limits the calls
+SHAPED_BYTES = 6 << 20
 # Arrays get small pages, as PyTorch's tensors do. Open MPI's scratch buffers are not unmapped after every call.
 SWEEP_MEMORY = {"NUMPY_MADVISE_HUGEPAGE": "0", "MALLOC_MMAP_MAX_": "0", "MALLOC_TRIM_THRESHOLD_": str(1 << 32)}
 
@@ -45,7 +46,8 @@ def udp_peer() -> Path:
 class Run:
     def __init__(self, side: Side, net: network.Network, directory: Path) -> None:
         self.side, self.net, self.directory = side, net, directory
-        self.ranks = len(net.state["nodes"])
+        self.hosts = len(net.state["nodes"])
+        self.ranks_per_host, self.devices = 1, ["link0"]
         self.environment = {name: value for name, value in launch.torch_environment().items()
                             if name != "GRADWIRE_KEY_FILE"} | {"GRADWIRE_PACK": "off"} | side.variables
         if side.has_key:
@@ -58,14 +60,23 @@ class Run:
     def ip(self, rank: int, words: str) -> None:
         subprocess.run([*self.net.node(rank), "ip", *words.split()], check=True)
 
-    def connect_directly(self) -> None:
-        """Replaces the two nodes' links by one veth pair, whose offloads are on."""
-        for rank in (0, 1):
-            self.ip(rank, "link delete link0")
-        self.ip(0, f"link add link0 type veth peer name link0 netns {self.net.state['nodes'][1]}")
-        for rank in (0, 1):
-            self.ip(rank, f"address add {self.net.address(rank)}/24 dev link0")
-            self.ip(rank, "link set link0 mtu 1500 up")
+    def connect_directly(self, links_count: int = 1) -> None:
+        """Replaces the two nodes' links by veth pairs, whose offloads are on. Each pair is a subnet."""
+        self.devices = [f"link{number}" for number in range(links_count)]
+        self.environment["GLOO_SOCKET_IFNAME"] = ",".join(self.devices)
+        for host in (0, 1):
+            self.ip(host, "link delete link0")
+        for number, device in enumerate(self.devices):
+            self.ip(0, f"link add {device} type veth peer name {device} netns {self.net.state['nodes'][1]}")
+            for host in (0, 1):
+                self.ip(host, f"address add 10.77.{number}.{host + 1}/24 dev {device}")
+                self.ip(host, f"link set {device} mtu 1500 up")
+
+    def limit_rates(self, mbits: Sequence[int]) -> None:
+        for host in (0, 1):
+            for device, mbit in zip(self.devices, mbits, strict=True):
+                command = f"tc qdisc add dev {device} root tbf rate {mbit}mbit burst 70k limit 2m"
+                subprocess.run([*self.net.node(host), *command.split()], check=True)
 
     def use_desktop_cards(self, mbit: int) -> None:
         """Such a card segments TCP but not UDP. A veth merges received UDP only with rx-udp-gro-forwarding."""
@@ -80,30 +91,39 @@ class Run:
         policy = ["chrt", "--batch", "0"] if self.side.is_batch else []
         return [*self.net.node(rank), *(user if self.side.is_ordinary_user else []), *policy]
 
+    def enter_named(self, host: int) -> list[str]:
+        """Open MPI shares memory among the ranks that have one host name."""
+        return [*self.enter(host), "unshare", "--uts", "sh", "-ec", f'hostname host{host}; exec "$@"', "sh"]
+
     def mpirun(self, shares_cores: bool) -> list[str]:
         """Open MPI starts its daemons through a script that enters a namespace, in place of ssh."""
-        agent, hosts = self.directory / "agent", [self.net.address(i) for i in range(self.ranks)]
-        cases = "".join(f'{host}) exec {shlex.join(self.enter(i))} sh -c "$*";;\n' for i, host in enumerate(hosts))
+        agent, hosts = self.directory / "agent", [self.net.address(i) for i in range(self.hosts)]
+        cases = "".join(f'{host}) exec {shlex.join(self.enter_named(i))} sh -c "$*";;\n'
+                        for i, host in enumerate(hosts))
         agent.write_text(f'#!/bin/sh\nhost=$1; shift\nexport TMPDIR="$0.$host"; mkdir "$TMPDIR"\n'
                          f"case $host in\n{cases}esac\n")
         agent.chmod(0o700)
-        settings = {"plm_rsh_agent": str(agent), "plm_rsh_no_tree_spawn": "1", "pml": "ob1", "btl": "tcp,self",
-                    "btl_tcp_if_include": "link0", "oob_tcp_if_include": "link0",
+        settings = {"plm_rsh_agent": str(agent), "plm_rsh_no_tree_spawn": "1", "pml": "ob1", "btl": "tcp,vader,self",
+                    "btl_tcp_if_include": ",".join(self.devices), "oob_tcp_if_include": "link0",
                     "mpi_yield_when_idle": str(int(shares_cores))}
-        return [*self.enter(0), "mpirun", "--allow-run-as-root", "--bind-to", "none", "--host", ",".join(hosts),
+        slots = ",".join(f"{host}:{self.ranks_per_host}" for host in hosts)
+        return [*self.enter_named(0), "mpirun", "--allow-run-as-root", "--bind-to", "none", "--host", slots,
                 *(word for key, value in settings.items() for word in ("--mca", key, value))]
 
     def run_ranks(self, **job: Any) -> list[Any]:
         """Every rank's result."""
-        for i in range(self.ranks if self.side.tcp else 0):
-            self.ip(i, f"route change 10.77.0.0/24 dev link0 {self.side.tcp}")
-        job |= {"library": self.side.library, "ranks": self.ranks, "host": self.net.address(0)}
+        for i in range(self.hosts if self.side.tcp else 0):
+            for number, device in enumerate(self.devices):
+                self.ip(i, f"route change 10.77.{number}.0/24 dev {device} {self.side.tcp}")
+        ranks = self.hosts * self.ranks_per_host
+        job |= {"library": self.side.library, "ranks": ranks, "ranks_per_host": self.ranks_per_host,
+                "host": self.net.address(0)}
         (self.directory / "job").write_text(json.dumps(job))
         rank = [sys.executable, str(HERE / "all_reduce_rank.py"), str(self.directory)]
         commands = ([self.mpirun("cores" not in job) + rank] if self.side.library == "mpi"
-                    else [[*self.enter(i), *rank, str(i)] for i in range(self.ranks)])
+                    else [[*self.enter(i), *rank, str(i)] for i in range(self.hosts)])
         launch.run_together(commands, self.directory, self.environment)
-        return [json.loads((self.directory / f"{i}.json").read_text()) for i in range(self.ranks)]
+        return [json.loads((self.directory / f"{i}.json").read_text()) for i in range(ranks)]
 
     def swap_udp(self, size: int, calls: int) -> list[dict[str, float]]:
         commands = [[*self.enter(i), "taskset", "-c", str(core), str(udp_peer()), "swap", *programs.ETHERNET,
@@ -150,6 +170,18 @@ def wired(side: Side, suite: str, mbit: int) -> list[dict[str, Any]]:
         run.use_desktop_cards(mbit)
         run.environment |= SWEEP_MEMORY
         return list(run.run_ranks(suite=suite, uses_hook=side.uses_hook, cores=[CORES[:1], CORES[-1:]])[0])
+
+
+def shaped(side: Side, ranks_per_host: int, mbits: Sequence[int], length: int = SHAPED_BYTES) -> list[dict[str, float]]:
+    """The only case of the suite hosts or links: two hosts, with a link for each rate."""
+    with prepared(side, 2, "", "kernel") as run:
+        run.connect_directly(len(mbits))
+        run.limit_rates(mbits)
+        run.ranks_per_host = ranks_per_host
+        run.environment |= SWEEP_MEMORY
+        ranks = run.run_ranks(suite="shaped", bytes=length, calls_per_vector=side.calls_per_vector)
+    slowest_ms = [max(call) for call in zip(*(rank["ms"] for rank in ranks), strict=True)]
+    return [{"ms": statistics.median(slowest_ms), "vectors": max(rank["sent_bytes"] for rank in ranks) / length}]
 
 
 def loss(side: Side, link: str, ranks: int, length: int, calls: int) -> dict[str, float]:

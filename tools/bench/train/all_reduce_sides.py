@@ -13,6 +13,7 @@ class Side:
     is_ordinary_user: bool = False
     is_batch: bool = False  # SCHED_BATCH
     uses_hook: bool = False  # DDP's lossy bfloat16 hook
+    calls_per_vector: int = 1  # in hosts and links; they are in flight together
 
 
 CUBIC = "congctl cubic"
@@ -51,6 +52,16 @@ SUITES = {
         "gloo-bf16-hook": Side("gloo", CUBIC, uses_hook=True),
         "gradwire-unpacked": Side("gradwire"),
         "gradwire-packed": Side("gradwire", variables=PACKED)},
+    "hosts": {
+        "gradwire": Side("gradwire"),
+        "gloo": Side("gloo", CUBIC),
+        "gloo-batch": Side("gloo", CUBIC, is_batch=True),
+        "mpi": Side("mpi", CUBIC),
+        "mpi-ring": Side("mpi", CUBIC, SEGMENTED_RING)},
+    "links": {
+        "gradwire": Side("gradwire"),
+        "gloo": Side("gloo", CUBIC, calls_per_vector=2),
+        "gloo-batch": Side("gloo", CUBIC, is_batch=True, calls_per_vector=2)},
     "loss": {
         "gradwire": Side("libgradwire"),
         **{f"{library}-{name}": Side(library, tcp) for library in ("gloo", "mpi") for name, tcp in TCP.items()}}}
