@@ -61,6 +61,10 @@ static void print_status(const json_t *document)
         view_node(table, json_array_get(nodes, i), line);
         puts(line);
     }
+    for (int zone = 1, zones = view_zones_count(document); zone <= zones; zone++) {
+        view_zone(document, zone, line);
+        print_wrapped(line);
+    }
     print_stages(nodes);
     if (end > 0)
         putchar('\n');

@@ -12,6 +12,7 @@
  * A ready member may be absent: it is silent, so it gets no work, but it keeps its connection.
  */
 
+#include <cluster/group/zones.h>
 #include <cluster/proto/body.h>
 #include <cluster/proto/metrics.h>
 #include <cluster/proto/training.h>
@@ -77,7 +78,9 @@ struct member_plan {
     bool has_own_data;        /* so its work cannot go to a different member */
     enum member_lag lag;
     double lag_s;
-    uint32_t stage; /* this and the rest: as in struct split_report */
+    uint32_t host, zone;        /* as layout_index counts them, plus 1; 0: not in a layout */
+    struct zone_name zone_name; /* that the user has given it */
+    uint32_t stage;             /* this and the rest: as in struct split_report */
     uint64_t missing_bytes;
     char stage_text[BODY_TEXT_MAX];
 };

@@ -68,6 +68,12 @@ static json_t *node_json(const struct status_node *node, struct time_split split
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
         json_object_set_new(out, keys[i], rough(node->metrics.values[i]));
     json_object_set_new(out, "split", split_json(split));
+    if (node->plan.zone > 0 && node->state < NODE_LEFT) {
+        json_object_set_new(out, "host", number(node->plan.host));
+        json_object_set_new(out, "zone", number(node->plan.zone));
+        if (node->plan.zone_name.text[0])
+            json_object_set_new(out, "zone_name", string(node->plan.zone_name.text));
+    }
     if (node->plan.stage > 0) {
         json_object_set_new(out, "stage", number(node->plan.stage));
         json_object_set_new(out, "layers", string(node->plan.stage_text));

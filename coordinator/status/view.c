@@ -178,6 +178,63 @@ void view_node(struct view_table table, const json_t *node, char out[VIEW_LINE_M
     }
 }
 
+/* 0: the node is not in the layout. */
+static int place_of(const json_t *nodes, size_t idx, const char *level)
+{
+    const double place = status_number(json_array_get(nodes, idx), level);
+
+    return place >= 1 && place <= STATUS_NODES_MAX ? (int)place : 0;
+}
+
+int view_zones_count(const json_t *document)
+{
+    const json_t *nodes = json_object_get(document, "nodes");
+    bool is_host[STATUS_NODES_MAX + 1] = {false};
+    int placed = 0, hosts = 0, zones = 0;
+
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const int host = place_of(nodes, i, "host"), zone = place_of(nodes, i, "zone");
+
+        placed += host > 0;
+        hosts += host > 0 && !is_host[host];
+        is_host[host] = true;
+        zones = zone > zones ? zone : zones;
+    }
+    return zones > 1 || (hosts > 1 && hosts < placed) ? zones : 0;
+}
+
+/* Appends the nodes that share a host with node `first`, which is the first of them. */
+static void append_host(char *out, const json_t *nodes, size_t first)
+{
+    for (size_t i = first; i < json_array_size(nodes); i++)
+        if (place_of(nodes, i, "host") == place_of(nodes, first, "host"))
+            text_append(out, VIEW_LINE_MAX, "%s%s", i > first ? "+" : "",
+                        status_text(json_array_get(nodes, i), "name"));
+}
+
+void view_zone(const json_t *document, int zone, char out[VIEW_LINE_MAX])
+{
+    const json_t *nodes = json_object_get(document, "nodes");
+    bool is_listed[STATUS_NODES_MAX + 1] = {false};
+
+    out[0] = '\0';
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const char *name = status_text(json_array_get(nodes, i), "zone_name");
+        const int host = place_of(nodes, i, "host");
+
+        if (place_of(nodes, i, "zone") != zone || is_listed[host])
+            continue;
+        if (out[0])
+            text_append(out, VIEW_LINE_MAX, ", ");
+        else if (name[0])
+            text_format(out, VIEW_LINE_MAX, "zone %d (%s): ", zone, name);
+        else
+            text_format(out, VIEW_LINE_MAX, "zone %d: ", zone);
+        is_listed[host] = true;
+        append_host(out, nodes, i);
+    }
+}
+
 void view_event(const json_t *event, char out[VIEW_LINE_MAX])
 {
     const time_t time = (time_t)fmin(fmax(status_number(event, "time"), 0), 1e11);

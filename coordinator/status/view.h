@@ -21,6 +21,14 @@ struct view_table view_table(const struct json_t *document, int width);
 
 /* `node` NULL: the heading. */
 void view_node(struct view_table table, const struct json_t *node, char out[VIEW_LINE_MAX]);
+
+/* The number of zones to list.  0: the nodes share one host, or each has its own in one zone. */
+int view_zones_count(const struct json_t *document);
+
+/* "zone 2 (office): n5+n6, n7", where n5 and n6 share a host.  `zone` counts from 1.  "": it has no
+ * nodes. */
+void view_zone(const struct json_t *document, int zone, char out[VIEW_LINE_MAX]);
+
 void view_event(const struct json_t *event, char out[VIEW_LINE_MAX]);
 
 /* Copies the words that fit into `width`, and returns the rest. */

@@ -190,6 +190,36 @@ START_TEST(gradient_bits__are_shown_while_a_group_exchanges_gradients)
 }
 END_TEST
 
+START_TEST(layout__is_listed_by_zone_and_host_unless_it_is_flat)
+{
+    static const struct {
+        uint32_t hosts[4], zones[4];
+        const char *text;
+    } cases[] = {
+        {{1, 2, 1, 3}, {1, 1, 1, 2}, "zone 1: n1+n3, n2;zone 2 (office): n4;"},
+        {{1, 1, 2, 0}, {1, 1, 1, 0}, "zone 1: n1+n2, n3;"},
+        {{1, 2, 3, 4}, {1, 1, 1, 1}, ""},
+        {{1, 1, 1, 1}, {1, 1, 1, 1}, ""},
+    };
+    char line[VIEW_LINE_MAX], text[VIEW_LINE_MAX] = "";
+
+    make_cluster(4, 0.9, 0.1);
+    for (size_t i = 0; i < 4; i++) {
+        model->nodes[i].plan.host = cases[_i].hosts[i];
+        model->nodes[i].plan.zone = cases[_i].zones[i];
+    }
+    model->nodes[3].plan.zone_name = (struct zone_name){"office"};
+    json_t *document = status_document(model, 0);
+
+    for (int zone = 1; zone <= view_zones_count(document); zone++) {
+        view_zone(document, zone, line);
+        text_append(text, sizeof text, "%s;", line);
+    }
+    ck_assert_str_eq(text, cases[_i].text);
+    json_decref(document);
+}
+END_TEST
+
 START_TEST(advice__is_that_of_an_active_member)
 {
     static const char *const remedies[] = {[GROWTH_BATCH] = "small; raise batch",
@@ -290,6 +320,7 @@ int main(void)
     tcase_add_test(tcase, bottleneck__other_causes);
     tcase_add_test(tcase, bottleneck__names_what_a_group_waits_for);
     tcase_add_loop_test(tcase, gradient_bits__are_shown_while_a_group_exchanges_gradients, 0, 2);
+    tcase_add_loop_test(tcase, layout__is_listed_by_zone_and_host_unless_it_is_flat, 0, 4);
     tcase_add_loop_test(tcase, advice__is_that_of_an_active_member, GROWTH_BATCH, GROWTH_LINK + 1);
     tcase_add_test(tcase, document__of_a_large_run_is_bounded_and_fits_a_terminal);
     tcase_add_test(tcase, document__text_keeps_only_printable_utf8);

@@ -78,6 +78,13 @@ function stateCell(node, hasEnded) {
   return { text: node.state, className: node.state === "lost" ? "error" : "" };
 }
 
+/** @param {ClusterNode} node */
+function nodeTitle(node) {
+  const lines = [node.name, node.address, `threads: ${count(node.metric("threads"))}`];
+  if (node.metric("zone") > 0) lines.push(`host ${node.metric("host")} in zone ${node.zoneName || node.metric("zone")}`);
+  return lines.join("\n");
+}
+
 /** @param {() => void} redraw */
 export function setUpNodes(redraw) {
   const columns = [{ key: "name", label: "Node", help: "Name" }, { key: "state", label: "State", help: "State" }, ...COLUMNS];
@@ -116,7 +123,7 @@ export function drawNodes(run) {
   fillTable(
     byId("nodes"),
     nodes.map((node, row) => [
-      { text: node.name, title: `${node.name}\n${node.address}\nthreads: ${count(node.metric("threads"))}` },
+      { text: node.name, title: nodeTitle(node) },
       stateCell(node, run.hasEnded),
       ...columns.map((cells) => cells[row]),
     ]),
