@@ -8,6 +8,7 @@
  * arithmetic on measurements; except with a ring, no choice changes the result's bits.
  */
 
+#include <cluster/collective/layout.h>
 #include <cluster/collective/route.h>
 
 #include <stdbool.h>
@@ -22,6 +23,11 @@ struct planner_node {
     double rate_bps;   /* bytes a second; > 0 */
     uint32_t leaves;   /* its share, in a plan */
     double overlap_ns; /* at the end of its share, in which it can already send */
+
+    /* The rest is zero if no link is shared by some nodes but not by all. */
+    uint16_t place[LAYOUT_LEVELS]; /* numbers of its host and zone, each below LAYOUT_RANKS_MAX */
+    double shared_bytes_per_s[LAYOUT_LEVELS]; /* of the links of those; 0: they are no limit */
+    double zone_rtt_ns;                       /* to the nearest other zone */
 };
 
 struct planner_problem {
@@ -47,12 +53,17 @@ struct step_plan {
     uint32_t size;
     double compute_ns;  /* of the slowest rank, with the optimizer */
     double exchange_ns; /* before the correction */
+    double latency_ns;  /* the part of that which does not depend on the bytes */
     double step_ns;
     struct planner_node ranks[ROUTE_RANKS_MAX];
 };
 
 /* The overlap that a node has with its share. */
 double planner_overlap_ns(const struct planner_problem *problem, const struct planner_node *node);
+
+/* Gives each rank the vectors that cross the link of its host or zone in the busier direction. */
+void planner_link_vectors(const struct planner_problem *problem, const struct step_plan *plan,
+                          enum layout_level level, double *vectors);
 
 /* Fills in the plan's times. */
 void planner_estimate(const struct planner_problem *problem, struct step_plan *plan);

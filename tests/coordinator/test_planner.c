@@ -62,6 +62,54 @@ START_TEST(planner__one_node_trains_alone_when_the_exchange_costs_more_than_it_s
 }
 END_TEST
 
+/* Node i has a host of its own in zone `zones[i]`, whose link takes 1 s for a vector. */
+static uint32_t place_in_zones(const char *zones)
+{
+    uint32_t count = 0;
+
+    for (; zones[count]; count++) {
+        nodes[count].place[LAYOUT_HOST] = (uint16_t)count;
+        nodes[count].place[LAYOUT_ZONE] = (uint16_t)(zones[count] - '0');
+        nodes[count].shared_bytes_per_s[LAYOUT_ZONE] = problem.vector_bytes;
+    }
+    return count;
+}
+
+START_TEST(planner__a_zone_gets_consecutive_ranks_and_whole_subtrees)
+{
+    static const struct {
+        const char *zones;
+        uint32_t leaves, expected[3];
+    } cases[] = {{"01010101", 32, {16, 16}},
+                 {"01101011", 32, {24, 8}}, /* the zone with two subtrees owns all of the vector */
+                 {"010101", 32, {16, 16}},
+                 {"011011", 24, {16, 8}},
+                 {"012012012", 32, {16, 8, 8}}};
+    uint32_t zone_leaves[9] = {0}, run = 0;
+
+    reset(cases[_i].leaves);
+    problem.use_all_nodes = true;
+    planner_choose(&problem, nodes, place_in_zones(cases[_i].zones), &plan);
+    for (uint32_t i = 0; i < plan.size; i++) {
+        run += i > 0 && plan.ranks[i].place[LAYOUT_ZONE] != plan.ranks[i - 1].place[LAYOUT_ZONE];
+        zone_leaves[run] += plan.ranks[i].leaves;
+    }
+    ck_assert_mem_eq(zone_leaves, cases[_i].expected, sizeof cases[_i].expected);
+    ck_assert_int_eq(plan.schedule, ROUTE_MESH);
+}
+END_TEST
+
+/* The second zone saves 0.8 s of 1.6 s, or 1.6 s of 3.2 s, and one crossing costs 1 s. */
+START_TEST(planner__a_second_zone_is_used_if_it_repays_one_crossing)
+{
+    reset(_i == 0 ? 64 : 128);
+    planner_choose(&problem, nodes, place_in_zones("01010101"), &plan);
+    ck_assert_uint_eq(plan.size, _i == 0 ? 4 : 8);
+    for (uint32_t i = 0; i < 4; i++)
+        ck_assert_uint_eq(plan.ranks[i].place[LAYOUT_ZONE], plan.ranks[0].place[LAYOUT_ZONE]);
+}
+END_TEST
+
 static void expect_valid(uint32_t count)
 {
     bool used[ROUTE_RANKS_MAX] = {false};
@@ -87,6 +135,14 @@ static void expect_valid(uint32_t count)
         ck_assert_uint_eq(plan.size, count < leaves ? count : leaves);
 }
 
+static void place_randomly(struct planner_node *node, uint64_t *state)
+{
+    node->place[LAYOUT_HOST] = (uint16_t)random_below(state, 12);
+    node->place[LAYOUT_ZONE] = node->place[LAYOUT_HOST] % 3;
+    node->shared_bytes_per_s[random_below(state, LAYOUT_LEVELS)] =
+        (double)(UINT64_C(1) << random_below(state, 64));
+}
+
 START_TEST(planner__any_measurements_give_a_valid_plan)
 {
     uint64_t state = random_seed();
@@ -102,6 +158,8 @@ START_TEST(planner__any_measurements_give_a_valid_plan)
             nodes[i].leaf_ns = (double)(UINT64_C(1) << random_below(&state, 64));
             nodes[i].apply_ns = (double)(UINT64_C(1) << random_below(&state, 64));
             nodes[i].rate_bps = (double)(UINT64_C(1) << random_below(&state, 64));
+            if (run % 5 == 4)
+                place_randomly(&nodes[i], &state);
         }
         planner_choose(&problem, nodes, count, &plan);
         expect_valid(count);
@@ -121,6 +179,8 @@ int main(void)
         tcase, planner__a_node_that_slows_the_step_is_left_out_unless_all_are_wanted, 0, 3);
     tcase_add_test(tcase,
                    planner__one_node_trains_alone_when_the_exchange_costs_more_than_it_saves);
+    tcase_add_loop_test(tcase, planner__a_zone_gets_consecutive_ranks_and_whole_subtrees, 0, 5);
+    tcase_add_loop_test(tcase, planner__a_second_zone_is_used_if_it_repays_one_crossing, 0, 2);
     tcase_add_test(tcase, planner__any_measurements_give_a_valid_plan);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
