@@ -473,13 +473,16 @@ static int end_recording(struct recorder *recorder, int code, char why[WHY_MAX])
 }
 
 /* 0 or an exit code. */
-static int read_packing(struct worker_config *worker, bool has_key, char why[WHY_MAX])
+static int read_environment(struct worker_config *worker, bool has_key, char why[WHY_MAX])
 {
-    const char *packing = getenv(PACKING_VARIABLE);
+    const char *packing = getenv(PACKING_VARIABLE), *zone = getenv(ZONE_VARIABLE);
 
-    if (packing_parse(&worker->may_pack, packing, has_key))
+    if (!packing_parse(&worker->may_pack, packing, has_key))
+        text_format(why, WHY_MAX, PACKING_INVALID, packing);
+    else if (!zone_name_parse(zone, &worker->zone))
+        text_format(why, WHY_MAX, ZONE_INVALID, zone);
+    else
         return 0;
-    text_format(why, WHY_MAX, PACKING_INVALID, packing);
     return EXIT_BAD_USAGE;
 }
 
@@ -545,7 +548,7 @@ int main(int argc, char **argv)
         host.key = args.token_file ? key : NULL;
     }
     if (code == 0)
-        code = read_packing(&node.worker, host.key != NULL, why);
+        code = read_environment(&node.worker, host.key != NULL, why);
     if (code == 0)
         open_state_dir(&args.offers);
     if (code == 0 && recorder_open(&host.recorder, args.trace, args.pcap, why, sizeof why) < 0)

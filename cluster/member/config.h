@@ -2,6 +2,7 @@
 #ifndef CLUSTER_MEMBER_CONFIG_H
 #define CLUSTER_MEMBER_CONFIG_H
 
+#include <cluster/group/zones.h>
 #include <cluster/proto/body.h>
 #include <cluster/runtime/lookup.h>
 
@@ -24,6 +25,7 @@ struct worker_config {
     bool is_in_script; /* of a user, which has none of the options of gradwire-node */
     bool stays;        /* after a run, wait for the next one */
     bool may_pack;     /* see cluster/group/packing.h */
+    struct zone_name zone;
 };
 
 /* Takes "HOST:PORT" or "[IPV6]:PORT" without resolving it.  false: invalid, as `why` explains. */

@@ -93,10 +93,12 @@ void peering_report_addresses(struct peering *peering, bool is_welcomed)
 {
     if (!peering->must_report && !is_welcomed)
         return;
-    uint8_t body[CONTACT_LEN_MAX];
+    uint8_t body[CONTACT_LEN_MAX + ZONE_NAME_LEN];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
     wire_addresses(&w, &peering->peers.own);
+    if (peering->zone.text[0])
+        wire_zone_name(&w, &peering->zone);
     actions_copy_body(peering->uplink->out,
                       uplink_send(peering->uplink, (struct message){.kind = MSG_ADDRESSES}), body,
                       w.len);

@@ -7,6 +7,7 @@
 
 #include <cluster/group/packing.h>
 #include <cluster/group/peers.h>
+#include <cluster/group/zones.h>
 #include <cluster/member/uplink.h>
 #include <cluster/proto/training.h>
 
@@ -16,6 +17,7 @@ struct peering {
     struct uplink *uplink;
     struct peers peers;
     struct packing packing;
+    struct zone_name zone; /* it is sent with the addresses */
     struct rdt_addr bound; /* of the socket; port 0: there is none */
     uint64_t watch_ns;     /* when to look for silent links again */
     uint64_t grace_ns;     /* until when silence may be due to an outage that has just ended */

@@ -96,6 +96,7 @@ int worker_open(struct worker **out, const struct worker_config *config,
     dialer_init(&worker->dialer, worker->config, &worker->uplink);
     peering_init(&worker->peering, &worker->uplink);
     worker->peering.packing.is_allowed = config->may_pack;
+    worker->peering.zone = config->zone;
     *out = worker;
     return 0;
 }

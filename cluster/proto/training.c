@@ -70,6 +70,13 @@ static bool group_fits(const struct route_group *group)
            group->size <= (is_sparse ? ROUTE_RANKS_MAX : ROUTE_FULL_MAX);
 }
 
+bool view_has_layout(const struct route_group *group, const struct layout *layout)
+{
+    const bool connects_all = group->schedule == ROUTE_MESH || group->schedule == ROUTE_DIRECT;
+
+    return connects_all && !layout_is_flat(layout, group->size);
+}
+
 void wire_view(struct wire_cursor *c, struct view *view)
 {
     wire_narrow(c, &view->group.schedule, 1);
@@ -87,6 +94,10 @@ void wire_view(struct wire_cursor *c, struct view *view)
     for (uint32_t i = 0; i < view->peers_count; i++) {
         wire_view_peer(c, &view->peers[i]);
         wire_check(c, view->peers[i].rank < view->group.size);
+    }
+    if (c->is_reading ? c->left > 0 : view_has_layout(&view->group, &view->layout)) {
+        wire_layout(c, &view->layout, view->group.size);
+        wire_check(c, view_has_layout(&view->group, &view->layout));
     }
 }
 

@@ -7,6 +7,7 @@
  * Encoders write to BODY_MAX bytes at most; decoders return false for anything out of range.
  */
 
+#include <cluster/collective/layout.h>
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
 #include <cluster/group/candidates.h>
@@ -69,7 +70,11 @@ struct view {
     uint32_t cuts[ROUTE_RANKS_MAX + 1]; /* as in struct collective_call, for a full batch */
     uint32_t peers_count;
     struct view_peer peers[ROUTE_FULL_MAX];
+    struct layout layout; /* sent only if view_has_layout; otherwise it arrives zeroed */
 };
+
+/* Whether the layout changes the routes of such a group. */
+bool view_has_layout(const struct route_group *group, const struct layout *layout);
 
 void wire_view(struct wire_cursor *c, struct view *view);
 bool view_decode(struct view *out, const uint8_t *body, size_t len);

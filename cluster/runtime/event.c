@@ -29,6 +29,7 @@ const struct event_type event_types[EVENT_KINDS] = {
     [EVENT_PAUSED] = {.name = "paused", .printed = PRINTED_ALWAYS},
     [EVENT_RESUMED] = {.name = "resumed", .printed = PRINTED_ALWAYS},
     [EVENT_VIEW] = {.name = "view"},
+    [EVENT_LAYOUT] = {.name = "layout"},
     [EVENT_PLAN] = {.name = "plan", .is_routine = true},
     [EVENT_STANDBY] = {.name = "standby", .printed = PRINTED_ALWAYS},
     [EVENT_ACTIVE] = {.name = "active", .printed = PRINTED_ALWAYS},

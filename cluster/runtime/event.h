@@ -35,6 +35,7 @@ enum event_kind {
     EVENT_RESUMED,
     /* Training */
     EVENT_VIEW,
+    EVENT_LAYOUT,
     EVENT_PLAN,
     EVENT_STANDBY,
     EVENT_ACTIVE,

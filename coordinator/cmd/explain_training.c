@@ -12,7 +12,7 @@
 struct reader {
     uint64_t last_step;
     bool is_beyond; /* that step, until the run returns to an earlier one */
-    json_t *timeline, *plan;
+    json_t *timeline, *plan, *layout;
     json_t *standby;  /* reasons by the node's name */
     json_t *recalled; /* names of those that the next plan takes back */
 };
@@ -71,9 +71,13 @@ static void on_step_event(struct reader *reader, const struct event *event, cons
     if (event->kind == EVENT_RESUMED && strstr(rest, " checkpoint=")) {
         json_object_clear(reader->standby);
         json_decref(reader->plan);
-        reader->plan = NULL;
+        json_decref(reader->layout);
+        reader->plan = reader->layout = NULL;
     }
-    if (event->kind == EVENT_PLAN) {
+    if (event->kind == EVENT_LAYOUT) {
+        json_decref(reader->layout);
+        reader->layout = entry;
+    } else if (event->kind == EVENT_PLAN) {
         json_decref(reader->plan);
         reader->plan = entry;
         for (size_t i = 0; i < json_array_size(reader->recalled); i++)
@@ -92,8 +96,8 @@ static void on_event(struct reader *reader, struct event *event)
     status_clean_text(event->text);
     const char *reason = take_reason(event->text);
 
-    if (kind == EVENT_DECISION || kind == EVENT_PLAN || kind == EVENT_REWOUND ||
-        kind == EVENT_RESUMED)
+    if (kind == EVENT_DECISION || kind == EVENT_LAYOUT || kind == EVENT_PLAN ||
+        kind == EVENT_REWOUND || kind == EVENT_RESUMED)
         on_step_event(reader, event, reason);
     if (kind == EVENT_STANDBY || kind == EVENT_ACTIVE || kind == EVENT_LEFT || kind == EVENT_LOST)
         on_node_event(reader, event, reason);
@@ -120,8 +124,9 @@ json_t *explain_training_read(FILE *events, const char *strategy, uint64_t last_
     json_decref(reader.recalled);
     text_format(line, sizeof line, "%s", strategy);
     status_clean_text(line);
-    return json_pack("{ss ss so so? so}", "job", "train", "strategy", line, "timeline",
-                     reader.timeline, "plan", reader.plan, "standby", reader.standby);
+    return json_pack("{ss ss so so? so so*}", "job", "train", "strategy", line, "timeline",
+                     reader.timeline, "plan", reader.plan, "standby", reader.standby, "layout",
+                     reader.layout);
 }
 
 static void print_entry(const json_t *entry)
@@ -138,6 +143,7 @@ void explain_training_print(const json_t *document)
 {
     const json_t *timeline = json_object_get(document, "timeline");
     const json_t *plan = json_object_get(document, "plan");
+    const json_t *layout = json_object_get(document, "layout");
     json_t *standby = json_object_get(document, "standby");
 
     printf("This is a run of train with the strategy %s.\n\n", status_text(document, "strategy"));
@@ -146,6 +152,10 @@ void explain_training_print(const json_t *document)
              : "It has recorded no decision on its strategy; only an adaptive run makes those.");
     for (size_t i = 0; i < json_array_size(timeline); i++)
         print_entry(json_array_get(timeline, i));
+    if (json_is_object(layout)) {
+        puts("\nLatest layout (+ joins the nodes of a host, and / separates zones):");
+        print_entry(layout);
+    }
     if (json_is_object(plan)) {
         puts("\nLatest plan:");
         print_entry(plan);

@@ -30,6 +30,13 @@ static const char script_search[] =
     "echo \"gradwire-node not found; install it there, or give its path with --remote-node\"; "
     "exit 127; }; ";
 
+/* It lacks the profile's variables too.  A login shell may be slow, so one is started only if a
+ * profile mentions the zone. */
+static const char script_zone[] =
+    "[ -z \"$GRADWIRE_ZONE\" ] && grep -qs GRADWIRE_ZONE /etc/profile /etc/profile.d/* "
+    "~/.profile ~/.bash_profile ~/.zprofile && export GRADWIRE_ZONE=\"$(echo \"echo; env\" | "
+    "\"$SHELL\" -l 2>/dev/null | sed -n s/^GRADWIRE_ZONE=//p)\"; ";
+
 void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *host,
                           char out[SSH_COMMAND_MAX])
 {
@@ -38,8 +45,8 @@ void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *h
     assert(body_name_ok(host->name));
     text_format(
         out, SSH_COMMAND_MAX,
-        "exec /bin/sh -c '%s%s\"$node\" --version && exec \"$node\" --join - --name %s --wait %d",
-        script_start, job->may_search ? script_search : "", host->name, NODE_WAIT_S);
+        "exec /bin/sh -c '%s%s%s\"$node\" --version && exec \"$node\" --join - --name %s --wait %d",
+        script_start, job->may_search ? script_search : "", script_zone, host->name, NODE_WAIT_S);
     if (job->threads > 0 || host->has_slots)
         text_append(out, SSH_COMMAND_MAX, " --threads %u", job->threads > 0 ? job->threads : slots);
     text_append(out, SSH_COMMAND_MAX, "%s'", job->tcp ? " --tcp" : "");

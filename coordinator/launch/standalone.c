@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/launch/standalone.h>
 
+#include <cluster/group/zones.h>
 #include <cluster/util/text.h>
 #include <cluster/util/usage.h>
 #include <coordinator/job/lifecycle.h>
@@ -108,11 +109,17 @@ static int check_no_network(const struct args *args, char *why, size_t why_cap)
 int standalone_fork(struct standalone *nodes, const struct args *args, char *why, size_t why_cap)
 {
     char program[ORDER_PATH_MAX] = "gradwire-node";
+    const char *zone = getenv(ZONE_VARIABLE);
     pid_t parent = getpid();
 
     memset(nodes, 0, sizeof *nodes);
     if (args->standalone == 0)
         return args->where == WHERE_STANDALONE ? check_no_network(args, why, why_cap) : 0;
+    /* The nodes inherit it, and each would report the error only in its own log. */
+    if (!zone_name_parse(zone, &(struct zone_name){""})) {
+        text_format(why, why_cap, ZONE_INVALID, zone);
+        return EXIT_USAGE;
+    }
     if (standalone_program(program, sizeof program) < 0) {
         text_format(why, why_cap, "--standalone cannot run %s: %s", program, strerror(errno));
         return EXIT_NOT_STARTED;

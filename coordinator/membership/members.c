@@ -343,6 +343,8 @@ static enum member_news heard_addresses(struct members *members, struct member *
     struct wire_cursor r = wire_reader(input->body, input->body_len);
 
     wire_addresses(&r, &member->local);
+    if (r.left > 0)
+        wire_zone_name(&r, &member->zone);
     member->has_peers = true;
     if (!read_done(&r))
         member_drop(members, member, MEMBER_PROTOCOL);

@@ -93,6 +93,7 @@ struct member {
     struct rdt_addr peer;
     bool has_peers;           /* it has sent ADDRESSES */
     struct addresses local;   /* from there */
+    struct zone_name zone;    /* likewise */
     struct contact announced; /* as the other members know it */
     uint64_t instance;
     uint32_t threads;

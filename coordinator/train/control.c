@@ -248,8 +248,13 @@ static bool restores_workers(const struct coord *coord)
 static bool awaits_survey(struct coord *coord)
 {
     struct group *group = &coord->group;
-    const uint32_t nodes =
-        group->plan.size == 0 ? group_survey(group, coord->journal.position.step) : 0;
+
+    if (group->plan.size > 0)
+        return false;
+    topology_survey(&group->topology);
+    if (topology_is_measuring(&group->topology))
+        return true;
+    const uint32_t nodes = group_survey(group, coord->journal.position.step);
 
     if (nodes < 2 ||
         !peer_probe_survey(&coord->roster, &group->rates, group_remaining_ns(group) / nodes))

@@ -251,6 +251,7 @@ static bool on_status(struct coord *coord, struct roster_node *node, const struc
 
     if (!roster_on_status(&coord->roster, node, input))
         return false;
+    topology_on_status(&coord->group.topology, node);
     if (was_halting)
         link_probe_start(&coord->roster, node, in_background);
     return true;
@@ -297,6 +298,10 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
         return on_fault(coord, node, input);
     if (head->kind == MSG_PIECE || head->kind == MSG_SENT)
         return catch_up_on_piece(&coord->catch_up, node, input);
+    if (head->kind == MSG_LINK_TIMED && head->first != 0) {
+        topology_on_round_trip(&coord->group.topology, node, head);
+        return true;
+    }
     if (head->view != node->view)
         return true;
     if (head->kind == MSG_TAKEN && node->request == MSG_LOAD) {
@@ -397,6 +402,7 @@ static void on_tick(void *job)
     struct members *members = &coord->life.members;
     const uint64_t timeout_ns = group_timeout_ns(&coord->group);
 
+    topology_survey(&coord->group.topology);
     if (coord->activity == ACTIVITY_RUN)
         coord->must_halt |= watchdog_check(&coord->watchdog, &coord->roster, timeout_ns,
                                            coord->journal.position.step);
@@ -559,7 +565,7 @@ int coord_open(struct coord **out, const struct coord_config *config)
     coord->roster.members = &coord->life.members;
     coord->roster.waits_for_stragglers = adds_in_hop_order || saved_workers > 0;
     coord->roster.saved_workers = saved_workers;
-    coord->group.roster = coord->evaluation.roster = &coord->roster;
+    coord->group.roster = coord->group.topology.roster = coord->evaluation.roster = &coord->roster;
     coord->group.rounds = config->schedule.workers > 0;
     coord->group.reduce = reduce;
     coord->group.problem = (struct planner_problem){

@@ -39,10 +39,14 @@ static bool is_loading(const struct roster_node *node)
     return !node->background && (node->request == MSG_LOAD || node->request == MSG_LOADED);
 }
 
-/* A peer of its view is preferred unless it is much slower, since it is already connected. */
+/* A peer of its view is preferred unless it is much slower, since it is already connected.  So
+ * is a node of its zone, whose rate does not depend on the link between the zones. */
 static double merit(const struct roster_node *node, const struct roster_node *donor)
 {
-    return fmax(link_rates_known(donor), 1) * (link_to(node, donor) ? LINKS_ALIKE : 1);
+    const bool is_near = node->location.place[LAYOUT_ZONE] == donor->location.place[LAYOUT_ZONE];
+
+    return fmax(link_rates_known(donor), 1) * (link_to(node, donor) ? LINKS_ALIKE : 1) *
+           (is_near ? LINKS_ALIKE : 1);
 }
 
 bool donors_load(struct roster *roster, struct roster_node *node, const struct position *position,

@@ -2,6 +2,8 @@
 #include <coordinator/train/group.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/job/plan_layout.h>
+#include <coordinator/train/shared_links.h>
 
 #include <inttypes.h>
 #include <math.h>
@@ -70,6 +72,7 @@ static struct planner_node describe(const struct group *group, const struct rost
         fmin(out.leaf_ns, fmax((double)node->measured.alone_leaf_ns, out.leaf_ns / contention_max));
     if (!group->may_swap && node->status.step < group->step)
         out.alone_leaf_ns *= worth_a_swap;
+    shared_links_describe(&group->topology, node, &out);
     return out;
 }
 
@@ -103,6 +106,24 @@ static double distance_ns(const struct group *group, uint32_t from_id, uint32_t 
                 group_uplink_rtt_ns(group, roster_by_id(group->roster, to_id)));
 }
 
+/* Makes the ring visit each zone and each host once, which the distances alone do not ensure. */
+static void join_neighbours(struct group *group)
+{
+    struct planner_node *ranks = group->candidate.ranks;
+    const uint32_t size = group->candidate.size;
+    uint32_t order[ROUTE_RANKS_MAX];
+    struct layout layout;
+
+    for (uint32_t rank = 0; rank < size; rank++)
+        group->nodes[rank] = describe(group, roster_by_id(group->roster, ranks[rank].id));
+    plan_layout_of(group->nodes, size, &layout);
+    layout_order(&layout, size, order);
+    for (uint32_t rank = 0; rank < size; rank++) {
+        group->nodes[order[rank]].leaves = ranks[rank].leaves;
+        ranks[rank] = group->nodes[order[rank]];
+    }
+}
+
 /* Each rank is followed by the nearest remaining node.  The shares stay with the ranks. */
 static void order_ring(struct group *group)
 {
@@ -119,9 +140,29 @@ static void order_ring(struct group *group)
             }
         }
     }
+    if (!topology_is_flat(&group->topology))
+        join_neighbours(group);
 }
 
 /* ---------- changing the plan ---------- */
+
+/* It is zeroed unless it changes the plan's routes. */
+static void find_layout(const struct step_plan *plan, struct layout *out)
+{
+    const struct route_group ranks = {.schedule = plan->schedule, .size = plan->size};
+
+    plan_layout_of(plan->ranks, plan->size, out);
+    if (!view_has_layout(&ranks, out))
+        memset(out, 0, sizeof *out);
+}
+
+bool group_has_old_layout(const struct group *group)
+{
+    struct layout layout;
+
+    find_layout(&group->plan, &layout);
+    return group->changes < 2 && !layout_equal(&layout, &group->layout, group->plan.size);
+}
 
 static void send_views(struct group *group)
 {
@@ -129,6 +170,8 @@ static void send_views(struct group *group)
     struct view view = {.group = {.schedule = plan->schedule, .size = plan->size}};
     uint8_t body[TRAINING_BODY_MAX];
 
+    find_layout(plan, &view.layout);
+    group->layout = view.layout;
     group->view = ++group->roster->members->view;
     for (size_t i = 0; i < group->roster->rows_count; i++)
         group->roster->rows[i].is_rank = false;
@@ -181,6 +224,19 @@ static void log_plan(const struct group *group, uint64_t step)
                   plan->size > LOGGED_RANKS ? ",..." : "");
 }
 
+/* What makes an exchange with a node outside the plan slow, as far as that is known. */
+static const char *slow_link_text(const struct group *group, const struct roster_node *node)
+{
+    bool is_in_other_zone = group->topology.is_shared[LAYOUT_ZONE];
+
+    for (uint32_t rank = 0; rank < group->plan.size; rank++)
+        if (group->plan.ranks[rank].place[LAYOUT_ZONE] == node->location.place[LAYOUT_ZONE])
+            is_in_other_zone = false;
+    if (is_in_other_zone)
+        return " in a different zone";
+    return group->problem.medium_bps > 0 ? " on a shared medium" : "";
+}
+
 static void log_standby(const struct group *group, const struct roster_node *node,
                         const char *reason)
 {
@@ -218,8 +274,7 @@ static void log_standby(const struct group *group, const struct roster_node *nod
         text_format(
             why, sizeof why,
             "exchanging %.0f kB with it%s costs more than it saves of %.3g ms of compute; %s",
-            ceil(group->problem.vector_bytes / 1e3),
-            group->problem.medium_bps > 0 ? " on a shared medium" : "", compute_ms,
+            ceil(group->problem.vector_bytes / 1e3), slow_link_text(group, node), compute_ms,
             group->rounds ? "raise train.sync_every or use a faster link"
                           : "raise train.batch or use a faster link");
     }
@@ -286,6 +341,7 @@ uint32_t group_survey(struct group *group, uint64_t step)
 {
     uint32_t count = 0;
 
+    topology_update(&group->topology, step);
     group->step = step;
     group->fastest_leaf_ns = (double)INFINITY;
     group->problem.rates_unknown = false;
@@ -351,8 +407,14 @@ enum group_state group_propose(struct group *group, uint64_t step)
     if (count == 0)
         return GROUP_EMPTY;
     planner_choose(&group->problem, group->nodes, count, &group->candidate);
-    if (!group->has_workers && refresh(group) && !should_change(group))
-        return GROUP_READY;
+    if (!group->has_workers && refresh(group) && !should_change(group)) {
+        if (!group_has_old_layout(group))
+            return GROUP_READY;
+        /* With as many nodes, the candidate has the advantage that it numbers them by the layout.
+         */
+        if (group->candidate.size != group->plan.size || recalls_standby(group))
+            group->candidate = group->plan;
+    }
     if (group->candidate.schedule == ROUTE_RING)
         order_ring(group);
     return GROUP_FORMING;
@@ -490,6 +552,8 @@ void group_on_run_done(struct group *group, uint32_t steps, uint64_t elapsed_ns)
         return;
     for (uint32_t rank = 0; rank < group->plan.size; rank++)
         wait_ns = fmin(wait_ns, (double)group_rank(group, rank)->status.wait_ns);
+    shared_links_observe(&group->topology, &group->problem, &group->plan, wait_ns);
+    refresh(group);
     group->problem.correction = fmax(wait_ns / group->plan.exchange_ns, 0.25);
     measure_overhead(group, steps);
 }
@@ -506,6 +570,7 @@ void group_forget_links(struct group *group)
     group->problem.correction = 1;
     group->problem.overhead_ns = 0;
     group->rates = (struct link_rates){.vector_bytes = group->rates.vector_bytes};
+    shared_links_forget(&group->topology);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));)
         forget_link(node);
 }
@@ -525,6 +590,7 @@ void group_retry_standby(struct group *group, uint64_t step, uint64_t load_ns)
     group->retries += group->retries < RETRY_DOUBLINGS;
     group->may_swap = true;
     group->trial_ns = 0;
+    shared_links_forget(&group->topology);
     if (group->plan.size == 1)
         group_forget_links(group);
     for (struct roster_node *node = NULL; (node = roster_next(group->roster, node));) {

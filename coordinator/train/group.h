@@ -9,26 +9,29 @@
 
 #include <coordinator/job/planner.h>
 #include <coordinator/train/link_rates.h>
+#include <coordinator/train/topology.h>
 
 struct group {
     struct roster *roster;
     struct planner_problem problem;
     struct link_rates rates;
+    struct topology topology;
     uint64_t steps;             /* of the whole run */
     bool rounds;                /* leaves are virtual workers */
     enum route_schedule reduce; /* for modes with workers; ROUTE_SCHEDULES: choose one */
 
     struct step_plan plan;
-    bool has_workers;   /* the plan is from placement.h, and its leaves are the workers of a mode */
-    uint64_t view;      /* in which the nodes were told the plan */
-    uint32_t changes;   /* since steps last ran */
-    bool on_trial;      /* it is new, and no step has been measured */
-    bool is_working;    /* it has finished steps, and no node has failed since */
-    uint32_t run_steps; /* the most that it has finished at once */
-    double overhead_ns; /* of those last steps, as in struct planner_problem */
-    double step_ns;     /* measured; 0: not yet */
-    double trial_ns;    /* the slowest step measured since standby nodes were last reconsidered */
-    uint64_t step;      /* that is being planned */
+    bool has_workers; /* the plan is from placement.h, and its leaves are the workers of a mode */
+    uint64_t view;    /* in which the nodes were told the plan */
+    struct layout layout; /* that they were sent with it */
+    uint32_t changes;     /* since steps last ran */
+    bool on_trial;        /* it is new, and no step has been measured */
+    bool is_working;      /* it has finished steps, and no node has failed since */
+    uint32_t run_steps;   /* the most that it has finished at once */
+    double overhead_ns;   /* of those last steps, as in struct planner_problem */
+    double step_ns;       /* measured; 0: not yet */
+    double trial_ns;      /* the slowest step measured since standby nodes were last reconsidered */
+    uint64_t step;        /* that is being planned */
     double fastest_leaf_ns; /* of the available nodes */
     uint64_t retried_ns;
     uint32_t retries;
@@ -51,6 +54,10 @@ uint32_t group_survey(struct group *group, uint64_t step);
 
 /* Finds the best plan for all-reduce steps. */
 enum group_state group_propose(struct group *group, uint64_t step);
+
+/* Whether the ranks need a new view, since their hosts or zones have changed.  The plan must have
+ * their present places. */
+bool group_has_old_layout(const struct group *group);
 
 /* For a node whose rehearsal was about as fast as the fastest.  Among those, one on the
  * coordinator's machine comes first, since its snapshots cross no link. */

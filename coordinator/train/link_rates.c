@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/train/link_rates.h>
 
+#include <coordinator/job/plan_layout.h>
+
 #include <math.h>
 
 static const double unlimited_bps = 1.25e9;
@@ -129,6 +131,9 @@ void link_rates_observe(struct link_rates *rates, struct roster *roster,
     }
     /* The ranks of a star do not send at the same time. */
     if (plan->size == 1 || plan->schedule == ROUTE_STAR || rates->vector_bytes < RATE_BYTES_MIN)
+        return;
+    /* The link of a host or a zone would look like a medium, but it does not limit all plans. */
+    if (!plan_layout_is_flat(plan->ranks, plan->size))
         return;
     if (rates->last.ranks != sample.ranks)
         rates->other = rates->last;

@@ -40,6 +40,7 @@ static uint32_t survey(struct group *group, uint64_t step)
         at->leaf_ns *= ceil((double)group->problem.leaves / at->threads);
         at->threads = 1;
         at->rtt_ns = rtt_ns(group, node);
+        at->rate_bps = link_rates_of(&group->rates, node);
     }
     planner_sort_by_speed(group->nodes, count);
     return count;
@@ -110,18 +111,41 @@ static double servers_ns(const struct group *group, const struct step_plan *plan
     return sum;
 }
 
-/* The best servers come first.  Other ranks go by id, so that workers tend to stay where they are.
- */
+/* The workers on each host and in each zone, by their numbers. */
+struct place_workers {
+    uint32_t counts[LAYOUT_LEVELS][LAYOUT_RANKS_MAX];
+};
+
+/* Only the first zone or host can add its part of a weighted sum, so that is the largest. */
+static bool has_lower_rank(const struct place_workers *workers, const struct planner_node *a,
+                           const struct planner_node *b)
+{
+    for (int level = LAYOUT_LEVELS; level-- > 0;) {
+        const uint32_t own = workers->counts[level][a->place[level]];
+        const uint32_t other = workers->counts[level][b->place[level]];
+
+        if (a->place[level] != b->place[level])
+            return own != other ? own > other : a->place[level] < b->place[level];
+    }
+    return a->id < b->id;
+}
+
+/* The best servers come first.  Other ranks go by zone, host and id, and not by speed, so that
+ * workers tend to stay where they are. */
 static void order_ranks(struct group *group, uint32_t servers)
 {
     struct planner_node *ranks = group->candidate.ranks;
+    struct place_workers workers = {{{0}}};
 
+    for (uint32_t i = 0; i < group->candidate.size; i++)
+        for (int level = 0; level < LAYOUT_LEVELS; level++)
+            workers.counts[level][ranks[i].place[level]] += ranks[i].leaves;
     for (uint32_t i = 0; i < group->candidate.size; i++) {
         for (uint32_t j = i + 1; j < group->candidate.size; j++) {
             const struct planner_node other = ranks[j];
 
             if (i < servers ? server_ns(group, &other) < server_ns(group, &ranks[i])
-                            : other.id < ranks[i].id) {
+                            : has_lower_rank(&workers, &other, &ranks[i])) {
                 ranks[j] = ranks[i];
                 ranks[i] = other;
             }
@@ -239,8 +263,11 @@ enum group_state placement_propose(struct group *group, uint64_t step, const str
     order_ranks(group, mode->servers);
     if (group->roster->saved_workers > 0)
         order_by_held_workers(group);
-    if (refresh(group, count, mode) && (nodes_max == 1 || !should_change(group, mode->servers)))
+    if (!refresh(group, count, mode) || (nodes_max > 1 && should_change(group, mode->servers)))
+        return GROUP_FORMING;
+    if (mode->servers > 0 || !group_has_old_layout(group))
         return GROUP_READY;
+    *plan = group->plan; /* no worker moves, and only the routes change */
     return GROUP_FORMING;
 }
 

@@ -183,23 +183,30 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
 }
 
 static void send_contact(struct roster *roster, const struct roster_node *to,
-                         const struct roster_node *of)
+                         const struct roster_node *of, bool wants_round_trip)
 {
+    const struct message head = {.kind = MSG_INTRODUCE,
+                                 .first = wants_round_trip ? of->member->id : 0};
     struct view_peer partner = member_as_peer(of->member, 0);
     uint8_t body[VIEW_PEER_LEN_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
     wire_view_peer(&w, &partner);
-    actions_copy_body(roster->members->out,
-                      roster_send(roster, to, (struct message){.kind = MSG_INTRODUCE}), body,
-                      w.len);
+    actions_copy_body(roster->members->out, roster_send(roster, to, head), body, w.len);
 }
 
 void roster_introduce(struct roster *roster, const struct roster_node *a,
                       const struct roster_node *b)
 {
-    send_contact(roster, a, b);
-    send_contact(roster, b, a);
+    send_contact(roster, a, b, false);
+    send_contact(roster, b, a, false);
+}
+
+void roster_ask_round_trip(struct roster *roster, const struct roster_node *node,
+                           const struct roster_node *other)
+{
+    send_contact(roster, node, other, true);
+    send_contact(roster, other, node, false);
 }
 
 void roster_stop_waiting(struct roster *roster, struct roster_node *node)

@@ -100,6 +100,26 @@ struct peer_probe {
     uint64_t started_ns, ended_ns; /* of the latest */
 };
 
+enum { LOCATION_ROUND_TRIPS_MAX = 8 };
+
+/* Where a node is (topology.h). */
+struct location {
+    uint32_t serial;        /* rises with each node that joins or moves; 0: it has none yet */
+    struct contact contact; /* when it got that */
+    uint64_t uplink_rtt_ns; /* to the coordinator */
+    uint32_t round_trips_count;
+    struct round_trip {
+        uint32_t id, serial; /* of a node with a lower serial */
+        bool is_pending;
+        uint64_t rtt_ns; /* 0: there has been no direct path */
+    } round_trips[LOCATION_ROUND_TRIPS_MAX];
+
+    /* These are as in struct planner_node. */
+    uint16_t place[LAYOUT_LEVELS];
+    uint64_t zone_rtt_ns;
+    double shared_bytes_per_s[LAYOUT_LEVELS]; /* see shared_links.h */
+};
+
 struct roster_node {
     struct member *member; /* NULL: none */
     size_t row;
@@ -111,6 +131,7 @@ struct roster_node {
     struct status status;      /* its last answer */
     uint64_t sample_wait_ns;   /* from the header of that */
     struct measurements measured;
+    struct location location;
     struct link_probe probe;
     struct peer_probe peer_probe;
     struct following following;
@@ -192,6 +213,10 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
 /* Makes two nodes connect to each other, whatever their views. */
 void roster_introduce(struct roster *roster, const struct roster_node *a,
                       const struct roster_node *b);
+
+/* The same, and the first node reports the round trip with LINK_TIMED. */
+void roster_ask_round_trip(struct roster *roster, const struct roster_node *node,
+                           const struct roster_node *other);
 
 /* Lets the run go on while the node's request is open. */
 void roster_stop_waiting(struct roster *roster, struct roster_node *node);

@@ -7,6 +7,7 @@
 enum {
     SOURCES_MAX = 8, /* more would only queue at the coordinator's link */
     SLOW_SOURCE = 4, /* times slower than the fastest; it is not asked */
+    FAR_SOURCE = 2,  /* times as far as the nearest; it is not asked if it is in a different zone */
     INTERVAL_COSTS = 50,
     ASSUMED_NS_PER_FLOAT = 320, /* 100 Mbit/s */
     ASSUMED_COST_MAX_NS = 2000000000
@@ -76,23 +77,47 @@ static double fastest_uplink_bps(struct roster *roster, const struct position *p
     return rate_bps;
 }
 
-static bool is_source(const struct roster_node *node, const struct position *position,
-                      double fastest_bps)
+static bool is_fast_holder(const struct roster_node *node, const struct position *position,
+                           double fastest_bps)
 {
     const double rate_bps = node->measured.uplink_bps;
 
     return roster_holds(node, position) && (rate_bps <= 0 || SLOW_SOURCE * rate_bps >= fastest_bps);
 }
 
+static const struct location *nearest_holder(struct roster *roster, const struct position *position,
+                                             double fastest_bps)
+{
+    const struct location *nearest = NULL;
+
+    for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
+        if (is_fast_holder(node, position, fastest_bps) &&
+            (!nearest || node->location.uplink_rtt_ns < nearest->uplink_rtt_ns))
+            nearest = &node->location;
+    assert(nearest);
+    return nearest;
+}
+
+/* The state need not cross the link between two zones. */
+static bool is_source(const struct roster_node *node, const struct position *position,
+                      double fastest_bps, const struct location *nearest)
+{
+    const bool is_remote = node->location.place[LAYOUT_ZONE] != nearest->place[LAYOUT_ZONE] &&
+                           node->location.uplink_rtt_ns > FAR_SOURCE * nearest->uplink_rtt_ns;
+
+    return !is_remote && is_fast_holder(node, position, fastest_bps);
+}
+
 bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
                     const struct position *position, size_t first, size_t count)
 {
     const double fastest_bps = fastest_uplink_bps(roster, position);
+    const struct location *nearest = nearest_holder(roster, position, fastest_bps);
     const size_t end = first + count;
     uint32_t sources = 0;
 
     for (const struct roster_node *node = NULL; (node = roster_next(roster, node));)
-        sources += sources < SOURCES_MAX && is_source(node, position, fastest_bps);
+        sources += sources < SOURCES_MAX && is_source(node, position, fastest_bps, nearest);
     assert(sources > 0);
     const size_t slice = count / sources + TRAINING_STATE_FLOATS;
 
@@ -106,7 +131,7 @@ bool snapshot_fetch(struct snapshot *snapshot, struct roster *roster,
     snapshot->replica_step = 0;
     snapshot->started_ns = roster->members->now;
     for (struct roster_node *node = NULL; first < end && (node = roster_next(roster, node));) {
-        if (!is_source(node, position, fastest_bps))
+        if (!is_source(node, position, fastest_bps, nearest))
             continue;
         ask(roster, node, position, first, end - first < slice ? end : first + slice);
         first = node->fetch_end;

@@ -220,6 +220,7 @@ const char *executor_on_run(struct executor *executor, const struct input *input
 {
     const struct exchange_config config = {.group = executor->view.group,
                                            .cuts = executor->view.cuts,
+                                           .layout = &executor->view.layout,
                                            .keeps_totals = executor->feed.is_donor};
     const char *error = executor->has_view ? open_exchange(executor, input, config) : bad_run;
 

@@ -11,6 +11,7 @@
 #include <node/train/follower.h>
 #include <node/train/link_timer.h>
 #include <node/train/peer_load.h>
+#include <node/train/round_trips.h>
 #include <node/train/transfer.h>
 
 #include <inttypes.h>
@@ -37,6 +38,7 @@ struct trainer {
     struct follower follower;
     struct peer_load load;
     struct link_timer link_timer;
+    struct round_trips round_trips;
 
     struct message request; /* kind 0: none */
     uint32_t rehearsals;    /* still to do */
@@ -330,6 +332,15 @@ static const char *on_feed(struct trainer *trainer, const struct input *input)
     return NULL;
 }
 
+static const char *on_introduce(struct trainer *trainer, const struct input *input)
+{
+    if (!peering_on_introduce(trainer->peering, input))
+        return bad_request;
+    if (input->head.first != 0)
+        round_trips_add(&trainer->round_trips, input->head.first);
+    return NULL;
+}
+
 static const char *on_message(void *state, const struct input *input)
 {
     struct trainer *trainer = state;
@@ -346,7 +357,7 @@ static const char *on_message(void *state, const struct input *input)
     if (head->kind == MSG_PROBE)
         return link_timer_on_probe(trainer->uplink, input) ? NULL : bad_request;
     if (head->kind == MSG_INTRODUCE)
-        return peering_on_introduce(trainer->peering, input) ? NULL : bad_request;
+        return on_introduce(trainer, input);
     if (head->kind == MSG_FEED)
         return on_feed(trainer, input);
     if (head->kind == MSG_PIECE) {
@@ -452,6 +463,7 @@ static const char *advance(void *state)
     time_sample_wait(trainer);
     feed_send(&trainer->executor.feed, trainer->peering);
     link_timer_advance(&trainer->link_timer, trainer->peering);
+    round_trips_advance(&trainer->round_trips, trainer->peering);
     peer_load_advance(&trainer->load);
     if (error || trainer->uplink->jobs > 0 || trainer->executor.exchange ||
         trainer->follower.is_active || trainer->load.is_active)

@@ -67,6 +67,28 @@ START_TEST(training__view_has_its_golden_bytes_and_one_length)
 }
 END_TEST
 
+START_TEST(training__view_has_a_layout_only_if_that_changes_its_routes)
+{
+    static const char golden[] = "000100030000020001000100000000000000000002000200";
+    struct view view = {
+        .group = {ROUTE_MESH, 1, 3}, .cuts = {0, 2, 3, 4}, .layout.first = {{0, 0, 2}, {0, 0, 2}}};
+    const size_t len = encode_view(&view), layout_len = (size_t)4 * view.group.size;
+    struct view out;
+
+    expect_bytes(len, golden);
+    for (size_t n = 0; n <= len + 1; n++)
+        ck_assert_int_eq(view_decode(&out, bytes, n), n == len || n == len - layout_len);
+    ck_assert(layout_equal(&out.layout, &view.layout, view.group.size));
+    bytes[0] = ROUTE_TREE;
+    ck_assert(!view_decode(&out, bytes, len));
+    bytes[0] = ROUTE_MESH;
+    bytes[len - 4] = 3; /* the last rank's host */
+    ck_assert(!view_decode(&out, bytes, len));
+    view.group.schedule = ROUTE_TREE;
+    ck_assert_uint_eq(encode_view(&view), len - layout_len);
+}
+END_TEST
+
 START_TEST(training__view_out_of_range_is_rejected)
 {
     /* Offset and value: schedule, rank, size, peers, the peer's rank, id and addresses. */
@@ -167,6 +189,7 @@ int main(void)
     int failed;
 
     tcase_add_test(tcase, training__view_has_its_golden_bytes_and_one_length);
+    tcase_add_test(tcase, training__view_has_a_layout_only_if_that_changes_its_routes);
     tcase_add_test(tcase, training__view_out_of_range_is_rejected);
     tcase_add_test(tcase, training__status_has_its_golden_bytes_and_one_length);
     tcase_add_test(tcase, training__status_out_of_range_is_rejected);

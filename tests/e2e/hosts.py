@@ -39,7 +39,7 @@ from matrix_jobs import PRODUCT, SEARCH, SERVICE, check_product, check_search, u
 
 LAB = Path("/run/lab")
 PROFILES = {
-    "bash": (".bash_profile", 'PATH="$HOME/my tools:$PATH"; printf hello'),
+    "bash": (".bash_profile", 'PATH="$HOME/my tools:$PATH"; export GRADWIRE_ZONE=lab; printf hello'),
     "zsh": (".zprofile", 'PATH="$HOME/my tools:$PATH"'),
     "tcsh": (".login", 'setenv PATH "$HOME/my tools:$PATH"'),
     "fish": (".config/fish/config.fish", 'status is-login; and set PATH "$HOME/my tools" $PATH; printf hello >&2'),
@@ -174,6 +174,7 @@ def shells_and_paths():
         finish(start(place, "train", "run.json", "--out", "out", "--hostfile", "hosts", "--nodes", 4))
         threads = dict(re.findall(r"joining node=(\S+) .* threads=(\d+)", place.events("out")))
         assert threads.items() > {"a": "3", "a-2": "4", "a-3": "2"}.items(), threads
+        assert (place.path / "out/status.json").read_text().count('"zone_name":"lab"') == 1
 
         write_inputs(place)
         awkward = 'it\'s "$(touch made)" `touch made`; !! \\\\ */nöde'

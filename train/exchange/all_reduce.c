@@ -215,6 +215,7 @@ static void contribute(struct all_reduce *self)
     struct collective_block block = {NULL, replica_gradient(config->replica, 0) + bucket.first,
                                      bucket.count};
     const struct collective_call sum = {.schedule = config->group.schedule,
+                                        .layout = config->layout,
                                         .blocks = &block,
                                         .cuts = self->cuts,
                                         .parts = parts,

@@ -170,6 +170,7 @@ static void all_gather(struct averaging *self, void *items, size_t item_len, con
     struct collective_block blocks[ROUTE_RANKS_MAX];
     const struct collective_call call = {.kind = COLLECTIVE_ALL_GATHER,
                                          .schedule = group->schedule,
+                                         .layout = self->segment.config->layout,
                                          .op.type = ELEMENT_U8,
                                          .blocks = blocks};
 
@@ -206,6 +207,7 @@ static void start_sum(struct averaging *self, bool overlapped)
     struct collective_block block = {self->vectors, self->total, segment->parameters};
     const struct collective_call call = {
         .schedule = config->group.schedule,
+        .layout = config->layout,
         .blocks = &block,
         .cuts = config->cuts,
         .codec = segment->pushes.codec,

@@ -48,8 +48,9 @@ struct exchange_config {
     uint32_t count;
     struct route_group group;
     const uint32_t *cuts; /* (size + 1): rank r has leaves or workers cuts[r] ... cuts[r + 1] - 1 */
-    const uint16_t *order; /* (count): each step's note.worker in a replay, or NULL */
-    bool has_all_samples;  /* and not only those of exchange_type.samples */
+    const struct layout *layout; /* of the group, or NULL */
+    const uint16_t *order;       /* (count): each step's note.worker in a replay, or NULL */
+    bool has_all_samples;        /* and not only those of exchange_type.samples */
     bool keeps_totals, follows;
 
     /* The first is as in struct collective_config.  The second says whether more should be sent. */
