@@ -106,6 +106,10 @@ foreach(case codecs worker_state_survives one_worker_is_sync server_dies stale_g
   gradwire_script_test(NAME e2e_strategies_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/strategies.py ${case})
 endforeach()
+foreach(case named_zones invalid_name)
+  gradwire_script_test(NAME e2e_zones_${case} TIMEOUT 180 LABELS e2e
+    COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/zone_names.py ${case})
+endforeach()
 foreach(case gradients rounds bad_setting)
   gradwire_script_test(NAME e2e_packing_${case} TIMEOUT 180 LABELS e2e
     COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/packing.py ${case})

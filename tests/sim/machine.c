@@ -148,16 +148,18 @@ static void open_node(struct machine *node, struct member_config *member)
     const struct plan_node *plan = &world->plan->node[node->idx];
     const char *const dirs[] = {
         [PLAN_DATA_RIGHT] = world->files->right, [PLAN_DATA_WRONG] = world->files->wrong};
-    struct node_config config = {.worker = {.peers = {network_addr(world->coordinator->idx)},
-                                            .peers_count = 1,
-                                            .instance = member->seed - node->idx + plan->identity,
-                                            .threads = 1,
-                                            .wait_ns = UINT64_MAX},
-                                 .data_dir = dirs[plan->data],
-                                 .store = &node->store};
+    struct node_config config = {
+        .worker = {.peers = {network_addr(world->plan, world->coordinator->idx)},
+                   .peers_count = 1,
+                   .instance = member->seed - node->idx + plan->identity,
+                   .threads = 1,
+                   .wait_ns = UINT64_MAX},
+        .data_dir = dirs[plan->data],
+        .store = &node->store};
 
     memcpy(config.worker.name, node->name, sizeof node->name);
-    if (node_open(&node->worker, &config) < 0)
+    if (!zone_name_parse(plan->zone_name, &config.worker.zone) ||
+        node_open(&node->worker, &config) < 0)
         abort();
     member->client.step = node_step;
     member->client.deadline = node_deadline;
@@ -202,7 +204,7 @@ void machine_start(struct machine *machine)
     const bool is_node = machine != world->coordinator;
     struct member_config member = {
         .name = machine->name,
-        .addr = network_addr(machine->idx),
+        .addr = network_addr(world->plan, machine->idx),
         .transport = transport_of(world->plan, is_node),
         .client = {.state = machine, .on_event = verdict_on_event, .on_record = verdict_on_record}};
 

@@ -8,6 +8,7 @@
  *   sim --sweep N        small runs over perfect links that lose the n-th datagrams, n = 1 ... N
  *   sim --scenarios      shares, recovery times and lost work on clean links
  *   sim --joins          a node on a slow link joins, with each strategy and codec
+ *   sim --zones          bytes on the links of hosts and zones, and the plans for them
  *   sim --scale N        one run on N nodes, of which one is killed
  *   sim --curve N        step time and traffic for 1, 2, 4 ... N nodes, as JSON lines
  *
@@ -19,6 +20,7 @@
 #include "scenarios.h"
 #include "sweep.h"
 #include "world.h"
+#include "zones.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -31,7 +33,7 @@ struct options {
     uint64_t from, seeds;
     uint64_t sweep, scale, curve; /* 0: none */
     unsigned jobs;
-    bool single, verbose, scenarios, joins;
+    bool single, verbose, scenarios, joins, zones;
     const char *seeds_file;
 };
 
@@ -221,6 +223,7 @@ static bool report(const struct tally *tally, bool complete)
         {"resets", tally->resets},
         {"found_stuck", tally->stuck},
         {"bucketed", tally->bucketed},
+        {"routed", tally->routed},
         {"unreachable", tally->unreachable},
         {"relayed", tally->relayed},
         {"links_lost", tally->links_lost},
@@ -262,6 +265,10 @@ static bool parse(int argc, char **argv, struct options *options)
         }
         if (strcmp(argv[i], "--scenarios") == 0) {
             options->scenarios = true;
+            continue;
+        }
+        if (strcmp(argv[i], "--zones") == 0) {
+            options->zones = true;
             continue;
         }
         if (strcmp(argv[i], "--joins") == 0) {
@@ -328,6 +335,8 @@ static bool run_all(const struct options *options)
         return sweep_run(problems, &files, options->sweep);
     if (options->scenarios)
         return scenarios_run(problems, &files, options->verbose);
+    if (options->zones)
+        return zones_run(&files, options->verbose);
     if (options->joins)
         return joins_run(&files, options->verbose);
     if (options->scale)
@@ -354,11 +363,11 @@ int main(int argc, char **argv)
     bool ok;
 
     if (!parse(argc, argv, &options)) {
-        fprintf(
-            stderr,
-            "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
-            "[--verbose] | --sweep N | --scenarios | --joins | --scale 2..1024 | --curve 1..1024\n",
-            argv[0]);
+        fprintf(stderr,
+                "usage: %s [--seeds N] [--from S] [--jobs J] [--seeds-file F] | --seed S "
+                "[--verbose] | --sweep N | --scenarios | --joins | --zones | --scale 2..1024 | "
+                "--curve 1..1024\n",
+                argv[0]);
         return 2;
     }
     setvbuf(stdout, NULL, _IOLBF, 0);

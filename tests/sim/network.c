@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 
-/* One switch, with an uplink and a downlink for each machine, and a source of garbage. */
+/* One switch, with an uplink and a downlink for each machine, and a source of garbage.  Nodes may
+ * share a machine, and machines may reach the switch through the link of their zone. */
 
 #include "state.h"
 #include "variation.h"
@@ -12,46 +13,91 @@ static const uint64_t silence_ns = 2500000000; /* rdt's default for dead_ns */
 
 enum { UNLUCKY_DATAGRAMS = 8, FIRST_PORT = 9000 };
 
+/* The first node on the machine of that node, or the coordinator itself. */
+static uint32_t first_on_host(const struct plan *plan, uint32_t idx)
+{
+    for (uint32_t i = 0; idx < plan->processes && plan->node[idx].host > 0 && i < idx; i++)
+        if (plan->node[i].host == plan->node[idx].host)
+            return i;
+    return idx;
+}
+
+static struct rdt_link *open_link(const struct plan *plan, struct rdt_link_config config,
+                                  const char *variation)
+{
+    struct rdt_link *link;
+
+    if (rdt_link_open(&link, &config, 0) < 0)
+        abort();
+    variation_apply(link, config, variation, plan->epoch_ns);
+    return link;
+}
+
+static void share_link(struct world *world, struct rdt_link *link, enum hop hop, uint32_t place)
+{
+    world->shared[world->shared_count++] = (struct shared_link){link, hop, place};
+}
+
+static void open_node_links(struct world *world, uint32_t idx)
+{
+    const struct rdt_link_config loopback = {.delay_ns = 10000};
+    const struct plan *plan = world->plan;
+    const struct plan_node *node = &plan->node[idx];
+    struct machine *machine = &world->machines[idx];
+
+    if (first_on_host(plan, idx) == idx) {
+        machine->up = open_link(plan, node->up, node->up_variation);
+        machine->down = open_link(plan, node->down, node->down_variation);
+    }
+    if (node->host == 0)
+        return;
+    if (machine->up) {
+        share_link(world, machine->up, HOP_HOST_UP, node->host);
+        share_link(world, machine->down, HOP_HOST_DOWN, node->host);
+    }
+    machine->up = open_link(plan, loopback, NULL);
+    machine->down = open_link(plan, loopback, NULL);
+}
+
 void network_open(struct world *world)
 {
     const struct plan *plan = world->plan;
 
-    for (uint32_t i = 0; i <= plan->processes; i++) {
-        const bool is_node = i < plan->processes;
-
-        if (rdt_link_open(&world->machines[i].up,
-                          is_node ? &plan->node[i].up : &plan->coordinator_link, 0) < 0 ||
-            rdt_link_open(&world->machines[i].down,
-                          is_node ? &plan->node[i].down : &plan->coordinator_link, 0) < 0)
-            abort();
-    }
-    for (uint32_t i = 0; i < plan->processes; i++) {
-        const struct plan_node *node = &plan->node[i];
-
-        variation_apply(world->machines[i].up, node->up, node->up_variation, plan->epoch_ns);
-        variation_apply(world->machines[i].down, node->down, node->down_variation, plan->epoch_ns);
+    for (uint32_t i = 0; i < plan->processes; i++)
+        open_node_links(world, i);
+    world->coordinator->up = open_link(plan, plan->coordinator_link, NULL);
+    world->coordinator->down = open_link(plan, plan->coordinator_link, NULL);
+    for (uint32_t i = 0; i < PLAN_ZONES_MAX; i++) {
+        if (plan->zone_links[i].rate_bps == 0)
+            continue;
+        share_link(world, open_link(plan, plan->zone_links[i], NULL), HOP_ZONE_UP, i + 1);
+        share_link(world, open_link(plan, plan->zone_links[i], NULL), HOP_ZONE_DOWN, i + 1);
     }
     world->garbage_left = world->plan->garbage;
     world->garbage_next = world->plan->epoch_ns + world->plan->coordinator_start_ns + 1;
 }
 
+static void close_link(struct tally *tally, struct rdt_link *link)
+{
+    struct rdt_link_stats stats = {.size = sizeof stats};
+
+    rdt_link_stats(link, &stats);
+    tally->lost += stats.lost;
+    tally->duplicated += stats.duplicated;
+    tally->reordered += stats.reordered;
+    tally->corrupted += stats.corrupted;
+    tally->queue_dropped += stats.queue_dropped;
+    rdt_link_free(link);
+}
+
 void network_close(struct world *world)
 {
     for (uint32_t i = 0; i <= world->plan->processes; i++) {
-        struct rdt_link *links[] = {world->machines[i].up, world->machines[i].down};
-
-        for (int way = 0; way < 2; way++) {
-            struct rdt_link_stats stats = {.size = sizeof stats};
-
-            rdt_link_stats(links[way], &stats);
-            world->tally->lost += stats.lost;
-            world->tally->duplicated += stats.duplicated;
-            world->tally->reordered += stats.reordered;
-            world->tally->corrupted += stats.corrupted;
-            world->tally->queue_dropped += stats.queue_dropped;
-            rdt_link_free(links[way]);
-        }
+        close_link(world->tally, world->machines[i].up);
+        close_link(world->tally, world->machines[i].down);
     }
+    for (uint32_t i = 0; i < world->shared_count; i++)
+        close_link(world->tally, world->shared[i].link);
 }
 
 /* ---------- blackouts ---------- */
@@ -117,9 +163,11 @@ static void heard(struct world *world, struct quiet *quiet)
     *quiet = (struct quiet){.heard = true, .since_ns = world->now};
 }
 
-struct rdt_addr network_addr(uint32_t idx)
+struct rdt_addr network_addr(const struct plan *plan, uint32_t idx)
 {
-    return rdt_addr_v4(10, 0, (uint8_t)(idx / 250), (uint8_t)(idx % 250 + 1),
+    const uint32_t host = first_on_host(plan, idx);
+
+    return rdt_addr_v4(10, 0, (uint8_t)(host / 250), (uint8_t)(host % 250 + 1),
                        (uint16_t)(FIRST_PORT + idx));
 }
 
@@ -193,18 +241,68 @@ void network_send(struct machine *from)
     timers_set(&world->uplinks, uplink_owner(from)->idx, rdt_link_deadline(uplink_owner(from)->up));
 }
 
-void network_switch(struct machine *from)
+/* The host or zone that such a link would belong to.  0: the machine has none. */
+static uint32_t place_of(const struct machine *machine, enum hop hop)
 {
-    struct world *world = from->world;
+    const struct plan_node *nodes = machine->world->plan->node;
+
+    if (machine == machine->world->coordinator)
+        return 0;
+    return hop == HOP_HOST_UP || hop == HOP_HOST_DOWN ? nodes[machine->idx].host
+                                                      : nodes[machine->idx].zone;
+}
+
+/* The first shared link on the way after `passed`.  NULL: there is none. */
+static const struct shared_link *next_link(const struct machine *from, const struct machine *to,
+                                           enum hop passed)
+{
+    const struct world *world = from->world;
+    const struct shared_link *next = NULL;
+
+    for (const struct shared_link *at = world->shared; at < world->shared + world->shared_count;
+         at++) {
+        const bool is_up = at->hop == HOP_HOST_UP || at->hop == HOP_ZONE_UP;
+        const uint32_t inside = place_of(is_up ? from : to, at->hop);
+        const uint32_t outside = place_of(is_up ? to : from, at->hop);
+
+        if (at->hop > passed && inside == at->place && outside != at->place &&
+            (!next || at->hop < next->hop))
+            next = at;
+    }
+    return next;
+}
+
+static void forward(struct world *world, const struct rdt_arrival *arrival, enum hop passed)
+{
+    const struct machine *from = &world->machines[arrival->from.port - FIRST_PORT];
+    const struct machine *to = &world->machines[arrival->local.port - FIRST_PORT];
+    const struct shared_link *next = next_link(from, to, passed);
+
+    if (!next) {
+        rdt_link_put(to->down, arrival, world->now);
+        machine_schedule(to);
+        return;
+    }
+    if (next->hop == HOP_HOST_UP)
+        world->meter.host_bytes[next->place - 1] += arrival->len;
+    if (next->hop == HOP_ZONE_UP)
+        world->meter.zone_bytes[next->place - 1] += arrival->len;
+    rdt_link_put(next->link, arrival, world->now);
+    timers_set(&world->uplinks, world->plan->processes + 1 + (uint32_t)(next - world->shared),
+               rdt_link_deadline(next->link));
+}
+
+void network_switch(struct world *world, uint32_t slot)
+{
+    const uint32_t machines = world->plan->processes + 1;
+    const struct shared_link from =
+        slot < machines ? (struct shared_link){.link = world->machines[slot].up, .hop = HOP_UPLINK}
+                        : world->shared[slot - machines];
     struct rdt_arrival arrival;
 
-    while (rdt_link_next(from->up, world->now, &arrival)) {
-        const struct machine *to = &world->machines[arrival.local.port - FIRST_PORT];
-
-        rdt_link_put(to->down, &arrival, world->now);
-        machine_schedule(to);
-    }
-    timers_set(&world->uplinks, from->idx, rdt_link_deadline(from->up));
+    while (rdt_link_next(from.link, world->now, &arrival))
+        forward(world, &arrival, from.hop);
+    timers_set(&world->uplinks, slot, rdt_link_deadline(from.link));
 }
 
 static void keep_sample(struct world *world, struct machine *to, const struct rdt_arrival *arrival)
@@ -273,7 +371,7 @@ static void damage(struct world *world, struct rdt_arrival *arrival)
 void network_throw_garbage(struct world *world)
 {
     uint8_t bytes[2048];
-    struct rdt_arrival arrival = {.local = network_addr(world->coordinator->idx)};
+    struct rdt_arrival arrival = {.local = network_addr(world->plan, world->coordinator->idx)};
     struct machine *to = world->coordinator;
 
     if (world->garbage_left == 0 || world->now < world->garbage_next)
@@ -288,8 +386,8 @@ void network_throw_garbage(struct world *world)
         damage(world, &arrival);
     } else {
         arrival.bytes = bytes;
-        arrival.from =
-            network_addr((uint32_t)(plan_random(&world->random) % world->plan->processes));
+        arrival.from = network_addr(
+            world->plan, (uint32_t)(plan_random(&world->random) % world->plan->processes));
         arrival.from.port = (uint16_t)plan_random(&world->random);
         arrival.len = plan_random(&world->random) % 1500;
         for (size_t i = 0; i < arrival.len; i++)

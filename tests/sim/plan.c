@@ -179,6 +179,35 @@ static uint32_t problem_make(uint64_t *state)
     }
 }
 
+/* Nodes are placed independently of the order in which they start, so zones join interleaved. */
+static void layout_make(struct plan *plan, uint64_t *state)
+{
+    static const char *const names[PLAN_ZONES_MAX + 1] = {"home", "east", "west", "north"};
+    enum { UNNAMED, NAMED, MISNAMED, NAMINGS };
+    const uint64_t zones = below(state, PLAN_ZONES_MAX + 1), naming = below(state, NAMINGS);
+    const bool shares_hosts = zones == 0 || one_in(state, 2);
+    uint32_t zone_of_host[PLAN_HOSTS_MAX + 1];
+
+    for (uint32_t i = 0; i < zones; i++) {
+        struct rdt_link_config *link = &plan->zone_links[i];
+
+        link->delay_ns = below(state, 60) * ms;
+        link->rate_bps = one_in(state, 2) ? 20000000 : 200000000;
+        link->loss = chance(state, 0.02);
+        link->seed = plan_random(state);
+    }
+    for (uint32_t host = 0; host <= PLAN_HOSTS_MAX; host++)
+        zone_of_host[host] = (uint32_t)below(state, zones + 1);
+    for (struct plan_node *node = plan->node; node < plan->node + plan->processes; node++) {
+        node->host = shares_hosts ? (uint32_t)below(state, PLAN_HOSTS_MAX + 1) : 0;
+        node->zone = node->host > 0 ? zone_of_host[node->host] : (uint32_t)below(state, zones + 1);
+        if (naming == NAMED)
+            node->zone_name = names[node->zone];
+        else if (naming == MISNAMED && !one_in(state, 3))
+            node->zone_name = names[below(state, PLAN_ZONES_MAX + 1)];
+    }
+}
+
 void plan_make(struct plan *plan, uint64_t seed)
 {
     uint64_t state = seed * UINT64_C(0xd1342543de82ef95) + 1;
@@ -223,6 +252,8 @@ void plan_make(struct plan *plan, uint64_t seed)
         plan->node[i].up_variation = variation_draw(plan_random(&state));
         plan->node[i].down_variation = variation_draw(plan_random(&state));
     }
+    if (one_in(&state, 3))
+        layout_make(plan, &state);
 }
 
 void plan_make_perfect(struct plan *plan, uint32_t problem, uint32_t nodes)
@@ -265,6 +296,9 @@ static void node_print(const struct plan_node *node, uint32_t idx, FILE *out)
             idx, (double)node->start_ns / 1e9, node->identity, data[node->data], node->sample_ns);
     if (node->unreachable)
         fprintf(out, ", cannot reach %#" PRIx32, node->unreachable);
+    if (node->host > 0 || node->zone > 0 || node->zone_name)
+        fprintf(out, ", host=%" PRIu32 " zone=%" PRIu32 " named %s", node->host, node->zone,
+                node->zone_name ? node->zone_name : "nothing");
     if (node->start_step > 0)
         fprintf(out, ", after step %" PRIu64, node->start_step);
     if (node->kill_ns != PLAN_NEVER)
@@ -293,6 +327,12 @@ void plan_print(const struct plan *plan, FILE *out)
     fprintf(out, "  reduce=%s standby=%d\n", plan_reduce_names[plan->reduce], !plan->use_all_nodes);
     for (uint32_t i = 0; i < plan->processes; i++)
         node_print(&plan->node[i], i, out);
+    for (uint32_t i = 0; i < PLAN_ZONES_MAX; i++) {
+        if (plan->zone_links[i].rate_bps > 0) {
+            fprintf(out, "  zone %" PRIu32 "\n", i + 1);
+            link_print("both", &plan->zone_links[i], NULL, out);
+        }
+    }
     for (uint32_t i = 0; i < plan->blackouts; i++)
         fprintf(out, "  blackout of node %" PRIu32 " from %.3f to %.3f s\n", plan->blackout[i].node,
                 (double)plan->blackout[i].from_ns / 1e9, (double)plan->blackout[i].until_ns / 1e9);

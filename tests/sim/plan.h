@@ -17,7 +17,9 @@ enum {
     PLAN_PROCESSES_MAX = COORD_NODES_MAX,
     PLAN_STRATEGY_SEEDS = 1000000000, /* from here on, seeds draw the strategies with workers */
     PLAN_BLACKOUTS_MAX = 3,
-    PLAN_FAULTS_MAX = 3
+    PLAN_FAULTS_MAX = 3,
+    PLAN_ZONES_MAX = 3,
+    PLAN_HOSTS_MAX = 4 /* that several nodes share */
 };
 
 #define PLAN_NEVER UINT64_MAX
@@ -86,6 +88,12 @@ struct plan_node {
     uint64_t stall_from_ns, stall_ns; /* the process does not run: SIGSTOP, a busy machine */
     struct rdt_link_config up, down;
     const char *up_variation, *down_variation; /* see variation.h */
+
+    /* Nodes with the same host have one address, and the links of the first of them.  Between two
+     * of them, datagrams take a loopback link instead.  0: it has a machine of its own. */
+    uint32_t host;
+    uint32_t zone;         /* its host is behind plan.zone_links[zone - 1]; 0: behind none */
+    const char *zone_name; /* its GRADWIRE_ZONE, which may be wrong, or NULL */
 };
 
 /* The coordinator vanishes, and another one goes on from the nodes or its newest checkpoint. */
@@ -120,8 +128,9 @@ struct plan {
     enum coord_reduce reduce;
     bool use_all_nodes; /* no standby */
     bool full_size;     /* clean links, and endpoints with the programs' limits */
-    struct rdt_link_config coordinator_link; /* each direction */
-    bool shared_medium;                      /* all nodes send through the uplink of the first */
+    struct rdt_link_config coordinator_link;           /* each direction */
+    struct rdt_link_config zone_links[PLAN_ZONES_MAX]; /* likewise; rate 0: unused */
+    bool shared_medium; /* all nodes send through the uplink of the first */
     bool reports_exits; /* a machine whose process has ended answers with ICMP errors */
     uint64_t coordinator_start_ns;
     struct plan_node node[PLAN_PROCESSES_MAX];

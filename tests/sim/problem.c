@@ -31,6 +31,9 @@ static const char join_model[] =
     "{\"input\":[12],\"layers\":[{\"dense\":160},\"relu\",{\"dense\":160},\"relu\",{\"dense\":3}],"
     "\"loss\":\"cross_entropy\"}";
 
+static const char zones_model[] = "{\"input\":[12],\"layers\":[{\"dense\":4000},\"relu\",{"
+                                  "\"dense\":3}],\"loss\":\"cross_entropy\"}";
+
 static const struct strategy_settings strategies[PROBLEMS_ALL] = {
     [PROBLEM_INT8] = {.codec = CODEC_INT8, .workers = 5},
     [PROBLEM_TOPK] = {.codec = CODEC_TOPK, .topk = 0.25, .workers = 3},
@@ -89,6 +92,10 @@ static const struct strategy_settings strategies[PROBLEMS_ALL] = {
                            .topk = 0.02,
                            .keeps_inner = true,
                            .overlap = true},
+    [PROBLEM_ZONES_ROUNDS] = {.kind = STRATEGY_LOCAL,
+                              .codec = CODEC_F16,
+                              .workers = 8,
+                              .period = 2},
 };
 
 /* Batches that leaves divide and do not, odd and prime sample counts, trees of 1 to 11 leaves. */
@@ -165,6 +172,8 @@ static const struct kind kinds[PROBLEMS_ALL] = {
     [PROBLEM_JOIN_ALL] = {join_model, 480, 6, 6, 1, false, NN_ADAM, 3, 2},
     [PROBLEM_JOIN_PERIOD] = {join_model, 720, 6, 1, 1, false, NN_MOMENTUM, 0, 0},
     [PROBLEM_JOIN_AUTO] = {join_model, 720, 6, 1, 1, false, NN_ADAM, 0, 0},
+    [PROBLEM_ZONES] = {zones_model, 256, 16, 1, 1, false, NN_SGD, 0, 0},
+    [PROBLEM_ZONES_ROUNDS] = {zones_model, 64, 8, 1, 1, false, NN_SGD, 8, 2},
 };
 
 static void put_be(FILE *file, uint32_t value)
@@ -326,7 +335,7 @@ void problem_open(struct problem *problem, uint32_t idx, const char *dir)
     coord->optim = problem->local;
     set_strategy(problem, &strategies[idx]);
     if (idx == PROBLEM_STOPS || idx == PROBLEM_TOPK ||
-        (idx > PROBLEM_CURVE && idx != PROBLEM_JOIN_AUTO))
+        (idx > PROBLEM_CURVE && idx < PROBLEM_JOIN_AUTO))
         coord->stop = stop;
     coord->seed = 1000 + idx;
     if (nn_fingerprint(problem->model, coord->seed, kind->leaf, &coord->fingerprint) < 0)

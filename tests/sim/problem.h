@@ -42,6 +42,8 @@ enum {
     PROBLEM_JOIN_ALL, /* topk, overlap and kept optimizers */
     PROBLEM_JOIN_PERIOD,
     PROBLEM_JOIN_AUTO,
+    PROBLEM_ZONES,        /* 16 steps of 16 leaves, with a vector that outweighs the headers */
+    PROBLEM_ZONES_ROUNDS, /* the same with 8 workers, whose weights are averaged */
     PROBLEMS_ALL,
     PROBLEM_STEPS_MAX = 128
 };

@@ -12,6 +12,18 @@
 
 enum { TRAIN_MAX = 65507 };
 
+/* The links on a datagram's way from its sender's uplink to its receiver's downlink. */
+enum hop { HOP_UPLINK, HOP_HOST_UP, HOP_ZONE_UP, HOP_ZONE_DOWN, HOP_HOST_DOWN };
+
+enum { SHARED_LINKS_MAX = 2 * (PLAN_HOSTS_MAX + PLAN_ZONES_MAX) };
+
+/* One direction of the link of a host or of a zone. */
+struct shared_link {
+    struct rdt_link *link;
+    enum hop hop;
+    uint32_t place; /* plan_node.host or plan_node.zone */
+};
+
 /* One direction of a link, since something valid came out of it. */
 struct quiet {
     bool heard; /* ever */
@@ -67,7 +79,9 @@ struct world {
     struct coord *coord;
     struct machine *machines, *coordinator; /* the nodes, then the coordinator */
     struct timers turns, uplinks;           /* when each machine, and its uplink, is next due */
-    uint64_t planned_ns;                    /* when the plan must next be looked at */
+    struct shared_link shared[SHARED_LINKS_MAX]; /* in `uplinks`, they follow the machines */
+    uint32_t shared_count;
+    uint64_t planned_ns; /* when the plan must next be looked at */
     struct world_meter meter;
     uint64_t logged[PROBLEM_STEPS_MAX + 1]; /* hash recorded after so many steps */
     uint64_t furthest;                      /* steps ever recorded */
@@ -144,11 +158,12 @@ void network_change(struct world *world); /* blackouts that begin or end now */
 void network_judge(struct world *world);  /* sets `unlucky`; also done as time passes */
 void network_throw_garbage(struct world *world);
 
-struct rdt_addr network_addr(uint32_t idx);
+struct rdt_addr network_addr(const struct plan *plan, uint32_t idx);
 
-/* A datagram's three moves: into its sender's uplink, into its receiver's downlink, and out. */
+/* A datagram's moves: into its sender's uplink, from the link in that slot of world->uplinks into
+ * the next one, and out of its receiver's downlink. */
 void network_send(struct machine *from);
-void network_switch(struct machine *from);
+void network_switch(struct world *world, uint32_t slot);
 void network_deliver(struct machine *to);
 
 #endif

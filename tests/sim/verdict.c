@@ -83,6 +83,10 @@ void verdict_on_event(void *state, const struct event *event, uint64_t now_ns)
         on_stuck(machine_named(world, text + strlen("lost node=")));
     if (event->kind == EVENT_SERVER)
         world->outcome->server = machine_named(world, text + strlen("server node="))->idx;
+    if (event->kind == EVENT_LAYOUT) {
+        snprintf(world->outcome->last_layout, sizeof world->outcome->last_layout, "%s", text);
+        world->outcome->layouts++;
+    }
     if (event->kind == EVENT_PLAN) {
         snprintf(world->outcome->last_plan, sizeof world->outcome->last_plan, "%s", text);
         world->ranks = (uint32_t)strtoul(strstr(text, " nodes=") + strlen(" nodes="), NULL, 10);
@@ -207,6 +211,7 @@ void verdict_on_applied(struct machine *node, const struct exchange *exchange)
             (cuts[1] < leaves ? cuts[1] : leaves) - (cuts[0] < leaves ? cuts[0] : leaves);
     if (config->group.size > 1) {
         world->tally->schedules[config->group.schedule]++;
+        world->tally->routed += !layout_is_flat(config->layout, config->group.size);
         world->tally->bucketed += replica_buckets(config->replica, buckets) > 1;
     }
 }

@@ -217,7 +217,7 @@ static void run(struct world *world)
             world->now = next;
         apply_plan(world);
         if (timers_next(&world->uplinks) <= world->now)
-            network_switch(&world->machines[timers_next_slot(&world->uplinks)]);
+            network_switch(world, timers_next_slot(&world->uplinks));
         else if (timers_next(&world->turns) <= world->now)
             turn(world, &world->machines[timers_next_slot(&world->turns)]);
         if (since_start(world) > patience || ++turns > (uint64_t)TURNS_MAX * world->plan->processes)
@@ -240,7 +240,8 @@ void world_run(const struct plan *plan, const struct problem *problem,
                struct world_outcome *outcome)
 {
     const uint32_t count = plan->processes + 1;
-    void *turns = malloc(timers_bytes(count)), *uplinks = malloc(timers_bytes(count));
+    void *turns = malloc(timers_bytes(count)),
+         *uplinks = malloc(timers_bytes(count + SHARED_LINKS_MAX));
     struct machine *machines = calloc(count, sizeof *machines);
     struct world world = {.plan = plan,
                           .problem = problem,
@@ -256,7 +257,7 @@ void world_run(const struct plan *plan, const struct problem *problem,
         abort();
     *outcome = (struct world_outcome){.ok = true};
     timers_init(&world.turns, turns, count);
-    timers_init(&world.uplinks, uplinks, count);
+    timers_init(&world.uplinks, uplinks, count + SHARED_LINKS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         machines[i].world = &world;
         machines[i].idx = i;
@@ -272,6 +273,7 @@ void world_run(const struct plan *plan, const struct problem *problem,
     tally->virtual_ms += since_start(&world) / 1000000;
     outcome->taken_ns = since_start(&world);
     outcome->alone = estimate_alone(world.coord);
+    outcome->zone_bytes = world.meter.zone_bytes[0];
     outcome->sent_up = world.sent_up;
     outcome->sent_down = world.sent_down;
     for (uint32_t i = 0; i < count; i++) {

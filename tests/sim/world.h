@@ -23,6 +23,7 @@ struct tally {
     uint64_t cookies, resets;
     uint64_t faults[PLAN_FAULT_KINDS][PLAN_MOMENTS];
     uint64_t schedules[ROUTE_SCHEDULES], bucketed; /* steps that a node took with peers */
+    uint64_t routed;                               /* of those, with hosts or zones */
     uint64_t unreachable, relayed, links_lost, stragglers, standby, rewinds, histories;
     uint64_t resumed_from_nodes, resumed_best; /* without a checkpoint; and with early stopping */
     uint64_t stuck, late_used, waits, resumed, hints;
@@ -35,9 +36,11 @@ struct tally {
 /* Counters since the start of a run. */
 struct world_meter {
     uint64_t at_ns;
-    uint64_t node_bytes;         /* UDP payload that all nodes have sent */
-    uint64_t coordinator_bytes;  /* sent and received */
-    uint64_t coordinator_work;   /* inputs and actions of its step function */
+    uint64_t node_bytes;                 /* UDP payload that all nodes have sent */
+    uint64_t zone_bytes[PLAN_ZONES_MAX]; /* of that, what has left each zone */
+    uint64_t host_bytes[PLAN_HOSTS_MAX]; /* and each host that nodes share */
+    uint64_t coordinator_bytes;          /* sent and received */
+    uint64_t coordinator_work;           /* inputs and actions of its step function */
     uint64_t coordinator_cpu_ns; /* real time in its step function; only with plan.full_size */
 };
 
@@ -58,6 +61,7 @@ struct world_outcome {
     uint64_t taken_ns;       /* virtual */
     struct time_range alone; /* the coordinator's estimate for one node */
     uint64_t sent_up, sent_down;
+    uint64_t zone_bytes; /* that have left the first zone */
     uint64_t weights_hash;
     uint64_t repeated;        /* steps recorded more than once */
     uint64_t loads;           /* of the state in a pause, by any node */
@@ -69,7 +73,9 @@ struct world_outcome {
     double eval_loss[PROBLEM_STEPS_MAX];
     uint32_t server; /* the node that was last made one */
     char last_standby[ACTION_TEXT_MAX];
-    char last_plan[ACTION_TEXT_MAX]; /* the text of that event */
+    char last_plan[ACTION_TEXT_MAX];   /* the text of that event */
+    char last_layout[ACTION_TEXT_MAX]; /* likewise */
+    uint32_t layouts;                  /* such events */
 };
 
 /* Directories of data files: those of the problems, and others under the same names. */
