@@ -11,6 +11,12 @@ target_compile_definitions(test_medium PRIVATE _GNU_SOURCE)
 gradwire_test(NAME test_net_record SOURCES test_record.c LIBS netem_record rdt::rdt m LABELS netem)
 gradwire_script_test(NAME netem_stations LABELS netns TIMEOUT 120
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/stations.py ${PROJECT_BINARY_DIR})
+gradwire_script_test(NAME netem_zones LABELS netns TIMEOUT 120
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shared_links.py ${PROJECT_BINARY_DIR}
+  paths_and_changes)
+gradwire_script_test(NAME netem_zone_options LABELS netns slow long TIMEOUT 120
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/shared_links.py ${PROJECT_BINARY_DIR}
+  counters_and_plot refusals)
 gradwire_script_test(NAME linkemu LABELS netns TIMEOUT 120
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/linkemu.py ${PROJECT_BINARY_DIR})
 foreach(case up_exec_down loss_counts set_links fractions_warn training product t05_narrow_path)

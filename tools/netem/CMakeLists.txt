@@ -2,7 +2,7 @@
 if(NOT EXISTS ${PROJECT_SOURCE_DIR}/rdt/core/endpoint/endpoint.c)
   return()
 endif()
-add_executable(linkemu history.c linkemu.c medium.c place.c predict.c settings.c train.c)
+add_executable(linkemu history.c linkemu.c medium.c place.c predict.c settings.c train.c zone.c)
 target_compile_definitions(linkemu PRIVATE _GNU_SOURCE)
 target_link_libraries(linkemu PRIVATE rdt::rdt gradwire_options)
 add_library(netem_record STATIC record/meter.c record/packet.c record/rows.c record/sender.c
@@ -30,7 +30,7 @@ install(TARGETS linkemu linkrec RUNTIME DESTINATION ${private})
 install(PROGRAMS net compare study DESTINATION ${private})
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/version "gradwire VERSION ${PROJECT_VERSION}\n")
 install(FILES interruption.py kernel.py lateness.py links.py measured.py network.py output.py
-  plot.py probe.py processes.py qdiscs.py recording.py study_record.py watcher.py profiles
+  plot.py probe.py processes.py qdiscs.py recording.py study_record.py watcher.py zones.py profiles
   ${CMAKE_CURRENT_BINARY_DIR}/version DESTINATION ${private})
 install_link(gradwire-net ${CMAKE_INSTALL_BINDIR} ${full}/net)
 install_link(gradwire-net-compare ${CMAKE_INSTALL_BINDIR} ${full}/compare)

@@ -198,10 +198,10 @@ def counters(enter, hub, count):
     return table
 
 
-def parse_counters(text):
-    """The emulator's report, one dictionary for each node."""
+def parse_counters(text, kind="from"):
+    """The emulator's report, one dictionary for each node, or for each zone if `kind` is "zone"."""
     return [{key: int(value) for key, value in re.findall(r"(\w+)=(\d+)", line)}
-            for line in text.splitlines()]
+            for line in text.splitlines() if line.startswith(kind)]
 
 
 __all__ = ["Builder", "Link", "change", "counters", "has_netem", "parse_counters"]

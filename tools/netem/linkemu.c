@@ -14,6 +14,8 @@
  * A node with down.KEY= receives through that link instead, on a cable too.
  * A node on the shared medium sends and receives through that instead of at a rate of its own, so a
  * packet between two such nodes crosses it twice, as it does through an access point.
+ * Between the two nodes' links, a packet crosses the link of the zone that it leaves, and then that
+ * of the zone that it enters.
  *
  * The namespaces end with this process.  tools/netem/net is the user's door to it.
  */
@@ -23,6 +25,7 @@
 #include "predict.h"
 #include "settings.h"
 #include "train.h"
+#include "zone.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -60,8 +63,8 @@ enum {
     WRITE_MAX_NS = 1000000, /* a longer write is a stall of the machine, and not typical */
     COMMAND_MAX = SETTINGS_TEXT_MAX + 16,
     WHY_MAX = 1024,
-    QUEUE_DEFAULT_MIN = 65536, /* as in rdt/link.h */
-    REPORT_MAX = NODES_MAX * 1024,
+    QUEUE_DEFAULT_MIN = 65536,         /* as in rdt/link.h */
+    REPORT_MAX = 2 * NODES_MAX * 1024, /* a line for each node and each zone */
     COMMAND_PATIENCE_US = 200000,
 };
 
@@ -74,6 +77,7 @@ struct node {
     struct rdt_link *down;                  /* what the switch sends it; NULL: a cable */
     struct medium_queue *air_up, *air_down; /* NULL: it has never been on the shared medium */
     bool is_shared;
+    struct zone *zone; /* NULL: it is in none */
     struct outages outages;
     uint64_t outages_ns; /* the start of their schedule */
     uint64_t outage_dropped;
@@ -98,6 +102,10 @@ static_assert(2 * NODES_MAX <= MEDIUM_QUEUES_MAX, "two queues for each node");
 static const char *texts[NODES_MAX]; /* --link, in their order */
 static int text_count;
 static struct settings first_settings[NODES_MAX]; /* what they say */
+static struct zone zones[NODES_MAX];
+static int zone_count;
+static const char *zone_texts[NODES_MAX]; /* --zone, in their order */
+static struct settings first_zone_settings[NODES_MAX];
 static bool check;
 static bool hold;
 static bool single;
@@ -163,6 +171,8 @@ static void sample(uint64_t now)
         history_add(&node->down_history, &down);
         node->sent_bytes = node->received_bytes = 0;
     }
+    for (int i = 0; i < zone_count; i++)
+        zone_sample(&zones[i], sampled_ns, now);
     sampled_ns = now;
 }
 
@@ -179,6 +189,10 @@ static bool write_history(void)
         history_write(&nodes[i].up_history, file, i, "up");
         if (nodes[i].down || nodes[i].air_down)
             history_write(&nodes[i].down_history, file, i, "down");
+    }
+    for (int i = 0; i < zone_count; i++) {
+        history_write(&zones[i].paths[ZONE_OUT].history, file, i, "out");
+        history_write(&zones[i].paths[ZONE_IN].history, file, i, "in");
     }
     return fclose(file) == 0;
 }
@@ -327,44 +341,100 @@ static void leave_medium(uint64_t due, uint64_t now)
         deliver(&nodes[one.from.port], &one, due, now);
 }
 
+/* Hands a packet to the link of its addressee. */
+static void enter_downlink(const struct rdt_arrival *one, uint64_t due, uint64_t now)
+{
+    struct node *to = &nodes[one->from.port];
+
+    if (to->is_shared)
+        medium_put(to->air_down, one, due);
+    else if (to->down)
+        rdt_link_put(to->down, one, due);
+    else
+        deliver(to, one, due, now);
+}
+
+/* Takes a packet that is outside all zones towards its addressee. */
+static void cross_switch(const struct rdt_arrival *one, uint64_t due, uint64_t now)
+{
+    struct zone *zone = nodes[one->from.port].zone;
+
+    if (zone)
+        zone_put(zone, ZONE_IN, one, due);
+    else
+        enter_downlink(one, due, now);
+}
+
 static void leave_uplink(struct node *from, uint64_t due, uint64_t now)
 {
     struct rdt_arrival one;
 
     while (rdt_link_next(from->up, due, &one)) {
-        struct node *to = &nodes[one.from.port];
-
         from->sent_bytes += one.len;
-        if (to->is_shared)
-            medium_put(to->air_down, &one, due);
-        else if (to->down)
-            rdt_link_put(to->down, &one, due);
+        if (from->zone == nodes[one.from.port].zone)
+            enter_downlink(&one, due, now);
+        else if (from->zone)
+            zone_put(from->zone, ZONE_OUT, &one, due);
         else
-            deliver(to, &one, due, now);
+            cross_switch(&one, due, now);
     }
+}
+
+static void leave_zone_link(struct zone *zone, enum zone_direction direction, uint64_t due,
+                            uint64_t now)
+{
+    struct rdt_arrival one;
+
+    while (zone_next(zone, direction, due, &one)) {
+        if (direction == ZONE_OUT)
+            cross_switch(&one, due, now);
+        else
+            enter_downlink(&one, due, now);
+    }
+}
+
+/* The next packet to leave a zone's link, an uplink or the medium. */
+struct departure {
+    uint64_t due;
+    struct zone *zone; /* NULL: it leaves an uplink or the medium */
+    enum zone_direction direction;
+    struct node *from; /* of the uplink */
+};
+
+static struct departure next_departure(void)
+{
+    struct departure first = {.due = medium_deadline(&medium)};
+
+    for (int i = 0; i < node_count; i++) {
+        const uint64_t due = rdt_link_deadline(nodes[i].up);
+
+        if (due < first.due)
+            first = (struct departure){.due = due, .from = &nodes[i]};
+    }
+    for (int i = 0; i < zone_count; i++) {
+        enum zone_direction direction;
+        const uint64_t due = zone_deadline(&zones[i], &direction);
+
+        if (due < first.due)
+            first = (struct departure){.due = due, .zone = &zones[i], .direction = direction};
+    }
+    return first;
 }
 
 /* Packets enter their next stage in order, and at the time when they were due.  Otherwise lateness
  * would add up, and would make bursts that overflow the next queue.  false: none is due. */
 static bool move_earliest(uint64_t now)
 {
-    uint64_t due = medium_deadline(&medium);
-    struct node *from = NULL;
+    const struct departure first = next_departure();
 
-    for (int i = 0; i < node_count; i++) {
-        const uint64_t up = rdt_link_deadline(nodes[i].up);
-
-        if (up < due) {
-            due = up;
-            from = &nodes[i];
-        }
-    }
-    if (due > now)
+    if (first.due > now)
         return false;
-    if (from)
-        leave_uplink(from, due, now);
+    if (first.zone)
+        leave_zone_link(first.zone, first.direction, first.due, now);
+    else if (first.from)
+        leave_uplink(first.from, first.due, now);
     else
-        leave_medium(due, now);
+        leave_medium(first.due, now);
     return true;
 }
 
@@ -395,13 +465,11 @@ static bool give_packets(uint64_t now)
 
 static uint64_t next_due(void)
 {
-    uint64_t due = medium_deadline(&medium);
+    uint64_t due = next_departure().due;
 
     for (int i = 0; i < node_count; i++) {
-        const uint64_t up = rdt_link_deadline(nodes[i].up);
         const uint64_t down = nodes[i].down ? rdt_link_deadline(nodes[i].down) : UINT64_MAX;
 
-        due = up < due ? up : due;
         due = down < due ? down : due;
     }
     return history_path && sampled_ns + SAMPLE_NS < due ? sampled_ns + SAMPLE_NS : due;
@@ -503,6 +571,8 @@ static size_t report(char *text, size_t cap)
 
     for (int i = 0; i < node_count && nodes[i].up; i++)
         len += (size_t)report_node(text + len, cap - len, i);
+    for (int i = 0; i < zone_count; i++)
+        len += (size_t)zone_report(&zones[i], i, text + len, cap - len);
     return len;
 }
 
@@ -535,21 +605,11 @@ static void join_medium(struct node *node, struct rdt_link_config *config)
     config->rate_bps = 0;
 }
 
-/* Opens the link if need be.  `stream` gives each link its own random numbers. */
-static void follow(struct rdt_link **link, const struct direction *direction, int stream,
-                   unsigned flags, uint64_t now)
+/* A link that varies releases bursts.  UDP would get each as one batch, but TCP would not. */
+static void stop_batches_if_varying(const struct settings *settings)
 {
-    const struct rdt_link_config perfect = {.loss = 0};
-    struct rdt_link_config config = direction->config;
-
-    config.mtu = 0;            /* the device sees to that */
-    config.overhead_bytes = 0; /* the headers are among the bytes here */
-    config.seed ^= (uint64_t)stream * UINT64_C(0x5851f42d4c957f2d);
-    if ((!*link && rdt_link_open(link, &perfect, 0)) ||
-        rdt_link_follow(*link, &config, direction->model, flags, now)) {
-        fputs("linkemu: out of memory\n", stderr);
-        exit(1);
-    }
+    for (int i = 0; i < node_count && (settings->up.model || settings->down.model); i++)
+        place_stop_trains(&nodes[i].place);
 }
 
 /* Applies all settings but the MTU.  Counters and packets in flight are kept. */
@@ -564,33 +624,61 @@ static void configure_node(int i, const struct settings *settings, uint64_t now)
     node->is_shared = settings->is_shared;
     if (node->is_shared)
         join_medium(node, &up.config);
-    follow(&node->up, &up, i, 0, now);
+    direction_apply(&node->up, &up, i, 0, now);
     if (node_count > NODES_MIN && !settings->has_down) {
         const struct direction port = {.config = {.rate_bps = up.config.rate_bps,
                                                   .queue_bytes = up.config.queue_bytes,
                                                   .seed = up.config.seed},
                                        .model = up.model};
 
-        follow(&node->down, &port, i, RDT_LINK_QUEUE_ONLY, now);
+        direction_apply(&node->down, &port, i, RDT_LINK_QUEUE_ONLY, now);
     } else if (settings->has_down || node->down) {
-        follow(&node->down, &settings->down, NODES_MAX + i, 0, now);
+        direction_apply(&node->down, &settings->down, NODES_MAX + i, 0, now);
     }
-    /* A link that varies releases bursts.  UDP would get each as one batch, but TCP would not. */
-    for (int other = 0; other < node_count && (up.model || settings->down.model); other++)
-        place_stop_trains(&nodes[other].place);
+    stop_batches_if_varying(settings);
 }
 
-/* Returns the TEXT of "I TEXT", or NULL with an error in `why`. */
-static const char *read_node(const char *words, int *idx, char why[WHY_MAX])
+static void configure_zone(int i, const struct settings *settings, uint64_t now)
 {
-    char *end;
-    const long i = strtol(words, &end, 10);
+    const int node_stream_count = 2 * NODES_MAX;
 
-    if (end == words || *end != ' ' || i < 0 || i >= node_count) {
-        snprintf(why, WHY_MAX, "expected a node from 0 to %d", node_count - 1);
+    zone_configure(&zones[i], settings, node_stream_count + i * ZONE_DIRECTIONS, now);
+    stop_batches_if_varying(settings);
+}
+
+/* After success, the settings must be closed. */
+static bool read_settings(struct settings *out, const char *text, bool is_zone, char why[WHY_MAX])
+{
+    if (!settings_parse(out, text, rdt_link_model_load, why, WHY_MAX))
+        return false;
+    if (is_zone && out->is_shared) {
+        snprintf(why, WHY_MAX, "medium=shared is for the links of nodes, not of zones");
+        settings_close(out);
+        return false;
+    }
+    return true;
+}
+
+/* The owner of a link that a command changes. */
+struct target {
+    bool is_zone;
+    int idx;
+};
+
+/* Returns the TEXT of "I TEXT" or "zoneI TEXT", or NULL with an error in `why`. */
+static const char *read_target(const char *words, struct target *out, char why[WHY_MAX])
+{
+    const bool is_zone = strncmp(words, "zone", strlen("zone")) == 0;
+    const char *number = is_zone ? words + strlen("zone") : words;
+    const int count = is_zone ? zone_count : node_count;
+    char *end;
+    const long i = strtol(number, &end, 10);
+
+    if (end == number || *end != ' ' || i < 0 || i >= count) {
+        snprintf(why, WHY_MAX, "expected a %s from 0 to %d", is_zone ? "zone" : "node", count - 1);
         return NULL;
     }
-    *idx = (int)i;
+    *out = (struct target){.is_zone = is_zone, .idx = (int)i};
     return end + 1;
 }
 
@@ -598,11 +686,22 @@ static const char *read_node(const char *words, int *idx, char why[WHY_MAX])
 static size_t set_outages(const char *words, char *text, size_t cap)
 {
     char why[WHY_MAX] = "ok";
-    int i = 0;
-    const char *schedule = read_node(words, &i, why);
+    struct target target;
+    struct outages outages;
+    const char *schedule = read_target(words, &target, why);
 
-    if (schedule && outages_parse(&nodes[i].outages, schedule, why, sizeof why))
-        nodes[i].outages_ns = now_ns();
+    if (!schedule || !outages_parse(&outages, schedule, why, sizeof why))
+        return (size_t)snprintf(text, cap, "%s\n", why);
+    const uint64_t now = now_ns();
+
+    give_packets(now); /* a zone must not see a time before its schedule */
+    if (target.is_zone) {
+        zones[target.idx].outages = outages;
+        zones[target.idx].outages_ns = now;
+    } else {
+        nodes[target.idx].outages = outages;
+        nodes[target.idx].outages_ns = now;
+    }
     return (size_t)snprintf(text, cap, "%s\n", why);
 }
 
@@ -611,28 +710,32 @@ static size_t set_link(const char *words, char *text, size_t cap)
 {
     struct settings settings;
     char why[WHY_MAX];
-    int i = 0;
-    const char *link = read_node(words, &i, why);
+    struct target target;
+    const char *link = read_target(words, &target, why);
 
-    if (!link || !settings_parse(&settings, link, rdt_link_model_load, why, sizeof why))
+    if (!link || !read_settings(&settings, link, target.is_zone, why))
         return (size_t)snprintf(text, cap, "%s\n", why);
     const uint64_t now = now_ns();
 
     give_packets(now); /* so that no link sees an earlier time after this one */
     if (history_path && now - sampled_ns > SAMPLE_NS / 4)
         sample(now);
-    configure_node(i, &settings, now);
+    if (target.is_zone)
+        configure_zone(target.idx, &settings, now);
+    else
+        configure_node(target.idx, &settings, now);
     settings_close(&settings);
     return (size_t)snprintf(text, cap, "ok\n");
 }
 
 /*
  * One command for each connection, from the owner of the socket's directory:
- *     counters        answered by a line for each node
+ *     counters        answered by a line for each node, and then for each zone
  *     stay            lives on when its parent ends; answered by "ok"
  *     outage I TEXT   replaces node I's outages, counted from now; answered by "ok" or an error
  *     set I TEXT      replaces all of node I's settings but its MTU; answered likewise
  *     history         writes the file of --history; answered likewise
+ * In place of I, zoneI names the link of a zone.
  */
 static void answer(void)
 {
@@ -692,7 +795,7 @@ static void open_control_socket(void)
 static void usage(FILE *to)
 {
     fputs(
-        "usage: linkemu [--nodes N] [--link TEXT]... [--check] [--hold]\n"
+        "usage: linkemu [--nodes N] [--link TEXT]... [--zone MASK:TEXT]... [--check] [--hold]\n"
         "               [--single] [--control PATH] [--history PATH] [--predict]\n"
         "  --nodes N       number of nodes, 2 to 64 (default 2); node i is 10.77.0.(i + 1)\n"
         "  --link TEXT     impair a node's outgoing traffic; repeat for successive nodes.\n"
@@ -700,6 +803,8 @@ static void usage(FILE *to)
         "                  loss=5%,burst=4,delay=2ms,jitter=500us,reorder=1%,duplicate=1%,\n"
         "                  corrupt=1%,rate=100mbit,queue=64k,mtu=1500,seed=7,\n"
         "                  medium=shared,outage=12s:4s:16s,down.trace=FILE\n"
+        "  --zone MASK:TEXT\n"
+        "                  put the nodes of a hexadecimal bit mask behind one more link\n"
         "  --check         validate the links and exit with 0 (valid) or 2 (invalid)\n"
         "  --hold          only create the namespaces, plus one for a switch\n"
         "  --single        forward one packet per system call, as before Linux 6.2\n"
@@ -721,23 +826,45 @@ static void print_warnings(const struct direction *direction, const char *prefix
         fprintf(stderr, "linkemu: warning: %s%s\n", prefix, of_model);
 }
 
-static void read_link(struct settings *out, const char *text)
+static void read_link(struct settings *out, const char *text, bool is_zone)
 {
+    const char *option = is_zone ? "--zone" : "--link";
     char why[WHY_MAX];
 
-    if (!settings_parse(out, text, rdt_link_model_load, why, sizeof why)) {
-        fprintf(stderr, "linkemu: --link: %s\n", why);
+    if (!read_settings(out, text, is_zone, why)) {
+        fprintf(stderr, "linkemu: %s: %s\n", option, why);
         exit(2);
     }
     const uint32_t mtu = out->up.config.mtu;
 
     if (mtu > 0 && mtu < PLACE_MTU_MIN) {
-        fprintf(stderr, "linkemu: --link: mtu=%" PRIu32 ": expected %d to %d\n", mtu, PLACE_MTU_MIN,
-                PLACE_MTU_MAX);
+        fprintf(stderr, "linkemu: %s: mtu=%" PRIu32 ": expected %d to %d\n", option, mtu,
+                PLACE_MTU_MIN, PLACE_MTU_MAX);
         exit(2);
     }
     print_warnings(&out->up, "");
     print_warnings(&out->down, "downlink: ");
+}
+
+static void read_zone(int idx)
+{
+    char *end;
+    uint64_t mask = strtoull(zone_texts[idx], &end, 16);
+
+    for (int i = 0; i < node_count; i++) {
+        const uint64_t bit = UINT64_C(1) << i;
+
+        if ((mask & bit) && !nodes[i].zone) {
+            nodes[i].zone = &zones[idx];
+            mask &= ~bit;
+        }
+    }
+    if (*end != ':' || mask != 0) {
+        fputs("linkemu: --zone: expected MASK:TEXT, with nodes that exist and have no zone yet\n",
+              stderr);
+        exit(2);
+    }
+    read_link(&first_zone_settings[idx], end + 1, true);
 }
 
 static const struct settings *first_settings_of(int i)
@@ -751,6 +878,10 @@ static void start_links(uint64_t now)
         configure_node(i, first_settings_of(i), now);
     for (int i = 0; i < text_count; i++)
         settings_close(&first_settings[i]);
+    for (int i = 0; i < zone_count; i++) {
+        configure_zone(i, &first_zone_settings[i], now);
+        settings_close(&first_zone_settings[i]);
+    }
     sampled_ns = now;
 }
 
@@ -791,6 +922,8 @@ static bool read_options(int argc, char **argv)
             continue;
         if (value && strcmp(argv[i], "--link") == 0 && text_count < NODES_MAX)
             texts[text_count++] = value;
+        else if (value && strcmp(argv[i], "--zone") == 0 && zone_count < NODES_MAX)
+            zone_texts[zone_count++] = value;
         else if (value && strcmp(argv[i], "--control") == 0)
             control_path = value;
         else if (value && strcmp(argv[i], "--history") == 0)
@@ -889,7 +1022,9 @@ int main(int argc, char **argv)
         return help ? 0 : 2;
     }
     for (int i = 0; i < text_count; i++)
-        read_link(&first_settings[i], texts[i]);
+        read_link(&first_settings[i], texts[i], false);
+    for (int i = 0; i < zone_count; i++)
+        read_zone(i);
     if (check)
         return 0;
     if (predicts) {
@@ -912,6 +1047,8 @@ int main(int argc, char **argv)
         rdt_link_free(nodes[i].up);
         rdt_link_free(nodes[i].down);
     }
+    for (int i = 0; i < zone_count; i++)
+        zone_close(&zones[i]);
     medium_close(&medium);
     return 0;
 }

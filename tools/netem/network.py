@@ -23,11 +23,13 @@ import struct
 import subprocess
 import sys
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 import kernel
 from links import Failure, Link, join, split, with_absolute_paths
 from processes import PATIENCE, Members, Process, started
+from zones import Zone, arguments
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -86,6 +88,13 @@ def is_state(found):
     return (isinstance(found, dict)
             and all(isinstance(found.get(key), kind) for key, kind in STATE.items())
             and all(isinstance(word, str) for word in found["nodes"] + found["links"]))
+
+
+def with_outage(text: str, schedule: str) -> str:
+    settings = {**split(text), "outage": schedule}
+    if schedule == "none":
+        del settings["outage"]
+    return join(settings)
 
 
 class Network:
@@ -190,6 +199,21 @@ class Network:
             return kernel.counters(self.enter, self.state["hub"], len(self.state["nodes"]))
         return kernel.parse_counters(self.ask("counters"))
 
+    def zones(self) -> list[dict[str, Any]]:
+        """The "nodes" and the "link" of each zone."""
+        return self.state.get("zones", [])
+
+    def zone(self, i: int) -> dict[str, Any]:
+        if not 0 <= i < len(self.zones()):
+            known = f"zones 0 to {len(self.zones()) - 1}" if self.zones() else "no zones"
+            raise Failure(f"zone{i}: {self.name} has {known}", 2)
+        return self.zones()[i]
+
+    def zone_counters(self) -> list[dict[str, Any]]:
+        """The zones, each with its counters."""
+        rows = kernel.parse_counters(self.ask("counters"), "zone") if self.zones() else []
+        return [{**zone, **row} for zone, row in zip(self.zones(), rows, strict=True)]
+
     def command(self, text: str) -> None:
         """Has the holder change a setting."""
         self.ask("counters")  # a stopped holder must fail here, or it would apply the change when it continues
@@ -220,10 +244,23 @@ class Network:
             if self.state["engine"] == "kernel":
                 raise Failure(f"{self.name} uses the kernel engine, which has no outages; use --engine ours", 3)
             self.command(f"outage {i} {schedule}")
-            settings = {**split(self.state["links"][i]), "outage": schedule}
-            if schedule == "none":
-                del settings["outage"]
-            self.state["links"][i] = join(settings)
+            self.state["links"][i] = with_outage(self.state["links"][i], schedule)
+
+    def zone_outage(self, i: int, schedule: str) -> None:
+        """Replaces a zone's outages, counted from now."""
+        with self.changing():
+            zone = self.zone(i)
+            self.command(f"outage zone{i} {schedule}")
+            zone["link"] = with_outage(zone["link"], schedule)
+
+    def set_zone_link(self, i: int, text: str) -> None:
+        """Replaces the settings of a zone's link."""
+        check_texts([], [Zone([0], text)])
+        text = with_absolute_paths(text)
+        with self.changing():
+            zone = self.zone(i)
+            self.command(f"set zone{i} {text}")
+            zone["link"] = text
 
     def with_mtu(self, i: int, text: str) -> str:
         """Adds the MTU of a node's device to new settings, which must not ask for a different one."""
@@ -354,9 +391,11 @@ def sweep():
 # ---------- making one ----------
 
 
-def choose(engine, links):
-    if engine == "ours":
-        return engine
+def choose(engine, links, zones=()):
+    if zones and engine == "kernel":
+        raise Failure("--zone: the kernel engine does not support it; use --engine ours", 3)
+    if zones or engine == "ours":
+        return "ours"
     netem = kernel.has_netem()
     if engine == "auto":
         usable = netem and all(map(kernel.has_tool, kernel.TOOLS))
@@ -370,17 +409,22 @@ def choose(engine, links):
     return "kernel"
 
 
-def start_holder(network, count, texts, engine, batching, history):
-    """Returns the process and what it said: {'0': path, ... 'hub': path}."""
-    command = [emulator(), "--nodes", str(count), "--control", "control"]
+def holder_options(texts: Sequence[str], zones: Sequence[Zone], engine: str, batching: bool, history: bool) -> list[str]:
+    options = arguments(zones)
     for text in texts:
-        command += ["--link", text]
+        options += ["--link", text]
     if engine == "kernel":
-        command.append("--hold")
+        options.append("--hold")
     if not batching:  # linkemu then moves UDP one packet at a time, as it does TCP
-        command.append("--single")
+        options.append("--single")
     if history:
-        command += ["--history", "history"]
+        options += ["--history", "history"]
+    return options
+
+
+def start_holder(network, count, options):
+    """Returns the process and what it said: {'0': path, ... 'hub': path}."""
+    command = [emulator(), "--nodes", str(count), "--control", "control", *options]
     with open(network.path / "log", "wb") as log:
         holder = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                   stderr=log, text=True, start_new_session=True, cwd=network.path)
@@ -399,7 +443,7 @@ def check_count(count):
         raise Failure(f"--nodes {count}: expected 2 to {NODES_MAX}", 2)
 
 
-def up(name, count, texts, engine="auto", stay=True, batching=True, history=False):
+def up(name, count, texts, engine="auto", stay=True, batching=True, history=False, zones=()):
     """Makes a network.  Without `stay` it ends with this process."""
     check_count(count)
     if len(texts) > count:
@@ -412,17 +456,18 @@ def up(name, count, texts, engine="auto", stay=True, batching=True, history=Fals
         network.path.mkdir(mode=0o700)
         holder = None
         try:
-            check_texts(texts)
+            check_texts(texts, zones)
             links = [Link(texts[min(i, len(texts) - 1)]) for i in range(count)]
-            engine = choose(engine, links)
+            engine = choose(engine, links, zones)
             texts = [with_absolute_paths(text) for text in texts]
-            holder, places = start_holder(network, count, texts, engine, batching, history)
+            holder, places = start_holder(network, count, holder_options(texts, zones, engine, batching, history))
             network.state = {
                 "name": name, "engine": engine, "pid": holder.pid, "start": started(holder.pid),
                 "user": f"/proc/{holder.pid}/ns/user" if os.geteuid() else "",
                 "nodes": [places[str(i)] for i in range(count)], "hub": places.get("hub", ""),
                 "links": [texts[min(i, len(texts) - 1)] for i in range(count)],
                 "variable": f"NET_ID_{uuid.uuid4().hex}",
+                "zones": [{"nodes": zone.nodes, "link": with_absolute_paths(zone.link)} for zone in zones],
             }
             if engine == "kernel":
                 all_stages = network.state["all_stages"] = stay and kernel.has_netem()
@@ -440,9 +485,9 @@ def up(name, count, texts, engine="auto", stay=True, batching=True, history=Fals
     return network
 
 
-def check_texts(texts):
+def check_texts(texts, zones=()):
     """rdt's own parser says what is wrong with a link, before anything is made of it."""
-    command = [emulator(), "--check"]
+    command = [emulator(), "--check", "--nodes", str(NODES_MAX), *arguments(zones)]
     for text in texts:
         command += ["--link", with_absolute_paths(text)]
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)

@@ -5,6 +5,7 @@ import html
 import itertools
 import math
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 _UNLIMITED = 2**64 - 1
@@ -12,6 +13,7 @@ _WIDTH, _LEFT, _RIGHT = 960, 72, 936
 _LEGEND_HEIGHT, _TITLE_HEIGHT, _RATE_HEIGHT, _GAP, _QUEUE_HEIGHT, _AXIS_HEIGHT = 36, 34, 140, 20, 70, 44
 _LINK_HEIGHT = _TITLE_HEIGHT + _RATE_HEIGHT + _GAP + _QUEUE_HEIGHT + _AXIS_HEIGHT
 _SETTINGS_MAX = 110  # characters beside a title
+_TITLES = {"up": "From node", "down": "To node", "out": "From zone", "in": "To zone"}
 _COLORS = {"capacity": "#cfd8e3", "throughput": "#1f63b0", "queue delay": "#c0504d"}
 
 
@@ -112,17 +114,18 @@ def _shorten(settings: str) -> str:
     return without_folders[:_SETTINGS_MAX] + ("..." if is_long else "")
 
 
-def draw(history: str, settings: list[str], warning: str) -> str:
-    """`settings` has the link of each node. A warning is printed at the bottom."""
+def draw(history: str, settings: list[str], warning: str, zone_settings: Sequence[str] = ()) -> str:
+    """`settings` has the link of each node, and `zone_settings` of each zone. A warning is printed at the bottom."""
     parts = []
     for i, (name, color) in enumerate(_COLORS.items()):
         x = _LEFT + 120 * i
         parts += [f'<rect x="{x}" y="16" width="18" height="10" fill="{color}"/>', _text(x + 24, 25, name)]
     top = _LEGEND_HEIGHT
-    for (node, direction), series in _read(history).items():
-        title = f"From node {node}" if direction == "up" else f"To node {node}"
+    for (index, direction), series in _read(history).items():
+        title = f"{_TITLES[direction]} {index}"
+        link = zone_settings[index] if direction in ("out", "in") else settings[index]
         parts.append(_text(_LEFT, top + 22, title, 'font-weight="bold" font-size="14"'))
-        parts.append(_text(_RIGHT, top + 22, _shorten(settings[node]), 'text-anchor="end" fill="#555"'))
+        parts.append(_text(_RIGHT, top + 22, _shorten(link), 'text-anchor="end" fill="#555"'))
         parts += _draw_link(top + _TITLE_HEIGHT, series)
         top += _LINK_HEIGHT
     if warning:

@@ -171,3 +171,19 @@ void settings_close(struct settings *settings)
     rdt_link_model_free(settings->up.model);
     rdt_link_model_free(settings->down.model);
 }
+
+void direction_apply(struct rdt_link **link, const struct direction *direction, int stream,
+                     unsigned flags, uint64_t now_ns)
+{
+    const struct rdt_link_config perfect = {.loss = 0};
+    struct rdt_link_config config = direction->config;
+
+    config.mtu = 0;            /* the device sees to that */
+    config.overhead_bytes = 0; /* the headers are among the bytes here */
+    config.seed ^= (uint64_t)stream * UINT64_C(0x5851f42d4c957f2d);
+    if ((!*link && rdt_link_open(link, &perfect, 0)) ||
+        rdt_link_follow(*link, &config, direction->model, flags, now_ns)) {
+        fputs("linkemu: out of memory\n", stderr);
+        exit(1);
+    }
+}

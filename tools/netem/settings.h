@@ -46,6 +46,11 @@ bool settings_parse(struct settings *out, const char *text, settings_load_fn *lo
                     size_t cap);
 void settings_close(struct settings *settings);
 
+/* Makes a link follow these settings, and opens it if it is NULL.  `stream` gives each link its own
+ * random numbers.  `flags` are those of rdt_link_follow.  Exits when memory runs out. */
+void direction_apply(struct rdt_link **link, const struct direction *direction, int stream,
+                     unsigned flags, uint64_t now_ns);
+
 /* The value of "outage=", or "none". */
 bool outages_parse(struct outages *out, const char *text, char *why, size_t cap);
 
