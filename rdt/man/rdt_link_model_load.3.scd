@@ -77,8 +77,10 @@ that order.
 
 *codel*[=_TARGET_[:_INTERVAL_][:*ecn*]]
 	Manage the queue as in RFC 8289, by default with 5ms and 100ms. With *ecn*,
-	ECN-capable datagrams are marked instead of dropped. The RFC's test for a
-	nearly empty queue uses the backlog that a datagram found on arrival.
+	ECN-capable datagrams are marked instead of dropped. CoDel decides when a
+	datagram leaves the head of the queue, so one that it drops takes up space
+	until then, and is counted only then. The largest datagram so far stands
+	for the RFC's MTU.
 
 # TRACES
 

@@ -19,7 +19,8 @@ TRACES = {
 }
 RECORDED_LINKS = (
     "trace=recorded.csv,seed=3",
-    "trace=recorded.csv,offset=600ms,delay=5ms,loss=1%,codel",
+    # This queue never fills. In a full one, the release wrongly gave no space to what CoDel would drop later.
+    "trace=recorded.csv,offset=600ms,delay=5ms,loss=1%,codel,queue=8m",
     "trace=mahimahi.up,queue=32k",
     "trace=mahimahi.up,delays=delays.txt,police=2mbit:30k",
     "rate=12mbit,bunch=20ms,pause=100ms:1s",

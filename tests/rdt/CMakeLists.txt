@@ -11,7 +11,7 @@ target_link_libraries(rdt_harness PRIVATE gradwire_options gradwire_test_options
 # Without I/O: they link the core alone, which proves that it needs nothing else.
 foreach(module mtu copy frame ack ranges rtt sent loss rate pacer addr link golden pool extents message
     handshake keyed cookie replies credit granter lender timers events acker posts segments inbox outbox cc_cubic ecn
-    inbox_bounded outbox_bounded extent_store link_model link_profile)
+    inbox_bounded outbox_bounded extent_store link_model link_profile codel)
   gradwire_test(NAME test_rdt_${module} SOURCES test_${module}.c LIBS rdt_core LABELS rdt)
 endforeach()
 

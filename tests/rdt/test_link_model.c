@@ -155,17 +155,19 @@ END_TEST
 static unsigned expect_control_law(struct rdt_link *link, double start_ms, unsigned count)
 {
     double signal_ms = 105;
+    uint64_t signal_count = stats_of(link).codel_dropped + stats_of(link).marked;
+    struct rdt_arrival datagram;
 
-    for (int i = 0; i < 600; i++) {
-        const double dequeue_ms = (double)rdt_link_queue_delay(link, at_ms(start_ms)) / 1e6;
-        const uint64_t before = stats_of(link).codel_dropped + stats_of(link).marked;
-
-        put(link, 1, PACKET, start_ms);
-        const uint64_t signals = stats_of(link).codel_dropped + stats_of(link).marked - before;
-
-        ck_assert_msg(signals == (dequeue_ms >= signal_ms), "packet %d", i);
-        if (signals > 0)
+    put(link, 600, PACKET, start_ms);
+    for (int ms = 0; ms <= 600; ms++) {
+        while (rdt_link_next(link, at_ms(start_ms + ms + 0.5), &datagram))
+            continue;
+        if (ms >= signal_ms && rdt_link_deadline(link) < UINT64_MAX) {
             signal_ms += 100 / sqrt(count++);
+            signal_count++;
+        }
+        ck_assert_msg(stats_of(link).codel_dropped + stats_of(link).marked == signal_count,
+                      "after %d ms", ms);
     }
     return count - 1;
 }
@@ -196,6 +198,8 @@ START_TEST(link_model__codel_spares_short_bursts_and_drops_what_it_cannot_mark)
         put(link, 99, PACKET, ms);
     for (int i = 0; i < 150; i++)
         rdt_link_put(link, &(struct rdt_arrival){.bytes = bytes, .len = sizeof bytes}, at_ms(1000));
+    while (take_ms(link) >= 0)
+        continue;
     ck_assert_uint_eq(stats_of(link).marked, 0);
     ck_assert_uint_eq(stats_of(link).codel_dropped, 1);
     rdt_link_free(link);

@@ -95,19 +95,6 @@ static bool take_tokens(struct bottleneck *b, double bytes, uint64_t now_ns)
     return true;
 }
 
-/* RFC 8289 tests the backlog behind a datagram when it leaves.  That is not known yet, so the
- * backlog ahead of it on arrival stands in. */
-static bool codel_signals(struct bottleneck *b, double waiting, uint64_t now_ns)
-{
-    const uint64_t first_byte_ns =
-        b->capacity ? caller_time(b, timeline_time_of(b->capacity, b->used_bytes + 1)) : b->free_ns;
-    const struct codel_sample sample = {.dequeue_ns = larger(first_byte_ns, now_ns),
-                                        .sojourn_ns = excess(first_byte_ns, now_ns),
-                                        .has_backlog = waiting > (double)b->largest_bytes};
-
-    return codel_on_dequeue(&b->codel, &b->config.codel, &sample);
-}
-
 enum admission bottleneck_admit(struct bottleneck *b, const struct rdt_arrival *datagram,
                                 uint64_t now_ns)
 {
@@ -116,7 +103,7 @@ enum admission bottleneck_admit(struct bottleneck *b, const struct rdt_arrival *
     const bool is_ect = datagram->ecn == 1 || datagram->ecn == 2; /* RFC 3168 */
     const uint64_t limit =
         c->queue_bytes > 0 ? c->queue_bytes : bottleneck_default_bytes(c->rate_bps, DEFAULT_MS);
-    const double waiting = waiting_bytes(b, now_ns);
+    const double waiting = waiting_bytes(b, now_ns) + (double)b->held_bytes;
     const double filled = waiting > 0 ? waiting + (double)bytes : 0; /* an idle link takes any */
 
     if (b->config.police_bits_per_s > 0 && !take_tokens(b, (double)bytes, now_ns))
@@ -124,25 +111,58 @@ enum admission bottleneck_admit(struct bottleneck *b, const struct rdt_arrival *
     if (filled > (double)limit)
         return ADMISSION_FULL;
     b->largest_bytes = larger(b->largest_bytes, bytes);
-    if (b->config.codel.target_ns > 0 && codel_signals(b, waiting, now_ns))
-        return is_ect && b->config.codel.marks_ecn ? ADMISSION_MARK : ADMISSION_CODEL;
     if (is_ect && c->ecn_bytes > 0 && filled > (double)c->ecn_bytes)
         return ADMISSION_MARK;
     return ADMISSION_PASS;
 }
 
-uint64_t bottleneck_transmit(struct bottleneck *b, const struct rdt_arrival *datagram,
-                             uint64_t now_ns)
+struct bottleneck_entry bottleneck_entry_of(const struct bottleneck *b,
+                                            const struct rdt_arrival *datagram, uint64_t now_ns)
 {
-    const uint64_t bytes = datagram->len + b->steady->overhead_bytes;
+    return (struct bottleneck_entry){.arrival_ns = now_ns,
+                                     .bytes = datagram->len + b->steady->overhead_bytes,
+                                     .bits_per_s = b->steady->rate_bps};
+}
+
+uint64_t bottleneck_dequeue_time(const struct bottleneck *b, const struct bottleneck_entry *head)
+{
+    const uint64_t begin_ns = larger(b->free_ns, head->arrival_ns);
+    uint64_t link_ns = bottleneck_link_time(b, begin_ns);
+
+    if (b->capacity) {
+        const uint64_t used_bytes = larger(b->used_bytes, traced_bytes(b, head->arrival_ns));
+
+        link_ns = timeline_time_of(b->capacity, used_bytes + smaller(head->bytes, 1));
+    }
+    return larger(caller_time(b, link_ns), begin_ns);
+}
+
+enum codel_verdict bottleneck_dequeue(struct bottleneck *b, const struct bottleneck_entry *head,
+                                      bool is_ecn_capable)
+{
+    b->held_bytes -= head->bytes;
+    if (b->config.codel.target_ns == 0)
+        return CODEL_PASS;
+    const uint64_t dequeue_ns = bottleneck_dequeue_time(b, head);
+    const struct codel_sample sample = {.dequeue_ns = dequeue_ns,
+                                        .sojourn_ns = dequeue_ns - head->arrival_ns,
+                                        .has_backlog = b->held_bytes > b->largest_bytes,
+                                        .is_ecn_capable = is_ecn_capable};
+
+    return codel_on_dequeue(&b->codel, &b->config.codel, &sample);
+}
+
+uint64_t bottleneck_transmit(struct bottleneck *b, const struct bottleneck_entry *entry)
+{
+    const uint64_t now_ns = entry->arrival_ns;
     const uint64_t begin_ns = larger(b->free_ns, now_ns);
     uint64_t link_ns = bottleneck_link_time(b, begin_ns);
 
     if (b->capacity) {
-        b->used_bytes = larger(b->used_bytes, traced_bytes(b, now_ns)) + bytes;
+        b->used_bytes = larger(b->used_bytes, traced_bytes(b, now_ns)) + entry->bytes;
         link_ns = timeline_time_of(b->capacity, b->used_bytes);
-    } else if (b->steady->rate_bps > 0) {
-        link_ns += bytes * 8 * 1000000000u / b->steady->rate_bps;
+    } else if (entry->bits_per_s > 0) {
+        link_ns += entry->bytes * 8 * 1000000000u / entry->bits_per_s;
     } else if (b->config.pause_ns == 0) {
         return now_ns;
     }

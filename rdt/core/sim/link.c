@@ -6,6 +6,10 @@
  * DESIGN: a datagram's fate is drawn when it is put, always from the same number of draws, so it
  * depends on how many were put before and on nothing else; only the bottleneck and the model look
  * at the time.  What survives waits in a heap ordered by (due, arrival).
+ *
+ * CoDel decides on departure, so its datagrams first wait in a list.  Every call that is given the
+ * time lets those depart whose turn has come, each at its own time.  The calls that only ask about
+ * the future run the same departures on a copy of the link, as if nothing more arrived.
  */
 
 #include <rdt/link.h>
@@ -47,14 +51,26 @@ struct fate {
     double jitter; /* 0..1 */
 };
 
+/* An admitted datagram, with all that the settings said about it when it was put. */
+struct admitted {
+    struct admitted *next; /* in CoDel's list */
+    struct parcel parcel;  /* its times are set when it departs */
+    struct fate fate;
+    struct bottleneck_entry entry;
+    uint64_t delay_ns; /* the steady delay and its jitter */
+    uint64_t reorder_ns;
+};
+
 struct rdt_link {
     struct rdt_link_config config;
     struct rdt_link_stats stats;
     struct parcel *heap;
     size_t count;
     size_t cap;
-    size_t in_flight_max;
-    void *lent; /* bytes of the last rdt_link_next */
+    struct admitted *held_head, *held_tail; /* each is one allocation with its bytes */
+    size_t held_count;
+    size_t in_flight_max; /* in the heap and held */
+    void *lent;           /* bytes of the last rdt_link_next */
     uint64_t random;
     uint64_t orders;
     uint64_t last_due_ns; /* nothing that is not held back overtakes this */
@@ -209,6 +225,138 @@ static void heap_rebuild(struct rdt_link *link)
     }
 }
 
+/* ---------- leaving the queue ---------- */
+
+/* When the first bunch from `ready_ns` on leaves. */
+static uint64_t next_bunch(struct rdt_link *link, uint64_t ready_ns)
+{
+    const uint64_t min_ns = link->bunching.min_ns;
+    const uint64_t max_ns = link->bunching.max_ns;
+
+    if (max_ns == 0)
+        return ready_ns;
+    if (ready_ns > link->bunch_ns + IDLE_BUNCHES_MAX * max_ns)
+        link->bunch_ns += (ready_ns - link->bunch_ns) / max_ns * max_ns;
+    while (link->bunch_ns < ready_ns)
+        link->bunch_ns += min_ns + prng_splitmix64(&link->bunch_random) % (max_ns - min_ns + 1);
+    return link->bunch_ns;
+}
+
+static uint64_t traced_delay_at(const struct rdt_link *link, uint64_t time_ns)
+{
+    if (!link->trace)
+        return 0;
+    const uint64_t link_ns = bottleneck_link_time(&link->bottleneck, time_ns);
+    const double traced_ns = timeline_value(&link->trace->delay_ns, link_ns) +
+                             timeline_value(&link->model->delays.delay_ns, link_ns);
+
+    return (uint64_t)(traced_ns + 0.5);
+}
+
+static bool is_full(const struct rdt_link *link)
+{
+    return link->count + link->held_count >= link->in_flight_max;
+}
+
+/* Copies a parcel and its bytes into the heap.  false: no memory, or too much in flight. */
+static bool store(struct rdt_link *link, const struct parcel *original, const struct fate *fate)
+{
+    const struct rdt_arrival *datagram = &original->datagram;
+    struct parcel parcel = *original;
+
+    if (is_full(link) || !heap_reserve(link))
+        return false;
+    parcel.datagram.bytes = malloc(datagram->len > 0 ? datagram->len : 1);
+    if (!parcel.datagram.bytes)
+        return false;
+    if (datagram->len > 0)
+        memcpy(parcel.datagram.bytes, datagram->bytes, datagram->len);
+    if (fate->corrupt && datagram->len > 0)
+        corrupt(parcel.datagram.bytes, datagram->len, fate->corrupt_seed);
+    parcel.order = link->orders++;
+    heap_push(link, &parcel);
+    return true;
+}
+
+/* Sends a datagram through the bottleneck, and sets the times of its parcel. */
+static void schedule(struct rdt_link *link, struct admitted *admitted)
+{
+    struct parcel *parcel = &admitted->parcel;
+    uint64_t due_ns;
+
+    parcel->leaves_ns = bottleneck_transmit(&link->bottleneck, &admitted->entry);
+    due_ns = next_bunch(link, parcel->leaves_ns);
+    due_ns += traced_delay_at(link, due_ns) + admitted->delay_ns;
+    if (due_ns < link->last_due_ns)
+        due_ns = link->last_due_ns;
+    if (parcel->is_held_back)
+        due_ns += admitted->reorder_ns;
+    else
+        link->last_due_ns = due_ns;
+    parcel->due_ns = due_ns;
+}
+
+/* Stores a scheduled datagram and its duplicate, and counts their faults. */
+static void launch(struct rdt_link *link, const struct admitted *admitted)
+{
+    const struct fate *fate = &admitted->fate;
+    struct parcel parcel = admitted->parcel;
+
+    if (!store(link, &parcel, fate)) {
+        link->stats.queue_dropped++;
+        return;
+    }
+    link->stats.corrupted += fate->corrupt && parcel.datagram.len > 0;
+    link->stats.reordered += fate->held_back;
+    parcel.is_duplicate = true;
+    if (fate->twice && store(link, &parcel, fate))
+        link->stats.duplicated++;
+}
+
+/* Whether the head of CoDel's list departs by that time. */
+static bool has_departure(const struct rdt_link *link, uint64_t until_ns)
+{
+    return link->held_head &&
+           bottleneck_dequeue_time(&link->bottleneck, &link->held_head->entry) <= until_ns;
+}
+
+/* Moves the head of CoDel's list to `out` and schedules it.  false: it is dropped.  This writes
+ * nothing that `link` points to, so it may be given a shallow copy. */
+static bool dequeue(struct rdt_link *link, struct admitted *out)
+{
+    struct rdt_arrival *datagram = &out->parcel.datagram;
+
+    *out = *link->held_head;
+    link->held_head = out->next;
+    link->held_count--;
+    switch (bottleneck_dequeue(&link->bottleneck, &out->entry, datagram->ecn != 0)) {
+    case CODEL_DROP:
+        link->stats.codel_dropped++;
+        link->stats.queue_dropped++;
+        return false;
+    case CODEL_MARK:
+        link->stats.marked += datagram->ecn != CE;
+        datagram->ecn = CE;
+        break;
+    case CODEL_PASS:
+        break;
+    }
+    schedule(link, out);
+    return true;
+}
+
+static void release_held(struct rdt_link *link, uint64_t until_ns)
+{
+    while (has_departure(link, until_ns)) {
+        struct admitted *head = link->held_head;
+        struct admitted departed;
+
+        if (dequeue(link, &departed))
+            launch(link, &departed);
+        free(head);
+    }
+}
+
 /* ---------- opening ---------- */
 
 static bool is_share(double value)
@@ -248,6 +396,12 @@ void rdt_link_free(struct rdt_link *link)
         return;
     for (size_t i = 0; i < link->count; i++)
         free(link->heap[i].datagram.bytes);
+    while (link->held_head) {
+        struct admitted *head = link->held_head;
+
+        link->held_head = head->next;
+        free(head);
+    }
     free(link->heap);
     free(link->lent);
     timelines_free(&link->generated);
@@ -321,8 +475,11 @@ static void requeue(struct rdt_link *link, uint64_t now_ns)
         struct parcel *parcel = &link->heap[i];
 
         if (parcel->leaves_ns > now_ns) {
+            const struct bottleneck_entry entry =
+                bottleneck_entry_of(&link->bottleneck, &parcel->datagram, now_ns);
+
             if (!parcel->is_duplicate)
-                leaves_ns = bottleneck_transmit(&link->bottleneck, &parcel->datagram, now_ns);
+                leaves_ns = bottleneck_transmit(&link->bottleneck, &entry);
             parcel->due_ns = leaves_ns + (parcel->due_ns - parcel->leaves_ns);
             parcel->leaves_ns = leaves_ns;
         }
@@ -336,6 +493,9 @@ static void requeue(struct rdt_link *link, uint64_t now_ns)
 
 void rdt_link_change(struct rdt_link *link, const struct rdt_link_config *config, uint64_t now_ns)
 {
+    release_held(link, now_ns);
+    for (struct admitted *held = link->held_head; held; held = held->next)
+        held->entry.bits_per_s = config->rate_bps;
     const bool moves_queue = config->rate_bps != link->config.rate_bps &&
                              !link->bottleneck.capacity && link->bottleneck.free_ns > now_ns;
     const bool can_scale = bottleneck_is_steady(&link->bottleneck) && link->bunching.max_ns == 0;
@@ -356,8 +516,10 @@ static void start_model(struct rdt_link *link, unsigned flags, uint64_t now_ns)
 {
     const struct rdt_link_model *model = link->model;
 
-    link->bottleneck =
-        (struct bottleneck){.steady = &link->config, .free_ns = link->bottleneck.free_ns};
+    link->bottleneck = (struct bottleneck){.steady = &link->config,
+                                           .free_ns = link->bottleneck.free_ns,
+                                           .held_bytes = link->bottleneck.held_bytes,
+                                           .largest_bytes = link->bottleneck.largest_bytes};
     link->trace = NULL;
     link->bunching = (struct bunching){0};
     if (!model)
@@ -398,6 +560,8 @@ int rdt_link_follow(struct rdt_link *link, const struct rdt_link_config *config,
     start_model(link, flags, now_ns);
     if (!was_steady || !bottleneck_is_steady(&link->bottleneck))
         requeue(link, now_ns);
+    if (link->bottleneck.config.codel.target_ns == 0)
+        release_held(link, UINT64_MAX);
     return RDT_OK;
 }
 
@@ -408,7 +572,12 @@ uint64_t rdt_link_capacity(const struct rdt_link *link, uint64_t from_ns, uint64
 
 uint64_t rdt_link_queue_delay(const struct rdt_link *link, uint64_t now_ns)
 {
-    return link->bottleneck.free_ns > now_ns ? link->bottleneck.free_ns - now_ns : 0;
+    struct rdt_link future = *link;
+    struct admitted departed;
+
+    while (future.held_head)
+        dequeue(&future, &departed);
+    return future.bottleneck.free_ns > now_ns ? future.bottleneck.free_ns - now_ns : 0;
 }
 
 /* ---------- in ---------- */
@@ -426,9 +595,6 @@ static bool admit(struct rdt_link *link, struct rdt_arrival *datagram, uint64_t 
     case ADMISSION_POLICED:
         link->stats.policed++;
         break;
-    case ADMISSION_CODEL:
-        link->stats.codel_dropped++;
-        break;
     case ADMISSION_FULL:
         break;
     }
@@ -436,49 +602,25 @@ static bool admit(struct rdt_link *link, struct rdt_arrival *datagram, uint64_t 
     return false;
 }
 
-/* When the first bunch from `ready_ns` on leaves. */
-static uint64_t next_bunch(struct rdt_link *link, uint64_t ready_ns)
+/* Copies a datagram to the end of CoDel's list.  false: no memory, or too much in flight. */
+static bool hold(struct rdt_link *link, const struct admitted *admitted)
 {
-    const uint64_t min_ns = link->bunching.min_ns;
-    const uint64_t max_ns = link->bunching.max_ns;
+    const struct rdt_arrival *datagram = &admitted->parcel.datagram;
+    struct admitted *held = is_full(link) ? NULL : malloc(sizeof *held + datagram->len);
 
-    if (max_ns == 0)
-        return ready_ns;
-    if (ready_ns > link->bunch_ns + IDLE_BUNCHES_MAX * max_ns)
-        link->bunch_ns += (ready_ns - link->bunch_ns) / max_ns * max_ns;
-    while (link->bunch_ns < ready_ns)
-        link->bunch_ns += min_ns + prng_splitmix64(&link->bunch_random) % (max_ns - min_ns + 1);
-    return link->bunch_ns;
-}
-
-static uint64_t delay_at(const struct rdt_link *link, uint64_t time_ns)
-{
-    if (!link->trace)
-        return link->config.delay_ns;
-    const uint64_t link_ns = bottleneck_link_time(&link->bottleneck, time_ns);
-    const double traced_ns = timeline_value(&link->trace->delay_ns, link_ns) +
-                             timeline_value(&link->model->delays.delay_ns, link_ns);
-
-    return link->config.delay_ns + (uint64_t)(traced_ns + 0.5);
-}
-
-/* Copies a parcel and its bytes into the heap.  false: no memory, or too much in flight. */
-static bool store(struct rdt_link *link, const struct parcel *original, const struct fate *fate)
-{
-    const struct rdt_arrival *datagram = &original->datagram;
-    struct parcel parcel = *original;
-
-    if (link->count >= link->in_flight_max || !heap_reserve(link))
+    if (!held)
         return false;
-    parcel.datagram.bytes = malloc(datagram->len > 0 ? datagram->len : 1);
-    if (!parcel.datagram.bytes)
-        return false;
+    *held = *admitted;
+    held->parcel.datagram.bytes = held + 1;
     if (datagram->len > 0)
-        memcpy(parcel.datagram.bytes, datagram->bytes, datagram->len);
-    if (fate->corrupt && datagram->len > 0)
-        corrupt(parcel.datagram.bytes, datagram->len, fate->corrupt_seed);
-    parcel.order = link->orders++;
-    heap_push(link, &parcel);
+        memcpy(held + 1, datagram->bytes, datagram->len);
+    if (link->held_head)
+        link->held_tail->next = held;
+    else
+        link->held_head = held;
+    link->held_tail = held;
+    link->held_count++;
+    link->bottleneck.held_bytes += held->entry.bytes;
     return true;
 }
 
@@ -487,9 +629,8 @@ void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datagram, uin
     const struct rdt_link_config *c = &link->config;
     const struct fate fate = draw_fate(link, now_ns);
     struct rdt_link_stats *stats = &link->stats;
-    struct parcel parcel = {.datagram = *datagram, .is_held_back = fate.held_back};
-    uint64_t due_ns;
 
+    release_held(link, now_ns);
     stats->put++;
     stats->bytes_put += datagram->len;
     if (c->mtu > 0 && datagram->len + IP_UDP_BYTES > c->mtu) {
@@ -500,27 +641,21 @@ void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datagram, uin
         stats->lost++;
         return;
     }
-    if (!admit(link, &parcel.datagram, now_ns))
+    struct admitted admitted = {
+        .parcel = {.datagram = *datagram, .is_held_back = fate.held_back},
+        .fate = fate,
+        .entry = bottleneck_entry_of(&link->bottleneck, datagram, now_ns),
+        .delay_ns = c->delay_ns + (uint64_t)(fate.jitter * (double)c->jitter_ns),
+        .reorder_ns = c->reorder_ns > 0 ? c->reorder_ns : reorder_default_ns};
+
+    if (!admit(link, &admitted.parcel.datagram, now_ns))
         return;
-    parcel.leaves_ns = bottleneck_transmit(&link->bottleneck, datagram, now_ns);
-    due_ns = next_bunch(link, parcel.leaves_ns);
-    due_ns += delay_at(link, due_ns) + (uint64_t)(fate.jitter * (double)c->jitter_ns);
-    if (due_ns < link->last_due_ns)
-        due_ns = link->last_due_ns;
-    if (fate.held_back)
-        due_ns += c->reorder_ns > 0 ? c->reorder_ns : reorder_default_ns;
-    else
-        link->last_due_ns = due_ns;
-    parcel.due_ns = due_ns;
-    if (!store(link, &parcel, &fate)) {
+    if (link->bottleneck.config.codel.target_ns == 0) {
+        schedule(link, &admitted);
+        launch(link, &admitted);
+    } else if (!hold(link, &admitted)) {
         stats->queue_dropped++;
-        return;
     }
-    stats->corrupted += fate.corrupt && datagram->len > 0;
-    stats->reordered += fate.held_back;
-    parcel.is_duplicate = true;
-    if (fate.twice && store(link, &parcel, &fate))
-        stats->duplicated++;
 }
 
 /* ---------- out ---------- */
@@ -529,6 +664,7 @@ bool rdt_link_next(struct rdt_link *link, uint64_t now_ns, struct rdt_arrival *o
 {
     free(link->lent);
     link->lent = NULL;
+    release_held(link, now_ns);
     if (link->count == 0 || link->heap[0].due_ns > now_ns)
         return false;
     *out = heap_pop(link).datagram;
@@ -540,7 +676,22 @@ bool rdt_link_next(struct rdt_link *link, uint64_t now_ns, struct rdt_arrival *o
 
 uint64_t rdt_link_deadline(const struct rdt_link *link)
 {
-    return link->count > 0 ? link->heap[0].due_ns : UINT64_MAX;
+    uint64_t due_ns = link->count > 0 ? link->heap[0].due_ns : UINT64_MAX;
+
+    if (!has_departure(link, due_ns))
+        return due_ns;
+    struct rdt_link future = *link;
+    struct admitted departed;
+
+    while (has_departure(&future, due_ns)) {
+        if (!dequeue(&future, &departed))
+            continue;
+        if (departed.parcel.due_ns < due_ns)
+            due_ns = departed.parcel.due_ns;
+        if (!departed.parcel.is_held_back) /* Nothing overtakes it. */
+            break;
+    }
+    return due_ns;
 }
 
 void rdt_link_stats(const struct rdt_link *link, struct rdt_link_stats *out)

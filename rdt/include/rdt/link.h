@@ -138,7 +138,8 @@ RDT_API void rdt_link_put(struct rdt_link *link, const struct rdt_arrival *datag
  * on this link.  false: none is due. */
 RDT_API bool rdt_link_next(struct rdt_link *link, uint64_t now_ns, struct rdt_arrival *out);
 
-/* When the next one is due; UINT64_MAX: the link is empty. */
+/* When the next one is due; UINT64_MAX: the link is empty.  With CoDel, a later rdt_link_put may
+ * postpone this, because a longer queue can make CoDel drop that datagram. */
 RDT_API uint64_t rdt_link_deadline(const struct rdt_link *link);
 
 struct rdt_link_stats {
