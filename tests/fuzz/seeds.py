@@ -210,7 +210,7 @@ def net_record() -> None:
     for i, kind in enumerate([3, 5, 5, 4, 6, 7, 7] * 3):
         head = struct.pack("!IBQQHHxIIIIII", 0x6E726501, kind, 1, 2, 20, 10, i + 1, i * 90000,
                            i // 7 + 1, i, i // 3, 900)
-        packets += bytes([50]) + head + struct.pack("!HBIIHHBi", i, 0, 50000, 9000, 9, 8, 1, 20000)
+        packets += bytes([50]) + head + struct.pack("!HBIIHHBiI", i, 0, 50000, 9000, 9, 8, 1, 20000, 700)
     put("net_record", {"listener": b"\0" + packets, "client": b"\1" + packets})
 
 

@@ -7,6 +7,7 @@
 #include <check.h>
 #include <math.h>
 #include <rdt/link.h>
+#include <stdio.h>
 #include <string.h>
 
 enum { STEP_US = 250, CLOCK_OFFSET_US = 37000, MAX_MBIT = 100 };
@@ -16,6 +17,7 @@ struct path {
     const char *csv; /* the contents of any file that they name */
     int seconds;
     int drift_ppm; /* of the listener's clock */
+    int step_us;   /* how often the programs run; 0: STEP_US */
     int stop_s;    /* when the listener is interrupted; 0: never */
 };
 
@@ -75,10 +77,12 @@ static bool record(struct path path)
                                     .max_mbit = MAX_MBIT,
                                     .overhead_len = 28};
 
+    const int step_us = path.step_us > 0 ? path.step_us : STEP_US;
+
     session_init(&listener, &config);
     config.is_client = true;
     session_init(&client, &config);
-    for (int64_t now_us = 0; !session_is_over(&client, now_us); now_us += STEP_US) {
+    for (int64_t now_us = 0; !session_is_over(&client, now_us); now_us += step_us) {
         const int64_t listener_us = now_us + CLOCK_OFFSET_US + now_us * path.drift_ppm / US_PER_S;
 
         if (path.stop_s > 0 && now_us / US_PER_S >= path.stop_s)
@@ -138,6 +142,61 @@ START_TEST(record__measures_the_path_and_not_its_own_queue)
         expect(links[i].text, mean(rows.up, 0, rows.count), links[i].row);
         expect(links[i].text, mean(rows.down, 0, rows.count), links[i].row);
     }
+}
+END_TEST
+
+static void expect_policer(double mbit, const char *rest, int step_us)
+{
+    char text[128];
+
+    snprintf(text, sizeof text, "delay=20ms,police=%gmbit:%s", mbit, rest);
+    ck_assert(
+        record((struct path){.up = text, .down = "rate=1mbit", .seconds = 8, .step_us = step_us}));
+    const double found = mean(rows.up, 0, rows.count).rate_mbit;
+
+    ck_assert_msg(fabs(found - mbit) < 0.03 * mbit, "%s: %.3f Mbit/s", text, found);
+    ck_assert_double_eq_tol(mean(rows.down, 0, rows.count).rate_mbit, 1, 0.03);
+}
+
+START_TEST(record__has_the_rate_of_a_policer_and_not_of_its_bucket)
+{
+    static const double rates_mbit[] = {1, 5, 20};
+    static const char *const buckets[] = {"30k", "300k", "1m"};
+    static const char *const behind[] = {"100k,rate=10mbit", "100k,rate=7mbit", "100k,jitter=20ms",
+                                         "100k,bunch=0:40ms", "100k,bunch=50ms"};
+
+    for (size_t rate = 0; rate < sizeof rates_mbit / sizeof *rates_mbit; rate++) {
+        for (size_t bucket = 0; bucket < sizeof buckets / sizeof *buckets; bucket++)
+            expect_policer(rates_mbit[rate], buckets[bucket], STEP_US);
+    }
+    for (size_t i = 0; i < sizeof behind / sizeof *behind; i++)
+        expect_policer(5, behind[i], STEP_US);
+    expect_policer(20, "300k", 2000); /* A busy machine sends in bursts. */
+}
+END_TEST
+
+START_TEST(record__does_not_take_a_full_queue_for_a_policer)
+{
+    ck_assert(record((struct path){.up = "trace=x,queue=8k",
+                                   .down = "rate=10mbit,queue=30k,bunch=50ms",
+                                   .csv = "time_s,rate_mbit\n0,20\n3,2\n12,2\n",
+                                   .seconds = 12}));
+    ck_assert_double_eq_tol(mean(rows.up, 0, 25).rate_mbit, 20, 1);
+    ck_assert_double_eq_tol(mean(rows.up, 40, 120).rate_mbit, 2, 0.1);
+    ck_assert_double_eq_tol(mean(rows.down, 0, 120).rate_mbit, 10, 0.5);
+}
+END_TEST
+
+START_TEST(record__reads_the_shorter_header_of_release_0_7_0)
+{
+    const struct packet sent = {.slot_count = 1, .max_mbit = 1, .slot.admitted_kbit = 700};
+    uint8_t bytes[PACKET_HEADER_LEN];
+    struct packet read;
+
+    packet_encode(&sent, bytes);
+    ck_assert(packet_decode(&read, bytes, 74) && read.slot.admitted_kbit == 700);
+    ck_assert(packet_decode(&read, bytes, 70) && read.slot.admitted_kbit == 0);
+    ck_assert(!packet_decode(&read, bytes, 69));
 }
 END_TEST
 
@@ -214,6 +273,9 @@ int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         record__measures_the_path_and_not_its_own_queue,
+        record__has_the_rate_of_a_policer_and_not_of_its_bucket,
+        record__does_not_take_a_full_queue_for_a_policer,
+        record__reads_the_shorter_header_of_release_0_7_0,
         record__has_the_rate_of_a_link_that_delivers_in_bunches,
         record__follows_changes_pauses_and_outages_of_one_direction,
         record__has_the_mean_rate_of_generated_links,

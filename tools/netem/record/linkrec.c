@@ -125,7 +125,7 @@ static bool listener_accepts(struct recorder *r, const struct udp_arrival *arriv
 
         challenge.session = packet->session;
         challenge.token = token;
-        udp_send(&r->udp, &arrival->path, &challenge, PACKET_HEADER_LEN);
+        udp_send(&r->udp, &arrival->path, &challenge, PACKET_LEN_MIN);
         return false;
     }
     if (!r->has_started)

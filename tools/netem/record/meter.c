@@ -9,6 +9,9 @@ enum {
     OUTAGE_LOSSES_MIN = 6, /* fewer in a row count as random loss */
     BUNCH_GAP_RATIO = 8,   /* the gap before a bunch is so many times longer than the bunch */
     BUNCH_MAX_US = 10000,
+    TAIL_MIN_US = 15000, /* A load's tail is once to twice this long, */
+    TAIL_MARKS = 6,      /* or longer, until it has so many runs of losses. */
+    BURST_PERCENT = 110, /* Of the tail's rate; a load that arrived faster has passed a bucket. */
 };
 
 static int slot_idx(int64_t time_us)
@@ -78,6 +81,56 @@ static void end_load(struct meter *meter)
     meter->round.bunch.is_timed = false;
 }
 
+static uint32_t kbit_of(uint64_t bytes, int64_t duration_us)
+{
+    const uint64_t kbit = bytes * 8000 / (uint64_t)duration_us;
+
+    return kbit < UINT32_MAX ? (uint32_t)kbit : UINT32_MAX;
+}
+
+static uint32_t load_kbit(const struct meter_round *round)
+{
+    return kbit_of(round->load_bytes, round->last_us - round->first_us + 1);
+}
+
+/* Once a policer's bucket is empty, it admits exactly its rate.  Only the sender's clock shows
+ * that, because a queue or bunches behind the policer change the times of arrival.  A full queue
+ * admits its rate too, but never delivers faster than that. */
+static void count_tail(struct meter *meter)
+{
+    struct meter_round *round = &meter->round;
+    const struct meter_tail tail = round->tail;
+    const int64_t duration_us = tail.last.sent_us - tail.older.sent_us;
+
+    round->tail = (struct meter_tail){0};
+    if (duration_us < TAIL_MIN_US)
+        return;
+    const uint32_t kbit = kbit_of(tail.last.bytes - tail.older.bytes, duration_us);
+
+    if (UINT64_C(100) * load_kbit(round) > (uint64_t)BURST_PERCENT * kbit)
+        meter->slots[slot_idx(meter->newest_us)].admitted_kbit = kbit;
+}
+
+/* `before_loss` is the last packet to arrive before a loss.  It has left a policer's bucket empty,
+ * so the bytes between two such packets are exact even if the sender runs in bursts. */
+static void advance_tail(struct meter_round *round, const struct packet *before_loss)
+{
+    struct meter_tail *tail = &round->tail;
+    const struct meter_mark mark = {
+        .sent_us = before_loss->sent_us, .bytes = round->load_bytes, .count = tail->last.count + 1};
+
+    if (tail->last.count > 0) {
+        tail->last = mark;
+        if (mark.sent_us - tail->newer.sent_us >= TAIL_MIN_US &&
+            mark.count - tail->newer.count >= TAIL_MARKS) {
+            tail->older = tail->newer;
+            tail->newer = mark;
+        }
+    } else if (round->excess_losses >= SATURATED_LOSSES) {
+        *tail = (struct meter_tail){mark, mark, mark};
+    }
+}
+
 static void start_round(struct meter *meter, const struct packet *packet, int64_t now_us)
 {
     struct slot *slot = &meter->slots[slot_idx(meter->newest_us)];
@@ -102,6 +155,10 @@ static void on_load(struct meter *meter, const struct packet *packet, int64_t no
     round->excess_losses += lost - 1;
     if (round->excess_losses < 0)
         round->excess_losses = 0;
+    if (round->excess_losses == 0)
+        round->tail = (struct meter_tail){0};
+    else if (lost > 0 && packet->round == meter->newest.round)
+        advance_tail(round, &meter->newest);
     const bool is_full = queue_us >= SATURATED_QUEUE_US || round->excess_losses >= SATURATED_LOSSES;
 
     if (packet->kind == PACKET_FULL_LOAD || (packet->kind == PACKET_LOAD && is_full))
@@ -111,12 +168,10 @@ static void on_load(struct meter *meter, const struct packet *packet, int64_t no
 static void on_small_packet(struct meter *meter, const struct packet *packet, int64_t now_us)
 {
     struct meter_round *round = &meter->round;
-    const uint64_t load_us = (uint64_t)(round->last_us - round->first_us) + 1;
-    const uint64_t kbit = round->load_bytes * 8000 / load_us;
     const int64_t delay_us = now_us - packet->sent_us;
 
     meter->feedback.round = packet->round;
-    meter->feedback.kbit = kbit < UINT32_MAX ? (uint32_t)kbit : UINT32_MAX;
+    meter->feedback.kbit = load_kbit(round);
     if (packet->kind != PACKET_PROBE || round->was_held)
         return;
     if (!round->has_delay || delay_us < round->delay_us)
@@ -144,6 +199,7 @@ static void on_newest(struct meter *meter, const struct packet *packet, int64_t 
         on_load(meter, packet, now_us);
     } else {
         end_load(meter);
+        count_tail(meter);
         meter->round.was_held = meter->round.was_held || gap == SLOT_HELD;
         on_small_packet(meter, packet, now_us);
     }

@@ -26,6 +26,15 @@ struct meter {
             uint32_t bytes;
             bool is_timed; /* load arrived before it, with no outage in between */
         } bunch;
+        /* The end of the load, as far as it met heavy loss, on the sender's clock.  It starts at
+         * `older`, which moves up to `newer` whenever enough load has followed that. */
+        struct meter_tail {
+            struct meter_mark {
+                int64_t sent_us;
+                uint64_t bytes; /* of the round's load, up to this packet */
+                uint64_t count; /* of the marks so far */
+            } older, newer, last;
+        } tail;
         bool has_rate;
         bool is_saturated;
         bool was_held; /* after the load, so its probes may have waited */

@@ -35,6 +35,7 @@ void packet_encode(const struct packet *packet, uint8_t bytes[PACKET_HEADER_LEN]
     put(&at, packet->slot.probes_received, 2);
     put(&at, packet->slot.has_delay, 1);
     put(&at, (uint32_t)packet->slot.delay_us, 4);
+    put(&at, packet->slot.admitted_kbit, 4);
     assert(at == bytes + PACKET_HEADER_LEN);
 }
 
@@ -62,7 +63,7 @@ bool packet_decode(struct packet *out, const uint8_t *bytes, size_t len)
     const uint8_t *at = bytes;
     struct packet packet;
 
-    if (len < PACKET_HEADER_LEN || len > PACKET_LEN_MAX || take(&at, 4) != MAGIC)
+    if (len < PACKET_LEN_MIN || len > PACKET_LEN_MAX || take(&at, 4) != MAGIC)
         return false;
     packet.kind = (enum packet_kind)take(&at, 1);
     packet.session = take(&at, 8);
@@ -83,7 +84,8 @@ bool packet_decode(struct packet *out, const uint8_t *bytes, size_t len)
     packet.slot.probes_received = (uint16_t)take(&at, 2);
     packet.slot.has_delay = take(&at, 1) != 0;
     packet.slot.delay_us = (int32_t)take(&at, 4);
-    assert(at == bytes + PACKET_HEADER_LEN);
+    assert(at == bytes + PACKET_LEN_MIN);
+    packet.slot.admitted_kbit = len >= PACKET_HEADER_LEN ? (uint32_t)take(&at, 4) : 0;
     if (!is_valid(&packet))
         return false;
     *out = packet;

@@ -12,7 +12,8 @@
 #include <stdint.h>
 
 enum {
-    PACKET_HEADER_LEN = 70,
+    PACKET_HEADER_LEN = 74,
+    PACKET_LEN_MIN = 70,   /* Release 0.7.0 lacks the last field, and takes it for padding. */
     PACKET_LEN_MAX = 1200, /* fits the smallest MTU of IPv6 */
     RECORD_SECONDS_MAX = 3600,
     RECORD_MBIT_MAX = 10000,
@@ -46,7 +47,8 @@ struct slot {
     uint32_t busy_bytes; /* what arrived in that time, with IP headers */
     uint16_t probes_sent, probes_received;
     bool has_delay;
-    int32_t delay_us; /* includes the offset between the clocks */
+    int32_t delay_us;       /* includes the offset between the clocks */
+    uint32_t admitted_kbit; /* the rate that a load ending here got through heavy loss; 0: none */
 };
 
 /* What a receiver reports to the sender. */

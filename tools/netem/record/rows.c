@@ -2,10 +2,19 @@
 #include "rows.h"
 
 #include <math.h>
+#include <stdlib.h>
 
-enum { LOSS_PROBES_MIN = 200, PROBE_WIRE_LEN = PACKET_HEADER_LEN + 28 };
+enum {
+    POLICED_ROUNDS_MIN = 4,
+    POLICED_REACH = 2, /* slots before and after the end of a load */
+    LOSS_PROBES_MIN = 200,
+    PROBE_WIRE_LEN = PACKET_HEADER_LEN + 28
+};
 
 static const double drift_max = 200e-6; /* between two quartz clocks */
+
+static const double policed_tolerance = 0.15; /* between two measurements of a policer's rate */
+static const double policed_share_min = 0.6;  /* of the rounds, which must agree on that rate */
 
 struct series {
     const struct slot *slots;
@@ -76,6 +85,72 @@ static bool estimate_row(struct row *out, const struct series *series, int idx)
     return true;
 }
 
+static int compare_kbit(const void *a, const void *b)
+{
+    const uint32_t first = *(const uint32_t *)a, second = *(const uint32_t *)b;
+
+    return (first > second) - (first < second);
+}
+
+/* The median of the admitted rates, or 0 if there are none. */
+static double median_admitted_kbit(const struct series *series)
+{
+    uint32_t kbits[SLOTS_MAX];
+    size_t count = 0;
+
+    for (int idx = 0; idx < series->count; idx++) {
+        if (series->slots[idx].admitted_kbit > 0)
+            kbits[count++] = series->slots[idx].admitted_kbit;
+    }
+    qsort(kbits, count, sizeof *kbits, compare_kbit);
+    return count > 0 ? kbits[count / 2] : 0;
+}
+
+static bool has_admitted(const struct series *series, int idx, double kbit)
+{
+    return idx >= 0 && idx < series->count &&
+           fabs(series->slots[idx].admitted_kbit - kbit) < policed_tolerance * kbit;
+}
+
+/* Returns the rate of the path's policer, or 0 if it shows none.  Emptying a large bucket takes the
+ * first rounds, so up to half of the recording may pass before they count. */
+static double policed_kbit(const struct series *series)
+{
+    const double median_kbit = median_admitted_kbit(series);
+    int agreeing_count = 0, round_count = 0;
+    double sum_kbit = 0;
+
+    for (int idx = 0; idx < series->count; idx++) {
+        const struct slot *slot = &series->slots[idx];
+
+        if (has_admitted(series, idx, median_kbit)) {
+            agreeing_count++;
+            sum_kbit += slot->admitted_kbit;
+        }
+        if (agreeing_count > 0 || idx > series->count / 2)
+            round_count += slot->has_delay; /* Each round measures one delay. */
+    }
+    if (agreeing_count < POLICED_ROUNDS_MIN || agreeing_count < policed_share_min * round_count)
+        return 0;
+    return sum_kbit / agreeing_count;
+}
+
+/* Slower rows get the policer's rate too if a load nearby has shown it.  Cutting off only the upper
+ * half of their noise would make the mean too low. */
+static void apply_policer(struct row *rows, const struct series *series)
+{
+    const double kbit = policed_kbit(series);
+
+    for (int idx = 0; idx < series->count && kbit > 0; idx++) {
+        bool is_shown = false;
+
+        for (int near = idx - POLICED_REACH; near <= idx + POLICED_REACH; near++)
+            is_shown = is_shown || has_admitted(series, near, kbit);
+        if (rows[idx].rate_mbit > kbit / 1e3 || (is_shown && series->slots[idx].state == SLOT_OPEN))
+            rows[idx].rate_mbit = kbit / 1e3;
+    }
+}
+
 static double round_trip_ms(const struct rows *rows, int idx)
 {
     return fmax(rows->up[idx].delay_ms + rows->down[idx].delay_ms, 0);
@@ -116,6 +191,8 @@ bool rows_estimate(struct rows *out, const struct slot *up, const struct slot *d
         if (round_trip_ms(out, idx) < round_trip_ms(out, shortest))
             shortest = idx;
     }
+    apply_policer(out->up, &up_series);
+    apply_policer(out->down, &down_series);
     const double offset_ms = even_offset_ms(out, shortest);
 
     remove_offset(out, shortest, 1, offset_ms);

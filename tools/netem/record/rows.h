@@ -6,6 +6,9 @@
  * Turns the slots of both directions into the rows of two traces.  What a slot did not measure
  * comes from its neighbours.
  *
+ * A policer's bucket refills between the loads, and lets the start of each pass at any rate.  So if
+ * most loads ended with the same admitted rate, no row is faster than that.
+ *
  * Without synchronized clocks, only the sum of the two delays and their changes can be known.  The
  * shortest round trip is split evenly, and changes go to the direction in which they happened.
  */
