@@ -154,12 +154,13 @@ def side_by_side(built, contenders, place, secs, settle):
     return [g["bytes"] * 8 / g["secs"] for g in got]
 
 
-def shares(built, place, other, secs, settle=0):
-    """rdt beside another flow."""
-    rates = side_by_side(built, ["rdt", other], place, secs, settle)
+def shares(built, place, other, secs, settle=0, contender="rdt"):
+    """A contender beside another flow."""
+    rates = side_by_side(built, [contender, other], place, secs, settle)
     if not rates:
         return None
-    return {"share": rates[0] / sum(rates), "sum": sum(rates),
+    row = place.counters()
+    return {"share": rates[0] / sum(rates), "sum": sum(rates), "queue": row["queue_dropped"] / row["put"],
             "jain": sum(rates) ** 2 / (len(rates) * sum(rate ** 2 for rate in rates))}
 
 

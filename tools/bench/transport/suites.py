@@ -175,6 +175,21 @@ FAIR = Suite("Fairness",
          [Column("loss", "% dropped", 0.01, 2), GOODPUT],
          lambda built, who, there, scale: measure.settled_loss(
              built, who, there, max(7 * scale, 1), max(2 * scale, 0.5)))])
+
+
+def codel_case(rtt_ms: int, other: str) -> Case:
+    """CoDel limits the delay here, so the queue is large enough never to overflow."""
+    columns = [Column("share", "% of the goodput", 0.01), Column("sum", "Mbit/s together", 1e6), ON_THE_WIRE[1]]
+    contenders = ["rdt", "tcp-bbr"] if other == "tcp-cubic" else ["rdt"]
+    return Case(f"{rtt_ms} ms, against {other}", link(f"rate=10mbit,delay={rtt_ms * 500}us,queue=1m,codel"),
+                contenders, columns,
+                lambda built, who, there, scale: measure.shares(built, there, other, max(40 * scale, 1), 10 * scale, who))
+
+
+CODEL = Suite("Fairness under CoDel",
+              "Two flows share 10 Mbit/s and one queue with CoDel, without ECN. The first 10 of 40 s are excluded. "
+              "The kernel's BBR against CUBIC is given for comparison.",
+              [codel_case(rtt_ms, other) for rtt_ms in (10, 40) for other in TCP])
 INCAST = Suite("Many senders",
                "32 endpoints each send 1 MiB at once, in 1472-byte datagrams, to a receiver with a 256 KiB socket "
                "buffer; the baseline is one sender with 32 MiB. Mean of eight bursts after one for warm-up. "
@@ -241,9 +256,9 @@ CALLS = Suite("The cost of the blocking calls", "Messages of 64 KiB for 2 s over
                   [*CPU, GOODPUT])])
 
 SUITES = {"loop": LOOP, "loop1472": LOOP1472, "ping": PING, "pinglink": PINGLINK, "ping100": PING100, "link": LINK,
-          "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "incast": INCAST,
-          "idle": IDLE, "wait": WAIT, "request": REQUEST, "varying": VARYING, "bunched": BUNCHED, "long": LONG,
-          "calls": CALLS}
+          "cpu": PACED, "wan": WAN, "short": SHORT, "bounded": BOUNDED, "fair": FAIR, "codel": CODEL,
+          "incast": INCAST, "idle": IDLE, "wait": WAIT, "request": REQUEST, "varying": VARYING,
+          "bunched": BUNCHED, "long": LONG, "calls": CALLS}
 QUICK = ["loop", "ping", "short", "incast", "idle", "wait", "request"]  # every role
 
 
