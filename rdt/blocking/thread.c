@@ -228,6 +228,8 @@ static void *run(void *arg)
 
     pthread_setname_np(pthread_self(), "rdt");
     rdt_thread_lock(t);
+    loop_set_segments_handler(t->driver,
+                              (struct segments_handler){t->config.on_segments, t->config.ctx});
     while (!is_last && !t->failure) {
         const uint64_t now_ns = rdt_thread_now(t);
         uint64_t until_ns;

@@ -25,6 +25,7 @@ bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns,
 bool rdt_has_output(const struct rdt_endpoint *ep);
 bool rdt_has_events(const struct rdt_endpoint *ep);
 bool rdt_has_segments(const struct rdt_endpoint *ep);
+size_t rdt_take_segments(struct rdt_endpoint *ep, size_t *stride);
 void rdt_route_limit(struct rdt_endpoint *ep,
         const struct rdt_addr *peer, uint32_t datagram_bytes);
 void rdt_input_unreachable(struct rdt_endpoint *ep,
@@ -43,7 +44,12 @@ is true. _now_ns_ is any monotonic clock.
 *rdt_input*() may change the bytes, and counts and drops invalid datagrams. Do
 not call it while *rdt_has_segments*() is true. *rdt_input_train*() takes a whole
 GRO batch at less cost, and returns the bytes taken: all, unless a datagram
-leaves segments.
+leaves segments. It then takes only the datagrams that continue the same message.
+
+After an *RDT_EV_SEGMENT*, *rdt_take_segments*() takes the next events as far as
+they are segments of the same length that continue it, and returns their count,
+which may be 0. The bytes of each lie _\*stride_ after those of the one before.
+All stay valid until the next event is taken. It exists since librdt 0.7.0.
 
 A train is a batch of datagrams for one destination, each _segment_len_ long
 except the last. _cap_ must be at least _datagram_max_. *rdt_next_train_lent*()

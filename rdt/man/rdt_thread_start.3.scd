@@ -31,6 +31,10 @@ must take all events, and returns the time of its next timer or *RDT_FOREVER*.
 With _spin_ns_, the thread polls that long before it sleeps. If the socket
 fails, it calls _on_failure_ and stops.
 
+Datagrams that leave segments (*rdt_input*(3)) end an iteration, unless
+_on_segments_ is set. That function is called like _step_ and takes all events,
+and the iteration then goes on. It exists since librdt 0.7.0.
+
 Other threads use the endpoint between *rdt_thread_lock*() and
 *rdt_thread_unlock*(). With the lock held, *rdt_thread_wake*() requests an
 iteration, *rdt_thread_wait*() waits as on a condition variable, and

@@ -53,6 +53,7 @@ struct rdt_uring {
     struct coalesce coalesce;
     struct rdt_link *link; /* NULL: not impaired */
     struct carriers carriers;
+    struct segments_handler on_segments;
     enum rdt_uring_backend backend;
     int refused; /* errno that io_uring was refused with */
     bool spin;
@@ -682,7 +683,20 @@ static bool send_trains(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t n
     }
 }
 
-/* How many bytes there were.  Segments lie in the arrival: then the rest waits for a turn. */
+void loop_set_segments_handler(struct rdt_uring *u, struct segments_handler handler)
+{
+    u->on_segments = handler;
+}
+
+/* Segments lie in the last arrival.  false: the program takes them only after this turn. */
+static bool hand_over_segments(struct rdt_uring *u, struct rdt_endpoint *ep)
+{
+    if (u->on_segments.call && rdt_has_segments(ep))
+        u->on_segments.call(u->on_segments.ctx, ep, u->looked_ns);
+    return !rdt_has_segments(ep);
+}
+
+/* How many bytes there were. */
 static size_t take_arrivals(struct rdt_uring *u, struct rdt_endpoint *ep)
 {
     struct rdt_arrival arrival;
@@ -690,14 +704,14 @@ static size_t take_arrivals(struct rdt_uring *u, struct rdt_endpoint *ep)
     size_t bytes = 0;
 
     u->looked_ns = rdt_uring_now(u);
-    while (!u->link && !rdt_has_segments(ep) &&
+    while (!u->link && hand_over_segments(u, ep) &&
            (train = carriers_find_datagrams(&u->carriers)) != NULL) {
         const size_t len = rdt_input_train(ep, &train->rest, train->segment_len, u->looked_ns);
 
         carriers_consume(&u->carriers, len);
         bytes += len;
     }
-    while (u->link && !rdt_has_segments(ep) && rdt_uring_next_arrival(u, &arrival)) {
+    while (u->link && hand_over_segments(u, ep) && rdt_uring_next_arrival(u, &arrival)) {
         bytes += arrival.len;
         rdt_input(ep, &arrival, u->looked_ns);
     }

@@ -34,6 +34,14 @@ bool loop_has_closed_stream(const struct rdt_uring *u, const struct rdt_addr *pe
 /* As rdt_socket_warning.  Any thread may call it. */
 bool loop_warning(const struct rdt_uring *u, char *why, size_t why_cap);
 
+/* As on_segments of struct rdt_thread_config.  `call` may be NULL. */
+struct segments_handler {
+    void (*call)(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns);
+    void *ctx;
+};
+
+void loop_set_segments_handler(struct rdt_uring *u, struct segments_handler handler);
+
 /* Runs timers and sends.  Lowers *until_ns to the end of the wait.  If segments are pending
  * afterwards, the iteration is over: neither wait nor receive.  RDT_ESYS. */
 int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns);

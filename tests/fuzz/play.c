@@ -185,8 +185,11 @@ static struct play_offer *offer_of(struct play_side *side, struct rdt_conn conn,
 static void post(struct play *play, unsigned idx, const struct play_post *wanted)
 {
     struct play_side *side = &play->sides[idx];
-    struct rdt_landing landing = {
-        .cap = wanted->cap, .tag = wanted->tag, .channel = wanted->channel};
+    struct rdt_landing landing = {.cap = wanted->cap,
+                                  .tag = wanted->tag,
+                                  .channel = wanted->channel,
+                                  .segments = wanted->segments};
+    uint8_t *buf = calloc(landing.cap, 1);
     struct play_offer *offer = offer_of(side, wanted->conn, wanted->channel, wanted->tag);
     struct play_post *place = NULL;
     int err;
@@ -194,18 +197,18 @@ static void post(struct play *play, unsigned idx, const struct play_post *wanted
     for (size_t i = 0; i < PLAY_POSTS && !place; i++)
         place = side->posts[i].buf ? NULL : &side->posts[i];
     assert(place);
-    landing.buf = malloc(landing.cap);
+    landing.buf = wanted->segments ? NULL : buf;
     landing.user = place;
-    assert(landing.buf);
+    assert(buf);
     err = rdt_post(side->ep, wanted->conn, &landing, play->now);
     assert(err == RDT_OK || err == RDT_EEXIST || err == RDT_ELIMIT || err == RDT_ECONN ||
            err == RDT_EMSGSIZE);
     if (err) {
-        free(landing.buf);
+        free(buf);
         return;
     }
     *place = *wanted;
-    place->buf = landing.buf;
+    place->buf = buf;
     if (offer)
         offer->len = 0;
 }
@@ -217,6 +220,7 @@ void play_post(struct play *play, unsigned side, struct fuzz_input *input)
     wanted.channel = fuzz_u8(input) % RDT_CHANNELS;
     wanted.tag = 1 + fuzz_u8(input) % (play->messages_count + 2);
     wanted.cap = (size_t)fuzz_u16(input) + 1;
+    wanted.segments = (wanted.cap & 8) != 0;
     /* Mostly where it fits. */
     if (wanted.tag <= play->messages_count && (wanted.cap & 7) != 0) {
         const struct play_message *message = &play->messages[wanted.tag - 1];
@@ -395,6 +399,21 @@ static void on_cancelled(const struct play *play, struct play_side *side,
     }
 }
 
+/* Every other run is taken at once. */
+static void on_segment(struct play_side *side, const struct rdt_event *event)
+{
+    const struct play_post *post = event->user;
+    size_t stride = 0;
+    const size_t more = event->tag % 2 ? rdt_take_segments(side->ep, &stride) : 0;
+
+    assert(post->segments);
+    assert(event->offset % 8 == 0);
+    assert(event->offset + (more + 1) * event->len <= event->message_len);
+    assert(event->message_len <= post->cap);
+    for (size_t i = 0; i <= more; i++)
+        memcpy(post->buf + event->offset + i * event->len, event->segment + i * stride, event->len);
+}
+
 static void on_released(struct play *play, unsigned side, const struct rdt_event *event)
 {
     struct play_message *message = event->user;
@@ -454,6 +473,8 @@ static void on_event(struct play *play, unsigned side, const struct rdt_event *e
         on_released(play, side, event);
         break;
     case RDT_EV_SEGMENT:
+        on_segment(&play->sides[side], event);
+        break;
     case RDT_EV_CANCELLED:
         on_cancelled(play, &play->sides[side], event);
         break;
@@ -473,8 +494,14 @@ void play_events(struct play *play, unsigned side, unsigned max)
 {
     struct rdt_event event;
 
-    for (unsigned i = 0; i < max && rdt_next_event(play->sides[side].ep, &event); i++)
+    for (unsigned i = 0; i < max && rdt_next_event(play->sides[side].ep, &event); i++) {
+        const bool ends_message = event.kind == RDT_EV_MESSAGE || event.kind == RDT_EV_CANCELLED;
+        const struct play_post *post = ends_message ? event.user : NULL;
+
+        if (post && post->segments) /* from here on it is like a posted buffer */
+            event.bytes = post->buf;
         on_event(play, side, &event);
+    }
 }
 
 /* ---------- the end ---------- */

@@ -123,6 +123,12 @@ static bool is_authentic(const struct play *play, const struct play_flight *flig
     return right;
 }
 
+static void take_segments(struct play *play, unsigned side)
+{
+    while (rdt_has_segments(play->sides[side].ep))
+        play_events(play, side, 1);
+}
+
 static void arrive(struct play *play, const struct play_flight *flight, struct rdt_addr from)
 {
     const struct rdt_arrival arrival = {
@@ -130,6 +136,7 @@ static void arrive(struct play *play, const struct play_flight *flight, struct r
 
     if (play->forges || !flight->is_damaged || !is_authentic(play, flight))
         rdt_input(play->sides[flight->to].ep, &arrival, play->now);
+    take_segments(play, flight->to);
     free(flight->bytes);
 }
 
@@ -169,7 +176,12 @@ static void deliver_batch(struct play *play, unsigned count)
         memcpy((uint8_t *)arrival.bytes + i * len, flight.bytes, len);
         free(flight.bytes);
     }
-    rdt_input_train(play->sides[to].ep, &arrival, len, play->now);
+    for (struct rdt_arrival rest = arrival; rest.len > 0; take_segments(play, to)) {
+        const size_t taken = rdt_input_train(play->sides[to].ep, &rest, len, play->now);
+
+        rest.bytes = (uint8_t *)rest.bytes + taken;
+        rest.len -= taken;
+    }
     free(arrival.bytes);
 }
 

@@ -46,6 +46,7 @@ struct play_post {
     size_t cap;
     uint64_t tag;
     uint16_t channel;
+    bool segments; /* they are copied to `buf` */
 };
 
 struct play_offer {

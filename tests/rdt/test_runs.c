@@ -28,6 +28,9 @@ struct pair {
     struct rdt_conn conn[2];
     unsigned variant;
     bool takes_trains;
+    bool takes_runs;         /* with rdt_take_segments */
+    size_t segment_events;   /* RDT_EV_SEGMENT */
+    size_t segments_len;     /* of all segments */
     unsigned damage_percent; /* of trains */
     uint64_t random;
     uint64_t now_ns;
@@ -77,6 +80,37 @@ static size_t damage(struct pair *p, const struct rdt_train *train)
     }
 }
 
+static void on_segment(struct pair *p, const struct rdt_event *event)
+{
+    size_t stride = 0;
+    const size_t more = p->takes_runs ? rdt_take_segments(p->ep[1], &stride) : 0;
+
+    for (size_t i = 0; i <= more; i++) {
+        memcpy(p->landings[event->tag] + event->offset + i * event->len,
+               event->segment + i * stride, event->len);
+        p->segments_len += event->len;
+    }
+    p->segment_events++;
+}
+
+static void on_event(struct pair *p, int side, const struct rdt_event *event);
+
+/* Segments may point into what was taken, but not after their events. */
+static void input_batch(struct pair *p, int side, struct rdt_arrival batch, size_t segment_len)
+{
+    while (batch.len > 0) {
+        const size_t len = rdt_input_train(p->ep[side], &batch, segment_len, p->now_ns);
+
+        ck_assert(len == batch.len || rdt_has_segments(p->ep[side]));
+        for (struct rdt_event event;
+             rdt_has_segments(p->ep[side]) && rdt_next_event(p->ep[side], &event);) {
+            on_event(p, side, &event);
+        }
+        batch.bytes = (uint8_t *)memset(batch.bytes, 0, len) + len;
+        batch.len -= len;
+    }
+}
+
 static void deliver(struct pair *p, int from, const struct rdt_train *train)
 {
     const size_t len = damage(p, train);
@@ -84,8 +118,7 @@ static void deliver(struct pair *p, int from, const struct rdt_train *train)
         .from = address(from), .local = train->to, .bytes = wire, .len = len, .ecn = train->ecn};
 
     if (p->takes_trains) {
-        ck_assert_uint_eq(rdt_input_train(p->ep[!from], &arrival, train->segment_len, p->now_ns),
-                          len);
+        input_batch(p, !from, arrival, train->segment_len);
         return;
     }
     for (size_t at = 0; at < len; at += arrival.len) {
@@ -107,9 +140,13 @@ static void on_event(struct pair *p, int side, const struct rdt_event *event)
             .buf = p->landings[event->tag], .cap = event->len, .tag = event->tag};
 
         ck_assert_int_eq(rdt_post(p->ep[side], event->conn, &landing, p->now_ns), 0);
+    } else if (event->kind == RDT_EV_SEGMENT) {
+        on_segment(p, event);
     } else if (event->kind == RDT_EV_MESSAGE) {
+        const uint8_t *bytes = event->bytes ? event->bytes : p->landings[event->tag];
+
         ck_assert_uint_eq(event->len, head_len(p) + body_lens[event->tag]);
-        ck_assert(sim_matches(event->bytes, event->len, event->tag));
+        ck_assert(sim_matches(bytes, event->len, event->tag));
         p->received++;
         if (event->pooled) {
             rdt_release(p->ep[side], event->bytes, p->now_ns);
@@ -235,6 +272,33 @@ START_TEST(runs__a_damaged_batch_has_the_effect_of_its_datagrams)
 }
 END_TEST
 
+START_TEST(runs__report_each_byte_once_as_segments)
+{
+    for (unsigned variant = 0; variant < VARIANTS; variant++) {
+        for (int i = 0; i < 2; i++) {
+            struct pair *p = &pairs[i];
+            size_t len = 0;
+
+            open_pair(p, variant | IS_FIFO, (struct rdt_config){.receive_buffer_bytes = 8 << 20});
+            memset(p->landings, 0, sizeof p->landings);
+            p->takes_trains = true;
+            p->takes_runs = i == 1;
+            p->damage_percent = 40;
+            for (unsigned idx = 0; idx < MESSAGES; idx++) {
+                const struct rdt_landing landing = {.tag = idx, .segments = true};
+
+                ck_assert_int_eq(rdt_post(p->ep[1], p->conn[1], &landing, p->now_ns), 0);
+                len += head_len(p) + body_lens[idx];
+            }
+            transfer_all(p);
+            ck_assert_uint_eq(p->segments_len, len);
+        }
+        ck_assert_uint_lt(2 * pairs[1].segment_events, pairs[0].segment_events);
+        expect_same_and_close();
+    }
+}
+END_TEST
+
 /* The window or the share is the limit, so a run must stop before the datagram that reports it. */
 START_TEST(runs__are_the_datagrams_that_would_be_sent_alone)
 {
@@ -312,6 +376,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {runs__a_damaged_batch_has_the_effect_of_its_datagrams,
+                                  runs__report_each_byte_once_as_segments,
                                   runs__are_the_datagrams_that_would_be_sent_alone,
                                   runs__prolong_a_turn_only_among_long_messages,
                                   move_body__frees_the_old_memory_even_for_retransmissions};

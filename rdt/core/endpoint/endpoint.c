@@ -370,6 +370,12 @@ static void input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, st
         conn_begin_run(c, run, (const uint8_t *)arrival->bytes + arrival->len, arrival->len);
 }
 
+/* `len` bytes of the batch are left. */
+static bool continues_run(const struct conn_run *run, const uint8_t *bytes, size_t len)
+{
+    return run->conn && len >= run->len && conn_run_expects(run, bytes, run->len);
+}
+
 size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
                        size_t segment_len, uint64_t now_ns)
 {
@@ -384,9 +390,13 @@ size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival *arriva
         datagram.len = segment_len > 0 && segment_len < left ? segment_len : left;
         left -= datagram.len;
         input(ep, &datagram, &run, left > 0);
-        if (left == 0 || rdt_has_segments(ep))
+        if (left == 0)
             break;
         datagram.bytes = (uint8_t *)datagram.bytes + datagram.len;
+        /* The program sees a message's segments before the next message begins, and so can post
+         * for that one in time. */
+        if (rdt_has_segments(ep) && !continues_run(&run, datagram.bytes, left))
+            break;
     }
     end_run(ep, &run, arrival->ecn);
     return arrival->len - left;

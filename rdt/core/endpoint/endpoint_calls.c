@@ -280,13 +280,29 @@ void rdt_release(struct rdt_endpoint *ep, const void *bytes, uint64_t now_ns)
 
 /* ---------- events ---------- */
 
-static void fill_segment(struct rdt_endpoint *ep, struct rdt_event *out)
+static void fill_segment(struct rdt_endpoint *ep, const struct event_note *note,
+                         struct rdt_event *out)
 {
     const struct segment segment = segments_pop(&ep->env.segments);
 
     out->segment = segment.bytes;
     out->offset = segment.offset;
     out->len = segment.len;
+    if (segment.more > 0)
+        events_put_back(&ep->env.events, *note);
+}
+
+size_t rdt_take_segments(struct rdt_endpoint *ep, size_t *stride)
+{
+    struct event_note note;
+
+    *stride = 0;
+    if (!ep->env.segments.is_in_run || !events_pop(&ep->env.events, &note))
+        return 0;
+    const struct segment rest = segments_pop_run(&ep->env.segments);
+
+    *stride = rest.stride;
+    return (size_t)rest.more + 1;
 }
 
 bool rdt_has_events(const struct rdt_endpoint *ep)
@@ -320,7 +336,7 @@ static void fill_event(struct rdt_endpoint *ep, struct conn *c, const struct eve
         break;
     case RDT_EV_SEGMENT:
         inbox_fill_event(&c->inbox, note->subject, out);
-        fill_segment(ep, out);
+        fill_segment(ep, note, out);
         break;
     case RDT_EV_RELEASED:
         out->user = c->outbox.messages[note->subject].user;
@@ -378,7 +394,8 @@ bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out)
         c = &ep->conns[note.connection];
     } while (is_void(ep, c, &note));
     fill_event(ep, c, &note, out);
-    if (note.kind != RDT_EV_CONNECTED && note.kind != RDT_EV_WRITABLE)
+    if (note.kind != RDT_EV_CONNECTED && note.kind != RDT_EV_WRITABLE &&
+        note.kind != RDT_EV_SEGMENT)
         endpoint_settle(ep, c);
     return true;
 }

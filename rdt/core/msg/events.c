@@ -31,3 +31,12 @@ bool events_pop(struct events *events, struct event_note *out)
         events->head = 0; /* stay in the part of the ring that is in the cache */
     return true;
 }
+
+void events_put_back(struct events *events, struct event_note note)
+{
+    assert(events->count < events->capacity);
+    if (events->count > 0)
+        events->head = (events->head > 0 ? events->head : events->capacity) - 1;
+    events->ring[events->head] = note;
+    events->count++;
+}

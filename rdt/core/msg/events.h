@@ -28,4 +28,7 @@ void events_init(struct events *events, struct event_note *ring, uint32_t capaci
 void events_push(struct events *events, struct event_note note);
 bool events_pop(struct events *events, struct event_note *out);
 
+/* Makes the note that was just taken the oldest again. */
+void events_put_back(struct events *events, struct event_note note);
+
 #endif

@@ -14,7 +14,7 @@ bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t ro
         return false;
     const struct inmsg *m = &inbox->messages[inbox->latest];
 
-    if (m->state != INMSG_ARRIVING || m->segments || m->budget > 0 || m->got.count == 0)
+    if (m->state != INMSG_ARRIVING || m->budget > 0 || m->got.count == 0)
         return false;
     const enum rdt_kind kind = m->update ? RDT_UPDATE : RDT_DATA;
     const uint32_t len = chunk_run_len(kind, room);
@@ -34,7 +34,7 @@ bool inbox_begin_run(const struct inbox *inbox, struct inbox_run *run, size_t ro
                               .slot = inbox->latest,
                               .count_max = (limit - offset) / len,
                               .channel = m->channel};
-    return run->count_max > 0;
+    return run->count_max > 0 && (!m->segments || segments_room(inbox->config.segments) > 0);
 }
 
 void inbox_prefetch_run(const struct inbox *inbox, const struct inbox_run *run, uint32_t idx)
@@ -42,7 +42,7 @@ void inbox_prefetch_run(const struct inbox *inbox, const struct inbox_run *run, 
     const struct inmsg *m = &inbox->messages[run->slot];
     const size_t offset = run->first.offset + (size_t)idx * run->first.len;
 
-    if (m->posted) /* the pool reuses memory that is in the cache */
+    if (m->posted && !m->segments) /* the pool reuses memory that is in the cache */
         copy_fetch_ahead(m->bytes + offset, run->first.len, m->bytes + m->granted);
 }
 
@@ -52,13 +52,23 @@ void inbox_take_run(struct inbox *inbox, const struct inbox_run *run, const uint
     struct inmsg *m = &inbox->messages[run->slot];
     struct extent *last = &m->got.at[m->got.count - 1];
     const uint32_t len = run->first.len;
-    uint8_t *to = m->bytes + run->first.offset;
+    const struct segment segment = {.bytes = payload,
+                                    .offset = run->first.offset,
+                                    .len = len,
+                                    .borrowed = true,
+                                    .more = count - 1,
+                                    .stride = (uint32_t)stride};
 
     assert(m->state == INMSG_ARRIVING);
     assert(last->end == run->first.offset);
     assert(count <= run->count_max);
-    for (uint32_t i = 0; i < count; i++, to += len, payload += stride)
-        memcpy(to, payload, len);
+    assert(count > 0);
+    if (m->segments) {
+        inbox_tell(inbox, run->slot, segment);
+    } else {
+        for (size_t i = 0; i < count; i++)
+            memcpy(m->bytes + segment.offset + i * len, payload + i * stride, len);
+    }
     last->end += count * len;
     m->received += count * len;
     inbox->bytes_new += (uint64_t)count * len;

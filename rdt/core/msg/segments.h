@@ -4,7 +4,8 @@
 
 /*
  * Stretches of messages that are told as they come and are kept by nobody: a queue beside that of
- * the events, one entry for each RDT_EV_SEGMENT in it, in the same order.
+ * the events, one entry for each RDT_EV_SEGMENT in it, in the same order.  The segments of a run of
+ * datagrams share one entry, and their event stays in its queue until the last has been taken.
  *
  * DESIGN: most lie in the datagram that was just taken in, so they are gone with the next one;
  * `borrowed` counts those.  The others came before the application asked for segments, and lie in
@@ -22,7 +23,9 @@ struct segment {
     const uint8_t *bytes;
     uint32_t offset;
     uint32_t len;
-    bool borrowed; /* from a datagram */
+    bool borrowed;   /* from a datagram */
+    uint32_t more;   /* segments of the same length that continue this one */
+    uint32_t stride; /* from the bytes of one to those of the next */
 };
 
 struct segments {
@@ -30,6 +33,7 @@ struct segments {
     uint32_t head;
     uint32_t count;
     uint32_t borrowed;
+    bool is_in_run; /* the oldest entry continues the segment that was taken last */
 };
 
 void segments_init(struct segments *segments, struct segment *ring);
@@ -40,5 +44,8 @@ void segments_push(struct segments *segments, struct segment segment);
 
 /* There must be one. */
 struct segment segments_pop(struct segments *segments);
+
+/* Takes the oldest entry with all that continue it.  There must be one. */
+struct segment segments_pop_run(struct segments *segments);
 
 #endif

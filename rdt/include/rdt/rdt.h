@@ -41,8 +41,8 @@ enum {
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
-#define RDT_VERSION        "0.6.0"
-#define RDT_VERSION_NUMBER 600
+#define RDT_VERSION        "0.7.0"
+#define RDT_VERSION_NUMBER 700
 
 /* The version of the library in use. */
 RDT_API const char *rdt_version(void);
@@ -288,7 +288,8 @@ RDT_API void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arriva
 /*
  * The same for a GRO batch, at less cost: `arrival` holds datagrams of segment_len bytes, the last
  * of which may be shorter.  Returns the bytes taken.  That is all of them, unless a datagram leaves
- * segments (rdt_has_segments); pass the rest once those have been taken.
+ * segments (rdt_has_segments).  It then takes only those that continue the same message; pass the
+ * rest once the segments have been taken.
  */
 RDT_API size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival *arrival,
                                size_t segment_len, uint64_t now_ns);
@@ -614,6 +615,15 @@ struct rdt_event {
  * RDT_EV_CANCELLED or RDT_EV_CLOSED no more come.  A post for a message that was offered tells
  * first what has come already (RDT_ELIMIT: take some events first).
  */
+
+/*
+ * Saves the events of a GRO batch.  After an RDT_EV_SEGMENT, takes the next events as far as they
+ * are segments of the same length that continue it, and returns their count.  The i-th of them,
+ * from 1, lies at event.segment + i * *stride, and has the offset event.offset + i * event.len.
+ * All stay valid as long as the event's own segment.  0: none, or the event was of a different
+ * kind.
+ */
+RDT_API size_t rdt_take_segments(struct rdt_endpoint *ep, size_t *stride);
 
 /* Segments wait to be taken: rdt_input would change them. */
 RDT_API bool rdt_has_segments(const struct rdt_endpoint *ep);

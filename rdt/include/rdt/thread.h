@@ -36,7 +36,8 @@ struct rdt_thread_config {
     const struct rdt_config *endpoint;
     const struct rdt_uring_config *driver; /* NULL: defaults; icmp_errors is set where needed */
     /* Runs on the background thread, with the lock, before every iteration of the loop.  It must
-     * take all events, and only it may.  Returns the latest time to run again; UINT64_MAX: none. */
+     * take all events, and only it and `on_segments` may.  Returns the latest time to run again;
+     * UINT64_MAX: none. */
     uint64_t (*step)(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns);
     void *ctx;
     uint64_t spin_ns; /* poll this long after a datagram or a wake before sleeping again */
@@ -44,6 +45,10 @@ struct rdt_thread_config {
     size_t why_cap;
     /* NULL, or called like `step`, once, with the errno of a socket failure that ended the loop. */
     void (*on_failure)(void *ctx, int error);
+    /* NULL, or called like `step` whenever received datagrams leave segments (rdt_has_segments).
+     * It takes all events, and the iteration goes on with the next datagrams.  Without it, they
+     * wait for `step` and the next iteration. */
+    void (*on_segments)(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns);
 };
 
 /* *out is set before the first `step`.  RDT_EINVAL, RDT_ENOMEM, RDT_ESYS. */
