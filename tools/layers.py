@@ -116,7 +116,7 @@ for stem in ("node", "matmul/matrix", "matmul/panel_exchange", "matmul/panel_sto
              "train/trainer", "train/transfer", "train/link_timer", "train/peer_load",
              "doctor/inspector", "doctor/link_test", "federated/site"):
     LAYERS[f"node/{stem}.c"] = ({"node/", "train/", "blocks/", "cluster/"} | PUBLIC, PURE)
-for stem in ("bootstrap", "links", "mailbox", "member", "mux", "sequencer", "sockets", "topology"):
+for stem in ("bootstrap", "links", "mailbox", "member", "mux", "posts", "sequencer", "sockets", "topology"):
     LAYERS[f"lib/src/{stem}.c"] = ({"lib/", "rdt/include/"}, FILES)
 
 # Subfolders, lowest layer first.  A file may include only its own folder and those before it.

@@ -11,6 +11,10 @@
  * because encoding it would make the bits depend on the route.
  *
  * Packing concerns one hop.  A message is unpacked on arrival, so nothing else sees the difference.
+ *
+ * A message that arrives in segments is placed directly if its header comes first and names the
+ * last message that a chunk needs.  It claims the chunk, which accepts no other message from then
+ * on.  So the operation stays pending, and its buffers valid, until that message has ended.
  */
 #include <cluster/collective/collective.h>
 
@@ -67,7 +71,9 @@ struct collective {
     struct operation *pending; /* oldest first */
     struct piece *early, **early_end;
     struct buffers buffers;
-    struct charge charge; /* of the message in hand, until it is used or kept */
+    struct charge charge;    /* of the message in hand, until it is used or kept */
+    struct piece *assembled; /* holds the message in hand, until it is used or kept; or NULL */
+    uint64_t placed_len;
     uint64_t sent_len, used_len[ROUTE_RANKS_MAX];
     uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
@@ -410,11 +416,10 @@ static void add_in_leaf_order(struct collective *c, struct operation *op, struct
     pass_on(c, op, chunk, route, sum);
 }
 
-/* Everything that the route brings here has arrived: the chunk's pieces, and `last` unless NULL. */
-static void reduce(struct collective *c, struct operation *op, struct chunk *chunk,
-                   const struct partial *last)
+/* Puts this rank's own terms, `last` unless NULL, and the chunk's pieces into c->terms. */
+static size_t list_terms(struct collective *c, const struct operation *op,
+                         const struct chunk *chunk, const struct partial *last)
 {
-    struct route route;
     size_t count = 0;
 
     for (; !operation_encodes(op, false) && count < op->call.parts_count; count++)
@@ -423,6 +428,16 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         c->terms[count++] = *last;
     for (const struct piece *piece = chunk->pieces; piece; piece = piece->next)
         c->terms[count++] = (struct partial){piece->header.span, piece->bytes, piece->header.loss};
+    return count;
+}
+
+/* Everything that the route brings here has arrived: the chunk's pieces, and `last` unless NULL. */
+static void reduce(struct collective *c, struct operation *op, struct chunk *chunk,
+                   const struct partial *last)
+{
+    const size_t count = list_terms(c, op, chunk, last);
+    struct route route;
+
     chunk->state = CHUNK_AWAITING_TOTAL;
     op->overtaken_count += !chunk->is_started;
     operation_route(op, chunk, &route);
@@ -437,19 +452,31 @@ static void reduce(struct collective *c, struct operation *op, struct chunk *chu
         finish(op, chunk);
 }
 
-/* Returns the bytes of a new piece, or NULL. */
-static void *keep(struct collective *c, struct piece **list, const struct header *header,
-                  size_t len)
+static void *take_buffer(struct collective *c, size_t len)
 {
-    struct piece *piece = buffers_take(&c->buffers, sizeof *piece + len);
+    void *buffer = buffers_take(&c->buffers, len);
 
-    if (!piece) {
+    if (!buffer)
         c->err = COLLECTIVE_ENOMEM;
+    return buffer;
+}
+
+/* Returns the bytes of a new piece, or NULL.  They equal `bytes`, unless that is NULL. */
+static void *keep(struct collective *c, struct piece **list, const struct header *header,
+                  const void *bytes, size_t len)
+{
+    const bool is_assembled = c->assembled && bytes == c->assembled->bytes;
+    struct piece *piece = is_assembled ? c->assembled : take_buffer(c, sizeof *piece + len);
+
+    if (!piece)
         return NULL;
-    }
     *piece = (struct piece){.next = *list, .charge = c->charge, .header = *header, .len = len};
     c->charge.len = 0;
     *list = piece;
+    if (is_assembled)
+        c->assembled = NULL;
+    else if (bytes)
+        memcpy(piece->bytes, bytes, len);
     return piece->bytes;
 }
 
@@ -474,12 +501,11 @@ static void add_term(struct collective *c, struct operation *op, struct chunk *c
         reduce(c, op, chunk, &(struct partial){header->span, bytes, header->loss});
         return;
     }
-    values = keep(c, &chunk->pieces, header, decodes ? chunk->range.count * op->width : len);
+    values = decodes ? keep(c, &chunk->pieces, header, NULL, chunk->range.count * op->width)
+                     : keep(c, &chunk->pieces, header, bytes, len);
     if (!values)
         return;
-    if (!decodes)
-        memcpy(values, bytes, len);
-    else if (!terms_decode(op, chunk, header->span.first, bytes, values))
+    if (decodes && !terms_decode(op, chunk, header->span.first, bytes, values))
         c->err = COLLECTIVE_EPROTOCOL;
     if (is_last && c->err == 0)
         reduce(c, op, chunk, NULL);
@@ -585,6 +611,8 @@ static bool fits(const struct operation *op, const struct chunk *chunk, const st
         return false;
     if (header->kind != op->call.kind || !(is_total ? total_fits : term_fits)(op, chunk, header))
         return false;
+    if (chunk->is_claimed)
+        return false;
     if (header->is_encoded)
         return len == encoding_len(is_total ? &op->totals : &op->terms, chunk->range);
     return len == chunk->range.count * op->width;
@@ -626,6 +654,15 @@ static struct operation **find(struct collective *c, uint64_t sequence)
     return at;
 }
 
+/* Frees what has not been kept of the message in hand. */
+static void release_message(struct collective *c)
+{
+    settle(c, &c->charge);
+    if (c->assembled)
+        buffers_give(&c->buffers, c->assembled);
+    c->assembled = NULL;
+}
+
 static bool receive_early(struct collective *c, struct operation *op)
 {
     struct piece **at = &c->early, *piece;
@@ -639,9 +676,11 @@ static bool receive_early(struct collective *c, struct operation *op)
     if (!*at)
         c->early_end = at;
     c->charge = piece->charge;
-    receive(c, op, &piece->header, piece->bytes, piece->len);
-    settle(c, &c->charge);
-    buffers_give(&c->buffers, piece);
+    c->assembled = piece;
+    const struct header header = piece->header;
+
+    receive(c, op, &header, piece->bytes, piece->len);
+    release_message(c);
     return true;
 }
 
@@ -731,46 +770,214 @@ int collective_on_message(struct collective *collective, const uint8_t *bytes, s
     return collective_on_message_from(collective, collective->config.group.rank, bytes, len);
 }
 
+static void take_message(struct collective *c, uint32_t sender, struct header header,
+                         const void *body, size_t body_len)
+{
+    struct operation **at;
+
+    if (header.is_packed) {
+        body_len = packed_decode(body, body_len, c->unpacked) * sizeof(float);
+        body = c->unpacked;
+        if (body_len == 0 || header.is_packed > 1) {
+            c->err = COLLECTIVE_EPROTOCOL;
+            return;
+        }
+    }
+    assert(sender < c->config.group.size);
+    c->charge = (struct charge){sender, cost_of(&header, body_len)};
+    if (header.span.count == 0 || header.is_forwarded)
+        settle(c, &c->charge);
+    at = find(c, header.sequence);
+    if (*at) {
+        receive(c, *at, &header, body, body_len);
+        if ((*at)->unfinished == 0)
+            remove_operation(at);
+    } else if (header.sequence < c->skipped) {
+        /* Its sender had not skipped that operation yet. */
+    } else if (header.sequence - c->sequence >= AHEAD_MAX) {
+        c->err = COLLECTIVE_EPROTOCOL;
+    } else if (keep(c, c->early_end, &header, body, body_len)) {
+        c->early_end = &(*c->early_end)->next;
+    }
+}
+
+/* Whether a message of this length is to be read at all. */
+static bool accepts(struct collective *c, size_t len)
+{
+    if (len < COLLECTIVE_HEADER || len - COLLECTIVE_HEADER > COLLECTIVE_CHUNK_LEN)
+        c->err = COLLECTIVE_EPROTOCOL;
+    return c->err == 0;
+}
+
+static struct header read_header(const uint8_t *bytes)
+{
+    struct header header;
+
+    memcpy(&header, bytes, sizeof header);
+    return header;
+}
+
 int collective_on_message_from(struct collective *collective, uint32_t sender, const uint8_t *bytes,
                                size_t len)
 {
-    size_t body_len = len - COLLECTIVE_HEADER;
-    struct operation **at;
-    struct header header;
-
-    if (len < COLLECTIVE_HEADER || body_len > COLLECTIVE_CHUNK_LEN)
-        collective->err = COLLECTIVE_EPROTOCOL;
-    if (collective->err < 0)
+    if (!accepts(collective, len))
         return collective->err;
-    memcpy(&header, bytes, sizeof header);
-    const void *body = bytes + sizeof header;
-
-    if (header.is_packed) {
-        body_len = packed_decode(body, body_len, collective->unpacked) * sizeof(float);
-        body = collective->unpacked;
-        if (body_len == 0 || header.is_packed > 1)
-            return collective->err = COLLECTIVE_EPROTOCOL;
-    }
-    assert(sender < collective->config.group.size);
-    collective->charge = (struct charge){sender, cost_of(&header, body_len)};
-    if (header.span.count == 0 || header.is_forwarded)
-        settle(collective, &collective->charge);
-    at = find(collective, header.sequence);
-    if (*at) {
-        receive(collective, *at, &header, body, body_len);
-        if ((*at)->unfinished == 0)
-            remove_operation(at);
-    } else if (header.sequence < collective->skipped) {
-        /* Its sender had not skipped that operation yet. */
-    } else if (header.sequence - collective->sequence >= AHEAD_MAX) {
-        collective->err = COLLECTIVE_EPROTOCOL;
-    } else if (keep(collective, collective->early_end, &header, body_len)) {
-        memcpy((*collective->early_end)->bytes, body, body_len);
-        collective->early_end = &(*collective->early_end)->next;
-    }
-    settle(collective, &collective->charge);
+    take_message(collective, sender, read_header(bytes), bytes + COLLECTIVE_HEADER,
+                 len - COLLECTIVE_HEADER);
+    release_message(collective);
     return collective->err;
 }
+
+/* ---------- messages in segments ---------- */
+
+/* With ROUTE_DIRECT a term may have to be passed on, and the own one may still have to be sent. */
+static bool completes_sum(const struct operation *op, const struct chunk *chunk,
+                          const struct header *header)
+{
+    const enum route_schedule schedule = op->group.schedule;
+    const bool adds_into_out = chunk->owner == op->group.rank && !op->call.rotated_total;
+
+    return adds_into_out && header->span.count == chunk->missing && schedule != ROUTE_DIRECT &&
+           schedule != ROUTE_RING && !operation_encodes(op, false);
+}
+
+/* false: there is no memory, or the terms do not form the tree, which reduce() will report. */
+static bool plan_sum(struct collective *c, const struct operation *op, const struct chunk *chunk,
+                     const struct header *header, struct placement *placement)
+{
+    const struct partial arriving = {header->span, NULL, header->loss};
+    const uint32_t leaves = operation_leaves(op, 0, op->group.size).count;
+    const size_t count = list_terms(c, op, chunk, &arriving);
+
+    qsort(c->terms, count, sizeof *c->terms, by_first_leaf);
+    if (!tree_covered(leaves, c->terms, count))
+        return false;
+    struct partial *terms = take_buffer(c, 2 * count * sizeof *terms);
+
+    if (terms)
+        placement_set_sum(placement, op->call.op, memcpy(terms, c->terms, count * sizeof *terms),
+                          count);
+    return terms != NULL;
+}
+
+/* Claims the chunk that the header names, if the body can be placed there. */
+static void try_to_place(struct collective *c, struct collective_incoming *message)
+{
+    const struct header header = read_header(message->head);
+    const size_t body_len = message->len - COLLECTIVE_HEADER;
+    struct operation *op = *find(c, header.sequence);
+    struct chunk *chunk = op ? operation_find_chunk(op, header.chunk, header.span.first) : NULL;
+
+    if (!chunk || header.is_packed || header.is_encoded || body_len == 0 ||
+        !fits(op, chunk, &header, body_len))
+        return;
+    message->placement = (struct placement){.out = chunk->out, .len = body_len};
+    if (header.span.count > 0 && !(completes_sum(op, chunk, &header) &&
+                                   plan_sum(c, op, chunk, &header, &message->placement)))
+        return;
+    chunk->is_claimed = true;
+    message->chunk = chunk;
+}
+
+static void choose_destination(struct collective *c, struct collective_incoming *message)
+{
+    if (message->head_len == COLLECTIVE_HEADER)
+        try_to_place(c, message);
+    if (!message->chunk)
+        message->piece = take_buffer(c, sizeof(struct piece) + message->len - COLLECTIVE_HEADER);
+}
+
+/* Whether the claimed chunk still exists. */
+static bool is_current(const struct collective *c, const struct collective_incoming *message)
+{
+    return read_header(message->head).sequence >= c->skipped;
+}
+
+void collective_on_segment(struct collective *collective, struct collective_incoming *message,
+                           size_t offset, const uint8_t *bytes, size_t len)
+{
+    assert(offset + len <= message->len);
+    if (!accepts(collective, message->len))
+        return;
+    if (offset < COLLECTIVE_HEADER) {
+        const size_t head_len = len < COLLECTIVE_HEADER - offset ? len : COLLECTIVE_HEADER - offset;
+
+        memcpy(message->head + offset, bytes, head_len);
+        message->head_len += head_len;
+        offset += head_len;
+        bytes += head_len;
+        len -= head_len;
+    }
+    if (len == 0)
+        return;
+    if (!message->chunk && !message->piece)
+        choose_destination(collective, message);
+    if (message->piece)
+        memcpy(message->piece->bytes + (offset - COLLECTIVE_HEADER), bytes, len);
+    else if (message->chunk && is_current(collective, message))
+        placement_write(&message->placement, offset - COLLECTIVE_HEADER, bytes, len);
+}
+
+/* The chunk's `out` holds its total. */
+static void end_placed(struct collective *c, const struct collective_incoming *message)
+{
+    const struct header header = read_header(message->head);
+    const struct placement *placement = &message->placement;
+    struct operation **at = find(c, header.sequence);
+    struct chunk *chunk = message->chunk;
+    double loss = header.loss;
+
+    assert(*at);
+    if (header.span.count > 0) {
+        loss = tree_sum_loss(placement->leaves, placement->terms, placement->terms_count);
+        chunk->missing = 0;
+        (*at)->overtaken_count += !chunk->is_started;
+        free_pieces(c, chunk);
+    }
+    c->used_len[message->sender] += cost_of(&header, placement->len);
+    c->placed_len += placement->len;
+    deliver(c, *at, chunk, chunk->out, loss);
+    if ((*at)->unfinished == 0)
+        remove_operation(at);
+}
+
+int collective_end_message(struct collective *collective, struct collective_incoming *message)
+{
+    assert(message->sender < collective->config.group.size);
+    if (!accepts(collective, message->len)) {
+        /* The first error stays. */
+    } else if (!message->chunk) {
+        /* A message without a body has no piece. */
+        const uint8_t *body = message->piece ? message->piece->bytes : message->head;
+
+        assert(message->head_len == COLLECTIVE_HEADER);
+        collective->assembled = message->piece;
+        message->piece = NULL;
+        take_message(collective, message->sender, read_header(message->head), body,
+                     message->len - COLLECTIVE_HEADER);
+        release_message(collective);
+    } else if (is_current(collective, message)) {
+        end_placed(collective, message);
+    }
+    collective_drop_message(collective, message);
+    return collective->err;
+}
+
+void collective_drop_message(struct collective *collective, struct collective_incoming *message)
+{
+    if (message->piece)
+        buffers_give(&collective->buffers, message->piece);
+    if (message->placement.terms)
+        buffers_give(&collective->buffers, message->placement.terms);
+    *message = (struct collective_incoming){0};
+}
+
+uint64_t collective_placed_len(const struct collective *collective)
+{
+    return collective->placed_len;
+}
+
+/* ---------- the end of operations ---------- */
 
 void collective_skip_to(struct collective *collective, uint64_t sequence)
 {

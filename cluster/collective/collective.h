@@ -14,6 +14,7 @@
  */
 
 #include <cluster/collective/encoding.h>
+#include <cluster/collective/placement.h>
 #include <cluster/collective/route.h>
 #include <cluster/collective/tree.h>
 
@@ -147,6 +148,35 @@ int collective_on_message_from(struct collective *collective, uint32_t sender, c
                                size_t len);
 uint64_t collective_sent_len(const struct collective *collective);
 uint64_t collective_used_len(const struct collective *collective, uint32_t sender);
+
+/*
+ * Direct placement: in place of collective_on_message_from, a message may be passed in segments, as
+ * its packets arrive.  A total is then written straight to the block's `out`, and so is the sum
+ * with the last term that an owner needs.  Other messages are assembled in the memory that keeps
+ * them.  Nothing is written after an error, or for an operation that has been dropped.
+ *
+ * The caller sets `sender` and `len`, and zeroes the rest.  It passes each byte once, in any order,
+ * cut at multiples of 8, and then ends the message.  It may forget one after collective_free.
+ */
+struct collective_incoming {
+    uint32_t sender;
+    size_t len;
+    uint8_t head[COLLECTIVE_HEADER];
+    size_t head_len;     /* of the bytes that have arrived */
+    struct piece *piece; /* holds the body, unless it is placed */
+    struct chunk *chunk; /* the body is placed there */
+    struct placement placement;
+};
+
+void collective_on_segment(struct collective *collective, struct collective_incoming *message,
+                           size_t offset, const uint8_t *bytes, size_t len);
+int collective_end_message(struct collective *collective, struct collective_incoming *message);
+
+/* In place of ending it.  An operation that needs the message can no longer finish. */
+void collective_drop_message(struct collective *collective, struct collective_incoming *message);
+
+/* The bytes of all messages' bodies that were placed directly. */
+uint64_t collective_placed_len(const struct collective *collective);
 
 /* Takes one message that came before its operation started.  false: there is none. */
 bool collective_take_early(struct collective *collective);

@@ -10,6 +10,7 @@
 struct chunk {
     enum { CHUNK_COLLECTING, CHUNK_AWAITING_TOTAL, CHUNK_DONE } state;
     bool is_started;
+    bool is_claimed;           /* a message is being placed in `out` */
     uint32_t idx;              /* as on the wire */
     uint32_t owner;            /* in an exchange, the other rank */
     uint32_t turn;             /* as in struct hierarchy_chunk */

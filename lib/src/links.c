@@ -9,8 +9,6 @@ enum { CONNECTIONS_PER_RANK = 8 /* most only while its addresses are tried */ };
 static const uint64_t silent_ns = 2000000000;
 static const uint64_t farewell_ns = 5000000000; /* for messages that no completed call needs */
 
-enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2, CHANNEL_RELAY = 3 };
-
 static_assert((int)GRADWIRE_RANKS_MAX <= PEERS_MAX, "every rank is a peer");
 static_assert(sizeof(struct link_header) == sizeof(uint64_t), "it is sent as the tag");
 

@@ -26,6 +26,8 @@ enum {
     LINK_LAYOUT
 };
 
+enum { CHANNEL_CONTROL = 0, CHANNEL_COLLECTIVE = 1, CHANNEL_FRAGMENT = 2, CHANNEL_RELAY = 3 };
+
 /* The contents of an rdt tag; see docs/protocol.md. */
 struct link_header {
     uint16_t tag;

@@ -59,6 +59,7 @@ bool member_open(struct member *member, const struct member_config *config)
     if (config->rendezvous)
         member->bootstrap.addresses[0] = *config->rendezvous;
     member->receipts.links = &member->links;
+    member->posts.sequencer = &member->sequencer;
     mailbox_init(&member->mailbox, &member->receipts, &member->done);
     if (!topology_open(&member->topology, &member->bootstrap))
         return false;
@@ -230,14 +231,19 @@ void member_on_event(struct member *member, const struct rdt_event *event)
         links_on_released(links, event->user);
     } else if (event->kind == RDT_EV_MOVED) {
         bootstrap_on_moved(&member->bootstrap, link, &event->peer);
+    } else if (event->kind == RDT_EV_SEGMENT) {
+        posts_on_segment(&member->posts, link, event);
     } else if (event->kind == RDT_EV_CLOSED) {
+        posts_on_closed(&member->posts, event->conn);
         on_closed(member, link, event->reason);
     } else if (event->kind == RDT_EV_OFFER) { /* no rank sends a message this large */
         rdt_abort(links->ep, event->conn, links->peers.now_ns);
-    } else if (event->kind == RDT_EV_MESSAGE) {
-        assert(event->pooled);
+    } else if (event->kind == RDT_EV_MESSAGE && event->pooled) {
         if (!on_message(member, link, event))
             rdt_release(links->ep, event->bytes, links->peers.now_ns);
+        posts_renew(&member->posts, link);
+    } else if (event->kind == RDT_EV_MESSAGE || event->kind == RDT_EV_CANCELLED) {
+        posts_on_end(&member->posts, link, event);
     }
 }
 
@@ -350,10 +356,14 @@ static uint64_t next_step_ns(const struct member *member, bool has_more)
                                                          : member->timeout_check_ns;
 }
 
-void member_begin_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
+void member_set_clock(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns)
 {
     member->links.ep = ep;
     member->links.peers.now_ns = now_ns;
+}
+
+void member_begin_step(struct member *member)
+{
     /* One step late, so that their last messages have left before a woken caller takes the CPU. */
     requests_complete(&member->done, NULL);
     for (struct gradwire_request *at = member->sequencer.unconfirmed.head; at; at = at->next)

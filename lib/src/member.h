@@ -7,6 +7,7 @@
 #include "bootstrap.h"
 #include "growth.h"
 #include "mailbox.h"
+#include "posts.h"
 #include "sequencer.h"
 
 struct member {
@@ -15,6 +16,7 @@ struct member {
     struct topology topology;
     struct receipts receipts;
     struct sequencer sequencer;
+    struct posts posts;
     struct mailbox mailbox;
     struct growth *growth; /* borrowed; NULL unless the number of I/O threads is automatic */
     struct requests submitted, connecting, done;
@@ -46,9 +48,11 @@ void member_close(struct member *member);
 /* Takes a reference to the request, which starts in the next step. */
 void member_submit(struct member *member, struct gradwire_request *request);
 
-/* The parts of a step (mux.h).  The second takes an event of one of this member's connections.  The
- * third does a bounded amount of work, and returns when to step again. */
-void member_begin_step(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
+/* The parts of a step (mux.h).  The third takes an event of one of this member's connections.  It
+ * and the second may also run between steps.  The last does a bounded amount of work, and returns
+ * when to step again. */
+void member_begin_step(struct member *member);
+void member_set_clock(struct member *member, struct rdt_endpoint *ep, uint64_t now_ns);
 void member_on_event(struct member *member, const struct rdt_event *event);
 uint64_t member_end_step(struct member *member);
 

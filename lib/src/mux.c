@@ -82,10 +82,10 @@ static void expire_arrivals(struct mux *mux, struct rdt_endpoint *ep, uint64_t n
     }
 }
 
-uint64_t mux_step(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns)
+void mux_take_events(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns)
 {
     for (struct member *member = mux->members; member; member = member->next)
-        member_begin_step(member, ep, now_ns);
+        member_set_clock(member, ep, now_ns);
     for (struct rdt_event event; rdt_next_event(ep, &event);) {
         struct member *owner = mux->members;
 
@@ -97,6 +97,13 @@ uint64_t mux_step(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns)
         else
             on_unclaimed(mux, ep, &event, now_ns);
     }
+}
+
+uint64_t mux_step(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    for (struct member *member = mux->members; member; member = member->next)
+        member_begin_step(member);
+    mux_take_events(mux, ep, now_ns);
     if (now_ns >= mux->expiry_ns)
         expire_arrivals(mux, ep, now_ns);
     uint64_t next_ns = mux->expiry_ns;

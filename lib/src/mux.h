@@ -26,6 +26,9 @@ void mux_add(struct mux *mux, struct member *member, bool is_default);
 /* The member must be disconnected, unless the endpoint is not used again. */
 void mux_remove(struct mux *mux, struct member *member);
 
+/* Only handles the endpoint's events.  A step must follow before the caller sleeps. */
+void mux_take_events(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns);
+
 /* Handles the endpoint's events and does a bounded amount of work.  Returns when to step again. */
 uint64_t mux_step(struct mux *mux, struct rdt_endpoint *ep, uint64_t now_ns);
 

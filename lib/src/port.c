@@ -56,6 +56,13 @@ static uint64_t step(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
     return next_ns;
 }
 
+static void on_segments(void *context, struct rdt_endpoint *ep, uint64_t now_ns)
+{
+    struct port *port = context;
+
+    mux_take_events(&port->mux, ep, now_ns);
+}
+
 static void on_socket_failure(void *context, int error)
 {
     struct port *port = context;
@@ -96,6 +103,7 @@ static int open_port(struct port **out, const struct port_config *config, struct
                                              .driver = &driver,
                                              .step = step,
                                              .on_failure = on_socket_failure,
+                                             .on_segments = on_segments,
                                              .ctx = port,
                                              .why = why,
                                              .why_cap = sizeof why};

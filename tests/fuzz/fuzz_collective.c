@@ -20,8 +20,27 @@ static uint8_t *new_message(void *context, uint32_t rank, size_t len)
     return bytes;
 }
 
+/* Passes a message in two segments.  `how` says where it is cut, which comes first, and whether it
+ * ever ends. */
+static int receive_segments(struct collective *collective, const uint8_t *bytes, size_t len,
+                            unsigned how)
+{
+    struct collective_incoming message = {.len = len};
+    const size_t wanted = (size_t)(how / 4) * 8, cut = wanted < len ? wanted : 0;
+
+    if (how % 2 == 0)
+        collective_on_segment(collective, &message, 0, bytes, cut);
+    collective_on_segment(collective, &message, cut, bytes + cut, len - cut);
+    if (how % 2 == 1)
+        collective_on_segment(collective, &message, 0, bytes, cut);
+    if (how % 4 != 2)
+        return collective_end_message(collective, &message);
+    collective_drop_message(collective, &message);
+    return collective_status(collective);
+}
+
 /* The input gives the length and the header; the floats are zeros. */
-static int receive(struct collective *collective, struct fuzz_input *input)
+static int receive(struct collective *collective, struct fuzz_input *input, unsigned how)
 {
     const size_t len = fuzz_u16(input);
     const struct fuzz_input header =
@@ -30,7 +49,8 @@ static int receive(struct collective *collective, struct fuzz_input *input)
     int err;
 
     memcpy(bytes, header.at, header.left);
-    err = collective_on_message(collective, bytes, len);
+    err = how == 0 ? collective_on_message(collective, bytes, len)
+                   : receive_segments(collective, bytes, len, how);
     free(bytes);
     return err;
 }
@@ -51,7 +71,7 @@ static int one_call(struct collective *collective, const struct collective_call 
     for (uint32_t r = 0; r < group->size; r++)
         blocks[r] = *sum->blocks;
     if (op % 8 > COLLECTIVE_REDUCE)
-        return receive(collective, input);
+        return receive(collective, input, op / 8);
     if (op % 8 == COLLECTIVE_ALL_REDUCE)
         return collective_start_now(collective, sum);
     if (op % 8 < COLLECTIVE_REDUCE) {

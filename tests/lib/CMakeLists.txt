@@ -17,6 +17,8 @@ gradwire_test(NAME test_lib_faults SOURCES test_faults.c network.c LIBS gradwire
   LABELS lib)
 gradwire_test(NAME test_lib_borrowing SOURCES test_borrowing.c network.c LIBS gradwire_objects
   LABELS lib)
+gradwire_test(NAME test_lib_placement SOURCES test_placement.c network.c LIBS gradwire_objects
+  LABELS lib)
 gradwire_test(NAME test_lib_paths SOURCES test_paths.c network.c LIBS gradwire_objects LABELS lib)
 gradwire_test(NAME test_lib_topology SOURCES test_topology.c network.c LIBS gradwire_objects
   LABELS lib)

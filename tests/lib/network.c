@@ -19,6 +19,8 @@ struct datagram {
 struct network network;
 uint64_t network_dead_ns = RDT_FOREVER;
 struct layout network_layout;
+uint32_t network_datagram_len = DATAGRAM_LEN;
+const uint8_t *network_key;
 
 static struct queue {
     struct datagram *oldest, **end;
@@ -68,7 +70,8 @@ void network_open(uint32_t size, bool has_rendezvous)
         struct rdt_config endpoint = member_endpoint_config(size, network_dead_ns);
 
         endpoint.entropy[0] = (uint8_t)(r + 1);
-        endpoint.datagram_max = endpoint.datagram_first = DATAGRAM_LEN;
+        endpoint.datagram_max = endpoint.datagram_first = network_datagram_len;
+        endpoint.key = network_key;
         endpoint.receive_buffer_bytes = UINT64_MAX;
         ck_assert_int_eq(rdt_open(&rank->ep, &endpoint), 0);
         open_member(r, size, has_rendezvous);
@@ -132,6 +135,17 @@ static uint64_t cross_zone_link(uint32_t zone, uint64_t at_ns, size_t len)
     return *busy_until_ns + network.zone_link.delay_ns;
 }
 
+static uint32_t draw(uint32_t end)
+{
+    network.random = network.random * 6364136223846793005U + 1442695040888963407U;
+    return (uint32_t)((network.random >> 33) % end);
+}
+
+static bool happens(uint32_t percent)
+{
+    return percent > 0 && draw(100) < percent;
+}
+
 static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *bytes, size_t len)
 {
     const uint32_t to = rank_at(target), path = target->ip[13];
@@ -144,9 +158,8 @@ static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *byt
 
     sender->sent_len[to] += len;
     sender->contacted[path][to] |= 1U << target->ip[14];
-    network.random = network.random * 6364136223846793005U + 1442695040888963407U;
-    if (sender->is_cut_from[to] || needs_hairpin || network.paths[path].is_down ||
-        (network.random >> 33) % 100 < network.loss_percent)
+    if (draw(100) < network.loss_percent || sender->is_cut_from[to] || needs_hairpin ||
+        network.paths[path].is_down)
         return;
     datagram = malloc(sizeof *datagram + len);
     if (!datagram)
@@ -162,8 +175,17 @@ static void put(uint32_t from, const struct rdt_addr *target, const uint8_t *byt
         datagram->due_ns = cross_zone_link(zones[from], datagram->due_ns, len);
         queue = &far_queues[from];
     }
-    *(queue->oldest ? queue->end : &queue->oldest) = datagram;
-    queue->end = &datagram->next;
+    if (happens(network.corrupt_percent))
+        datagram->bytes[draw((uint32_t)len)] ^= 0x40;
+    if (queue->oldest && happens(network.overtake_percent)) {
+        datagram->next = queue->oldest;
+        queue->oldest = datagram;
+    } else {
+        *(queue->oldest ? queue->end : &queue->oldest) = datagram;
+        queue->end = &datagram->next;
+    }
+    if (happens(network.duplicate_percent))
+        put(from, target, bytes, len);
 }
 
 static bool has_cpu(uint32_t r)
@@ -173,15 +195,53 @@ static bool has_cpu(uint32_t r)
     return period_ms == 0 || network.now_ns / NS_PER_MS % period_ms == r * 7919 % period_ms;
 }
 
+/* Takes the datagrams from `at` on that continue `first`, as GRO would.  Returns the length. */
+static size_t merge(struct queue *queue, struct datagram **at, const struct datagram *first,
+                    uint8_t batch[TRAIN_LEN])
+{
+    size_t len = first->len;
+
+    memcpy(batch, first->bytes, len);
+    for (struct datagram *next; network.has_gro && (next = *at); free(next)) {
+        const bool continues = rdt_addr_equal(&next->to, &first->to) && next->len <= first->len &&
+                               len % first->len == 0 && len + next->len <= TRAIN_LEN;
+
+        if (!continues || next->due_ns > network.now_ns)
+            break;
+        memcpy(batch + len, next->bytes, next->len);
+        len += next->len;
+        *at = next->next;
+    }
+    if (!*at)
+        queue->end = at;
+    return len;
+}
+
+/* As the driver does.  The batch is overwritten afterwards, so a segment that is kept shows. */
+static void input(struct network_rank *to, struct rdt_arrival batch, size_t segment_len)
+{
+    while (batch.len > 0) {
+        const size_t len = rdt_input_train(to->ep, &batch, segment_len, network.now_ns);
+
+        if (rdt_has_segments(to->ep)) {
+            mux_take_events(&to->mux, to->ep, network.now_ns);
+            to->step_ns = 0;
+        }
+        batch.bytes = (uint8_t *)memset(batch.bytes, 0xee, len) + len;
+        batch.len -= len;
+    }
+}
+
 static void deliver(uint32_t from, struct queue *queue)
 {
+    static _Alignas(8) uint8_t batch[TRAIN_LEN];
+
     for (struct datagram **at = &queue->oldest; *at && (*at)->due_ns <= network.now_ns;) {
         struct datagram *datagram = *at;
         const uint32_t path = datagram->to.ip[13];
-        const struct network_rank *to = &network.ranks[rank_at(&datagram->to)];
+        struct network_rank *to = &network.ranks[rank_at(&datagram->to)];
         const struct rdt_addr current = network_address(rank_at(&datagram->to), path);
-        const struct rdt_arrival arrival = {
-            .from = datagram->from, .bytes = datagram->bytes, .len = datagram->len};
+        struct rdt_arrival arrival = {.from = datagram->from, .bytes = batch};
         const bool passes =
             !to->is_firewalled || to->contacted[path][from] & 1U << datagram->from.ip[14];
 
@@ -190,10 +250,9 @@ static void deliver(uint32_t from, struct queue *queue)
             continue;
         }
         *at = datagram->next;
-        if (!*at)
-            queue->end = at;
+        arrival.len = merge(queue, at, datagram, batch);
         if (to->ep && passes && rdt_addr_equal(&current, &datagram->to))
-            rdt_input(to->ep, &arrival, network.now_ns);
+            input(to, arrival, datagram->len);
         else if (!to->ep && network.ranks[from].ep)
             rdt_input_unreachable(network.ranks[from].ep, &datagram->to, datagram->bytes,
                                   datagram->len, network.now_ns);

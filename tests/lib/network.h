@@ -35,13 +35,17 @@ struct network {
     uint32_t size;
     uint32_t period_ms; /* each rank runs once in this time; 0: always */
     uint32_t loss_percent;
+    uint32_t corrupt_percent, duplicate_percent, overtake_percent;
+    bool has_gro;       /* datagrams that arrive together are passed as one batch */
     int64_t timeout_ms; /* the group's, for calls that start later */
     uint64_t now_ns, random;
 };
 
 extern struct network network;
-extern uint64_t network_dead_ns;     /* for network_open */
-extern struct layout network_layout; /* likewise; zeroed: each rank has a host of its own */
+extern uint64_t network_dead_ns;      /* for network_open */
+extern struct layout network_layout;  /* likewise; zeroed: each rank has a host of its own */
+extern uint32_t network_datagram_len; /* likewise */
+extern const uint8_t *network_key;    /* likewise */
 
 struct rdt_addr network_address(uint32_t rank, uint32_t path);
 
