@@ -15,6 +15,8 @@ enum {
     RING_BROADCAST_MIN = 128 << 10, /* bytes per rank; from here the root's link is the limit */
     PIPELINE_DEPTH = 8, /* chunks of a slice, so that totals follow partial sums at once */
     CHUNK_LEN_MIN = 8 << 10,
+    /* A GSO batch on Ethernet is 44 packets of 1416 bytes or more, less our header and an ACK. */
+    BATCH_CHUNK_LEN = 44 * 1416 - 256,
     RANGE_LEN_MIN = 256 << 10, /* bytes of a block that are worth waking another thread for */
     PAIR_MESH_LEN_MIN = 1 << 20,
     PAIR_MESH_LEN_PER_NS = 8, /* of round-trip time: the work saved then outweighs the extra hop */
@@ -364,11 +366,23 @@ static bool large_group_fits_mesh(const struct call *call, const struct layout *
            hierarchy_fits(layout, call->size);
 }
 
+/* Between hosts, a longer chunk needs a second GSO batch.  Over loopback the longest one fills a
+ * datagram.  With a codec, the chunks' borders decide the bits. */
+static bool gains_from_batch_chunks(const struct call *call, const struct layout *layout)
+{
+    const size_t chunk_len = call->collective.chunk_len;
+
+    return !call->codec[0] && (chunk_len == 0 || chunk_len > BATCH_CHUNK_LEN) &&
+           layout_count(layout, call->size, LAYOUT_HOST) > 1;
+}
+
 void call_set_topology(struct call *call, const struct layout *layout, uint64_t pair_rtt_ns)
 {
     call->collective.layout = layout;
     if (pair_gains_from_mesh(call, pair_rtt_ns) || large_group_fits_mesh(call, layout))
         call->collective.schedule = ROUTE_MESH;
+    if (gains_from_batch_chunks(call, layout))
+        call->collective.chunk_len = BATCH_CHUNK_LEN;
 }
 
 void call_close(struct call *call)

@@ -127,6 +127,26 @@ START_TEST(a_pair__places_every_byte)
 }
 END_TEST
 
+/* 44 packets of 1,416 bytes are a GSO batch.  A codec keeps the chunks that decide its bits. */
+START_TEST(a_chunk__fits_one_batch_unless_it_is_encoded)
+{
+    const bool is_encoded = _i == 1;
+
+    open_group(2, 0);
+    fill_inputs();
+    start_all(
+        CALL_ALL_REDUCE,
+        (struct gradwire_args){.count = LEN / sizeof(float), .codec = is_encoded ? "int8" : NULL},
+        true);
+    network_run_ms(1);
+    const size_t chunk_len = requests[0]->call.collective.chunk_len;
+
+    ck_assert_int_eq(chunk_len > 0 && COLLECTIVE_HEADER + chunk_len <= (size_t)44 * 1416,
+                     !is_encoded);
+    finish_all();
+}
+END_TEST
+
 /* An independent witness: the engine could not have used a chunk that is still incomplete. */
 START_TEST(a_total__is_in_the_vector_before_its_message_is_whole)
 {
@@ -294,6 +314,7 @@ int main(void)
                         3 * VARIANTS + 2);
     tcase_add_loop_test(tcase, a_sum__has_its_bits_through_a_relay_or_the_ranks_of_a_host, 0, 2);
     tcase_add_loop_test(tcase, a_pair__places_every_byte, 0, 2);
+    tcase_add_loop_test(tcase, a_chunk__fits_one_batch_unless_it_is_encoded, 0, 2);
     tcase_add_test(tcase, a_total__is_in_the_vector_before_its_message_is_whole);
     tcase_add_loop_test(tcase, totals__are_placed_for_any_number_of_ranks, 0, 6);
     tcase_add_loop_test(tcase, every_type_and_reduction__has_the_bits_of_whole_vectors, 0,
