@@ -291,8 +291,8 @@ def cluster_messages():
 
 
 def collective() -> None:
-    def part(kind: int, first: int, count: int) -> bytes:
-        return struct.pack("<BHQIIIId", 5, 32 + (12 if kind in (0, 3) else 4), 0, kind, 0, first, count, 1)
+    def part(kind: int, first: int, count: int, how: int = 0) -> bytes:
+        return struct.pack("<BHQIIIId", 5 + 8 * how, 32 + (12 if kind in (0, 3) else 4), 0, kind, 0, first, count, 1)
 
     def group(schedule: int, rank: int) -> bytes:  # three ranks, leaves and floats
         return struct.pack("<BBBH3B", schedule, 2, rank, 2, 0, 1, 1)
@@ -300,6 +300,10 @@ def collective() -> None:
     put("collective", {
         **{f"owner-{s}": group(s, 0) + part(0, 1, 1) + bytes([0]) + part(0, 2, 1) for s in range(5)},
         **{f"total-{k}": group(2, 1) + bytes([k]) + part(k, 0, 0) for k in range(5)},
+        # In segments: the header comes first, comes last, or the message never ends and is repeated.
+        **{f"segments-term-{how}": group(0, 0) + bytes([0]) + part(0, 1, 1, 16) + 2 * part(0, 2, 1, how)
+           for how in (16, 17, 18)},
+        **{f"segments-total-{how}": group(0, 1) + bytes([0]) + 2 * part(0, 0, 0, how) for how in (16, 17, 18)},
     })
 
 
