@@ -15,7 +15,7 @@
 enum { MESSAGE_HEADER = 64, MESSAGE_VERSION = 1 };
 
 /* The version of everything after JOIN; `first` of JOIN and WELCOME.  Release 0.1.0 sends 0. */
-enum { MESSAGE_PROTOCOL = 18 };
+enum { MESSAGE_PROTOCOL = 19 };
 
 /* Silence after which a member is absent, by default; and for how long it may then return. */
 enum { MESSAGE_SILENCE_MS = 2500, MESSAGE_ABSENCE_MS = 300000 };
