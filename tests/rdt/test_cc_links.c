@@ -147,6 +147,81 @@ START_TEST(cc_links__a_long_pause_leaves_no_silence)
 }
 END_TEST
 
+/* The link starts slow, so the sender has no earlier rate to return to.  Probes that gain a quarter
+ * each would deliver less than a tenth of these three seconds on the first link. */
+START_TEST(cc_links__the_rate_climbs_quickly_after_a_fade)
+{
+    const struct {
+        double low_mbit;
+        double high_mbit;
+        const char *forward;
+        const char *back;
+    } cases[] = {
+        {0.5, 20, "trace=fade,delay=20ms,queue=320k", "delay=20ms"},
+        {0.5, 20, "trace=fade,delay=20ms,queue=320k,loss=1%", "delay=20ms"},
+        {2, 20, "trace=fade,delay=40ms,queue=320k", "delay=40ms"},
+    };
+
+    for (size_t i = 0; i < COUNT(cases); i++) {
+        char trace[128];
+        const struct rdt_link_files files = {.read = read_text, .ctx = trace};
+        struct transfer_config config = {.forward = cases[i].forward,
+                                         .back = cases[i].back,
+                                         .files = &files,
+                                         .message_len = 16384,
+                                         .warm_up_s = 12,
+                                         .seconds = 3,
+                                         .seed = suite_seed(i)};
+
+        (void)snprintf(trace, sizeof trace, "time_s,rate_mbit\n0,%g\n12,%g\n100,%g\n",
+                       cases[i].low_mbit, cases[i].high_mbit, cases[i].high_mbit);
+        ck_assert_double_ge(transfer_run(&config).goodput_mbit, 0.55 * cases[i].high_mbit);
+
+        /* The climb overshoots, and its queue must not stay. */
+        config.warm_up_s = 14;
+        config.seconds = 1;
+        ck_assert_uint_le(transfer_run(&config).queue_delay_mean_ns, SIM_MS(20));
+    }
+}
+END_TEST
+
+START_TEST(cc_links__a_link_that_fades_every_ten_seconds_is_used)
+{
+    enum { SEEDS = 3 };
+    char trace[] = "time_s,rate_mbit\n0,0.5\n10,20\n";
+    const struct rdt_link_files files = {.read = read_text, .ctx = trace};
+    double share = 0;
+
+    for (unsigned i = 0; i < SEEDS; i++) {
+        const struct transfer_config config = {.forward = "trace=fade,delay=20ms",
+                                               .back = "delay=20ms",
+                                               .files = &files,
+                                               .message_len = 16384,
+                                               .seconds = 40,
+                                               .seed = suite_seed(i)};
+        const struct transfer_result r = transfer_run(&config);
+
+        share += r.goodput_mbit / r.capacity_mbit / SEEDS;
+    }
+    ck_assert_double_ge(share, 0.89);
+}
+END_TEST
+
+/* The first window alone takes 0.4 s, and twice as much does not fit the queue. */
+START_TEST(cc_links__a_start_up_does_not_overflow_a_slow_link)
+{
+    const struct transfer_config config = {.forward = "rate=1mbit,delay=20ms,queue=64k",
+                                           .back = "delay=20ms",
+                                           .message_len = 16384,
+                                           .seconds = 5,
+                                           .seed = suite_seed(0)};
+    const struct transfer_result r = transfer_run(&config);
+
+    ck_assert_uint_eq(r.sender.lost, 0);
+    ck_assert_double_ge(r.goodput_mbit, 0.85);
+}
+END_TEST
+
 START_TEST(cc_links__a_policer_is_not_flooded)
 {
     const struct link_case cases[] = {
@@ -354,6 +429,9 @@ int main(int argc, char **argv)
         cc_links__a_steady_link_keeps_no_queue,
         cc_links__the_rate_is_back_at_once_after_a_pause,
         cc_links__a_long_pause_leaves_no_silence,
+        cc_links__the_rate_climbs_quickly_after_a_fade,
+        cc_links__a_link_that_fades_every_ten_seconds_is_used,
+        cc_links__a_start_up_does_not_overflow_a_slow_link,
         cc_links__a_policer_is_not_flooded,
         cc_links__a_lifted_policer_is_noticed,
         cc_links__random_loss_is_no_policer,

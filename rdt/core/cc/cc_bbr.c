@@ -9,12 +9,12 @@
  * about two BDP in flight (cwnd), and a cycle of modes keeps the model true:
  *
  *   STARTUP    2.77 times bw, until bw does not grow any more (struct cc_growth)
- *   DRAIN      the queue that made flows off
+ *   DRAIN      empties the queue that STARTUP or a climb has made
  *   DOWN       a quarter slower, until no more is in flight than the BDP
  *   CRUISE     at one per cent under bw, for a few round trips
  *   REFILL     one round trip without the short-term bound, so that UP starts from a full path
- *   UP         up to a quarter faster: finds bandwidth that has become free; when it found some and
- *              no queue, the next one follows at once
+ *   UP         up to a quarter faster: finds bandwidth that has become free.  If that made no
+ * queue, a *climb* follows at once: an UP that lasts until a queue shows, at up to twice bw
  *   PROBE_RTT  a short pause in which min_rtt shows itself, when it was not seen for five seconds
  *              or the route seems to be another
  *
@@ -76,6 +76,7 @@ static const uint64_t min_rtt_window_ns = 5000000000;
 static const uint64_t probe_rtt_ns = 10000000;
 static const uint64_t pause_often_ns = 2000000000; /* no more often than this, whatever it seems */
 static const uint64_t pause_max_ns = 200000000;
+static const uint64_t long_queue_ns = 100000000;
 static const uint64_t slack_first_ns = 1000000;
 static const uint64_t slack_max_ns = 4000000;
 static const uint64_t slack_both_ways_ns = 16000000;
@@ -133,7 +134,6 @@ enum {
     PROBE_GAIN_MAX = 1250,
     PROBE_GAIN_MIN = 1040,
     MORE = 1100,      /* times the rate before */
-    SAME_RTT = 64,    /* a round trip that is longer by one part in so many is as long */
     TOO_BOLD = 15000, /* ppm that a probe lost more than the path's own */
 };
 
@@ -157,22 +157,42 @@ static void cc_probe_begin(struct cc_probe *p, const struct cc_noise *noise,
     *p = (struct cc_probe){
         .gain = (uint32_t)cc_least(cc_most(CC_ONE + over, PROBE_GAIN_MIN), PROBE_GAIN_MAX),
         .rate = cc_model_rate(m),
-        .rtt_ns = m->last.rtt_ns,
+        .before_ns = m->last.rtt_ns == UINT64_MAX ? 0 : m->last.rtt_ns,
     };
 }
 
-/* It found more, and made no queue: there may be much more, and it is not taken from others.  Where
- * all round trips are longer than the shortest, because that was seen on another way, they must not
- * have grown. */
-static bool cc_probe_has_found_more(const struct cc_probe *p, const struct cc_noise *noise,
-                                    const struct cc_model *m)
+static uint32_t cc_probe_gain(const struct cc_probe *p)
 {
-    const uint64_t before_ns = cc_least(p->rtt_ns, 2 * m->min_rtt_ns);
-    const uint64_t same_ns = before_ns + before_ns / SAME_RTT;
+    const uint64_t over = (uint64_t)(p->gain - CC_ONE) << p->doublings;
 
-    return p->rate > 0 && cc_model_rate(m) > cc_scaled(p->rate, MORE) &&
-           cc_noise_excess(noise, &p->tally) == 0 &&
-           (!cc_model_has_queue(m) || (m->last.rtt_ns <= same_ns && m->current.rtt_ns <= same_ns));
+    return (uint32_t)cc_least(CC_ONE + over, WINDOW_GAIN); /* the window would not let more out */
+}
+
+/* Whether the probe has made no queue and caused no loss: then there may be much more, and it is
+ * not taken from others.  Unlike the rate, the delay shows this even where a round trip holds only
+ * two packets, as after a deep fade.
+ *
+ * On a full path, a gain of 1.25 lengthens the round trip by a quarter, and a packet that waits for
+ * the one before by a datagram's time.  Parts of both are allowed for jitter.  Where all round
+ * trips were longer than the shortest before, they count from there, unless that was a long queue.
+ */
+static bool cc_probe_has_room(const struct cc_probe *p, const struct cc_noise *noise,
+                              const struct cc_model *m)
+{
+    if (p->rtt_ns == 0 || p->rate == 0)
+        return false;
+    const uint64_t usual_ns = cc_most(m->min_rtt_ns, cc_least(p->before_ns, 2 * m->min_rtt_ns));
+    const uint64_t queue_ns = cc_scaled(m->min_rtt_ns, p->gain - CC_ONE);
+    const uint64_t datagram_ns = rate_time_of(p->rate, noise->datagram_bytes);
+
+    return p->rtt_ns <= usual_ns + queue_ns / 4 + datagram_ns / 2 &&
+           cc_noise_excess(noise, &p->tally) == 0;
+}
+
+/* A short round trip may be chance, so the gain rises only once the rate has confirmed it. */
+static bool cc_probe_has_found_more(const struct cc_probe *p, const struct cc_model *m)
+{
+    return cc_model_rate(m) > cc_scaled(p->rate, MORE);
 }
 
 /* ---------- bounds on bytes in flight ---------- */
@@ -467,7 +487,7 @@ static void set_mode(struct cc *cc, enum cc_bbr_mode mode, uint64_t now_ns)
  * then it is the data of the peer, say, behind which acknowledgements wait. */
 static bool is_min_rtt_old(const struct cc *cc, uint64_t now_ns)
 {
-    const uint64_t again_ns = cc->bbr.probe_until_ns + pause_often_ns;
+    const uint64_t again_ns = cc->bbr.drained_ns + pause_often_ns;
     const struct cc_model *m = &cc->model;
 
     if (m->min_rtt_ns == 0)
@@ -507,19 +527,19 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
         b->is_same_way =
             b->is_same_way || ack->now_ns - cc->model.min_rtt_at_ns <= min_rtt_window_ns;
         set_mode(cc, CC_BBR_PROBE_RTT, ack->now_ns);
-        b->probe_until_ns = 0;
+        b->drained_ns = 0;
         return;
     }
-    if (b->probe_until_ns == 0) {
+    if (b->drained_ns == 0) {
         if (ack->in_flight_bytes > cc_most(bdp(cc) / 2, cc_datagrams(cc, WINDOW_LEAST)))
             return;
-        b->probe_until_ns = ack->now_ns + probe_ns;
+        b->drained_ns = ack->now_ns;
         cc->model.recent_rtt_ns = UINT64_MAX;
         return;
     }
-    if (ack->now_ns < b->probe_until_ns)
-        return;
-    if (b->uneven.is_active && ack->sample->newest_sent_ns + probe_ns < b->probe_until_ns)
+    if (ack->now_ns < b->drained_ns + probe_ns)
+        return; /* a min_rtt that was measured in a fade falls meanwhile, and shortens this wait */
+    if (b->uneven.is_active && ack->sample->newest_sent_ns < b->drained_ns)
         return; /* this packet left before the queue had drained */
     old_ns = cc->model.min_rtt_ns;
     cc_model_renew_min_rtt(&cc->model, ack->now_ns);
@@ -531,6 +551,46 @@ static void check_probe_rtt(struct cc *cc, const struct cc_ack *ack)
             cc_model_replace_rate(&cc->model, b->longer_rate);
     }
     set_mode(cc, b->filled ? CC_BBR_CRUISE : CC_BBR_STARTUP, ack->now_ns);
+}
+
+/* The result of the newest probe comes in while the sender cruises.  A round trip that has halved
+ * since then shows that a queue has gone, as at the end of a fade: the next probe does not wait. */
+static void cruise(struct cc *cc, const struct cc_ack *ack)
+{
+    struct cc_bbr *b = &cc->bbr;
+    const bool has_result = ack->sample->newest_sent_ns >= b->down_ns && !ack->sample->app_limited;
+
+    if (has_result && cc_probe_has_room(&b->probe, &b->noise, &cc->model)) {
+        const bool has_found_more = cc_probe_has_found_more(&b->probe, &cc->model);
+
+        set_mode(cc, CC_BBR_UP, ack->now_ns);
+        b->probe.is_climbing = true;
+        b->probe.doublings = has_found_more ? 1 : 0;
+    } else if (ack->rtt_ns > 0 && ack->rtt_ns < b->probe.before_ns / 2) {
+        set_mode(cc, CC_BBR_UP, ack->now_ns);
+    } else if (b->mode_rounds >= b->cruise_rounds) {
+        set_mode(cc, CC_BBR_REFILL, ack->now_ns);
+    }
+}
+
+/* An ordinary probe ends as soon as it may have made a queue.  A climb goes on until the queue
+ * shows, which with a raised gain is more than CC_BBR_DOWN would drain. */
+static void probe(struct cc *cc, const struct cc_ack *ack, bool has_lasted)
+{
+    struct cc_bbr *b = &cc->bbr;
+    struct cc_probe *p = &b->probe;
+    const bool may_climb = p->is_climbing && !ack->sample->app_limited;
+    const bool is_full = ack->in_flight_before_bytes >= cc_scaled(bdp(cc), cc_probe_gain(p));
+
+    if (may_climb && cc_probe_has_room(p, &b->noise, &cc->model)) {
+        if (cc->model.round_started && cc_probe_has_found_more(p, &cc->model) &&
+            cc_probe_gain(p) < WINDOW_GAIN)
+            p->doublings++;
+    } else if (has_lasted && (ack->lost_bytes > 0 || is_full)) {
+        set_mode(cc, CC_BBR_DOWN, ack->now_ns);
+        if (is_full && p->doublings > 0)
+            set_mode(cc, CC_BBR_DRAIN, ack->now_ns);
+    }
 }
 
 /* The cycle of probes.  A round trip of the clock, not of acknowledgements, is the least time; for
@@ -546,20 +606,14 @@ static void advance_cycle(struct cc *cc, const struct cc_ack *ack)
             set_mode(cc, CC_BBR_CRUISE, ack->now_ns);
         break;
     case CC_BBR_CRUISE:
-        if (cc_probe_has_found_more(&b->probe, &b->noise, &cc->model))
-            set_mode(cc, CC_BBR_UP, ack->now_ns);
-        else if (b->mode_rounds >= b->cruise_rounds)
-            set_mode(cc, CC_BBR_REFILL, ack->now_ns);
+        cruise(cc, ack);
         break;
     case CC_BBR_REFILL:
         if (whole)
             set_mode(cc, CC_BBR_UP, ack->now_ns);
         break;
     case CC_BBR_UP:
-        if (whole && b->mode_rounds > 0 &&
-            (ack->lost_bytes > 0 ||
-             ack->in_flight_before_bytes >= cc_scaled(bdp(cc), b->probe.gain)))
-            set_mode(cc, CC_BBR_DOWN, ack->now_ns);
+        probe(cc, ack, whole && b->mode_rounds > 0);
         break;
     case CC_BBR_STARTUP:
     case CC_BBR_DRAIN:
@@ -610,9 +664,12 @@ static void count(struct cc *cc, const struct cc_tally *some, uint64_t sent_ns)
 
 static void count_all(struct cc *cc, const struct cc_ack *ack)
 {
+    struct cc_bbr *b = &cc->bbr;
     const struct cc_tally acked = {.acked_bytes = ack->sample->acked_bytes};
     const struct cc_tally lost = {.lost_bytes = cc_model_lost(&cc->model, ack)};
 
+    if (ack->rtt_ns > 0 && left_in(ack->sample->newest_sent_ns, b->up_ns, b->down_ns))
+        b->probe.rtt_ns = ack->rtt_ns;
     count(cc, &acked, ack->sample->newest_sent_ns);
     if (lost.lost_bytes > 0)
         count(cc, &lost, ack->lost_sent_ns);
@@ -630,7 +687,7 @@ static uint32_t pacing_gain(const struct cc_bbr *b)
     case CC_BBR_DOWN:
         return DOWN_GAIN;
     case CC_BBR_UP:
-        return b->probe.gain;
+        return cc_probe_gain(&b->probe);
     case CC_BBR_CRUISE:
     case CC_BBR_REFILL:
     case CC_BBR_PROBE_RTT:
@@ -703,11 +760,21 @@ static void leap(struct cc *cc, const struct cc_ack *ack)
     cc->cwnd_bytes = held / 2;
 }
 
+/* A start-up's first samples are of a part of the first window, so that doubles whatever they say.
+ * On a link that is so slow that it has already made a long queue, more would only overflow. */
+static uint64_t least_window(const struct cc *cc, const struct cc_ack *ack)
+{
+    const bool has_long_queue = ack->rtt_ns > 2 * cc->model.min_rtt_ns + long_queue_ns;
+
+    if (cc->bbr.filled)
+        return cc_datagrams(cc, WINDOW_LEAST);
+    return has_long_queue ? first_window(cc) : 2 * first_window(cc);
+}
+
 static void set_window(struct cc *cc, const struct cc_ack *ack)
 {
     struct cc_bbr *b = &cc->bbr;
-    /* the first samples are of a part of the first window: it doubles whatever they say */
-    const uint64_t least = b->filled ? cc_datagrams(cc, WINDOW_LEAST) : 2 * first_window(cc);
+    const uint64_t least = least_window(cc, ack);
     const uint64_t rate = bw(cc);
     const uint64_t lump = b->filled ? cc_model_lump(&cc->model) : 0;
     const uint64_t headroom = rate_bytes_in(rate, b->slack_ns) + cc_datagrams(cc, 2) + lump;

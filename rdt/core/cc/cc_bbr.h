@@ -42,13 +42,16 @@ struct cc_growth {
 
 /*
  * The newest probe for bandwidth: how much faster than the path it sends, what that cost, and
- * whether there was more.
+ * whether the path had room for it.
  */
 struct cc_probe {
     struct cc_tally tally; /* of what left in it */
-    uint32_t gain;         /* in thousandths */
+    uint32_t gain;         /* in thousandths, before the doublings */
+    uint8_t doublings;     /* of the gain's part above one */
+    bool is_climbing;      /* it follows a probe for which the path had room */
     uint64_t rate;         /* of the path, when it began; 0: there was none yet */
-    uint64_t rtt_ns;       /* and the shortest round trip of the round before */
+    uint64_t before_ns;    /* and the shortest round trip of the round before; 0: unknown */
+    uint64_t rtt_ns;       /* of its newest acknowledged packet; 0: there is none yet */
 };
 
 /*
@@ -79,12 +82,12 @@ struct cc_bbr {
     uint64_t up_ns; /* the newest UP, DOWN and CRUISE began: what left when is judged by them */
     uint64_t down_ns;
     uint64_t cruise_ns;
-    uint64_t mode_rounds;    /* that began in this mode */
-    uint64_t cruise_rounds;  /* how many to cruise */
-    uint64_t probe_until_ns; /* CC_BBR_PROBE_RTT: 0 while packets still drain */
-    bool is_same_way;        /* CC_BBR_PROBE_RTT has shown that long round trips are no new route */
-    struct cc_probe probe;   /* the newest UP */
-    struct cc_tally judged;  /* of the rounds that are judged together */
+    uint64_t mode_rounds;   /* that began in this mode */
+    uint64_t cruise_rounds; /* how many to cruise */
+    uint64_t drained_ns;    /* in the newest CC_BBR_PROBE_RTT; 0 while packets still drain */
+    bool is_same_way;       /* CC_BBR_PROBE_RTT has shown that long round trips are no new route */
+    struct cc_probe probe;  /* the newest UP */
+    struct cc_tally judged; /* of the rounds that are judged together */
     struct cc_tally calm; /* of this round: of what left before or after, and found no long queue */
 
     struct cc_growth growth; /* of a start-up */

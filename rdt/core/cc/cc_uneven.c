@@ -24,8 +24,8 @@ enum {
     HEADROOM_LEAST_BYTES = 3000, /* a slow link gets only this, */
     HEADROOM_NS = 15 * MS,       /* and what it carries in this time */
     CORRECTION_NS = 50 * MS,     /* to reach the target, or one round trip */
-    SLOWEST_GAIN = 100,          /* in thousandths of the mean rate */
-    BUNCH_GAIN = 1250,           /* a bunch is at most one window, so this lets the window grow */
+    SLOWEST_GAIN = 500,          /* of the mean; it holds until the next ACK, however late */
+    BUNCH_GAIN = 1500,           /* a bunch is at most one window, so this lets the window grow */
     BUNCHES_MAX_NS = 300 * MS,   /* at the mean rate; this much is queued if the link stops */
     BUNCH_MEMORY_NS = 1000 * MS,
     OVERFLOW_SHARE = 30,    /* an overflow loses so many thousandths of a round, */

@@ -13,7 +13,7 @@
  *   - The pacing rate bounds the queue.  It is the mean delivery rate, corrected so that the bytes
  *     in flight just after an ACK approach a *target*: the BDP and a short queue.  That queue lets
  *     the link use a sudden rise in capacity, which the mean rate then follows.
- *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.25 times
+ *   - The window only bounds what is sent while no ACK comes.  It exceeds the target by 1.5 times
  *     the largest recent *bunch*: the bytes that were acknowledged faster than the path's rate.  A
  *     link that merely stops and resumes makes no bunch, so little is added to its queue.
  *
