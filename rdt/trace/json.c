@@ -68,6 +68,22 @@ static void metrics(FILE *f, const struct rdt_trace *e)
             e->rtt_var_ns, e->rtt_min_ns, e->pto_count);
 }
 
+static void bbr_status(FILE *f, const struct rdt_trace *e)
+{
+    /* In the order of the bits of enum rdt_trace_correction. */
+    static const char *const names[] = {"bounded", "random_loss", "uneven", "policer", "duplex"};
+    const char *separator = "";
+
+    fprintf(f, ",\"mode\":\"%s\",\"corrections\":[", e->state_to);
+    for (size_t bit = 0; bit < sizeof names / sizeof names[0]; bit++) {
+        if (e->flags & 1u << bit) {
+            fprintf(f, "%s\"%s\"", separator, names[bit]);
+            separator = ",";
+        }
+    }
+    fputc(']', f);
+}
+
 void rdt_json_trace(void *json, const struct rdt_trace *event)
 {
     FILE *f = ((struct rdt_json *)json)->file;
@@ -93,6 +109,8 @@ void rdt_json_trace(void *json, const struct rdt_trace *event)
     case RDT_TRACE_METRICS:
         head(f, event, "recovery:metrics_updated");
         metrics(f, event);
+        if (event->state_to)
+            bbr_status(f, event);
         break;
     case RDT_TRACE_STATE:
         head(f, event, "connectivity:state_updated");

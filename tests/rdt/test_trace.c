@@ -8,6 +8,7 @@
 
 #include "rdt/core/wire/frame.h"
 #include "sim_bulk.h"
+#include "sim_transfer.h"
 #include "suite.h"
 
 struct tally {
@@ -78,6 +79,75 @@ START_TEST(trace__agrees_with_the_statistics)
     sim_run(&b->sim, b->sim.now_ns + SIM_S(2));
     ck_assert_str_eq(tally.states, "connecting open closing dead free ");
     bulk_free(b);
+}
+END_TEST
+
+struct bbr_tally {
+    char modes[128]; /* in the order of their first appearance, each and a space */
+    unsigned corrections;
+};
+
+static void tell_bbr(void *ctx, const struct rdt_trace *event)
+{
+    struct bbr_tally *tally = ctx;
+    const size_t len = strlen(tally->modes);
+
+    if (event->kind != RDT_TRACE_METRICS)
+        return;
+    tally->corrections |= event->flags;
+    if (event->state_to && !strstr(tally->modes, event->state_to))
+        (void)snprintf(tally->modes + len, sizeof tally->modes - len, "%s ", event->state_to);
+}
+
+static struct bbr_tally trace_transfer(const char *forward, const char *back, enum rdt_cc cc)
+{
+    struct bbr_tally tally = {.corrections = 0};
+    const struct transfer_config config = {
+        .forward = forward,
+        .back = back,
+        .message_len = 16384,
+        .seconds = 6,
+        .seed = suite_seed(0),
+        .endpoint = {.cc = cc, .trace = tell_bbr, .trace_ctx = &tally},
+    };
+
+    transfer_run(&config);
+    return tally;
+}
+
+START_TEST(trace__has_the_modes_of_bbr)
+{
+    const char *const steady = "rate=5mbit,delay=20ms,queue=1m";
+    const struct bbr_tally bbr = trace_transfer(steady, "delay=20ms", RDT_CC_BBR);
+    const struct bbr_tally cubic = trace_transfer(steady, "delay=20ms", RDT_CC_CUBIC);
+
+    ck_assert_ptr_eq(strstr(bbr.modes, "startup drain cruise refill "), bbr.modes);
+    ck_assert_ptr_nonnull(strstr(bbr.modes, " down "));
+    ck_assert_uint_eq(bbr.corrections, 0);
+    ck_assert_str_eq(cubic.modes, "");
+    ck_assert_uint_eq(cubic.corrections, 0);
+}
+END_TEST
+
+START_TEST(trace__has_the_correction_that_a_path_needs)
+{
+    const struct {
+        const char *forward;
+        const char *back;
+        unsigned correction;
+    } cases[] = {
+        {"rate=5mbit,delay=20ms,queue=20k", "delay=20ms", RDT_CORRECTION_BOUNDED},
+        {"rate=5mbit,delay=20ms,loss=5%", "delay=20ms", RDT_CORRECTION_RANDOM_LOSS},
+        {"rate=5mbit,delay=1ms,queue=1m", "delay=1ms,bunch=100ms", RDT_CORRECTION_UNEVEN},
+        {"rate=100mbit,police=1.5mbit:100k,delay=20ms", "delay=20ms", RDT_CORRECTION_POLICER},
+    };
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        const struct bbr_tally tally = trace_transfer(cases[i].forward, cases[i].back, RDT_CC_BBR);
+
+        ck_assert_msg(tally.corrections & cases[i].correction, "%s: corrections %u",
+                      cases[i].forward, tally.corrections);
+    }
 }
 END_TEST
 
@@ -176,6 +246,32 @@ START_TEST(json__a_line_for_each_kind)
 }
 END_TEST
 
+START_TEST(json__metrics_name_the_mode_and_the_corrections)
+{
+    const uint8_t flags[] = {
+        0,
+        RDT_CORRECTION_BOUNDED | RDT_CORRECTION_UNEVEN,
+        RDT_CORRECTION_RANDOM_LOSS | RDT_CORRECTION_POLICER | RDT_CORRECTION_DUPLEX,
+    };
+    struct rdt_json *json;
+    char text[FILE_MAX];
+
+    make_path();
+    ck_assert_int_eq(rdt_json_open(&json, path_text), 0);
+    for (size_t i = 0; i < sizeof flags; i++) {
+        const struct rdt_trace event = {
+            .kind = RDT_TRACE_METRICS, .state_to = "up", .flags = flags[i]};
+
+        rdt_json_trace(json, &event);
+    }
+    ck_assert_int_eq(rdt_json_close(json), 0);
+    take_file(text);
+    ck_assert_ptr_nonnull(strstr(text, "\"pto_count\":0,\"mode\":\"up\",\"corrections\":[]}}\n"));
+    ck_assert_ptr_nonnull(strstr(text, ":[\"bounded\",\"uneven\"]}}\n"));
+    ck_assert_ptr_nonnull(strstr(text, ":[\"random_loss\",\"policer\",\"duplex\"]}}\n"));
+}
+END_TEST
+
 /* 192.0.2.1:1000 sends "hello" to 192.0.2.2:2000; checksums worked out by hand. */
 START_TEST(pcap__golden_bytes)
 {
@@ -244,6 +340,9 @@ int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         trace__agrees_with_the_statistics,
+        trace__has_the_modes_of_bbr,
+        trace__has_the_correction_that_a_path_needs,
+        json__metrics_name_the_mode_and_the_corrections,
         json__a_line_for_each_kind,
         pcap__golden_bytes,
         pcap__takes_the_longest_datagram,

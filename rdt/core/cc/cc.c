@@ -101,6 +101,11 @@ void cc_set_datagram(struct cc *cc, uint32_t bytes)
         cc->cwnd_bytes = two;
 }
 
+struct cc_status cc_status(const struct cc *cc)
+{
+    return cc->ops->status ? cc->ops->status(cc) : (struct cc_status){.mode = NULL};
+}
+
 uint64_t cc_room(const struct cc *cc, uint64_t in_flight_bytes)
 {
     return cc->cwnd_bytes > in_flight_bytes ? cc->cwnd_bytes - in_flight_bytes : 0;

@@ -64,6 +64,12 @@ struct cc_ce {
     uint64_t sent_ns; /* when the newest packet acknowledged with them left */
 };
 
+/* What an algorithm is doing, for the trace. */
+struct cc_status {
+    const char *mode;    /* a string constant; NULL: the algorithm reports none */
+    uint8_t corrections; /* of enum rdt_trace_correction */
+};
+
 struct cc_ops {
     void (*init)(struct cc *cc, const struct cc_config *config);
     void (*on_ack)(struct cc *cc, const struct cc_ack *ack);
@@ -74,6 +80,8 @@ struct cc_ops {
     /* Comes before the on_ack of the same ACK.  Who marks its packets owes an answer that yields
      * like one to a loss (RFC 3168), once a round trip; without one, NULL, nothing is marked. */
     void (*on_ce)(struct cc *cc, const struct cc_ce *ce);
+
+    struct cc_status (*status)(const struct cc *cc); /* may be NULL */
 };
 
 struct cc {
@@ -123,6 +131,8 @@ void cc_on_losses_explained(struct cc *cc, uint64_t now_ns);
 
 /* The path carries datagrams of another size now. */
 void cc_set_datagram(struct cc *cc, uint32_t bytes);
+
+struct cc_status cc_status(const struct cc *cc);
 
 /* How many more bytes the window lets out. */
 uint64_t cc_room(const struct cc *cc, uint64_t in_flight_bytes);

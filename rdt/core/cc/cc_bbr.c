@@ -875,6 +875,31 @@ static void bbr_on_ce(struct cc *cc, const struct cc_ce *ce)
     cc->bbr.marked_bytes += cc_datagrams(cc, ce->packets);
 }
 
+static struct cc_status bbr_status(const struct cc *cc)
+{
+    static const char *const names[] = {
+        [CC_BBR_STARTUP] = "startup",     [CC_BBR_DRAIN] = "drain",   [CC_BBR_DOWN] = "down",
+        [CC_BBR_CRUISE] = "cruise",       [CC_BBR_REFILL] = "refill", [CC_BBR_UP] = "up",
+        [CC_BBR_PROBE_RTT] = "probe_rtt",
+    };
+    const struct cc_bbr *b = &cc->bbr;
+    const struct cc_bounds *bounds = &b->bounds;
+    const bool is_climbing = b->mode == CC_BBR_UP && b->probe.is_climbing;
+    struct cc_status status = {.mode = is_climbing ? "climb" : names[b->mode]};
+
+    if (cc_least(cc_least(bounds->hi_bytes, bounds->lo_bytes), bounds->lo_rate) < UINT64_MAX)
+        status.corrections |= RDT_CORRECTION_BOUNDED;
+    if (made_up(cc, MILLION) >= MILLION + CLEAN_PPM)
+        status.corrections |= RDT_CORRECTION_RANDOM_LOSS;
+    if (b->uneven.is_active)
+        status.corrections |= RDT_CORRECTION_UNEVEN;
+    if (b->policer.limit > 0)
+        status.corrections |= RDT_CORRECTION_POLICER;
+    if (b->duplex.rate > 0)
+        status.corrections |= RDT_CORRECTION_DUPLEX;
+    return status;
+}
+
 const struct cc_ops cc_bbr_ops = {
     .init = bbr_init,
     .on_ack = bbr_on_ack,
@@ -882,4 +907,5 @@ const struct cc_ops cc_bbr_ops = {
     .on_spurious = bbr_on_spurious,
     .on_persistent_congestion = bbr_on_persistent_congestion,
     .on_ce = bbr_on_ce,
+    .status = bbr_status,
 };

@@ -54,7 +54,10 @@ void conn_trace_record(const struct conn *c, enum rdt_trace_kind kind,
 void conn_trace_metrics(const struct conn *c)
 {
     struct rdt_trace event = begin(c, RDT_TRACE_METRICS);
+    const struct cc_status status = cc_status(&c->cc);
 
+    event.state_to = status.mode;
+    event.flags = status.corrections;
     event.cwnd_bytes = c->cc.cwnd_bytes;
     event.in_flight_bytes = c->sent.in_flight_bytes;
     event.pacing_bps = c->cc.pacing_bps;

@@ -713,9 +713,19 @@ enum rdt_trace_kind {
     RDT_TRACE_RECEIVED, /* one under the connection's key passed every check: the same */
     RDT_TRACE_ACKED, /* the peer has one of ours: seq, bytes, late, rtt_latest_ns (since it left) */
     RDT_TRACE_LOST,  /* one of ours was given up: seq, bytes, rtt_latest_ns */
-    RDT_TRACE_METRICS, /* an acknowledgement or a loss was worked in: cwnd_bytes to pto_count */
+    RDT_TRACE_METRICS, /* an acknowledgement or a loss was worked in: cwnd_bytes to pto_count; with
+                          BBR its mode in state_to (else NULL) and its corrections in flags */
     RDT_TRACE_STATE,   /* state_from, state_to */
     RDT_TRACE_MTU,     /* the size of datagrams changed, from mtu_from to bytes */
+};
+
+/* The corrections that BBR applies at the moment; docs/tracing.md explains them. */
+enum rdt_trace_correction {
+    RDT_CORRECTION_BOUNDED = 1,
+    RDT_CORRECTION_RANDOM_LOSS = 2,
+    RDT_CORRECTION_UNEVEN = 4,
+    RDT_CORRECTION_POLICER = 8,
+    RDT_CORRECTION_DUPLEX = 16,
 };
 
 /* What the fields mean that the kind does not name is nothing. */
