@@ -471,8 +471,11 @@ static void set_mode(struct cc *cc, enum cc_bbr_mode mode, uint64_t now_ns)
         b->down_ns = now_ns;
     } else if (mode == CC_BBR_CRUISE) {
         b->cruise_ns = now_ns;
-        if (b->mode != CC_BBR_DOWN)
-            b->down_ns = now_ns; /* nothing left in a DOWN just now */
+        if (b->mode_start_ns != b->down_ns) {
+            /* No probe has just ended: nothing left in a DOWN, and no result is due. */
+            b->down_ns = now_ns;
+            b->probe.rate = 0;
+        }
         b->cruise_rounds =
             CRUISE_ROUNDS_MIN + prng_splitmix64(&b->random) % (CRUISE_ROUNDS_SPREAD + 1);
     }

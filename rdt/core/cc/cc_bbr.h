@@ -49,7 +49,7 @@ struct cc_probe {
     uint32_t gain;         /* in thousandths, before the doublings */
     uint8_t doublings;     /* of the gain's part above one */
     bool is_climbing;      /* it follows a probe for which the path had room */
-    uint64_t rate;         /* of the path, when it began; 0: there was none yet */
+    uint64_t rate;         /* of the path, when it began; 0: it has no result */
     uint64_t before_ns;    /* and the shortest round trip of the round before; 0: unknown */
     uint64_t rtt_ns;       /* of its newest acknowledged packet; 0: there is none yet */
 };
