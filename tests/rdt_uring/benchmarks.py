@@ -8,6 +8,7 @@ import sys
 import tempfile
 import time
 import unittest
+import unittest.mock
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = pathlib.Path(sys.argv.pop(1) if len(sys.argv) > 1 else "build").resolve()
@@ -19,6 +20,7 @@ import measure  # noqa: E402
 import places  # noqa: E402
 import programs  # noqa: E402
 import recordings  # noqa: E402
+import suites  # noqa: E402
 
 
 def run(*words):
@@ -118,6 +120,20 @@ class Recordings(unittest.TestCase):
                          {"a.up": (up, down), "a.down": (down, up),
                           "b.bw": (f"trace={self.folder}/b.bw,{delays}", delays),
                           "c.csv": (f"trace={self.folder}/c.csv", "delay=20ms")})
+
+    def test_a_stretch_lasts_a_minute_and_has_its_queue_delay(self):
+        place = unittest.mock.Mock()
+        lines = [f"0 up 200000000 1 1 {ms * 10 ** 6}" for ms in range(100, 0, -1)]
+        place.network.history.return_value = "\n".join([*lines, "1 up 200000000 1 1 9000000000"])
+        place.network.counters.return_value = [{"timed_packets": 30, "late_sum_us": 8000},
+                                               {"timed_packets": 10, "late_sum_us": 0}]
+        case, = suites.recorded({"a": ("trace=a", "delay=20ms")}).cases
+        self.assertTrue(case.place.history)
+        for scale, secs in ((0.1, 60), (2, 120)):
+            with unittest.mock.patch.object(measure, "interval", return_value={"bps": 1}) as interval:
+                figures = case.run({}, "tcp-bbr", place, scale)
+            self.assertEqual(interval.call_args.args[-1], secs)
+            self.assertEqual(figures, {"bps": 1, "queue_p50": 0.05, "queue_p95": 0.095, "late": 0.0002})
 
     def test_a_bad_folder_is_refused_at_the_start(self):
         for name, message in (("README", "no recordings"), ("bad.up", r"bad\.up\D+3"), ("a,b", "comma")):

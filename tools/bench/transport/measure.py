@@ -3,6 +3,7 @@
 import select
 import time
 
+import recordings
 from programs import CONTENDERS, RECEIVER_CPU, SENDER_CPU, Program, every, fields, free_port
 
 LINGER = 0.3  # a sender has so long to end after its receiver
@@ -85,6 +86,13 @@ def interval(built, contender, place, message_size, secs):
     """A transfer during a fixed stretch of the link, the handshake included; see interval.h."""
     start_ns = place.restart() + LEAD_NS
     return bulk(built, contender, place, 10 ** 15, round(secs, 3), chunk=message_size, start=start_ns)
+
+
+def recorded_interval(built, contender, place, message_size, secs):
+    """The same with the link's queue delay, and with the emulator's lateness as a check of the run."""
+    figures = interval(built, contender, place, message_size, secs)
+    return figures and {**figures, **recordings.queue_delays(place.network.history()),
+                        "late": recordings.mean_lateness(place.network.counters())}
 
 
 def against_link(figures, contender, link):

@@ -110,13 +110,15 @@ class Link(Place):
     text = ""
     back = ""  # the return path, if it differs
     batching = False  # the emulator can batch only UDP, which is unfair to TCP
+    history = False  # the emulator samples its queues
     route = ""  # options of ip-route(8)
     setup = ""  # a script for both sides
 
     def __init__(self, seed):
         super().__init__(seed)
         self.texts = [f"{text},seed={seed}" for text in (self.text, self.back or self.text)]
-        self.network = nets.up(f"bench-{os.getpid()}", 2, self.texts, "ours", stay=False, batching=self.batching)
+        self.network = nets.up(f"bench-{os.getpid()}", 2, self.texts, "ours", stay=False, batching=self.batching,
+                               history=self.history)
         self.ip = self.network.address(1)
         for side in (0, 1):
             if self.setup:

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""Turns a folder of recorded links into the emulator's settings. `run --help` says how its files belong together."""
+"""Turns a folder of recorded links into the emulator's settings, and the emulator's records into figures.
 
+`run --help` says how the folder's files belong together.
+"""
+
+import math
 from pathlib import Path
 
 from places import Failure
@@ -43,3 +47,19 @@ def links(folder: Path) -> dict[str, tuple[str, str]]:
     if not traces:
         raise Failure(f"{folder} has no recordings; expected Mahimahi traces or CSV files", 2)
     return {trace.name: (_replay(trace), _return_path(trace)) for trace in traces}
+
+
+def queue_delays(history: str) -> dict[str, float]:
+    """Returns the median and the 95th percentile over time, in seconds, of the queue delay in the data's direction.
+
+    Each line of the emulator's history covers about the same time, and ends with that time's longest delay in ns.
+    """
+    delays_ns = sorted(int(line.split()[-1]) for line in history.splitlines() if line.startswith("0 up "))
+    shares = {"queue_p50": 0.5, "queue_p95": 0.95}
+    return {key: delays_ns[math.ceil(share * len(delays_ns)) - 1] / 1e9 for key, share in shares.items()}
+
+
+def mean_lateness(counters: list[dict[str, int]]) -> float:
+    """Returns the seconds that the emulator added to a packet's delay on average, by running late."""
+    packets = sum(row["timed_packets"] for row in counters)
+    return sum(row["late_sum_us"] for row in counters) / 1e6 / max(packets, 1)

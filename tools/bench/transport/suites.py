@@ -234,8 +234,17 @@ def request_case(name, place, secs):
 
 
 def recorded(links: dict[str, tuple[str, str]]) -> Suite:
-    return Suite("Recorded links", "Messages of 16 KiB during the first 30 s of each recording.",
-                 [interval_case(name, link(text, back=back), 30) for name, (text, back) in links.items()])
+    columns = [MEGABITS, Column("queue_p50", "queue p50, ms", 1e-3, 0), Column("queue_p95", "queue p95, ms", 1e-3, 0),
+               LONGEST_WAIT, Column("late", "emulator late, ms", 1e-3, 2)]
+
+    def run(built, who, there, scale):
+        # A shorter stretch would miss the fades and pauses in which the contenders differ.
+        return measure.recorded_interval(built, who, there, SMALL_MESSAGE, 60 * max(scale, 1))
+
+    return Suite("Recorded links", "Messages of 16 KiB during the first 60 s of each recording; --scale can only "
+                 "lengthen that. The queue delay is that of the data's direction, over time.",
+                 [Case(name, link(text, back=back, history=True), UNTUNED, columns, run)
+                  for name, (text, back) in links.items()])
 
 
 WAIT = Suite("The longest wait", "Ordered messages of 1 MB for 20 s. The link can carry one every 0.42 s.", [
