@@ -14,7 +14,7 @@
  *   CRUISE     at one per cent under bw, for a few round trips
  *   REFILL     one round trip without the short-term bound, so that UP starts from a full path
  *   UP         up to a quarter faster: finds bandwidth that has become free.  If that made no
- * queue, a *climb* follows at once: an UP that lasts until a queue shows, at up to twice bw
+ *              queue, a *climb* follows: an UP that lasts until one shows, at up to twice bw
  *   PROBE_RTT  a short pause in which min_rtt shows itself, when it was not seen for five seconds
  *              or the route seems to be another
  *
