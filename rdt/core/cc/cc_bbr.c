@@ -172,10 +172,9 @@ static uint32_t cc_probe_gain(const struct cc_probe *p)
  * not taken from others.  Unlike the rate, the delay shows this even where a round trip holds only
  * two packets, as after a deep fade.
  *
- * On a full path, a gain of 1.25 lengthens the round trip by a quarter, and a packet that waits for
- * the one before by a datagram's time.  Parts of both are allowed for jitter.  Where all round
- * trips were longer than the shortest before, they count from there, unless that was a long queue.
- */
+ * On a full path, a gain of 1.25 lengthens the round trip by a quarter.  A quarter of that is
+ * allowed for jitter.  Where all round trips were longer than the shortest before the probe, they
+ * count from there, unless that was a long queue. */
 static bool cc_probe_has_room(const struct cc_probe *p, const struct cc_noise *noise,
                               const struct cc_model *m)
 {
@@ -183,10 +182,8 @@ static bool cc_probe_has_room(const struct cc_probe *p, const struct cc_noise *n
         return false;
     const uint64_t usual_ns = cc_most(m->min_rtt_ns, cc_least(p->before_ns, 2 * m->min_rtt_ns));
     const uint64_t queue_ns = cc_scaled(m->min_rtt_ns, p->gain - CC_ONE);
-    const uint64_t datagram_ns = rate_time_of(p->rate, noise->datagram_bytes);
 
-    return p->rtt_ns <= usual_ns + queue_ns / 4 + datagram_ns / 2 &&
-           cc_noise_excess(noise, &p->tally) == 0;
+    return p->rtt_ns <= usual_ns + queue_ns / 4 && cc_noise_excess(noise, &p->tally) == 0;
 }
 
 /* A short round trip may be chance, so the gain rises only once the rate has confirmed it. */
@@ -764,14 +761,16 @@ static void leap(struct cc *cc, const struct cc_ack *ack)
 }
 
 /* A start-up's first samples are of a part of the first window, so that doubles whatever they say.
- * On a link that is so slow that it has already made a long queue, more would only overflow. */
+ * It stops growing once it has made a long queue, which more would only overflow.  It does not
+ * shrink, because that queue may be one of acknowledgements on a narrow return path. */
 static uint64_t least_window(const struct cc *cc, const struct cc_ack *ack)
 {
+    const uint64_t doubled = 2 * first_window(cc);
     const bool has_long_queue = ack->rtt_ns > 2 * cc->model.min_rtt_ns + long_queue_ns;
 
     if (cc->bbr.filled)
         return cc_datagrams(cc, WINDOW_LEAST);
-    return has_long_queue ? first_window(cc) : 2 * first_window(cc);
+    return has_long_queue ? cc_least(cc->cwnd_bytes, doubled) : doubled;
 }
 
 static void set_window(struct cc *cc, const struct cc_ack *ack)
