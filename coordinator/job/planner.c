@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/job/planner.h>
 
+#include <cluster/collective/subtrees.h>
 #include <cluster/collective/traffic.h>
 #include <cluster/collective/tree.h>
 #include <coordinator/job/plan_layout.h>
@@ -125,19 +126,22 @@ static void count_routed(const struct planner_problem *problem, const struct ste
                          const struct layout *layout, enum layout_level level, double *vectors)
 {
     uint32_t cuts[ROUTE_FULL_MAX + 1] = {0};
-    const struct traffic_problem exchange = {.schedule = plan->schedule,
-                                             .size = plan->size,
-                                             .layout = layout,
-                                             .cuts = has_one_sum_each(problem) ? NULL : cuts,
-                                             .term_ratio = problem->is_encoded ? 1 : 0,
-                                             .total_ratio = problem->is_encoded ? 1 : 0};
+    const double ratio = problem->encoded_ratio > 0 ? problem->encoded_ratio : 1;
+    struct traffic_problem exchange = {.schedule = plan->schedule,
+                                       .size = plan->size,
+                                       .layout = layout,
+                                       .term_ratio = problem->is_encoded ? ratio : 0,
+                                       .total_ratio = problem->is_encoded ? ratio : 0};
     struct traffic traffic;
 
     for (uint32_t i = 0; i < plan->size; i++)
         cuts[i + 1] = cuts[i] + plan->ranks[i].leaves;
+    if (problem->cuts_by_layout ? subtrees_cut(layout, plan->size, cuts)
+                                : !has_one_sum_each(problem))
+        exchange.cuts = cuts;
     traffic_estimate(&exchange, &traffic);
     for (uint32_t i = 0; i < plan->size; i++)
-        vectors[i] = larger(traffic.links[level][i].sent, traffic.links[level][i].received);
+        vectors[i] = larger(traffic.links[level][i].sent, traffic.links[level][i].received) / ratio;
 }
 
 /* The same for the other schedules.  Consecutive ranks of a ring or a tree together send about as

@@ -46,6 +46,9 @@ struct planner_problem {
     double medium_bps;  /* bytes a second that all nodes can send together; 0: no such limit */
     bool is_encoded;    /* a node sends one sum, which no other node may add to before its owner */
     bool overlaps;      /* the nodes use their `overlap_ns` */
+    /* These two count only for the links of hosts and zones. */
+    double encoded_ratio; /* `vector_bytes` over the bytes of the plain vector; 0: 1 */
+    bool cuts_by_layout;  /* each node sends one plain sum, with the leaves of subtrees_cut */
 };
 
 struct step_plan {
