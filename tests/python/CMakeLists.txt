@@ -14,6 +14,8 @@ gradwire_script_test(NAME python_mounted_keys LABELS python e2e netns TIMEOUT 18
   COMMAND ${with_package} python3 tests/python/test_mounted_keys.py)
 gradwire_script_test(NAME python_clean LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_clean.py)
+gradwire_script_test(NAME python_zone_variable LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_zone_variable.py)
 gradwire_script_test(NAME python_project_copy LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_project_copy.py LayoutTest VersionTest ResultTest CommandTest)
 gradwire_script_test(NAME python_reach LABELS python e2e TIMEOUT 180

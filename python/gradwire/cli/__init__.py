@@ -2,6 +2,8 @@
 """The `gradwire` command. It imports only the chosen subcommand, so that `--help` and `join` do not load PyTorch."""
 import argparse
 import importlib
+import os
+import re
 import sys
 from collections.abc import Callable, Sequence
 
@@ -88,6 +90,14 @@ def _in_session(command: str, action: Callable[[], int]) -> int:
     return SESSION.run(command, lambda: _exit_code(action))  # its error is kept as output too
 
 
+def _check_zone() -> None:
+    """Each member would refuse it as cluster/group/zones.c does, but only after the job has been prepared."""
+    zone = os.environ.get("GRADWIRE_ZONE", "")
+    if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", zone):
+        raise InputError(f'GRADWIRE_ZONE is "{zone:.80}" (allowed: up to 63 letters, digits, dots, hyphens and '
+                         "underscores)")
+
+
 def _dispatch(args: argparse.Namespace) -> int:
     if args.version:
         from .._hosting.local._machine import own_version
@@ -97,6 +107,7 @@ def _dispatch(args: argparse.Namespace) -> int:
     module = importlib.import_module(_COMMANDS[args.command][0])
     if args.command not in _LASTING:
         return int(module.main(args))
+    _check_zone()
     return _in_session(args.command, lambda: module.main(args))
 
 
