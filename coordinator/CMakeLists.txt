@@ -9,9 +9,9 @@ add_library(coordinator_core STATIC
   elastic/backoff.c elastic/deadline.c elastic/main_role.c elastic/refresh.c elastic/stages.c elastic/views.c
   elastic/elastic.c elastic/ending.c elastic/furthest.c elastic/identity.c
   elastic/idling.c elastic/lost_work.c elastic/roles.c
-  elastic/slowdown.c elastic/table.c
+  elastic/slowdown.c elastic/table.c elastic/group_map.c
   elastic/plan/candidates.c elastic/plan/choose.c elastic/plan/cost.c elastic/plan/estimate.c
-  elastic/plan/explain.c elastic/plan/followers.c elastic/plan/growth.c elastic/plan/policy.c
+  elastic/plan/explain.c elastic/plan/followers.c elastic/plan/growth.c elastic/plan/places.c elastic/plan/policy.c
   elastic/plan/quality.c elastic/plan/remedy.c elastic/plan/round_shares.c elastic/plan/step_shares.c
   elastic/decision_log.c
   strategy/async.c strategy/auto.c strategy/compression.c strategy/local.c strategy/ssp.c

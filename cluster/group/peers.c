@@ -825,6 +825,8 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
         if (timed.bytes > 0)
             rates[used++] = deliveries_bytes_per_s(timed);
         *bytes += fresh.bytes;
+        traffic->taken_bytes = fresh.bytes;
+        traffic->taken_bytes_per_s = deliveries_bytes_per_s(timed);
         traffic->bytes = traffic->busy_ns = 0;
         if (traffic->unacknowledged == 0)
             traffic->carried = (struct deliveries){0};
@@ -832,6 +834,21 @@ uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes)
             traffic->carried = fresh;
         traffic->rated = traffic->delivered;
         traffic->busy_since_ns = peers->now_ns;
+    }
+    return (uint64_t)uplink_rate(rates, used);
+}
+
+uint64_t peers_rate_to(const struct peers *peers, uint64_t ranks, uint64_t *bytes)
+{
+    double rates[PEERS_MAX] = {0};
+    uint32_t used = 0;
+
+    *bytes = 0;
+    for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        if (peer->is_partner || peer->rank >= 8 * sizeof ranks || !(ranks >> peer->rank & 1))
+            continue;
+        rates[used++] = peer->traffic.taken_bytes_per_s;
+        *bytes += peer->traffic.taken_bytes;
     }
     return (uint64_t)uplink_rate(rates, used);
 }

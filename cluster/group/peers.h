@@ -105,6 +105,8 @@ struct peer {
         /* Acknowledgements come in bursts, so the time of bytes in flight may have been counted for
          * others.  If peers_take_rate finds any, it uses its deliveries again in the next call. */
         struct deliveries carried;
+        uint64_t taken_bytes; /* this and the next: what the latest peers_take_rate has found */
+        double taken_bytes_per_s;
     } traffic;
 };
 
@@ -255,5 +257,8 @@ struct deliveries peers_deliveries(const struct peers *peers, struct peer *peer)
 /* Returns this member's sending rate in bytes a second, and stores the bytes delivered.  Both
  * cover the time since the previous call or view.  Bytes in flight count in the next call. */
 uint64_t peers_take_rate(struct peers *peers, uint64_t *bytes);
+
+/* What the latest peers_take_rate would have given for only these ranks, a bit for each. */
+uint64_t peers_rate_to(const struct peers *peers, uint64_t ranks, uint64_t *bytes);
 
 #endif

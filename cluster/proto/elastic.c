@@ -6,7 +6,7 @@
 #include <inttypes.h>
 #include <math.h>
 
-static const uint64_t count_max = UINT64_C(1) << 40, time_max_ns = UINT64_C(1) << 50;
+static const uint64_t count_max = UINT64_C(1) << 40;
 
 const char *elastic_mode_name(enum elastic_mode mode)
 {
@@ -189,7 +189,7 @@ static void wire_totals(struct wire_cursor *c, struct elastic_totals *totals)
 static void wire_time(struct wire_cursor *c, uint64_t *value)
 {
     wire_u64(c, value);
-    wire_check(c, *value < time_max_ns);
+    wire_check(c, *value <= ELASTIC_MEASUREMENT_MAX);
 }
 
 bool elastic_is_quotable(char character)
@@ -232,6 +232,25 @@ static void wire_fitness(struct wire_cursor *c, struct elastic_fitness *fitness)
     wire_narrow(c, &fitness->verdict, 1);
     wire_check(c, fitness->verdict < FITNESS_VERDICTS);
     wire_quotable(c, fitness->cause, sizeof fitness->cause);
+}
+
+static void wire_link_rates(struct wire_cursor *c, uint64_t bytes_per_s[LAYOUT_LEVELS])
+{
+    wire_time(c, &bytes_per_s[LAYOUT_HOST]);
+    wire_time(c, &bytes_per_s[LAYOUT_ZONE]);
+}
+
+static void wire_paths(struct wire_cursor *c, struct elastic_paths *paths)
+{
+    wire_u32(c, &paths->rated_id);
+    wire_narrow(c, &paths->rtts_count, 1);
+    if (!wire_check(c, paths->rtts_count <= ELASTIC_MEMBERS_MAX))
+        return;
+    for (struct elastic_rtt *rtt = paths->rtts; rtt < paths->rtts + paths->rtts_count; rtt++) {
+        wire_u32(c, &rtt->id);
+        wire_u32(c, &rtt->rtt_us);
+        wire_check(c, rtt->rtt_us > 0);
+    }
 }
 
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
@@ -283,6 +302,8 @@ void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report)
     wire_quotable(c, report->repeated, sizeof report->repeated);
     wire_fitness(c, &report->fitness);
     wire_u64(c, &report->good_rank);
+    wire_link_rates(c, report->times.link_bytes_per_s);
+    wire_paths(c, &report->paths);
 }
 
 void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result)
@@ -354,6 +375,9 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view)
     if (wire_check(c, view->count <= ELASTIC_MEMBERS_MAX && codec_is_dense(view->codec)))
         wire_members(c, view);
     wire_lines(c, view->reason, sizeof view->reason);
+    if (!c->failed)
+        wire_layout(c, &view->layout, view->size);
+    wire_link_rates(c, view->link_bytes_per_s);
 }
 
 uint64_t elastic_round_steps_max(uint64_t steps_total)

@@ -5,6 +5,7 @@
 /* What the members of an elastic group and their coordinator tell each other.  Layouts:
  * docs/protocol.md, "Elastic groups".  Decoders return false for anything out of range. */
 
+#include <cluster/collective/layout.h>
 #include <cluster/proto/body.h>
 #include <cluster/proto/training.h>
 
@@ -17,6 +18,9 @@ enum {
     ELASTIC_RESULT_LEN_MAX = 27 + ELASTIC_SUBSTITUTE_MAX,
     ELASTIC_BODY_MAX = 32768
 };
+
+/* The largest time in nanoseconds, or rate in bytes a second, that a message can have. */
+#define ELASTIC_MEASUREMENT_MAX ((UINT64_C(1) << 50) - 1)
 
 /* For a pass whose samples have costs.  Its micro-batch equals its batch. */
 enum {
@@ -180,6 +184,8 @@ struct elastic_times {
     uint64_t wait_ns;     /* of an exchange, once all members have started it */
     uint64_t rate_bps;    /* bytes a second */
     uint64_t lone_rate_bytes_per_s; /* by a probe while no other member was sending */
+    /* Of the links that lead out of its host and out of its zone, for all who share them. */
+    uint64_t link_bytes_per_s[LAYOUT_LEVELS];
     uint64_t rtt_ns;
     uint64_t task_cost; /* of its present or latest micro-batch; 0 without costs */
     /* Micro-batches of very different sizes have been timed, so leaf_ns is known, even if 0.  Until
@@ -241,6 +247,18 @@ struct elastic_fitness {
 void elastic_fitness_raise(struct elastic_fitness *fitness, enum fitness_verdict verdict,
                            const char *cause);
 
+#define ELASTIC_RTT_RELAYED UINT32_MAX
+
+/* What the coordinator needs for its map of hosts and zones. */
+struct elastic_paths {
+    uint32_t rated_id; /* the peer of the probe or transfer that gave `rate_bps`; 0: none did */
+    uint32_t rtts_count;
+    struct elastic_rtt {
+        uint32_t id;
+        uint32_t rtt_us; /* the shortest to that peer, or ELASTIC_RTT_RELAYED; not 0 */
+    } rtts[ELASTIC_MEMBERS_MAX];
+};
+
 /* GROUP_REPORT. */
 struct elastic_report {
     struct history history;
@@ -270,6 +288,7 @@ struct elastic_report {
     struct elastic_times times;
     struct elastic_work work;
     struct elastic_fitness fitness;
+    struct elastic_paths paths;
     /* 0 unless an alarm has ended the rounds at the end of its history.  Then it ranks the state to
      * which it returns.  1: it has none; 2: no calm rounds have followed it; otherwise 3 + its
      * step. */
@@ -343,6 +362,8 @@ struct elastic_view {
         bool is_refresh;   /* it is on standby, and its transfer ends after the snapshot */
         struct elastic_speed speed;
     } members[ELASTIC_MEMBERS_MAX];
+    struct layout layout;                     /* of the active members */
+    uint64_t link_bytes_per_s[LAYOUT_LEVELS]; /* that the receiver starts from; as in its reports */
     char reason[BODY_TEXT_MAX]; /* for standby; otherwise a warning for the user, or "" */
 };
 
@@ -352,6 +373,9 @@ void wire_elastic_view(struct wire_cursor *c, struct elastic_view *view);
 bool elastic_view_is_standby(const struct elastic_view *view);
 
 uint32_t elastic_leaves(uint32_t batch, uint32_t micro_batch);
+
+/* In mode auto, larger gradients are not added in the order of the tree over the micro-batches. */
+enum { ELASTIC_TREE_FLOATS_MAX = 1 << 24 };
 
 /* Returns the samples of a local step that has only whole micro-batches.  It is near the share, but
  * at least half of an equal part of the batch, so a slow member takes fewer steps, not tiny ones.

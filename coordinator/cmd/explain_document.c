@@ -3,9 +3,11 @@
 
 #include <cluster/util/text.h>
 #include <coordinator/elastic/plan/explain.h>
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/elastic/plan/quality.h>
 #include <coordinator/elastic/plan/remedy.h>
 #include <coordinator/status/document.h>
+#include <coordinator/status/view.h>
 #include <coordinator/store/decision_fields.h>
 
 #include <inttypes.h>
@@ -238,6 +240,53 @@ static void describe_measurements(const struct plan_member *member, double speed
     }
 }
 
+/* Only a link that some members share says more than the member's own rate. */
+static void describe_shared_links(const struct plan_input *input, uint32_t idx,
+                                  char text[SENTENCE_MAX])
+{
+    static const char *const names[LAYOUT_LEVELS] = {"host", "zone"};
+    const struct plan_member *member = &input->members[idx];
+    uint64_t present = 0;
+
+    for (uint32_t i = 0; i < ELASTIC_MEMBERS_MAX; i++)
+        present |= input->members[i].is_present ? member_set_of(i) : 0;
+    for (int level = 0; level < LAYOUT_LEVELS; level++) {
+        const double mbit_per_s = 8e-6 * (double)member->times.link_bytes_per_s[level];
+        const uint64_t sharing = places_neighbours(input, present, idx, (enum layout_level)level);
+
+        if (mbit_per_s > 0 && member_set_count(sharing) > 1 && sharing != present)
+            text_append(text, SENTENCE_MAX, ", %s's link %.*f Mbit/s", names[level],
+                        mbit_per_s < 100 ? 2 : 0, mbit_per_s);
+    }
+}
+
+static void add_place(json_t *document, const struct plan_member *member)
+{
+    if (member->place.host == 0)
+        return;
+    json_object_set_new(document, "host", json_integer(member->place.host));
+    json_object_set_new(document, "zone", json_integer(member->place.zone));
+    if (member->zone_name[0])
+        json_object_set_new(document, "zone_name", json_string(member->zone_name));
+}
+
+/* Adds the lines that `status` has for the zones, if it has any. */
+static void add_layout(json_t *document, json_t *members)
+{
+    json_t *status = json_pack("{sO}", "nodes", members), *lines = json_array();
+    char line[VIEW_LINE_MAX];
+
+    for (int zone = 1, zones = view_zones_count(status); zone <= zones; zone++) {
+        view_zone(status, zone, line);
+        if (line[0])
+            json_array_append_new(lines, json_string(line));
+    }
+    if (json_array_size(lines) > 0)
+        json_object_set(document, "layout", lines);
+    json_decref(lines);
+    json_decref(status);
+}
+
 static json_t *member_document(const struct logged_decision *entry, uint32_t idx)
 {
     const struct plan_member *member = &entry->input.members[idx];
@@ -247,12 +296,16 @@ static json_t *member_document(const struct logged_decision *entry, uint32_t idx
 
     (plan_find(plan, idx) ? describe_work : describe_wait)(entry, idx, text);
     describe_measurements(member, speed, measurements);
-    return json_pack("{ss ss sf so so so ss ss}", "name", member->name, "role",
-                     decision_role_name(entry->decision.roles[idx]), "share",
-                     part_of_work(plan, idx), "samples_per_s", measured(speed), "link_bytes_per_s",
-                     measured((double)member->times.rate_bps), "rtt_seconds",
-                     measured((double)member->times.rtt_ns / 1e9), "text", text, "measured_text",
-                     measurements);
+    describe_shared_links(&entry->input, idx, measurements);
+    json_t *document = json_pack("{ss ss sf so so so ss ss}", "name", member->name, "role",
+                                 decision_role_name(entry->decision.roles[idx]), "share",
+                                 part_of_work(plan, idx), "samples_per_s", measured(speed),
+                                 "link_bytes_per_s", measured((double)member->times.rate_bps),
+                                 "rtt_seconds", measured((double)member->times.rtt_ns / 1e9),
+                                 "text", text, "measured_text", measurements);
+
+    add_place(document, member);
+    return document;
 }
 
 /* ---------- quality ---------- */
@@ -376,6 +429,7 @@ json_t *explain_document_details(const struct logged_decision *entry)
         add_rounds_rule(rules, entry, present);
         add_bits_rule(rules, entry, present);
     }
+    add_layout(document, members);
     json_object_set_new(document, "members", members);
     json_object_set_new(document, "quality", rules);
     return document;

@@ -74,6 +74,7 @@ static void print_details(const json_t *details)
         print_labelled("  - ", text);
         print_labelled("    ", status_text(member, "measured_text"));
     }
+    print_sentences("  ", json_object_get(details, "layout"));
     print_sentences("  ", json_object_get(details, "quality"));
 }
 

@@ -2,6 +2,7 @@
 #include <coordinator/cmd/explain_settings.h>
 
 #include <cluster/util/text.h>
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/store/decision_check.h>
 #include <coordinator/store/decision_fields.h>
 #include <rdt/link.h>
@@ -71,6 +72,8 @@ static bool set_link(struct plan_input *input, uint64_t members, bool is_delay, 
             member->times.rtt_ns = link.delay_ns > 0 ? 2 * link.delay_ns : 1; /* 0 is unknown */
         } else {
             member->times.rate_bps = link.rate_bps / 8;
+            member->times.link_bytes_per_s[LAYOUT_HOST] = link.rate_bps / 8;
+            member->times.link_bytes_per_s[LAYOUT_ZONE] = link.rate_bps / 8;
             member->times.lone_rate_bytes_per_s = 0;
             member->is_stale = false;
             member->has_exchanged = true;
@@ -136,7 +139,11 @@ static void set_members(struct logged_decision *entry, uint32_t wanted)
         if (members[slot].is_present)
             continue;
         members[slot] = (struct plan_member){
-            .is_present = true, .times = original->times, .has_exchanged = original->has_exchanged};
+            .is_present = true,
+            .place = places_for_copy(&entry->input, ranked[present % count], slot),
+            .times = original->times,
+            .has_exchanged = original->has_exchanged};
+        memcpy(members[slot].zone_name, original->zone_name, sizeof original->zone_name);
         text_format(members[slot].name, sizeof members[slot].name, "%.55s-copy%" PRIu32,
                     original->name, present++ / count);
     }

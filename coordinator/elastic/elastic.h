@@ -14,6 +14,7 @@
 #include <coordinator/elastic/deadline.h>
 #include <coordinator/elastic/decision_log.h>
 #include <coordinator/elastic/ending.h>
+#include <coordinator/elastic/group_map.h>
 #include <coordinator/elastic/identity.h>
 #include <coordinator/elastic/idling.h>
 #include <coordinator/elastic/lost_work.h>
@@ -60,6 +61,7 @@ struct elastic {
     struct deadlines deadlines;
     struct slowdown slowdown;
     struct idling idling;
+    struct group_map map;
     struct decision_log decisions;
     struct tally tally;
     bool is_summarized; /* the tally is closed, and has something to say */

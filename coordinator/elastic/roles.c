@@ -106,6 +106,7 @@ static struct plan_member describe_member(const struct roles_config *config,
             who->role == ROLE_NEW || who->needs_state || (is_follower && !report->is_caught_up),
         .is_main = who->is_first,
         .stays_main = main_role_is_bound_to(who),
+        .place = {who->member->plan.host, who->member->plan.zone},
         .times = report->times,
         .idle_ns = (uint64_t)fmin(who->idle_ns, (double)INT64_MAX),
         .is_stale = who->role == ROLE_STANDBY && report->times.sample_ns > 0 &&
@@ -114,6 +115,8 @@ static struct plan_member describe_member(const struct roles_config *config,
         .exchanges = report->installed == config->view ? report->exchanges : 0};
 
     memcpy(member.name, who->member->name, sizeof member.name);
+    memcpy(member.zone_name, who->member->zone.text, sizeof member.zone_name);
+    memcpy(member.times.link_bytes_per_s, who->link_bytes_per_s, sizeof who->link_bytes_per_s);
     if (who->backoff.until_ns > config->now_ns)
         member.obstacle_ns = who->backoff.until_ns - config->now_ns;
     if (is_follower && !config->use_all && run.position > position &&
@@ -204,6 +207,7 @@ static void describe_group(const struct roles_config *config, struct plan_input 
     FOR_EACH_MEMBER (member, plan_members(running))
         if (input->members[member].role != ROLE_ACTIVE)
             input->running = (struct plan){.shares_medium = running->shares_medium};
+    input->has_moved = group_map_has_moved(config->map, config->table, &input->running);
     input->is_trial =
         config->is_trial && input->running.size > 0 && estimate_running_exchanges(input) == 0;
 }

@@ -5,6 +5,7 @@
 /* Describes the live members of an elastic group to the planner (plan/choose.h), and applies its
  * answers to them. */
 
+#include <coordinator/elastic/group_map.h>
 #include <coordinator/elastic/main_role.h>
 #include <coordinator/elastic/plan/choose.h>
 #include <coordinator/elastic/slowdown.h>
@@ -21,6 +22,7 @@ struct roles_config {
     struct group_table *table;
     const struct group_member *leader;
     const struct plan *running;
+    const struct group_map *map;
     bool use_all, forces_rounds;
     bool is_halted; /* the running view has just been ended */
     bool is_trial;  /* the running view began as one */

@@ -58,6 +58,9 @@ struct group_member {
     bool needs_state;         /* on standby: it is to follow once, to be tried or as a spare copy */
     uint64_t stale_sample_ns; /* a measurement that no longer counts */
 
+    uint32_t probed_id; /* of the peer that its latest view has had it probe; 0: none */
+    uint64_t link_bytes_per_s[LAYOUT_LEVELS]; /* the latest from a report or a probe; 0: none */
+
     char standby_reason[BODY_TEXT_MAX]; /* why the plan cannot use it; "" if it is only late */
     struct backoff backoff;
     struct stalls stalls;

@@ -31,6 +31,7 @@ static struct roles_config roles_config(struct elastic *job)
     return (struct roles_config){.table = &job->table,
                                  .leader = table_leader(&job->table),
                                  .running = &job->running,
+                                 .map = &job->map,
                                  .use_all = job->use_all,
                                  .forces_rounds = job->forces_rounds,
                                  .policy = &job->policy,
@@ -134,13 +135,18 @@ void views_take_report(struct elastic *job, struct group_member *who,
         report->times.is_leaf_measured > before.times.is_leaf_measured ||
         (who->role == ROLE_FOLLOWER && report->times.rate_bps > 0 && before.times.rate_bps == 0) ||
         report->is_finished != before.is_finished || report->wants_stop > before.wants_stop;
-    job->has_news |= who->role == ROLE_FOLLOWER && report->wants_work && report->pace.is_waiting &&
-                     !roles_is_any_working(&job->table);
+    /* A member that only confirms a view of rounds must not cause the next.  Members that have
+     * finished take no last round, so those views would follow each other without a pause. */
+    const bool confirms_rounds = job->running.is_local && report->installed != before.installed;
+
+    job->has_news |= who->role == ROLE_FOLLOWER && !confirms_rounds && report->wants_work &&
+                     report->pace.is_waiting && !roles_is_any_working(&job->table);
     job->has_news |= report->fitness.verdict == FITNESS_PASSED &&
                      report->totals.comparison.phase != before.totals.comparison.phase;
     who->report = *report;
     who->has_report = true;
     who->reported_ns = members_of(job)->now;
+    group_map_on_report(&job->map, &job->table, who, job->view);
     note_stall(job, who, before.is_stalled);
     idling_on_report(who, &before, &job->policy);
     if (who->role == ROLE_ACTIVE && has_length_doubled(&before.totals, &report->totals))
@@ -241,18 +247,31 @@ static bool has_halted(struct elastic *job)
     return leader && !may_lack_members(job, leader);
 }
 
-/* Transfers are spread over the members that can serve them. */
+/* Returns the number of levels at which a link lies between them. */
+static int distance_between(const struct group_member *a, const struct group_member *b)
+{
+    return !group_map_shares(a, b, LAYOUT_HOST) + !group_map_shares(a, b, LAYOUT_ZONE);
+}
+
+/* Transfers are spread over the nearest members that can serve them. */
 static uint32_t choose_donor(const struct elastic_view *view, struct group_member *const *ranked,
                              uint32_t rank)
 {
+    uint32_t nearest = 0; /* if there is no other, it will first catch up itself */
+    int least_distance = LAYOUT_LEVELS + 1;
+
     for (uint32_t i = 0; i < view->count; i++) {
         const uint32_t donor = (rank + i) % view->count;
+        const int distance = distance_between(ranked[rank], ranked[donor]);
 
         if (ranked[donor]->role >= ROLE_DONOR && (rank < view->size || donor < view->size) &&
-            history_equal(ranked[donor]->report.history, view->start))
-            return donor;
+            history_equal(ranked[donor]->report.history, view->start) &&
+            distance < least_distance) {
+            nearest = donor;
+            least_distance = distance;
+        }
     }
-    return 0; /* which will first catch up itself */
+    return nearest;
 }
 
 static void assign_transfer(struct elastic *job, struct elastic_view *view,
@@ -290,6 +309,7 @@ static void send_view(struct elastic *job, const struct group_member *who,
     struct wire_cursor w = wire_writer(body, sizeof body);
 
     view->is_main = who->is_first;
+    memcpy(view->link_bytes_per_s, who->link_bytes_per_s, sizeof view->link_bytes_per_s);
     wire_elastic_view(&w, view);
     actions_copy_body(members->out,
                       member_send(members, who->member, (struct message){.kind = MSG_GROUP_VIEW}),
@@ -377,6 +397,7 @@ static void change_role(struct elastic *job, struct group_member *who, enum role
     }
     if (who->role == ROLE_ACTIVE && role == ROLE_STANDBY && group_member_is_late(who))
         lost_work_on_miss(&job->lost_work, who, job->view - 1);
+    who->probed_id = 0;
     if (role == ROLE_ACTIVE)
         backoff_on_return(who, members_of(job)->now);
     if (role != who->role)
@@ -528,6 +549,7 @@ void views_install(struct elastic *job)
         view.members[rank].speed = plan->ranks[rank].speed;
         assign_transfer(job, &view, ranked, rank);
     }
+    group_map_install(&job->map, ranked, &view);
     for (; view.rank < view.count; view.rank++) {
         const struct group_member *who = ranked[view.rank];
         const char *reason = who->role == ROLE_STANDBY ? reasons[who - job->table.all] : notice;
@@ -651,6 +673,7 @@ void views_check(struct elastic *job)
 
 bool views_advance(struct elastic *job)
 {
+    group_map_advance(&job->map, &job->table, members_of(job)->now);
     if (job->phase == ELASTIC_INSTALLING && job->wanted < CHANGE_NOW)
         start_when_installed(job);
     const bool is_whole = table_count(&job->table, ROLE_ACTIVE) == job->running.size;

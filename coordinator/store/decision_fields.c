@@ -104,7 +104,13 @@ void decision_list_names(decision_name_fn *name, char *out, size_t cap)
 
 /* This is the range of a measurement on the wire. */
 #define MEASUREMENT(field)                                                                         \
-    FIELD(elastic_times, field, DECISION_UINT, .max = (UINT64_C(1) << 50) - 1)
+    FIELD(elastic_times, field, DECISION_UINT, .max = ELASTIC_MEASUREMENT_MAX)
+
+#define LINK_RATE(name, level)                                                                     \
+    {                                                                                              \
+        .key = (name), .offset = offsetof(struct elastic_times, link_bytes_per_s[level]),          \
+        .size = sizeof(uint64_t), .kind = DECISION_UINT, .max = ELASTIC_MEASUREMENT_MAX            \
+    }
 
 #define THRESHOLD(field, ...) FIELD(policy, field, DECISION_REAL),
 
@@ -130,6 +136,8 @@ static const struct decision_field times_fields[] = {
     MEASUREMENT(wait_ns),
     MEASUREMENT(rate_bps),
     MEASUREMENT(lone_rate_bytes_per_s),
+    LINK_RATE("host_link_bytes_per_s", LAYOUT_HOST),
+    LINK_RATE("zone_link_bytes_per_s", LAYOUT_ZONE),
     MEASUREMENT(rtt_ns),
     FIELD(elastic_times, task_cost, DECISION_UINT),
     FIELD(elastic_times, is_leaf_measured, DECISION_BOOL),
@@ -179,9 +187,17 @@ static const struct decision_field plan_fields[] = {
     {.key = NULL},
 };
 
+static const struct decision_field place_fields[] = {
+    FIELD(plan_place, host, DECISION_UINT, .max = ELASTIC_MEMBERS_MAX),
+    FIELD(plan_place, zone, DECISION_UINT, .max = ELASTIC_MEMBERS_MAX),
+    {.key = NULL},
+};
+
 static const struct decision_field member_fields[] = {
     FIELD(plan_member, is_present, DECISION_BOOL),
     FIELD(plan_member, name, DECISION_TEXT),
+    FIELD(plan_member, place, DECISION_OBJECT, .parts = place_fields),
+    FIELD(plan_member, zone_name, DECISION_TEXT),
     FIELD(plan_member, role, DECISION_ENUM, .name = decision_role_name),
     FIELD(plan_member, obstacle, DECISION_ENUM, .name = obstacle_name),
     FIELD(plan_member, obstacle_ns, DECISION_UINT),
@@ -254,6 +270,7 @@ static const struct decision_field input_fields[] = {
     FIELD(plan_input, must_be_local, DECISION_BOOL),
     FIELD(plan_input, has_called_main, DECISION_BOOL),
     FIELD(plan_input, is_trial, DECISION_BOOL),
+    FIELD(plan_input, has_moved, DECISION_BOOL),
     FIELD(plan_input, idle_ns, DECISION_UINT),
     FIELD(plan_input, lasted_ns, DECISION_UINT),
     FIELD(plan_input, lasted_steps, DECISION_UINT),

@@ -180,7 +180,7 @@ static void has_slow_link(void)
     world.grace_ns = second;
     rdt_link_set(home->link, &link);
     for (uint32_t i = HOME; i < world.nodes; i++)
-        world.machines[i].sample_ns *= world.nodes;
+        world.machines[i].sample_ns *= 2 * world.nodes; /* a refresh can take half a minute */
     complete_at_home();
     require(story.refreshes >= 2, "the home member was not refreshed");
 }

@@ -117,7 +117,8 @@ static double link_ns(const struct estimates *estimates, uint32_t member)
 {
     const double len = estimate_update_len(estimates->job, round_shares_log_codec(estimates->job));
 
-    return estimate_transfer_ns(estimates, member, len) + (double)estimates->times[member].rtt_ns;
+    return 1e9 * len / estimate_rate_among(estimates, member, estimates->present) +
+           (double)estimates->times[member].rtt_ns;
 }
 
 typedef double member_time(const struct estimates *estimates, uint32_t member);
@@ -278,13 +279,11 @@ static void prefer_trying(const struct estimates *estimates, struct search searc
         const struct plan_member *who = &estimates->input->members[member];
         const bool is_probed =
             who->role == ROLE_FOLLOWER || (who->role == ROLE_ACTIVE && !who->has_exchanged);
-        const double rate =
-            (double)hopeful.times[member].rate_bps * (1 + estimates->policy->probe_error);
 
         if (!is_probed || who->times.rate_bps == 0)
             continue;
         probed |= member_set_of(member);
-        hopeful.times[member].rate_bps = (uint64_t)fmin(rate, (double)INT64_MAX);
+        estimate_scale_rates(&hopeful.times[member], 1 + estimates->policy->probe_error);
         if (who->role == ROLE_ACTIVE) { /* its only pass so far may have included compiling */
             hopeful.times[member].sample_ns = fastest->sample_ns;
             hopeful.times[member].leaf_ns = fastest->leaf_ns;

@@ -10,6 +10,7 @@
 #include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/plan/cost.h>
 #include <coordinator/elastic/plan/followers.h>
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/elastic/plan/quality.h>
 
 #include <math.h>
@@ -289,7 +290,8 @@ static bool needs_rounds_for_follower(const struct choice *choice)
     const struct plan *wished = &choice->wished;
     const uint64_t awaited = find_awaited(choice);
 
-    if (!is_transfer_long(estimates, awaited))
+    if (estimate_exact_transfer_among_ns(estimates, awaited, plan_members(wished)) <=
+        1e6 * estimates->policy->long_transfer_ms)
         return false;
     if (wished->is_local)
         return true;
@@ -380,6 +382,18 @@ static bool must_change_members(const struct choice *choice)
     return false;
 }
 
+/* The first round trips can be far too long, so on a fast link the map waits for an exchange. */
+static bool must_follow_map(const struct choice *choice)
+{
+    const struct estimates *estimates = &choice->estimates;
+    const struct plan_input *input = estimates->input;
+
+    if (!input->has_moved && places_are_in_order(input, &choice->running))
+        return false;
+    return estimate_running_exchanges(input) > 0 ||
+           is_transfer_long(estimates, plan_members(&choice->running));
+}
+
 /* Returns why the running plan cannot go on, whatever the gain, or REASON_BEST if it can. */
 static enum plan_reason judge_necessity(const struct choice *choice)
 {
@@ -412,7 +426,7 @@ static enum plan_reason judge_necessity(const struct choice *choice)
     if (may_rebalance && running->is_local && next->is_local &&
         plan_members(running) == plan_members(next) && !have_same_rounds(running, next))
         return is_for_follower ? REASON_FOLLOWER : REASON_REBALANCE;
-    return REASON_BEST;
+    return must_follow_map(choice) ? REASON_LAYOUT : REASON_BEST;
 }
 
 /* Whether the proposal differs only in what the running plan's first steps have yet to show.  With

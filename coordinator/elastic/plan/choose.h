@@ -26,6 +26,7 @@
     X(REASON_COMPARING, "comparing", true,                                                         \
       "the members share gradients for a few steps, to compare the loss with that of rounds")      \
     X(REASON_COMPARED, "compared", true, "the comparison of rounds with shared gradients is over") \
+    X(REASON_LAYOUT, "layout", true, "the routes have to follow the members' hosts and zones")     \
     X(REASON_BEST, "best", false, "no other plan is faster")                                       \
     X(REASON_UNMEASURED, "unmeasured", false, "the running plan has not been measured yet")        \
     X(REASON_SMALL_GAIN, "small-gain", false,                                                      \

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/elastic/plan/cost.h>
 
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/elastic/plan/quality.h>
 
 #include <math.h>
@@ -29,6 +30,29 @@ static double planned_len(const struct estimates *estimates, const struct plan *
     return (1 + reserve) * estimate_update_len(estimates->job, plan->codec);
 }
 
+static double encoded_ratio(const struct plan_job *job, enum codec_kind codec)
+{
+    return estimate_update_len(job, codec) / estimate_update_len(job, CODEC_F32);
+}
+
+/* The links of hosts and zones then carry the cost, and a node's own rate counts only on its host.
+ */
+static void place_node(const struct estimates *estimates, uint32_t member,
+                       struct planner_node *node)
+{
+    uint64_t neighbours[LAYOUT_LEVELS];
+
+    for (int level = 0; level < LAYOUT_LEVELS; level++) {
+        neighbours[level] = places_neighbours(estimates->input, estimates->present, member,
+                                              (enum layout_level)level);
+        node->place[level] = (uint16_t)member_set_first(neighbours[level] | member_set_of(member));
+        node->shared_bytes_per_s[level] = (double)estimates->times[member].link_bytes_per_s[level];
+    }
+    node->rate_bps = member_set_count(neighbours[LAYOUT_HOST]) > 1
+                         ? estimate_rate_among(estimates, member, neighbours[LAYOUT_HOST])
+                         : (double)INFINITY;
+}
+
 /* ---------- synchronous steps ---------- */
 
 struct planner_problem cost_step_problem(const struct estimates *estimates, const struct plan *plan)
@@ -43,6 +67,11 @@ struct planner_problem cost_step_problem(const struct estimates *estimates, cons
                                       .is_encoded = plan_compresses_gradients(plan),
                                       .overlaps = plan->overlaps};
 
+    const bool follows_tree =
+        !job->has_costs && (job->mode == ELASTIC_SYNC || job->count <= ELASTIC_TREE_FLOATS_MAX);
+
+    problem.encoded_ratio = encoded_ratio(job, plan->codec);
+    problem.cuts_by_layout = estimates->has_shared_links && !problem.is_encoded && !follows_tree;
     if (problem.is_encoded)
         problem.codec_ns = gradient_codec_ns_per_float * (double)job->parameters;
     if (job->has_costs) { /* a leaf is then one unit of cost */
@@ -69,6 +98,8 @@ struct planner_node cost_step_node(const struct estimates *estimates, uint32_t m
         node.leaf_ns = (double)times->sample_ns / ELASTIC_MEAN_COST;
         node.apply_ns += (double)times->leaf_ns;
     }
+    if (estimates->has_shared_links)
+        place_node(estimates, member, &node);
     return node;
 }
 
@@ -189,6 +220,33 @@ double cost_round_steps_max(const struct plan_job *job, const struct plan *plan)
     return plan->round_steps_max > 0 ? fmin(steps, plan->round_steps_max) : steps;
 }
 
+/* Returns the time that a round takes on the busiest link of a host or a zone. */
+static double shared_round_transfer_ns(const struct estimates *estimates, const struct plan *plan)
+{
+    const struct planner_problem problem = {.sample_leaves = 1,
+                                            .is_encoded = plan->codec != CODEC_F32,
+                                            .encoded_ratio =
+                                                encoded_ratio(estimates->job, plan->codec),
+                                            .cuts_by_layout = plan->codec == CODEC_F32};
+    struct step_plan nodes;
+    double vectors[ELASTIC_MEMBERS_MAX], longest_s = 0;
+
+    nodes.schedule = plan->schedule == ROUTE_DIRECT ? ROUTE_DIRECT : ROUTE_MESH;
+    nodes.size = plan->size;
+    for (uint32_t rank = 0; rank < plan->size; rank++)
+        nodes.ranks[rank] = cost_step_node(estimates, plan->ranks[rank].member);
+    for (int level = 0; level < LAYOUT_LEVELS; level++) {
+        planner_link_vectors(&problem, &nodes, (enum layout_level)level, vectors);
+        for (uint32_t rank = 0; rank < plan->size; rank++) {
+            const double link_s = vectors[rank] * planned_len(estimates, plan) /
+                                  nodes.ranks[rank].shared_bytes_per_s[level];
+
+            longest_s = link_s > longest_s ? link_s : longest_s;
+        }
+    }
+    return 1e9 * longest_s;
+}
+
 /* Each member sends all but its own part of a delta, and then its part of the total to all. */
 static double round_exchange_ns(const struct estimates *estimates, const struct plan *plan)
 {
@@ -196,15 +254,21 @@ static double round_exchange_ns(const struct estimates *estimates, const struct 
     const double medium_ns = estimates->medium_bytes_per_s > 0
                                  ? 1e9 * plan->size * len / estimates->medium_bytes_per_s
                                  : 0;
+    const uint64_t members = plan_members(plan);
     double slowest_ns = 0;
 
     if (plan->size == 1)
         return 0;
-    FOR_EACH_MEMBER (member, plan_members(plan)) {
-        const double rtt_ns = (double)estimates->times[member].rtt_ns;
+    const bool shares_links =
+        estimates->has_shared_links && !places_are_flat(estimates->input, members);
+    const double shared_ns = shares_links ? shared_round_transfer_ns(estimates, plan) : 0;
 
-        slowest_ns = fmax(slowest_ns,
-                          fmax(estimate_transfer_ns(estimates, member, len), medium_ns) + rtt_ns);
+    FOR_EACH_MEMBER (member, members) {
+        const double rtt_ns = (double)estimates->times[member].rtt_ns;
+        const double transfer_ns =
+            shares_links ? shared_ns : 1e9 * len / estimate_rate_among(estimates, member, members);
+
+        slowest_ns = fmax(slowest_ns, fmax(transfer_ns, medium_ns) + rtt_ns);
     }
     const double correction =
         estimates->input->running.is_local ? estimates->correction : fmax(estimates->correction, 1);
@@ -323,6 +387,8 @@ void cost_calibrate(struct estimates *estimates)
     estimates->straggling_ns = running->is_local && running->size > 1 ? running->straggling_ns : 0;
     if (running->size < 2 || !estimate_is_running_measured(estimates))
         return;
+    if (estimates->input->has_moved) /* the waits are those of different routes */
+        return;
     FOR_EACH_MEMBER (member, plan_members(running)) {
         /* What a late member has cost says nothing about the others' links. */
         if (plan_member_is_late(&estimates->input->members[member]))
@@ -379,12 +445,14 @@ double cost_change_ns(const struct estimates *estimates, const struct plan *next
 
     FOR_EACH_MEMBER (member, plan_members(next)) {
         const struct elastic_times *times = &estimates->times[member];
+        const double rate = estimate_rate_among(estimates, member, plan_members(next));
         double change_ns = VIEW_ROUND_TRIPS * (double)times->rtt_ns;
 
         if (was_local && !next->is_local)
             change_ns +=
                 cost_snapshot_ns(estimates->job->count) +
-                (next->size - 1) * cost_state_transfer_ns(estimates->job->count, times->rate_bps);
+                (next->size - 1) * cost_state_transfer_ns(estimates->job->count,
+                                                          (uint64_t)fmin(rate, (double)INT64_MAX));
 
         longest_ns = fmax(longest_ns, change_ns);
     }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/elastic/plan/estimate.h>
 
+#include <coordinator/elastic/plan/places.h>
+
 #include <math.h>
 
 /* These stand in until the first measurement.  Such a plan uses all members in any case. */
@@ -93,6 +95,85 @@ static void share_longest_overlap(struct estimates *estimates)
     }
 }
 
+/* Returns the lower median of what these members have measured, or 0 if none has.  Those at work
+ * have the latest figures. */
+static uint64_t measured_link_rate(const struct estimates *estimates, uint64_t members,
+                                   enum layout_level level)
+{
+    const struct plan_member *all = estimates->input->members;
+    uint64_t sources = 0, median = 0;
+
+    FOR_EACH_MEMBER (member, members)
+        if (all[member].times.link_bytes_per_s[level] > 0 && !all[member].is_stale)
+            sources |= member_set_of(member);
+    if ((sources & estimates->active) != 0)
+        sources &= estimates->active;
+    FOR_EACH_MEMBER (member, sources) {
+        const uint64_t rate = all[member].times.link_bytes_per_s[level];
+        uint32_t slower = 0;
+
+        FOR_EACH_MEMBER (other, sources)
+            slower += all[other].times.link_bytes_per_s[level] < rate;
+        if (2 * slower < member_set_count(sources) && rate > median)
+            median = rate;
+    }
+    return median;
+}
+
+static uint64_t highest_rate(const struct estimates *estimates, uint64_t members)
+{
+    uint64_t highest = 0;
+
+    FOR_EACH_MEMBER (member, members)
+        if (estimates->times[member].rate_bps > highest)
+            highest = estimates->times[member].rate_bps;
+    return highest;
+}
+
+/* A link that has not been measured is taken to be like those at its other end, and without any of
+ * those to be no limit.  A zone of one host has the same link as that host. */
+static void find_link_rates(struct estimates *estimates, uint32_t member)
+{
+    const struct plan_input *input = estimates->input;
+    const uint64_t zone = places_neighbours(input, estimates->present, member, LAYOUT_ZONE);
+    const uint64_t host = places_neighbours(input, zone, member, LAYOUT_HOST);
+    const uint64_t own[LAYOUT_LEVELS] = {[LAYOUT_HOST] = host, [LAYOUT_ZONE] = zone};
+    const uint64_t around[LAYOUT_LEVELS] = {
+        [LAYOUT_HOST] = zone, [LAYOUT_ZONE] = estimates->present};
+    uint64_t *rates = estimates->times[member].link_bytes_per_s;
+
+    for (int i = 0; i < LAYOUT_LEVELS; i++) {
+        const enum layout_level level = (enum layout_level)i;
+
+        rates[level] = measured_link_rate(estimates, own[level], level);
+        if (rates[level] == 0)
+            rates[level] = measured_link_rate(estimates, around[level], level);
+        if (rates[level] == 0)
+            rates[level] = highest_rate(estimates, around[level]);
+    }
+    if (host != zone || zone == estimates->present)
+        return;
+    const bool has_only_host_rate = measured_link_rate(estimates, host, LAYOUT_HOST) > 0 &&
+                                    measured_link_rate(estimates, zone, LAYOUT_ZONE) == 0;
+
+    if (has_only_host_rate)
+        rates[LAYOUT_ZONE] = rates[LAYOUT_HOST];
+    else if (rates[LAYOUT_HOST] < rates[LAYOUT_ZONE])
+        rates[LAYOUT_HOST] = rates[LAYOUT_ZONE];
+}
+
+/* Rank 0 probes rank 1 alone.  Across the link of a zone, that shows only that its neighbours'
+ * probes have shared this link. */
+static bool has_probed_shared_link(const struct estimates *estimates)
+{
+    const struct plan_input *input = estimates->input;
+    const struct share *ranks = input->running.ranks;
+
+    return estimates->has_shared_links && input->is_trial && input->running.size > 1 &&
+           !plan_place_shares(input->members[ranks[0].member].place,
+                              input->members[ranks[1].member].place, LAYOUT_ZONE);
+}
+
 /* A member that sends alone is N times as fast as among N on a shared medium, and no faster on a
  * switch.  The geometric mean divides the two cases. */
 static void find_shared_medium(struct estimates *estimates)
@@ -115,15 +196,12 @@ static void find_shared_medium(struct estimates *estimates)
             ? lone_rate > sqrt(running->size) * fmax(own_rate, total_rate / running->size)
             : running->shares_medium;
 
-    if (!is_shared || lone_rate == 0)
+    if (!is_shared || lone_rate == 0 || has_probed_shared_link(estimates))
         return;
     estimates->medium_bytes_per_s = fmax(lone_rate, total_rate);
     /* Each link would then be as fast as if only two members were sending. */
-    FOR_EACH_MEMBER (member, plan_members(running)) {
-        uint64_t *rate = &estimates->times[member].rate_bps;
-
-        *rate = (uint64_t)fmax((double)*rate, (double)*rate * running->size / 2);
-    }
+    FOR_EACH_MEMBER (member, plan_members(running))
+        estimate_scale_rates(&estimates->times[member], fmax(running->size / 2.0, 1));
 }
 
 void estimates_init(struct estimates *estimates, const struct policy *policy,
@@ -153,6 +231,9 @@ void estimates_init(struct estimates *estimates, const struct policy *policy,
         if (times->rate_bps == 0 || input->members[member].is_stale)
             times->rate_bps = assume_rate(estimates, member);
     }
+    estimates->has_shared_links = !places_are_flat(input, estimates->present);
+    FOR_EACH_MEMBER (member, estimates->has_shared_links ? estimates->present : 0)
+        find_link_rates(estimates, member);
     if (input->job.has_costs && input->job.batch > 0)
         share_longest_overlap(estimates);
     find_shared_medium(estimates);
@@ -166,6 +247,8 @@ struct estimates estimates_without_links(const struct estimates *estimates)
     ideal.overhead_ns = ideal.medium_bytes_per_s = 0;
     FOR_EACH_MEMBER (member, ideal.present) {
         ideal.times[member].rate_bps = UINT64_MAX;
+        ideal.times[member].link_bytes_per_s[LAYOUT_HOST] = UINT64_MAX;
+        ideal.times[member].link_bytes_per_s[LAYOUT_ZONE] = UINT64_MAX;
         ideal.times[member].rtt_ns = 0;
     }
     return ideal;
@@ -209,14 +292,49 @@ double estimate_transfer_ns(const struct estimates *estimates, uint32_t member, 
     return 1e9 * len / (double)estimates->times[member].rate_bps;
 }
 
+double estimate_rate_among(const struct estimates *estimates, uint32_t member, uint64_t members)
+{
+    const struct plan_input *input = estimates->input;
+    const struct elastic_times *times = &estimates->times[member];
+    const double host_rate = (double)times->link_bytes_per_s[LAYOUT_HOST];
+
+    if (!estimates->has_shared_links || (members & ~member_set_of(member)) == 0)
+        return (double)times->rate_bps;
+    if (places_neighbours(input, members, member, LAYOUT_ZONE) != members)
+        return fmin(host_rate, (double)times->link_bytes_per_s[LAYOUT_ZONE]);
+    if (places_neighbours(input, members, member, LAYOUT_HOST) != members)
+        return host_rate;
+    /* Its own rate may be that of a probe to a different host. */
+    return fmax(host_rate, (double)highest_rate(estimates, members));
+}
+
+static uint64_t scale_rate(uint64_t bytes_per_s, double factor)
+{
+    return (uint64_t)fmax(fmin((double)bytes_per_s * factor, (double)INT64_MAX), 1);
+}
+
+void estimate_scale_rates(struct elastic_times *times, double factor)
+{
+    times->rate_bps = scale_rate(times->rate_bps, factor);
+    for (int level = 0; level < LAYOUT_LEVELS; level++)
+        times->link_bytes_per_s[level] = scale_rate(times->link_bytes_per_s[level], factor);
+}
+
 double estimate_exact_transfer_ns(const struct estimates *estimates, uint64_t members)
+{
+    return estimate_exact_transfer_among_ns(estimates, members, members);
+}
+
+double estimate_exact_transfer_among_ns(const struct estimates *estimates, uint64_t members,
+                                        uint64_t peers)
 {
     const double len = estimate_update_len(estimates->job, CODEC_F32);
     double longest_ns = 0;
 
     FOR_EACH_MEMBER (member, members)
         if (estimates->input->members[member].times.rate_bps > 0)
-            longest_ns = fmax(longest_ns, estimate_transfer_ns(estimates, member, len));
+            longest_ns = fmax(longest_ns,
+                              1e9 * len / estimate_rate_among(estimates, member, members | peers));
     if (estimates->medium_bytes_per_s > 0)
         longest_ns =
             fmax(longest_ns, 1e9 * member_set_count(members) * len / estimates->medium_bytes_per_s);

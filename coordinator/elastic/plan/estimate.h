@@ -16,6 +16,9 @@ struct estimates {
     /* A member that has not been measured is taken to be like the others. */
     struct elastic_times times[ELASTIC_MEMBERS_MAX];
 
+    /* The present members' layout is not flat.  Only then are their `link_bytes_per_s` filled in.
+     */
+    bool has_shared_links;
     double medium_bytes_per_s; /* that all members can send together; 0: there is no such limit */
 
     /* The running plan's exchanges show these, and cost_calibrate sets them. */
@@ -45,9 +48,19 @@ double estimate_update_len(const struct plan_job *job, enum codec_kind codec);
 /* Returns the time in which the member's link carries so many bytes. */
 double estimate_transfer_ns(const struct estimates *estimates, uint32_t member, double len);
 
+/* Returns the bytes a second of the slowest link between the member and any of these. */
+double estimate_rate_among(const struct estimates *estimates, uint32_t member, uint64_t members);
+
+/* Multiplies the member's rates. */
+void estimate_scale_rates(struct elastic_times *times, double factor);
+
 /* Returns the longest time that a float32 gradient takes on the measured links of these members.
  * It rests on rates alone, which a stalled machine hardly changes. */
 double estimate_exact_transfer_ns(const struct estimates *estimates, uint64_t members);
+
+/* The same, for their links to each other and to the `peers`. */
+double estimate_exact_transfer_among_ns(const struct estimates *estimates, uint64_t members,
+                                        uint64_t peers);
 
 /* Returns the time in which the member would compute a whole batch. */
 double estimate_batch_ns(const struct estimates *estimates, uint32_t member);

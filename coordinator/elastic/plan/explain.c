@@ -44,9 +44,12 @@ static void explain_link(const struct estimates *estimates, const struct plan *p
 {
     const struct elastic_times *own = &estimates->input->members[member].times;
     const uint64_t own_set = member_set_of(member);
-    const double own_ns = estimate_exact_transfer_ns(estimates, own_set);
+    const double own_ns = estimate_exact_transfer_among_ns(estimates, own_set, plan_members(plan));
     const double others_ns = estimate_exact_transfer_ns(estimates, plan_members(plan));
     const double bits = 8 * estimate_update_len(estimates->job, CODEC_F32);
+    const double own_rate = estimates->has_shared_links
+                                ? estimate_rate_among(estimates, member, plan_members(plan))
+                                : (double)own->rate_bps;
 
     if (own_ns == 0)
         text_format(why, BODY_TEXT_MAX, "its link");
@@ -54,7 +57,7 @@ static void explain_link(const struct estimates *estimates, const struct plan *p
         text_format(why, BODY_TEXT_MAX, "a working member's link of %.2f Mbit/s",
                     1e3 * bits / others_ns);
     else
-        text_format(why, BODY_TEXT_MAX, "its link of %.2f Mbit/s", 8e-6 * (double)own->rate_bps);
+        text_format(why, BODY_TEXT_MAX, "its link of %.2f Mbit/s", 8e-6 * own_rate);
     if ((double)own->rtt_ns > own_ns + others_ns)
         text_append(why, BODY_TEXT_MAX, ", with a round trip of %.1f ms,",
                     (double)own->rtt_ns / 1e6);

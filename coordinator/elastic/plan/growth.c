@@ -3,6 +3,7 @@
 
 #include <coordinator/elastic/plan/candidates.h>
 #include <coordinator/elastic/plan/cost.h>
+#include <coordinator/elastic/plan/places.h>
 
 /* Returns the member of median speed; of two, the faster. */
 static uint32_t find_typical(const struct estimates *estimates, uint64_t members)
@@ -48,8 +49,10 @@ enum growth_limit growth_limit(const struct policy *policy, const struct plan_in
         !estimate_is_running_measured(&estimates) || (members & ~estimates.measured) != 0)
         return GROWTH_OPEN;
     const uint32_t newcomer = member_set_first(~members);
+    const uint32_t typical = find_typical(&estimates, members);
 
-    grown.members[newcomer] = input->members[find_typical(&estimates, members)];
+    grown.members[newcomer] = input->members[typical];
+    grown.members[newcomer].place = places_for_copy(input, typical, newcomer);
     estimates_init(&estimates, policy, &grown);
     cost_calibrate(&estimates);
     if (pays(&estimates, newcomer))

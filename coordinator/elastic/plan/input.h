@@ -5,6 +5,7 @@
 /* Everything that a decision depends on, as plain data without pointers.  A log of this input and
  * of the policy is therefore enough to repeat the decision. */
 
+#include <cluster/group/zones.h>
 #include <coordinator/elastic/plan/plan.h>
 
 enum { REPORT_INTERVAL_NS = 300000000 /* the longest between two reports of a member */ };
@@ -30,9 +31,23 @@ enum obstacle {
     OBSTACLES
 };
 
+/* Members with the same numbers share a host, or a zone.  Both are 0 in the logs of releases that
+ * had no map. */
+struct plan_place {
+    uint32_t host, zone;
+};
+
+static inline bool plan_place_shares(struct plan_place a, struct plan_place b,
+                                     enum layout_level level)
+{
+    return a.zone == b.zone && (level == LAYOUT_ZONE || a.host == b.host);
+}
+
 struct plan_member {
     bool is_present; /* otherwise the entry is zeroed */
     char name[BODY_NAME_MAX];
+    struct plan_place place;
+    char zone_name[ZONE_NAME_LEN]; /* that the user has given it, or "" */
     enum role role;
     enum obstacle obstacle;
     uint64_t obstacle_ns; /* the time until it is tried again; 0: when it asks for work */
@@ -89,6 +104,7 @@ struct plan_input {
     bool must_be_local;   /* members may have local steps, which only a last round can merge */
     bool has_called_main; /* it has a running share only because it was needed */
     bool is_trial;        /* the running members have computed a step, but exchanged nothing */
+    bool has_moved;       /* their view has the routes of an earlier map */
 
     uint64_t idle_ns; /* the lasting mean of the running members in a step; 0: unknown */
 

@@ -231,8 +231,11 @@ static void correct_rate(const struct question *question, struct elastic_times *
 {
     struct trial unchanged = {.job = *question->estimates->job};
 
-    for (int i = 0; i < RATE_HALVINGS_MAX && gives_work(question, &unchanged); i++)
+    for (int i = 0; i < RATE_HALVINGS_MAX && gives_work(question, &unchanged); i++) {
         times->rate_bps = times->rate_bps / 2 + 1;
+        for (int level = 0; level < LAYOUT_LEVELS; level++)
+            times->link_bytes_per_s[level] = times->link_bytes_per_s[level] / 2 + 1;
+    }
 }
 
 void remedy_append(const struct policy *policy, const struct plan_input *input,

@@ -2,6 +2,7 @@
 #include <coordinator/elastic/plan/round_shares.h>
 
 #include <coordinator/elastic/plan/cost.h>
+#include <coordinator/elastic/plan/places.h>
 #include <coordinator/elastic/plan/quality.h>
 
 #include <math.h>
@@ -22,6 +23,8 @@ struct plan round_shares_list(const struct estimates *estimates, uint64_t member
         plan.ranks[plan.size++].member = plan.ranks[0].member;
         plan.ranks[rank].member = member;
     }
+    if (estimates->has_shared_links)
+        places_order(estimates->input, &plan);
     plan.period_ns = PERIOD_MIN_NS;
     return plan;
 }

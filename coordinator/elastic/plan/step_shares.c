@@ -2,6 +2,7 @@
 #include <coordinator/elastic/plan/step_shares.h>
 
 #include <coordinator/elastic/plan/cost.h>
+#include <coordinator/job/plan_layout.h>
 
 #include <math.h>
 
@@ -34,6 +35,26 @@ static bool should_overlap(const struct estimates *estimates, uint64_t members,
     return step_shares_is_link_limited(estimates, members, estimates->input->running.overlaps);
 }
 
+/* The rank's neighbours move with it.  With `takes_shares`, the shares stay where they were. */
+static void move_to_front(struct step_plan *steps, uint32_t rank, bool takes_shares)
+{
+    struct planner_node swapped[ELASTIC_MEMBERS_MAX];
+    uint32_t order[ELASTIC_MEMBERS_MAX];
+    struct layout layout;
+
+    memcpy(swapped, steps->ranks, steps->size * sizeof *swapped);
+    swapped[0] = steps->ranks[rank];
+    swapped[rank] = steps->ranks[0];
+    plan_layout_of(swapped, steps->size, &layout);
+    layout_order(&layout, steps->size, order);
+    for (uint32_t i = 0; i < steps->size; i++) {
+        const uint32_t leaves = takes_shares ? steps->ranks[i].leaves : swapped[order[i]].leaves;
+
+        steps->ranks[i] = swapped[order[i]];
+        steps->ranks[i].leaves = leaves;
+    }
+}
+
 /* Without a home member, rank 0 is the main member.  That keeps its rank if the step is hardly
  * slower, with either its own share or that rank's. */
 static void keep_main_first(const struct estimates *estimates,
@@ -44,15 +65,14 @@ static void keep_main_first(const struct estimates *estimates,
 
     while (rank < steps->size && !estimates->input->members[steps->ranks[rank].id].is_main)
         rank++;
+    /* A member that is the main one at any rank must not cost a shared link further bytes. */
+    if (rank < steps->size && estimates->has_shared_links &&
+        estimates->input->members[steps->ranks[rank].id].stays_main)
+        return;
     for (int takes_share = 0; rank < steps->size && takes_share < 2; takes_share++) {
         struct step_plan swapped = *steps;
 
-        swapped.ranks[0] = steps->ranks[rank];
-        swapped.ranks[rank] = steps->ranks[0];
-        if (takes_share && !estimates->job->has_costs) {
-            swapped.ranks[0].leaves = steps->ranks[0].leaves;
-            swapped.ranks[rank].leaves = steps->ranks[rank].leaves;
-        }
+        move_to_front(&swapped, rank, takes_share && !estimates->job->has_costs);
         planner_estimate(problem, &swapped);
         if (swapped.step_ns <= allowed_ns) {
             *steps = swapped;

@@ -2,6 +2,7 @@
 #include "exchange.h"
 
 #include <cluster/collective/rotated.h>
+#include <cluster/collective/subtrees.h>
 
 #include <float.h>
 #include <math.h>
@@ -49,6 +50,7 @@ bool exchange_open(struct exchange *exchange, struct peering *peering,
                                   .outliers = exchange->outliers};
     for (uint32_t rank = 0; rank < view->size; rank++)
         exchange->cuts[rank + 1] = exchange->cuts[rank] + view->members[rank].share;
+    exchange->has_layout_cuts = subtrees_cut(&view->layout, view->size, exchange->layout_cuts);
     return collective_open(&exchange->collective, &config) == 0;
 }
 
@@ -405,6 +407,7 @@ static int start_compressed(struct exchange *exchange, size_t idx)
     struct collective_block block = {own + bucket->first, NULL, bucket->count};
     const struct collective_call call = {.kind = COLLECTIVE_ALL_REDUCE,
                                          .schedule = exchange->view->schedule,
+                                         .layout = &exchange->view->layout,
                                          .blocks = &block,
                                          .granule = ROTATED_BLOCK,
                                          .codec.kind = exchange->view->size > 1 ? codec_of(exchange)
@@ -427,6 +430,19 @@ static enum route_schedule schedule_of(const struct exchange *exchange, size_t i
     return is_small && is_last ? ROUTE_DIRECT : exchange->view->schedule;
 }
 
+/* For a plain sum in which each member has one term.  NULL: rank r has leaf r. */
+static const uint32_t *member_cuts(const struct exchange *exchange)
+{
+    return exchange->has_layout_cuts ? exchange->layout_cuts : NULL;
+}
+
+static struct span own_span(const struct exchange *exchange, const uint32_t *cuts)
+{
+    const uint32_t rank = exchange->view->rank;
+
+    return cuts ? (struct span){cuts[rank], cuts[rank + 1] - cuts[rank]} : (struct span){rank, 1};
+}
+
 static int start_gradients(struct exchange *exchange, size_t idx)
 {
     if (codec_of(exchange) != CODEC_F32 && idx < buckets_of(exchange)->parameter_count)
@@ -434,22 +450,23 @@ static int start_gradients(struct exchange *exchange, size_t idx)
     const struct offer *offer = &exchange->offer;
     const struct bucket *bucket = &buckets_of(exchange)->list[idx];
     struct collective_block block = {NULL, total_of(exchange, bucket), bucket->count};
+    const uint32_t *cuts = offer->adds_in_order ? member_cuts(exchange) : exchange->cuts;
     struct partial parts[TREE_PARTS_MAX];
 
     for (size_t i = 0; i < offer->parts_count; i++) {
         parts[i] = offer->parts[i];
         parts[i].values = (const float *)parts[i].values + bucket->first;
     }
-    if (offer->adds_in_order) /* so each member is one leaf */
-        parts[0].span = (struct span){exchange->view->rank, 1};
-    return collective_start(
-        exchange->collective,
-        &(struct collective_call){.kind = COLLECTIVE_ALL_REDUCE,
-                                  .schedule = schedule_of(exchange, idx),
-                                  .blocks = &block,
-                                  .cuts = offer->adds_in_order ? NULL : exchange->cuts,
-                                  .parts = parts,
-                                  .parts_count = offer->parts_count});
+    if (offer->adds_in_order)
+        parts[0].span = own_span(exchange, cuts);
+    return collective_start(exchange->collective,
+                            &(struct collective_call){.kind = COLLECTIVE_ALL_REDUCE,
+                                                      .schedule = schedule_of(exchange, idx),
+                                                      .layout = &exchange->view->layout,
+                                                      .blocks = &block,
+                                                      .cuts = cuts,
+                                                      .parts = parts,
+                                                      .parts_count = offer->parts_count});
 }
 
 /* Into the scratch memory.  Returns its peak. */
@@ -510,10 +527,17 @@ static int start_deltas(struct exchange *exchange, size_t idx)
     struct collective_block block = {values, values, whole.count};
     struct collective_call call = {.kind = COLLECTIVE_ALL_REDUCE,
                                    .schedule = exchange->view->schedule,
+                                   .layout = &exchange->view->layout,
                                    .blocks = &block,
                                    .granule = CODEC_INT8_BLOCK,
                                    .codec.kind = codec_of(exchange)};
+    const struct partial own = {own_span(exchange, member_cuts(exchange)), values, 0};
 
+    if (call.codec.kind == CODEC_F32 && exchange->has_layout_cuts) {
+        call.cuts = member_cuts(exchange);
+        call.parts = &own;
+        call.parts_count = 1;
+    }
     if (call.schedule != ROUTE_DIRECT) /* where no totals travel */
         call.total_codec = call.codec;
     if (exchange->residual)

@@ -59,6 +59,9 @@ struct exchange {
     const struct buckets *gradient_buckets, *round_buckets;
     struct update_log *log;
     uint32_t cuts[ELASTIC_MEMBERS_MAX + 1];
+    /* In place of those if each member has one plain term; see subtrees_cut. */
+    uint32_t layout_cuts[ELASTIC_MEMBERS_MAX + 1];
+    bool has_layout_cuts;
     uint64_t position; /* of the current one */
     struct gathering {
         uint64_t present; /* a bit for each rank */

@@ -180,10 +180,12 @@ int options_read_network(struct worker_config *worker, struct host_config *host,
         return error_set(GRADWIRE_EINVAL, "impair: %s", reason);
     if (options->key_file && token_read_key(key, options->key_file, why, sizeof why) < 0)
         return error_set(GRADWIRE_EINVAL, "%s", why);
-    const char *packing = getenv(PACKING_VARIABLE);
+    const char *packing = getenv(PACKING_VARIABLE), *zone = getenv(ZONE_VARIABLE);
 
     if (!packing_parse(&worker->may_pack, packing, host->key != NULL))
         return error_set(GRADWIRE_EINVAL, PACKING_INVALID, packing);
+    if (!zone_name_parse(zone, &worker->zone))
+        return error_set(GRADWIRE_EINVAL, ZONE_INVALID, zone);
     return read_identity(worker, options);
 }
 

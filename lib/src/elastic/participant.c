@@ -194,8 +194,10 @@ static void adopt_transfer_rate(struct participant *p)
     const uint64_t bytes_per_s = p->follower.rate_bps;
     const bool is_upload_slower = p->upload_bps > 0 && 2 * p->upload_bps < bytes_per_s;
 
-    if (bytes_per_s > 0)
-        link_rate_set(&p->rate, is_upload_slower ? p->upload_bps : bytes_per_s);
+    if (bytes_per_s == 0)
+        return;
+    link_rate_set(&p->rate, is_upload_slower ? p->upload_bps : bytes_per_s);
+    p->paths.rated_id = p->view.members[p->follower.donor].peer.id;
 }
 
 /* A trial waits for the probe anyway.  Otherwise the group needs an active member at once. */
@@ -336,6 +338,7 @@ static const char *on_view(struct participant *p, const struct input *input)
         link_rate_set(&p->rate, 0);
     p->active_ns = was_active ? p->active_ns : p->uplink->now;
     connect_peers(p);
+    paths_on_view(&p->paths, view);
     plan_proof(p);
     p->has_other_traffic = view->is_trial;
     for (uint32_t rank = 0; rank < view->size; rank++)
@@ -534,19 +537,40 @@ static bool was_limited_by_link(const struct participant *p, struct link_sample 
            (double)p->backlog_len > last_part * (double)sample.bytes + in_flight_len;
 }
 
+static bool is_lower_bound(const struct participant *p, struct link_sample sample,
+                           uint64_t known_bytes_per_s)
+{
+    const bool has_overlapped = p->backlog_len != SIZE_MAX;
+
+    return has_overlapped && known_bytes_per_s > 0 &&
+           (sample.bytes_per_s > known_bytes_per_s || !was_limited_by_link(p, sample));
+}
+
+/* After peers_take_rate.  `sample` has the times of the exchange. */
+static void measure_shared_links(struct participant *p, struct link_sample sample)
+{
+    for (int i = 0; i < LAYOUT_LEVELS; i++) {
+        const enum layout_level level = (enum layout_level)i;
+        const uint64_t outside = paths_ranks_outside(&p->view, level);
+
+        sample.bytes_per_s = peers_rate_to(&p->peering->peers, outside, &sample.bytes);
+        sample.is_lower_bound = is_lower_bound(p, sample, p->paths.links[level].bytes_per_s);
+        paths_on_exchange(&p->paths, &p->view, level, sample);
+    }
+}
+
 static void measure_exchange(struct participant *p, const struct entry *entry, uint64_t wait_ns)
 {
     struct link_sample sample = {.rtt_ns = p->reported.times.rtt_ns, .wait_ns = wait_ns};
-    const bool has_overlapped = p->backlog_len != SIZE_MAX;
 
     sample.bytes_per_s = peers_take_rate(&p->peering->peers, &sample.bytes);
-    sample.is_lower_bound =
-        has_overlapped && p->rate.bytes_per_s > 0 &&
-        (sample.bytes_per_s > p->rate.bytes_per_s || !was_limited_by_link(p, sample));
+    sample.is_lower_bound = is_lower_bound(p, sample, p->rate.bytes_per_s);
     if (entry_has_total(entry))
         p->wait_ns = blend(p->wait_ns, wait_ns);
-    if (p->view.size > 1)
-        link_rate_on_exchange(&p->rate, sample);
+    if (p->view.size == 1)
+        return;
+    link_rate_on_exchange(&p->rate, sample);
+    measure_shared_links(p, sample);
 }
 
 static void advance_exchange(struct participant *p)
@@ -601,6 +625,7 @@ static void halt(void *state)
     end_transfers(p);
     p->is_connected = p->is_described = p->must_save = false;
     p->view_number = p->halt = p->halted = 0;
+    p->paths.rated_id = 0;
     p->posted.is_new = p->posted.len > 0; /* it may have been lost with the connection */
 }
 
@@ -648,6 +673,7 @@ static void advance_probe(struct participant *p)
     if (p->must_probe || p->rate.bytes_per_s == 0) {
         p->upload_bps = probed_bps;
         link_rate_set(&p->rate, probed_bps);
+        p->paths.rated_id = p->view.members[p->probe.rank].peer.id;
         if (must_probe_alone(p))
             probe_start(&p->probe, 1, p->view.size * p->model.count * sizeof(float));
     } else if (must_probe_alone(p)) {

@@ -11,6 +11,7 @@
 #include "bulletin.h"
 #include "exchange.h"
 #include "link_rate.h"
+#include "paths.h"
 #include "probe.h"
 #include "transfer.h"
 
@@ -115,6 +116,7 @@ struct participant {
     uint64_t opened; /* exchanges up to and including the latest that opened a pass */
     uint64_t wait_ns;
     struct link_rate rate;
+    struct paths paths;
     /* The bytes that were unacknowledged when its backward pass ended; SIZE_MAX: none went early.
      */
     size_t backlog_len;

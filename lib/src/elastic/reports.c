@@ -276,6 +276,7 @@ void reports_advance(struct participant *p)
     now.pace = describe_pace(p);
     now.times.wait_ns = p->wait_ns;
     now.times.rtt_ns = typical_rtt_ns(p);
+    paths_report(&p->paths, p->peering, &now);
     wire_elastic_report(&w, &now);
     actions_copy_body(p->uplink->out,
                       uplink_send(p->uplink, (struct message){.kind = MSG_GROUP_REPORT}), body,

@@ -12,7 +12,7 @@ enum {
     HASH_EVERY = 32, /* exchanges */
     /* The tree costs a copy of the gradient for each level and each part.  Mode auto promises no
      * bits, so it gives the tree up for a model of more buckets. */
-    TREE_BUCKETS_MAX = 16
+    TREE_BUCKETS_MAX = ELASTIC_TREE_FLOATS_MAX / BUCKET_FLOATS
 };
 
 static struct span own_share(const struct elastic_view *view)
