@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-/* sim_elastic FIRST COUNT [costs|gradients]: elastic groups in virtual time, one for each seed,
- * with the production coordinator and members.  With `gradients`, those are compressed or sent
- * early.  A single seed prints its events. */
+/* sim_elastic FIRST COUNT [costs|gradients|layouts]: elastic groups in virtual time, one for each
+ * seed, with the production coordinator and members.  With `gradients`, those are compressed or
+ * sent early.  With `layouts`, members share hosts and zones in all those kinds of runs.  A single
+ * seed prints its events. */
 #include "world.h"
 
 #include <cluster/util/text.h>
@@ -13,7 +14,7 @@
 enum { FAULTS_MAX = 6, COMPARED_WITHIN = 70 /* exchanges */ };
 enum drawn_mishap { KILL, LEAVE, HANG, OUTAGE, POISON, DRIFT };
 
-static bool has_costs, varies_gradients;
+static bool has_costs, varies_gradients, has_layouts;
 
 static struct setup {
     bool has_faults, has_drifted, has_unequal_hardware, has_skipped;
@@ -26,7 +27,7 @@ static struct setup {
 static struct {
     uint32_t standby, admitted, realigned, switched, refused, poisoned, restarted, exact;
     uint32_t stopped, paced, tried, returned, overtaken, spilled, previewed, equalized;
-    uint64_t foreseen, unforeseen, compressed, overlapped, retracted;
+    uint64_t shared_turns, foreseen, unforeseen, compressed, overlapped, retracted;
 } seen;
 
 /* ---------- processes ---------- */
@@ -291,6 +292,9 @@ static void after_turn(struct machine *machine)
 {
     if (!machine->worker || !machine->script.participant.is_connected)
         return;
+    const struct elastic_view *view = &machine->script.participant.view;
+
+    seen.shared_turns += has_layouts && !layout_is_flat(&view->layout, view->size);
     check_memory(machine);
     check_end_of_rounds(machine);
     hang_in_gradient(machine);
@@ -465,6 +469,38 @@ static void give_costs(void)
             world.plan.costs[i] = costs;
 }
 
+static struct site *draw_site(uint64_t delay_ns)
+{
+    struct rdt_link_config link = {.delay_ns = delay_ns, .reorder = 0.02};
+
+    link.seed = world.seed * SITES_MAX + world.sites.count;
+    link.loss = 0.01 * draw(2);
+    link.rate_bps = draw(2) ? 0 : 20000000 + draw(100000000);
+    return sites_add(&world.sites, &link);
+}
+
+/* Each machine may be on the host or in the zone of an earlier one.  Some name a zone, which is
+ * not always their own. */
+static void draw_layout(void)
+{
+    const bool names_zones = draw(3) == 0;
+
+    for (uint32_t i = 0; i < HUB; i++) {
+        struct machine *machine = &world.machines[i];
+        const struct machine *other = i > 0 && draw(3) ? &world.machines[draw(i)] : NULL;
+        struct site **sites = machine->sites;
+
+        sites[LAYOUT_ZONE] =
+            other ? other->sites[LAYOUT_ZONE] : draw_site(draw(30) * millisecond / 2);
+        sites[LAYOUT_HOST] = other && draw(2) ? other->sites[LAYOUT_HOST] : draw_site(0);
+        if (names_zones)
+            text_format(machine->zone.text, ZONE_NAME_LEN, "z%" PRIu32, draw(2));
+        machine->is_stranger = false;
+    }
+    for (; setup.scenario == ANY_LINKS && world.nodes < HUB - 1; world.nodes++)
+        world.machines[world.nodes].start_ns = second;
+}
+
 static void check_against_one_process(const struct script *result)
 {
     require(has_costs ? world_counts_like_one_process(result) : world_equals_one_process(result),
@@ -552,6 +588,10 @@ static void simulate(uint64_t seed, bool verbose)
 
     world_open(seed, &hooks, verbose);
     setup = (struct setup){.faults = 0};
+    if (has_layouts) {
+        varies_gradients = seed % 3 == 1;
+        has_costs = seed % 9 == 2;
+    }
     draw_world();
     if (varies_gradients)
         set_slow_gradients();
@@ -561,6 +601,8 @@ static void simulate(uint64_t seed, bool verbose)
         set_scenario();
     if (has_costs)
         give_costs();
+    if (has_layouts)
+        draw_layout();
     world_run();
     require(setup.has_faults || world.results_saved == (seed % 6 > 0),
             "the result was not saved once");
@@ -573,12 +615,18 @@ int main(int argc, char **argv)
 {
     has_costs = argc == 4 && strcmp(argv[3], "costs") == 0;
     varies_gradients = argc == 4 && strcmp(argv[3], "gradients") == 0;
-    require(argc == 3 || has_costs || varies_gradients,
-            "usage: sim_elastic FIRST COUNT [costs|gradients]");
+    has_layouts = argc == 4 && strcmp(argv[3], "layouts") == 0;
+    require(argc == 3 || has_costs || varies_gradients || has_layouts,
+            "usage: sim_elastic FIRST COUNT [costs|gradients|layouts]");
     const uint64_t first = strtoull(argv[1], NULL, 10), count = strtoull(argv[2], NULL, 10);
 
     for (uint64_t seed = first; seed < first + count; seed++)
         simulate(seed, count == 1);
+    if (has_layouts) {
+        require(count < 10 || (seen.shared_turns && seen.admitted && seen.exact && seen.compressed),
+                "some kind of event never occurred");
+        return 0;
+    }
     if (varies_gradients) {
         fprintf(stderr,
                 "compressed %" PRIu64 ", overlapped %" PRIu64 ", retracted %" PRIu64

@@ -30,7 +30,11 @@ uint32_t draw(uint32_t count)
 
 static struct rdt_addr addr_of(ptrdiff_t idx)
 {
-    return rdt_addr_v4(10, 0, 0, (uint8_t)(idx + 1), (uint16_t)(FIRST_PORT + idx));
+    const struct site *host = world.machines[idx].sites[LAYOUT_HOST];
+    const uint16_t port = (uint16_t)(FIRST_PORT + idx);
+
+    return host ? rdt_addr_v4(10, 0, 1, (uint8_t)(host - world.sites.list + 1), port)
+                : rdt_addr_v4(10, 0, 0, (uint8_t)(idx + 1), port);
 }
 
 /* ---------- processes ---------- */
@@ -146,7 +150,8 @@ static void open_member(struct machine *machine, uint64_t instance)
                                    .peers_count = 1,
                                    .instance = instance,
                                    .threads = 1,
-                                   .wait_ns = UINT64_MAX};
+                                   .wait_ns = UINT64_MAX,
+                                   .zone = machine->zone};
 
     text_format(config.name, sizeof config.name, "m%td", machine - world.machines);
     machine->is_counted = false;
@@ -214,6 +219,16 @@ void world_strike(struct machine *machine, enum mishap mishap, uint64_t until_ns
 
 /* ---------- datagrams and turns ---------- */
 
+/* `after` is the link of a site that the datagram has just passed, or NULL. */
+static void pass_on(const struct rdt_arrival *datagram, const struct rdt_link *after)
+{
+    const struct machine *from = &world.machines[datagram->from.port - FIRST_PORT];
+    const struct machine *to = &world.machines[datagram->local.port - FIRST_PORT];
+    struct rdt_link *next = sites_route(from->sites, to->sites, after, datagram->len);
+
+    rdt_link_put(next ? next : to->link, datagram, world.now);
+}
+
 static void send_all(struct machine *from)
 {
     static uint8_t buf[65507];
@@ -222,8 +237,10 @@ static void send_all(struct machine *from)
     while (from->member.running &&
            rdt_next_train(from->member.ep, world.now, buf, sizeof buf, &train)) {
         struct machine *to = &world.machines[train.to.port - FIRST_PORT];
-        const bool is_lost =
-            world.now < from->dark_until_ns || (from->is_behind_nat && to->is_behind_nat);
+        const bool share_host =
+            from->sites[LAYOUT_HOST] && from->sites[LAYOUT_HOST] == to->sites[LAYOUT_HOST];
+        const bool is_lost = world.now < from->dark_until_ns ||
+                             (from->is_behind_nat && to->is_behind_nat && !share_host);
 
         for (size_t at = 0; !is_lost && at < train.len; at += train.segment_len) {
             const struct rdt_arrival datagram = {
@@ -232,21 +249,33 @@ static void send_all(struct machine *from)
                 .bytes = buf + at,
                 .len = train.len - at < train.segment_len ? train.len - at : train.segment_len};
 
-            rdt_link_put(from->uplink ? from->uplink : to->link, &datagram, world.now);
+            if (from->uplink)
+                rdt_link_put(from->uplink, &datagram, world.now);
+            else
+                pass_on(&datagram, NULL);
         }
     }
 }
 
-/* Moves the datagrams that are due into `next`, or without one into their receivers' links. */
+/* Moves the datagrams that are due into `next`, or without one towards their receivers. */
 static void forward(struct rdt_link *link, struct rdt_link *next)
 {
     struct rdt_arrival datagram;
 
     while (link && rdt_link_next(link, world.now, &datagram)) {
-        const struct machine *to = &world.machines[datagram.local.port - FIRST_PORT];
-
-        rdt_link_put(next ? next : to->link, &datagram, world.now);
+        if (next)
+            rdt_link_put(next, &datagram, world.now);
+        else
+            pass_on(&datagram, NULL);
     }
+}
+
+static void forward_from_site(struct rdt_link *link)
+{
+    struct rdt_arrival datagram;
+
+    while (rdt_link_next(link, world.now, &datagram))
+        pass_on(&datagram, link);
 }
 
 static uint64_t earlier(uint64_t a, uint64_t b)
@@ -414,6 +443,7 @@ void world_close(void)
             rdt_link_free(at->uplink);
     }
     rdt_link_free(world.medium);
+    sites_close(&world.sites);
     free(world.job);
 }
 
@@ -542,7 +572,9 @@ void world_run(void)
     while (world.is_over ? is_member_left() : !is_deserted()) {
         uint64_t machine_ns;
         struct machine *next = next_machine(&machine_ns);
-        const uint64_t due = earlier(earlier(machine_ns, link_ns(world.medium)), world.fault_ns);
+        struct rdt_link *site_link = sites_next_link(&world.sites);
+        const uint64_t links_ns = earlier(link_ns(world.medium), link_ns(site_link));
+        const uint64_t due = earlier(earlier(machine_ns, links_ns), world.fault_ns);
 
         world.now = due > world.now ? due : world.now + 1;
         if (world.now >= world.limit_ns)
@@ -554,6 +586,8 @@ void world_run(void)
             world.hooks->strike();
         else if (world.now >= link_ns(world.medium))
             forward(world.medium, NULL);
+        else if (world.now >= link_ns(site_link))
+            forward_from_site(site_link);
         else
             take_turn(next);
         note_end();

@@ -12,6 +12,7 @@
  */
 
 #include "script.h"
+#include "sites.h"
 #include "tests/sim/member.h"
 
 #include <coordinator/elastic/elastic.h>
@@ -40,9 +41,11 @@ struct machine {
     struct worker *worker;
     struct script script;
     struct script_plan plan;
-    struct rdt_link *link;   /* towards it */
-    struct rdt_link *uplink; /* from it; NULL: a perfect one */
-    uint64_t start_ns;       /* of a new process, in place of any other */
+    struct rdt_link *link;             /* towards it */
+    struct rdt_link *uplink;           /* from it; NULL: a perfect one */
+    struct site *sites[LAYOUT_LEVELS]; /* NULL: a host of its own, or no zone's link */
+    struct zone_name zone;             /* that its processes name */
+    uint64_t start_ns;                 /* of a new process, in place of any other */
     uint64_t dark_until_ns, hung_until_ns, sample_ns, drift_position;
     bool is_behind_nat, is_stranger;
     uint64_t struck;        /* the instance that had its latest mishap; 0: none */
@@ -85,6 +88,7 @@ extern struct world {
     bool skips_idle_turns;
     struct rdt_link *medium; /* owned; all uplinks lead through it.  NULL: there is none */
     struct machine machines[MACHINES];
+    struct sites sites;
 
     struct elastic *job;
     struct elastic_config directory; /* what a restarted coordinator finds */
