@@ -22,6 +22,7 @@
 #include <cluster/collective/buffers.h>
 #include <cluster/collective/operation.h>
 #include <cluster/collective/packed.h>
+#include <cluster/collective/packer.h>
 #include <cluster/collective/rotated.h>
 #include <cluster/collective/terms.h>
 #include <stdlib.h>
@@ -31,9 +32,6 @@ enum {
     AHEAD_MAX = 1 << 16,    /* operations by which another rank may lead */
     LEND_LEN_MIN = 16 << 10 /* shorter chunks belong to operations that end before their ACKs */
 };
-
-/* Latency limits a shorter operation.  A series of them also makes any link look slow. */
-static const double packed_operation_min_s = 1e-3;
 
 /* As on the wire.  An empty span marks a total. */
 struct header {
@@ -77,7 +75,7 @@ struct collective {
     uint64_t sent_len, used_len[ROUTE_RANKS_MAX];
     uint8_t scratch[COLLECTIVE_CHUNK_LEN];
     struct partial terms[TREE_LEAVES_MAX];
-    uint64_t packing_rate_bytes_per_s;
+    struct packer *packer;
     size_t saved_len;                                         /* since collective_take_saved_len */
     uint8_t packed[COLLECTIVE_CHUNK_LEN + PACKED_GROWTH_MAX]; /* the message being sent */
     uint32_t unpacked[PACKED_COUNT_MAX];                      /* the message in hand */
@@ -115,9 +113,9 @@ void collective_free(struct collective *collective)
     free(collective);
 }
 
-void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s)
+void collective_set_packer(struct collective *collective, struct packer *packer)
 {
-    collective->packing_rate_bytes_per_s = rate_bytes_per_s;
+    collective->packer = packer;
 }
 
 size_t collective_take_saved_len(struct collective *collective)
@@ -201,41 +199,46 @@ static bool carries_float32(const struct operation *op, const struct header *hea
            (!header->is_encoded || encoding->codec.kind == CODEC_F32);
 }
 
-/* Replaces the body by its packed form, if that pays. */
-static bool pack(struct collective *c, const struct operation *op, struct body *body)
+/* Returns the packed form of the body, or the body if it is not worth packing. */
+static struct body pack(struct collective *c, const struct operation *op,
+                        const struct header *header, struct body body)
 {
-    const size_t count = body->len / sizeof(float);
-    const double operation_len = (double)body->len * op->chunks_count;
-    const bool is_brief =
-        operation_len < packed_operation_min_s * (double)c->packing_rate_bytes_per_s;
+    const size_t count = body.len / sizeof(float);
+    const uint64_t operation_len_min = c->packer->operation_len_min;
+    const bool is_wanted =
+        operation_len_min > 0 && (uint64_t)body.len * op->chunks_count >= operation_len_min;
 
-    if (is_brief || !packed_pays(body->bytes, count, c->packing_rate_bytes_per_s))
-        return false;
-    const size_t len = packed_encode(body->bytes, count, c->packed);
+    if (!is_wanted || !carries_float32(op, header) || !packed_shrinks(body.bytes, count))
+        return body;
+    const size_t len = packed_encode(body.bytes, count, c->packed);
 
-    if (len >= body->len)
-        return false;
-    *body = (struct body){c->packed, len, false};
-    return true;
+    return len < body.len ? (struct body){c->packed, len, false} : body;
 }
 
 static void send_bytes(struct collective *c, const struct operation *op,
-                       const struct route_ranks *ranks, struct header header, struct body body)
+                       const struct route_ranks *ranks, struct header header, struct body unpacked)
 {
-    const uint32_t cost = cost_of(&header, body.len);
-    const size_t unpacked_len = body.len;
+    const uint32_t cost = cost_of(&header, unpacked.len);
+    struct body for_far = {0};
 
-    header.is_packed = ranks->count > 0 && carries_float32(op, &header) && pack(c, op, &body);
     for (uint32_t i = 0; i < ranks->count; i++) {
-        uint8_t *bytes =
-            c->config.message(c->config.context, ranks->ranks[i], sizeof header + body.len);
+        const uint32_t rank = ranks->ranks[i];
+        struct body body = unpacked;
+
+        if (c->packer && packer_note_receiver(c->packer, &op->group, op->call.layout, rank)) {
+            body = for_far = for_far.bytes ? for_far : pack(c, op, &header, unpacked);
+            c->packer->unpacked_len += unpacked.len;
+            c->packer->sent_len += body.len;
+        }
+        uint8_t *bytes = c->config.message(c->config.context, rank, sizeof header + body.len);
 
         if (!bytes) {
             c->err = COLLECTIVE_ENOMEM;
             return;
         }
         c->sent_len += cost;
-        c->saved_len += unpacked_len - body.len;
+        c->saved_len += unpacked.len - body.len;
+        header.is_packed = body.len < unpacked.len;
         memcpy(bytes, &header, sizeof header);
         if (body.is_stable && c->config.lend && body.len >= LEND_LEN_MIN)
             c->config.lend(c->config.context, bytes, body.bytes, header.sequence);

@@ -39,13 +39,14 @@ struct collective_config {
 };
 
 struct collective; /* opaque */
+struct packer;
 
 int collective_open(struct collective **out, const struct collective_config *config);
 void collective_free(struct collective *collective);
 
-/* From now on, packs each chunk of float32 for which that pays at this sending rate (packed.h).
- * With 0, as at first, it packs none.  Ranks need not agree, since all accept packed chunks. */
-void collective_set_packing_rate(struct collective *collective, uint64_t rate_bytes_per_s);
+/* From now on, packs chunks of float32 as `packer` directs, which is borrowed.  With NULL, as at
+ * first, it packs none.  Ranks need not agree, since all accept packed chunks. */
+void collective_set_packer(struct collective *collective, struct packer *packer);
 
 /* The bytes by which packing has shortened this rank's messages since the previous call. */
 size_t collective_take_saved_len(struct collective *collective);

@@ -393,13 +393,6 @@ size_t packed_decode(const uint8_t *bytes, size_t len, uint32_t values[PACKED_CO
 
 /* ---------- when to pack ---------- */
 
-/* About what codec-bench measures for encoding plus decoding on one core, without the time to fetch
- * the values from memory, which sending them unpacked takes too. */
-static double codec_bytes_per_s(void)
-{
-    return VECTORISED_USES_AVX2 ? 3.2e9 : 1.6e9;
-}
-
 /* The encoded length of one block within a long vector, where others fill the gaps of its zeros. */
 VECTORISED static size_t estimate_block_len(const uint8_t *values)
 {
@@ -414,22 +407,13 @@ VECTORISED static size_t estimate_block_len(const uint8_t *values)
     return zeros_len + (size_t)(encode_block(kept, bytes) - bytes) * count / BLOCK;
 }
 
-/*
- * Let s be the packed share of the bytes, C the codec's speed and R the transport's.  Packing pays
- * if (1 - s) / R > 1 / C, whether the link or the CPU sets R.  But the measured rate r may already
- * include the codec's time, 1 / r = 1 / R + 1 / (s C), so packing would make a fast link look slow
- * and never end.  Assuming that it does gives r < s (1 - s) C.
- */
-bool packed_pays(const void *values, size_t count, uint64_t rate_bytes_per_s)
+bool packed_shrinks(const void *values, size_t count)
 {
-    const double relative_rate = (double)rate_bytes_per_s / codec_bytes_per_s();
-    const double relative_rate_max = 0.2; /* Beyond it, the gain is within the error of C. */
-    const double share_min = 0.25; /* A smaller share is due to zeros, which take less time. */
+    enum { SAVED_LEN_MIN = BLOCK_LEN / 32 };
 
-    if (rate_bytes_per_s == 0 || relative_rate >= relative_rate_max || count < PACKED_COUNT_MIN)
+    if (count < PACKED_COUNT_MIN)
         return false;
     const uint8_t *sample = (const uint8_t *)values + count / 2 * WORD_LEN;
-    const double share = (double)estimate_block_len(sample) / BLOCK_LEN;
 
-    return relative_rate < (share > share_min ? share : share_min) * (1 - share);
+    return estimate_block_len(sample) <= BLOCK_LEN - SAVED_LEN_MIN;
 }

@@ -16,7 +16,7 @@
 
 enum {
     PACKED_COUNT_MAX = 16320,
-    PACKED_COUNT_MIN = 1024, /* for packed_pays; fewer values would not save a datagram */
+    PACKED_COUNT_MIN = 1024, /* for packed_shrinks; fewer values would not save a datagram */
     PACKED_GROWTH_MAX = 512  /* bytes by which an encoding can be longer than its values */
 };
 
@@ -27,8 +27,7 @@ size_t packed_encode(const void *values, size_t count, uint8_t *bytes);
  * then have been overwritten. */
 size_t packed_decode(const uint8_t *bytes, size_t len, uint32_t values[PACKED_COUNT_MAX]);
 
-/* Estimates from a sample whether packing saves more time at this rate than encoding and decoding
- * take.  A rate of 0 is unknown, and gives false. */
-bool packed_pays(const void *values, size_t count, uint64_t rate_bytes_per_s);
+/* Estimates from a sample whether the encoding would be shorter by more than a few percent. */
+bool packed_shrinks(const void *values, size_t count);
 
 #endif

@@ -8,13 +8,11 @@
 
 /* Sanitizers cannot run the resolver that chooses a clone. */
 #if defined(__x86_64__) && defined(__GLIBC__) && !defined(__clang__) && !defined(GRADWIRE_SANITIZED)
-#define VECTORISED           __attribute__((flatten, target_clones("avx2", "default")))
-#define WIDELY_VECTORISED    __attribute__((flatten, target_clones("avx512f", "avx2", "default")))
-#define VECTORISED_USES_AVX2 __builtin_cpu_supports("avx2")
+#define VECTORISED        __attribute__((flatten, target_clones("avx2", "default")))
+#define WIDELY_VECTORISED __attribute__((flatten, target_clones("avx512f", "avx2", "default")))
 #else
 #define VECTORISED
 #define WIDELY_VECTORISED
-#define VECTORISED_USES_AVX2 0
 #endif
 
 #endif

@@ -357,9 +357,9 @@ bool peering_has_capacity(void *context)
     return peers_has_capacity(current(context));
 }
 
-uint64_t peering_packing_rate(struct peering *peering)
+struct packer *peering_packer(struct peering *peering)
 {
-    return packing_rate(&peering->packing, peering->uplink->ep, peering->uplink->now);
+    return packing_review(&peering->packing, current(peering));
 }
 
 void peering_on_released(struct peering *peering, const struct input *input)

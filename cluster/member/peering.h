@@ -83,8 +83,8 @@ bool peering_on_hub_message(struct peering *peering, const struct input *input);
 uint8_t *peering_message(void *context, uint32_t rank, size_t len);
 bool peering_has_capacity(void *context);
 
-/* The argument for collective_set_packing_rate. */
-uint64_t peering_packing_rate(struct peering *peering);
+/* The argument for collective_set_packer; see packing_review. */
+struct packer *peering_packer(struct peering *peering);
 
 void peering_on_released(struct peering *peering, const struct input *input);
 

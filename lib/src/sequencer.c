@@ -158,10 +158,8 @@ bool sequencer_advance(struct sequencer *sequencer)
 {
     assert(sequencer->engine);
     assert(!sequencer->active.head == (sequencer->started == sequencer->completed));
-    const struct links *links = sequencer->links;
-
-    collective_set_packing_rate(sequencer->engine,
-                                packing_rate(&sequencer->packing, links->ep, links->peers.now_ns));
+    collective_set_packer(sequencer->engine,
+                          packing_review(&sequencer->packing, &sequencer->links->peers));
     while (may_start(sequencer, sequencer->waiting.head))
         start(sequencer, requests_pop(&sequencer->waiting));
     if (!may_send(sequencer))

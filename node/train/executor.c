@@ -321,7 +321,7 @@ const char *executor_advance(struct executor *executor)
         return NULL;
     if (is_running(executor)) {
         exchange->now_ns = executor->uplink->now;
-        exchange->packing_rate_bytes_per_s = peering_packing_rate(executor->peering);
+        exchange->packer = peering_packer(executor->peering);
         exchange->runs_held = fetch_samples(executor);
         exchange->type->advance(exchange);
         start_jobs(executor);

@@ -9,6 +9,7 @@
 
 #include "random.h"
 #include <cluster/collective/collective.h>
+#include <cluster/collective/packer.h>
 #include <cluster/collective/rotated.h>
 
 enum { RANKS_MAX = 70, LEAVES_MAX = 70, FLOATS_MAX = 50000, IN_FLIGHT_MAX = 1 << 16 };
@@ -21,6 +22,7 @@ static struct packet {
 static size_t packets_count, sent_len;
 static uint64_t state;
 static uint32_t packing_ranks; /* so many pack what they send */
+static struct packer packers_of[RANKS_MAX];
 
 static float terms[LEAVES_MAX][FLOATS_MAX], outputs[RANKS_MAX][FLOATS_MAX];
 static float residuals[LEAVES_MAX][FLOATS_MAX], total_residuals[LEAVES_MAX][FLOATS_MAX];
@@ -56,7 +58,7 @@ static void run_calls(uint32_t size)
         groups[r] = (struct route_group){calls[r].schedule, r, size};
         err |= collective_open(
             &ranks[r], &(struct collective_config){groups[r], new_message, &groups[r], NULL});
-        collective_set_packing_rate(ranks[r], r < packing_ranks ? 100000 : 0);
+        collective_set_packer(ranks[r], r < packing_ranks ? &packers_of[r] : NULL);
         packets[packets_count++] = (struct packet){.to = r};
     }
     while (packets_count > 0) {
@@ -335,6 +337,7 @@ static size_t run_packed(struct collective_call call, uint32_t packers)
     for (uint32_t r = 0; r < PACKED_RANKS; r++) {
         for (size_t i = 0; i < PACKED_FLOATS; i++)
             terms[r][i] = (float)(i % 101 * (r + 1));
+        packers_of[r] = (struct packer){.operation_len_min = 1};
         weights[r] = 1;
         memset(outputs[r], 0, sizeof outputs[r]);
         blocks[r] = (struct collective_block){terms[r], outputs[r], PACKED_FLOATS};
@@ -365,6 +368,23 @@ START_TEST(packed__each_rank_that_packs_saves_bytes_and_the_sum_is_exact)
         ck_assert_uint_lt(len, previous_len);
         previous_len = len;
     }
+}
+END_TEST
+
+/* Ranks 0 and 1 share a host.  In the second layout, only rank 4 is in a different zone. */
+START_TEST(packed__only_chunks_that_cross_the_outermost_link)
+{
+    static const struct layout layouts[] = {{{{0, 0, 2, 3, 4}, {0, 0, 0, 0, 0}}},
+                                            {{{0, 0, 2, 3, 4}, {0, 0, 0, 0, 4}}}};
+    static const bool is_far[][PACKED_RANKS] = {{0, 0, 1, 1, 1}, {0, 0, 0, 0, 1}};
+    const struct collective_call call = {.layout = &layouts[_i]};
+    const size_t unpacked_len = run_packed(call, 0), packed_len = run_packed(call, 1);
+    const struct packer *packer = &packers_of[0];
+
+    for (uint32_t r = 0; r < PACKED_RANKS; r++)
+        ck_assert_int_eq(packer->is_far[r], is_far[_i][r]);
+    ck_assert_uint_lt(packed_len, unpacked_len);
+    ck_assert_uint_eq(unpacked_len - packed_len, packer->unpacked_len - packer->sent_len);
 }
 END_TEST
 
@@ -410,6 +430,7 @@ int main(void)
                         0, 6);
     tcase_add_loop_test(tcase, packed__each_rank_that_packs_saves_bytes_and_the_sum_is_exact, 0,
                         2 * ROUTE_SCHEDULES);
+    tcase_add_loop_test(tcase, packed__only_chunks_that_cross_the_outermost_link, 0, 2);
     tcase_add_test(tcase, packed__other_types_and_lossy_codecs_are_left_alone);
     tcase_add_test(tcase, packed__a_malformed_chunk_is_an_error);
     suite_add_tcase(suite, tcase);

@@ -7,7 +7,7 @@
 #include "random.h"
 #include <cluster/collective/packed.h>
 
-enum { COUNT = PACKED_COUNT_MAX, GIGABIT = 118000000 };
+enum { COUNT = PACKED_COUNT_MAX };
 
 static const uint32_t bf16_bits = 0xffff0000;
 static uint32_t values[COUNT], decoded[COUNT];
@@ -125,19 +125,17 @@ START_TEST(packed__fields_beyond_their_limits_are_rejected)
 }
 END_TEST
 
-START_TEST(packed__it_pays_only_for_redundant_values_on_a_slow_link)
+START_TEST(packed__only_enough_redundant_values_shrink)
 {
     const uint32_t masks[] = {UINT32_MAX, bf16_bits, 0};
 
     for (size_t i = 0; i < 3; i++) {
         fill_normal(masks[i], 0);
-        ck_assert(packed_pays(values, COUNT, GIGABIT));
-        ck_assert(!packed_pays(values, COUNT, UINT64_C(10) * GIGABIT));
-        ck_assert(!packed_pays(values, COUNT, 0));
-        ck_assert(!packed_pays(values, PACKED_COUNT_MIN - 1, GIGABIT));
+        ck_assert(packed_shrinks(values, COUNT));
+        ck_assert(!packed_shrinks(values, PACKED_COUNT_MIN - 1));
     }
     fill_noise();
-    ck_assert(!packed_pays(values, COUNT, 1));
+    ck_assert(!packed_shrinks(values, COUNT));
 }
 END_TEST
 
@@ -152,7 +150,7 @@ int main(void)
     tcase_add_test(tcase, packed__gradients_shrink);
     tcase_add_test(tcase, packed__a_wrong_length_is_rejected);
     tcase_add_test(tcase, packed__fields_beyond_their_limits_are_rejected);
-    tcase_add_test(tcase, packed__it_pays_only_for_redundant_values_on_a_slow_link);
+    tcase_add_test(tcase, packed__only_enough_redundant_values_shrink);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_ENV);
     const int failed = srunner_ntests_failed(runner);

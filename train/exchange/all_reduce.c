@@ -240,7 +240,7 @@ static void advance(struct exchange *exchange)
     exchange->awaits_samples = self->state == STEP_NEW;
     if (self->state != STEP_REDUCING)
         return;
-    collective_set_packing_rate(self->collective, exchange->packing_rate_bytes_per_s);
+    collective_set_packer(self->collective, exchange->packer);
     while (exchange->outcome.status == EXCHANGE_RUNNING && self->contributed < self->computed &&
            config->has_capacity(config->context))
         contribute(self);

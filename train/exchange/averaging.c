@@ -232,7 +232,7 @@ static void start_sum(struct averaging *self, bool overlapped)
     self->round_spread = 0;
     segment->awaits_mail = true;
     segment->exchanges++;
-    collective_set_packing_rate(self->collective, segment->exchange.packing_rate_bytes_per_s);
+    collective_set_packer(self->collective, segment->exchange.packer);
     if (config->follows)
         drain_residuals(self, call.weighting.fraction);
     else

@@ -95,8 +95,8 @@ struct exchange {
     /* Set by the caller. */
     uint64_t now_ns;
     uint32_t runs_held; /* so many runs of samples are complete; UINT32_MAX: all */
-    /* For collective_set_packing_rate.  Tasks read it too. */
-    _Atomic uint64_t packing_rate_bytes_per_s;
+    /* For collective_set_packer.  Tasks read it too. */
+    struct packer *_Atomic packer;
 
     /* For the caller, which starts the tasks and resets their count after each call. */
     struct exchange_task tasks[EXCHANGE_TASKS_MAX];

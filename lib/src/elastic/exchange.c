@@ -621,7 +621,7 @@ bool exchange_advance(struct exchange *exchange)
     /* With overlap, contributions come last.  The window of buckets then bounds what is early. */
     window_set_ahead(&exchange->peering->peers.window,
                      !exchange->view->overlaps && !are_all_present(exchange));
-    collective_set_packing_rate(exchange->collective, peering_packing_rate(exchange->peering));
+    collective_set_packer(exchange->collective, peering_packer(exchange->peering));
     for (int i = 0; has_more && i < CHUNKS_PER_TURN; i++)
         has_more = may_send(exchange) && collective_advance(exchange->collective);
     exchange->has_failed |= collective_status(exchange->collective) < 0;
