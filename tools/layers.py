@@ -30,7 +30,8 @@ LAYERS = {
     # prefix                may include layers               may include <system>
     "rdt/include/":         (set(),                          PURE),
     "rdt/core/":            ({"rdt/include/"},               PURE),
-    "rdt/uring/":           ({"rdt/include/", "rdt/core/util/sized.h", "rdt/core/util/bytes.h"}, ANY),
+    "rdt/uring/":           ({"rdt/include/", "rdt/core/util/sized.h", "rdt/core/util/bytes.h",
+                              "rdt/core/endpoint/busy_rtt.h"}, ANY),
     "rdt/blocking/":        ({"rdt/include/", "rdt/core/util/sized.h", "rdt/uring/"}, ANY),
     "rdt/trace/":           ({"rdt/include/"},               FILES),
     "rdt/keyfile/":         ({"rdt/include/"},               FILES | {"fcntl.h", "sys/random.h", "sys/stat.h", "unistd.h",

@@ -722,6 +722,7 @@ static int turn(struct host *host, uint64_t until)
     }
     if (more || (host->exiting && is_silent(host)))
         until = 0;
+    rdt_uring_adapt(host->uring, host->ep);
     if (rdt_uring_wait(host->uring, until) < 0)
         return RDT_ESYS;
     take_arrivals(host);

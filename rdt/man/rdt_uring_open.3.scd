@@ -32,6 +32,8 @@ bool rdt_uring_next_train(struct rdt_uring *u,
 void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap);
 void rdt_uring_send_train(struct rdt_uring *u,
         const struct rdt_train *train);
+void rdt_uring_adapt(struct rdt_uring *u,
+        const struct rdt_endpoint *ep);
 int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns);
 void rdt_uring_wake(struct rdt_uring *u);
 int rdt_uring_watch(struct rdt_uring *u, int fd);
@@ -87,6 +89,10 @@ To intercept datagrams, fill *rdt_uring_train_buffer*(), queue it with
 Pass the results of *rdt_uring_next_narrow*() to
 *rdt_route_limit*(3). With _icmp_errors_, pass those of
 *rdt_uring_next_unreachable*() to *rdt_input_unreachable*(3) after each wait.
+
+Call *rdt_uring_adapt*() before a wait, as a turn does. A steady stream then
+wakes the thread less often, if all of the endpoint's busy connections have long
+round trips. Without it, they count as short.
 
 # ENVIRONMENT
 

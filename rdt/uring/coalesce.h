@@ -11,10 +11,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { COALESCE_PAUSE_NS = 400000 };
+enum { COALESCE_PAUSE_MIN_NS = 400000, COALESCE_PAUSE_MAX_NS = 2000000 };
 
 struct coalesce {
     uint64_t bytes_max; /* that may collect during one pause */
+    uint64_t limit_ns;  /* the longest pause that the round trips allow */
+    uint64_t pause_ns;  /* of the current series of pauses */
     uint64_t start_ns;  /* of the current measurement or pause */
     uint64_t bytes;     /* received since start_ns */
     uint32_t sleeps;    /* since start_ns */
@@ -28,6 +30,9 @@ struct coalesce {
 };
 
 void coalesce_init(struct coalesce *c, uint64_t socket_bytes);
+
+/* The shortest round trip of the connections that a pause would delay.  0, as at first: unknown. */
+void coalesce_set_rtt(struct coalesce *c, uint64_t rtt_ns);
 
 /* `len` bytes, not 0, in datagrams of segment_len; the last may be shorter. */
 static inline void coalesce_on_datagrams(struct coalesce *c, size_t len, size_t segment_len)
@@ -47,7 +52,7 @@ static inline bool coalesce_is_active(const struct coalesce *c)
     return c->pauses > 0;
 }
 
-/* The driver is about to sleep.  true: ignore the socket for up to COALESCE_PAUSE_NS. */
+/* The driver is about to sleep.  true: ignore the socket for up to `pause_ns`. */
 bool coalesce_on_sleep(struct coalesce *c, uint64_t now_ns);
 
 #endif

@@ -7,6 +7,7 @@
  */
 #include "loop.h"
 
+#include "../core/endpoint/busy_rtt.h"
 #include "../core/util/sized.h"
 #include "carriers.h"
 #include "generation.h"
@@ -580,14 +581,14 @@ static int spin_until(struct rdt_uring *u, uint64_t until_ns)
 /* A short sleep that arrivals do not end; a wake or a watched descriptor does. */
 static int collect_arrivals(struct rdt_uring *u, uint64_t timeout_ns)
 {
-    const struct timespec pause = {.tv_nsec = timeout_ns < COALESCE_PAUSE_NS ? (long)timeout_ns
-                                                                             : COALESCE_PAUSE_NS};
+    const uint64_t pause_ns = timeout_ns < u->coalesce.pause_ns ? timeout_ns : u->coalesce.pause_ns;
+    const struct timespec pause = {.tv_nsec = (long)pause_ns};
     const int err = u->sender.fresh > 0 ? enter(u, 0, 0) : 0;
 
     if (err || has_come(u))
         return err;
     if (ppoll(u->wakers, 1 + u->watch_count, &pause, NULL) > 0)
-        return enter(u, 1, (uint64_t)pause.tv_nsec); /* the port reports and clears the cause */
+        return enter(u, 1, pause_ns); /* the port reports and clears the cause */
     return enter(u, 0, 0);
 }
 
@@ -623,6 +624,11 @@ static void pause_if_stalled(const struct rdt_uring *u)
 
     if (u->carriers.sharing.fd >= 0 && u->sender.stalled > 0)
         poll(&socket, 1, 1);
+}
+
+void rdt_uring_adapt(struct rdt_uring *u, const struct rdt_endpoint *ep)
+{
+    coalesce_set_rtt(&u->coalesce, endpoint_busy_rtt_ns(ep));
 }
 
 int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns)
@@ -779,6 +785,7 @@ int loop_send(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t *until_ns)
                 u->carriers.sharing.unsent.kind == PARCEL_NONE;
     if (u->is_due)
         *until_ns = 0;
+    rdt_uring_adapt(u, ep);
     const uint64_t trim_ns = rdt_trim(ep, now);
 
     u->due_ns = rdt_deadline(ep);

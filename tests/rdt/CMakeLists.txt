@@ -20,6 +20,7 @@ target_compile_definitions(test_rdt_link_trace PRIVATE _GNU_SOURCE)
 
 # The modules below a connection in a closed loop over a simulated link.
 gradwire_test(NAME test_rdt_cc SOURCES test_cc.c LIBS rdt_harness rdt_core LABELS rdt TIMEOUT 120)
+gradwire_test(NAME test_rdt_busy_rtt SOURCES test_busy_rtt.c LIBS rdt_harness rdt_core LABELS rdt)
 gradwire_test(NAME test_rdt_delivery SOURCES test_delivery.c LIBS rdt_harness rdt_core LABELS rdt
   TIMEOUT 120)
 

@@ -152,8 +152,15 @@ void endpoint_retime(struct rdt_endpoint *ep, const struct conn *c)
     ep->untimed = c->slot;
 }
 
+uint64_t endpoint_busy_rtt_ns(const struct rdt_endpoint *ep)
+{
+    return busy_rtt_ns(&ep->busy_rtt);
+}
+
 void endpoint_settle(struct rdt_endpoint *ep, struct conn *c)
 {
+    if (c->outbox.pending_bytes > 0 || c->acker.data_ns == ep->now_ns)
+        busy_rtt_sample(&ep->busy_rtt, c->rtt.min_ns, ep->now_ns);
     count_half_open(ep, c);
     count_delivery(ep, c);
     if (c->state >= CONN_CLOSING)

@@ -26,6 +26,7 @@
 #include "../util/keyed.h"
 #include "../util/timers.h"
 #include "../wire/cookie.h"
+#include "busy_rtt.h"
 #include "rejections.h"
 #include "replies.h"
 
@@ -69,6 +70,7 @@ struct rdt_endpoint {
     uint64_t now_ns;   /* of the last call that named it */
     size_t region_len; /* this struct is the start of the region */
     struct trim trim;
+    struct busy_rtt busy_rtt;
     uint32_t free_count;
     uint32_t touched; /* slots that were ever used */
     uint32_t slot_bits;

@@ -159,6 +159,10 @@ RDT_API void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap);
  * body that it has elsewhere (rdt_next_train_lent) has left or is copied when that returns. */
 RDT_API void rdt_uring_send_train(struct rdt_uring *u, const struct rdt_train *train);
 
+/* Call it before rdt_uring_wait.  A steady stream then wakes the thread less often, if all of the
+ * endpoint's busy connections have long round trips.  Without it, they count as short. */
+RDT_API void rdt_uring_adapt(struct rdt_uring *u, const struct rdt_endpoint *ep);
+
 /* Submits, and sleeps until something completes or until_ns (0: does not sleep).  RDT_ESYS. */
 RDT_API int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns);
 
