@@ -9,18 +9,20 @@ import math
 import os
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from ctypes import c_char_p, c_size_t, c_void_p
 from typing import NamedTuple, NoReturn
 
 from ._binding import COMPRESS_TOTALS, DTYPES, FOREVER, IO_THREADS_MAX, PENDING, REDUCTIONS, Args, Options, api, check
 from ._impair import warn_of_fractions, warn_of_trace
 from ._keys import KeyFile, key_path, warn_if_exposed
-from ._waiting import slices
+from ._waiting import SLICE_S, slices
 from .errors import Error, InputError, Timeout
 
 _COMPLEX_PARTS = {"complex32": "float16", "complex64": "float32", "complex128": "float64"}
 _FAILED_EXIT_S = 2.0  # for which os._exit with an error status waits for confirmations
+_SLICE_MS = math.ceil(SLICE_S * 1000)
+_ARGS_LEN = ctypes.sizeof(Args)
 _open: set["Communicator"] = set()
 
 
@@ -75,6 +77,12 @@ def _io_threads(given: int | None) -> int:
     return int(text)
 
 
+@functools.cache
+def _function(name: str) -> Callable[..., int]:
+    function: Callable[..., int] = getattr(api(), f"gradwire_{name}")
+    return function
+
+
 def _text(value: str | None) -> bytes | None:
     return value.encode() if value else None
 
@@ -91,11 +99,13 @@ def _element(block: Block, reduction: str | None) -> tuple[int, int]:
 
 
 def _describe(source: Side, target: Side, reduction: str | None, ranks: int) -> Args:
-    args = Args(ctypes.sizeof(Args))
-    if reduction is not None:
-        if reduction not in REDUCTIONS:
-            raise InputError(f"unknown reduction {reduction!r} (allowed: {', '.join(REDUCTIONS)})")
-        args.reduction = REDUCTIONS[reduction]
+    if reduction is not None and reduction not in REDUCTIONS:
+        raise InputError(f"unknown reduction {reduction!r} (allowed: {', '.join(REDUCTIONS)})")
+    code = 0 if reduction is None else REDUCTIONS[reduction]
+    if source is target and isinstance(source, Block):  # in place, as most small calls are
+        dtype, size = _element(source, reduction)
+        return Args(_ARGS_LEN, source.address, source.address, source.nbytes // size, dtype, code)
+    args = Args(_ARGS_LEN, reduction=code)
     blocks: list[Block] = []
     for side in (source, target):
         if isinstance(side, list):
@@ -126,16 +136,22 @@ def _describe(source: Side, target: Side, reduction: str | None, ranks: int) -> 
 class Request:
     """An operation that has started. Its buffers must not be touched until it is done."""
 
+    _has_succeeded = False  # and is confirmed, so the library need not be asked again
+
     def __init__(self, communicator: "Communicator", buffers: object, confirm: bool = True) -> None:
-        self._communicator, self._buffers, self._api = communicator, buffers, api()
-        self._wait = self._api.gradwire_wait if confirm else self._api.gradwire_wait_result
+        self._communicator, self._buffers, self._confirms = communicator, buffers, confirm
+        self._api = library = communicator._api
+        self._wait = library.gradwire_wait if confirm else library.gradwire_wait_result
         self._handle = c_void_p()
 
-    def _status(self, wait_s: float) -> int:
-        self._communicator.check_process()
-        status = int(self._wait(self._handle, math.ceil(wait_s * 1000)))
+    def _status(self, wait_ms: int) -> int:
+        if self._communicator.forked:
+            self._communicator.check_process()
+        if self._has_succeeded:
+            return 0
+        status: int = self._wait(self._handle, wait_ms)
         if status != PENDING:
-            self._buffers = None
+            self._buffers, self._has_succeeded = None, self._confirms and status == 0
         return status
 
     def _confirm(self, timeout: float | None) -> None:
@@ -150,8 +166,10 @@ class Request:
 
     def wait(self, timeout: float | None = None) -> None:
         """Raises the operation's error. If `timeout` seconds pass first, raises Timeout and can be called again."""
+        if timeout is None and self._status(_SLICE_MS) == 0:
+            return
         for wait_s in slices(timeout):
-            if check(self._status(wait_s)) != PENDING:
+            if check(self._status(math.ceil(wait_s * 1000))) != PENDING:
                 return
         raise Timeout(f"the operation is still pending after a timeout of {timeout} s")
 
@@ -162,7 +180,11 @@ class Request:
         return int(self._api.gradwire_source(self._handle))
 
     def __del__(self) -> None:
-        if self._handle and not self._communicator.forked:
+        if self._communicator.forked:
+            return
+        if self._has_succeeded:
+            self._api.gradwire_request_free(self._handle)
+        elif self._handle:
             self._communicator.release(self._handle, self._buffers)
 
 
@@ -197,14 +219,17 @@ class Communicator:
             raise Error("a group cannot be used in a forked child; create a new one there")
 
     def _submit(self, function: str, argument: object, buffers: object, confirm: bool = True) -> Request:
-        self.check_process()
+        if self.forked:
+            self.check_process()
         request = Request(self, buffers, confirm)
         with self._lock:
             if not self._handle:
                 raise Error("the group is closed")
-            for _ in range(min(2, len(self._abandoned))):  # faster than they can accumulate
-                self.release(*self._abandoned.popleft())
-            check(getattr(self._api, f"gradwire_{function}")(self._handle, argument, request._handle))
+            if self._abandoned:
+                for _ in range(min(2, len(self._abandoned))):  # faster than they can accumulate
+                    self.release(*self._abandoned.popleft())
+            if status := _function(function)(self._handle, argument, request._handle):
+                check(status)
             if not confirm:
                 _confirm_before_exit()
                 while len(self._unconfirmed) > 1 and self._unconfirmed[1].done():
@@ -222,15 +247,22 @@ class Communicator:
               residual: Block | None = None, compress_totals: bool = False, confirm: bool = True) -> Request:
         """Without `confirm`, a collective is done once it has its result, and Python's exits wait for the rest."""
         args = _describe(source, target, reduction, self.size)
-        args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
-        args.timeout_ms, args.codec = _milliseconds("timeout", timeout), _text(codec)
-        args.flags = COMPRESS_TOTALS if compress_totals else 0
+        if peer or tag:
+            args.peer, args.tag = _int32("the rank", peer), _int32("tag", tag)
+        if timeout is not None:
+            args.timeout_ms = _milliseconds("timeout", timeout)
+        if codec or compress_totals:
+            args.codec, args.flags = _text(codec), COMPRESS_TOTALS if compress_totals else 0
         if residual:
             if (residual.dtype, residual.nbytes) != ("float32", 4 * args.count):
                 raise InputError(f"residual has {residual.nbytes // residual.itemsize} {residual.dtype} values; "
                                  f"expected {args.count} of float32")
             args.residual = residual.address
         return self._submit(operation, args, (source, target, residual), confirm)
+
+    def start_sum(self, address: int, count: int, dtype: int, owner: object) -> Request:
+        """As `start` for an all-reduce in place without options, but faster. `dtype` is a value of DTYPES."""
+        return self._submit("all_reduce", Args(_ARGS_LEN, address, address, count, dtype), owner)
 
     def set_timeout(self, seconds: float) -> None:
         self.check_process()

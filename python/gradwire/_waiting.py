@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from .errors import InputError
 
-_SLICE_S = 0.2
+SLICE_S = 0.2
 
 
 def handles_signals() -> bool:
@@ -16,7 +16,7 @@ def handles_signals() -> bool:
     return threading.current_thread() is threading.main_thread() or threading.get_native_id() == os.getpid()
 
 
-def slices(timeout: float | None, longest: float = _SLICE_S) -> Iterator[float]:
+def slices(timeout: float | None, longest: float = SLICE_S) -> Iterator[float]:
     """Yields waits in seconds, at least one, until `timeout` has passed. None has no limit."""
     left = math.inf if timeout is None else timeout
     if not left >= 0:

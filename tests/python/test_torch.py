@@ -171,6 +171,23 @@ class BackendTest(unittest.TestCase):
         dist.barrier()
         self.assertEqual(x.tolist(), [3] * 5)
 
+    @on_ranks()
+    def test_the_work_of_a_plain_sum(self, rank):
+        for dtype in (torch.float32, torch.bfloat16, torch.int64, torch.uint8, torch.complex64):
+            x = torch.full((2, 3), rank + 1, dtype=dtype)
+            work = dist.group.WORLD.allreduce([x], dist.AllreduceOptions())
+            self.assertIs(work.get_future().wait()[0], x)
+            self.assertTrue(work.is_completed() and work.is_success() and work.wait())
+            self.assertEqual(x.tolist(), [[6] * 3] * 2)
+        if rank > 0:
+            self.store.wait(["timed out"])
+        work = dist.all_reduce(x := torch.ones(4), async_op=True)
+        if rank == 0:
+            self.assertRaises(gradwire.Timeout, work.wait, timedelta(milliseconds=1))
+            self.assertFalse(work.is_completed())
+            self.store.set("timed out", "1")
+        self.assertEqual(work.result()[0].tolist(), [3] * 4)
+
     @on_ranks((0, 0))
     def test_destroy_finishes_pending_collectives(self, rank):
         group, small, large = dist.new_group(), torch.ones(3), torch.ones(1 << 20)

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 from torch import distributed as dist
 
+from .._binding import DTYPES
 from .._communicator import Block, Request
 from ..errors import Error, InputError
 from . import _internals, _staging
@@ -57,13 +58,15 @@ class Completer:
             self._hooks_done.wait()
 
     def track(self, work: "Work") -> None:
-        self.forget_done()
+        if self._unfinished:
+            self.forget_done()
         self._unfinished.append(work)
 
     def forget_done(self) -> None:
         with self._lock:
-            while self._unfinished and self._unfinished[0].is_settled():
-                self._unfinished.popleft().deliver()
+            while self._unfinished and (self._unfinished[0].is_delivered or self._unfinished[0].is_settled()):
+                if not (work := self._unfinished.popleft()).is_delivered:
+                    work.deliver()
 
     def finish(self) -> None:
         """Waits for all futures and collectives. Errors stay with their work."""
@@ -87,19 +90,36 @@ def _is_hook(caller: FrameType | None) -> bool:
 
 def _is_plain(tensor: Tensor) -> bool:
     """Whether the tensor is host memory that holds its values in order."""
-    if tensor.layout != torch.strided:
+    if tensor.layout is not torch.strided:
         raise InputError(f"got a tensor of layout {tensor.layout}; expected a dense one, or sparse COO in all_reduce")
-    return bool(tensor.is_cpu and tensor.is_contiguous() and not tensor.is_conj() and not tensor.is_neg())
+    return tensor.is_cpu and tensor.is_contiguous() and not tensor.is_conj() and not tensor.is_neg()
+
+
+@functools.cache
+def _element(dtype: torch.dtype) -> tuple[str, int]:
+    return str(dtype).removeprefix("torch."), dtype.itemsize
+
+
+@functools.cache
+def _native_dtype(dtype: torch.dtype) -> int | None:
+    return DTYPES.get(_element(dtype)[0])
+
+
+def native_dtype(tensor: Tensor) -> int | None:
+    """The library's code for the elements, if it can add them where they are."""
+    return _native_dtype(tensor.dtype) if not tensor.is_sparse and _is_plain(tensor) else None
 
 
 def _block(tensor: Tensor) -> Block:
-    return Block(tensor.data_ptr(), tensor.nbytes, str(tensor.dtype).removeprefix("torch."), tensor.itemsize,
-                 tensor.untyped_storage())
+    name, itemsize = _element(tensor.dtype)
+    return Block(tensor.data_ptr(), tensor.nbytes, name, itemsize, tensor.untyped_storage())
 
 
 @_internals.never_compiled
 @_internals.with_private_work_methods
 class Work(dist.Work):
+    is_delivered = False  # all requests have succeeded, and their results are written back
+
     def __init__(self, completer: Completer | None, result: list[Tensor]) -> None:
         """Without a completer, the work may finish in any order."""
         super().__init__()
@@ -146,6 +166,7 @@ class Work(dist.Work):
                         _staging.upload(tensor.data, copy)
             while self._profiled:
                 self._profiled.pop().set_result(None)
+        self.is_delivered = True
 
     def deliver(self) -> None:
         """Writes a settled work's results back although nobody has waited for it. Errors stay with the work."""
@@ -204,3 +225,26 @@ class Work(dist.Work):
             else:
                 threading.Thread(target=job, name="gradwire-future", daemon=True).start()
         return self._future
+
+
+@_internals.never_compiled
+class PlainWork(Work):
+    """One started request on the caller's own memory, with nothing to write back or to profile."""
+
+    devices: set[torch.device] = set()  # noqa: RUF012 (it stays empty)
+    _completer: Completer
+    _future = None
+
+    def __init__(self, completer: Completer, result: list[Tensor], request: Request) -> None:
+        dist.Work.__init__(self)  # that of Work prepares for the other cases, which takes too long
+        self._completer, self._result, self._request, self.requests = completer, result, request, [request]
+        completer.track(self)
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        self._request.wait(timeout.total_seconds() if timeout else None)
+        self.is_delivered = True
+        self._completer.forget_done()
+        return True
+
+    def deliver(self) -> None:
+        pass

@@ -14,11 +14,12 @@ from .._binding import ANY_SOURCE
 from .._communicator import Block, Side
 from ..errors import Error, InputError
 from . import _internals, _rendezvous, _staging
-from ._work import Completer, Work
+from ._work import Completer, PlainWork, Work, native_dtype
 
 Tensors: TypeAlias = Tensor | list[Tensor]
 # PyTorch's methods take an options object, or in their short forms a ReduceOp, a root rank or a timeout in its place.
 Options = Any
+_SUM = dist.ReduceOp.SUM
 
 
 class _ShortForm(NamedTuple):
@@ -198,7 +199,23 @@ class ProcessGroup(dist.ProcessGroup):
 
     def allreduce(self, tensors: Tensors, opts: Options = None,  # type: ignore[override]
                   timeout: timedelta | None = None, *, op: Options = None) -> Work:
+        if type(opts) is dist.AllreduceOptions and type(tensors) is list and len(tensors) == 1:
+            work = self._sum_directly(tensors[0], opts)
+            if work is not None:
+                return work
         return self.allreduce_coalesced([_only(tensors)], _options(opts, timeout, op))
+
+    def _sum_directly(self, tensor: Tensor, opts: Options) -> Work | None:
+        """Starts the usual kind of call, or returns None. The general path takes longer than a small call's trip."""
+        dtype = native_dtype(tensor)
+        is_usual = self._connected and opts.reduceOp == _SUM and opts.timeout.days < 0
+        if dtype is None or not is_usual or _internals.in_backward() or _internals.is_profiling():
+            return None
+        self._completer.wait_for_hooks()
+        if self._starter.busy:
+            return None
+        request = self._communicator.start_sum(tensor.data_ptr(), tensor.numel(), dtype, tensor.untyped_storage())
+        return PlainWork(self._completer, [tensor], request)
 
     def allreduce_coalesced(self, tensors: list[Tensor], opts: Options = None) -> Work:
         work = self._work(tensors)
