@@ -295,9 +295,9 @@ static void check_timeouts(struct member *member)
     if (member->timeout_check_ns == UINT64_MAX) /* this step may have added a call */
         member->timeout_check_ns = now_ns + TIMEOUTS_PERIOD_NS;
     else if (now_ns >= member->timeout_check_ns)
-        member->timeout_check_ns = timeouts_check(
-            &(struct timed_calls){&member->connecting, &member->done, &member->sequencer,
-                                  &member->mailbox, member->bootstrap.rejection});
+        member->timeout_check_ns = timeouts_check(&(struct timed_calls){
+            &member->connecting, &member->held, &member->done, &member->sequencer, &member->mailbox,
+            member->bootstrap.rejection});
 }
 
 /* true: there is more to do at once. */

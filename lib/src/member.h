@@ -20,6 +20,7 @@ struct member {
     struct mailbox mailbox;
     struct growth *growth; /* borrowed; NULL unless the number of I/O threads is automatic */
     struct requests submitted, connecting, done;
+    struct requests held; /* collectives that stripes.c has not split yet; only timed here */
     uint64_t timeout_check_ns;
     bool has_announced_failure, is_leaving, is_disconnecting;
     struct member *next; /* on the same endpoint */

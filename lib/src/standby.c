@@ -7,7 +7,6 @@
 #include <string.h>
 
 enum {
-    NS_PER_MS = 1000000,
     MEASURE_NS = 500000000, /* the kernel counts idle time in units of 10 ms */
     CONNECT_MS = 5000,
     CANCEL_CHECK_MS = 50,
@@ -202,19 +201,17 @@ void standby_pause(struct standby *standby, uint64_t calls_count)
     rdt_thread_unlock(standby->first->thread);
 }
 
-enum growth_stage standby_await_pauses(struct standby *standby, uint32_t wait_ms,
-                                       uint64_t *first_call)
+bool standby_await_pauses(struct standby *standby, uint64_t *first_call)
 {
     struct rdt_thread *thread = standby->first->thread;
 
     rdt_thread_lock(thread);
-    const enum growth_stage stage =
-        await_stage(standby, GROWTH_PAUSED, rdt_thread_now(thread) + (uint64_t)wait_ms * NS_PER_MS);
+    const bool have_all_paused = await_stage(standby, GROWTH_PAUSED, RDT_FOREVER) == GROWTH_PAUSED;
 
-    if (stage == GROWTH_PAUSED)
+    if (have_all_paused)
         *first_call = growth_first_call(&standby->growth, standby->first->config.size);
     rdt_thread_unlock(thread);
-    return stage;
+    return have_all_paused;
 }
 
 void standby_give_up(struct standby *standby)

@@ -31,10 +31,9 @@ bool standby_connect(struct standby *standby, struct sockets *sockets);
 /* Reports that this rank holds back the collectives after that many. */
 void standby_pause(struct standby *standby, uint64_t calls_count);
 
-/* Returns GROWTH_PAUSED with the index of the first collective to stripe, GROWTH_DECLINED, or after
- * `wait_ms` an earlier stage. */
-enum growth_stage standby_await_pauses(struct standby *standby, uint32_t wait_ms,
-                                       uint64_t *first_call);
+/* true: all ranks have paused, and `*first_call` is the index of the first collective to stripe.
+ * false: a rank has declined, or the group has ended. */
+bool standby_await_pauses(struct standby *standby, uint64_t *first_call);
 
 /* Declines, and closes `extras`. */
 void standby_give_up(struct standby *standby);

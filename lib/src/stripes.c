@@ -14,7 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { HELD_CHECK_MS = 100, JOINING_NS = 1000000000 };
+enum { JOINING_NS = 1000000000 };
 
 /* What happens to a new collective. */
 enum mode {
@@ -33,11 +33,11 @@ struct stripes {
     _Atomic uint64_t progress_ns; /* the latest of any stripe's collectives */
     pthread_t supervisor;
     bool has_supervisor, has_tried_growth; /* under the lock of the first stripe's thread */
-    pthread_mutex_t
-        submit_lock; /* gives all stripes the same order of calls; guards the next five */
+    /* Gives all stripes the same order of calls, and guards the next four.  Changing the first
+     * stripe's held calls takes both this and the lock of its thread. */
+    pthread_mutex_t submit_lock;
     enum mode mode;
     uint64_t calls_count, first_striped_call;
-    struct requests held;
     struct balance balance;
     pthread_mutex_t lock;   /* guards the rest */
     pthread_cond_t changed; /* for the supervisor, and for a close while it `is_growing` */
@@ -199,40 +199,45 @@ static int submit_parts(struct stripes *stripes, struct gradwire_request *whole)
     return 0;
 }
 
-/* ---------- adding stripes to a running group ---------- */
+/* ---------- held calls ---------- */
 
-/* No member sees the held calls, so their timeout runs here.  true: all ranks have paused. */
-static bool await_pauses(struct stripes *stripes, uint64_t *first_call)
+/* With `submit_lock`, as are the next three.  NULL: there is none. */
+static struct gradwire_request *oldest_held(const struct stripes *stripes)
 {
-    int64_t held_ms = 0;
-
-    for (;;) {
-        const enum growth_stage stage =
-            standby_await_pauses(&stripes->standby, HELD_CHECK_MS, first_call);
-
-        if (stage >= GROWTH_PAUSED)
-            return stage == GROWTH_PAUSED;
-        pthread_mutex_lock(&stripes->submit_lock);
-        for (const struct gradwire_request *at = stripes->held.head; at; at = at->next) {
-            if (at->timeout_ms > 0 && held_ms >= at->timeout_ms)
-                fail(stripes, GRADWIRE_ETIMEOUT,
-                     "a collective timed out: a rank stopped answering while the group was adding "
-                     "I/O threads");
-        }
-        held_ms += stripes->held.head ? HELD_CHECK_MS : 0;
-        pthread_mutex_unlock(&stripes->submit_lock);
-    }
+    return stripes->groups[0]->member.held.head;
 }
 
-/* With `submit_lock`. */
+static void hold(struct stripes *stripes, struct gradwire_request *whole)
+{
+    struct gradwire_group *first = stripes->groups[0];
+
+    atomic_fetch_add(&whole->references, 1);
+    rdt_thread_lock(first->thread);
+    whole->timed_ns = rdt_thread_now(first->thread);
+    requests_push(&first->member.held, whole);
+    rdt_thread_wake(first->thread);
+    rdt_thread_unlock(first->thread);
+}
+
+static struct gradwire_request *take_held(struct stripes *stripes)
+{
+    struct gradwire_group *first = stripes->groups[0];
+
+    rdt_thread_lock(first->thread);
+    struct gradwire_request *whole = requests_pop(&first->member.held);
+
+    rdt_thread_unlock(first->thread);
+    return whole;
+}
+
 static void resume(struct stripes *stripes)
 {
     struct requests unstarted = {0};
     struct failure failure = {0};
 
     stripes->mode = MODE_STRIPED;
-    while (stripes->held.head && !pause_for_review(stripes, stripes->held.head)) {
-        struct gradwire_request *whole = requests_pop(&stripes->held);
+    while (oldest_held(stripes) && !pause_for_review(stripes, oldest_held(stripes))) {
+        struct gradwire_request *whole = take_held(stripes);
         const int err = submit_parts(stripes, whole);
 
         if (err == 0) {
@@ -245,6 +250,8 @@ static void resume(struct stripes *stripes)
     requests_complete(&unstarted, &failure);
 }
 
+/* ---------- adding stripes to a running group ---------- */
+
 /* Ranks may have started different numbers of calls, and must split each one alike.  So all hold
  * new calls back for one trip across the network, and stripe those that none had started. */
 static bool adopt_standby(struct stripes *stripes)
@@ -256,7 +263,7 @@ static bool adopt_standby(struct stripes *stripes)
     stripes->mode = MODE_PAUSED;
     standby_pause(standby, stripes->calls_count);
     pthread_mutex_unlock(&stripes->submit_lock);
-    const bool is_agreed = await_pauses(stripes, &first_call);
+    const bool is_agreed = standby_await_pauses(standby, &first_call);
 
     pthread_mutex_lock(&stripes->submit_lock);
     for (uint32_t i = 0; is_agreed && i < standby->extras_count; i++) {
@@ -604,8 +611,7 @@ static int start_whole(struct stripes *stripes, enum call_kind kind,
         return err;
     if (stripes->mode == MODE_STRIPED && !pause_for_review(stripes, whole))
         return submit_parts(stripes, whole);
-    atomic_fetch_add(&whole->references, 1);
-    requests_push(&stripes->held, whole);
+    hold(stripes, whole);
     return 0;
 }
 
@@ -662,7 +668,7 @@ static void close_stripes(struct stripes *stripes)
 {
     pthread_mutex_lock(&stripes->submit_lock);
     pthread_mutex_lock(&stripes->lock);
-    if (stripes->count == 0 || stripes->held.head)
+    if (stripes->count == 0 || oldest_held(stripes))
         failure_set(&stripes->assembly.failure, GRADWIRE_EABORTED,
                     "rank %u closed the group while a call was pending",
                     stripes->groups[0]->config.rank);

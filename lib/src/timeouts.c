@@ -89,9 +89,9 @@ uint64_t timeouts_check(const struct timed_calls *calls)
     struct sequencer *sequencer = calls->sequencer;
     struct mailbox *mailbox = calls->mailbox;
     const struct links *links = mailbox->links;
-    const struct requests lists[] = {*calls->connecting, sequencer->active,    sequencer->waiting,
-                                     mailbox->sends,     mailbox->unconfirmed, mailbox->receives,
-                                     mailbox->filling};
+    const struct requests lists[] = {*calls->connecting, sequencer->active, sequencer->waiting,
+                                     *calls->held,       mailbox->sends,    mailbox->unconfirmed,
+                                     mailbox->receives,  mailbox->filling};
     bool is_pending = sequencer->unconfirmed.head;
     uint64_t blocked_ns = 0;
 

@@ -424,18 +424,23 @@ START_TEST(bad_settings__are_explained)
 }
 END_TEST
 
-/* Rank 0 is three calls ahead.  The shares of the third depend on the review before the second. */
-START_TEST(a_call_that_awaits_its_shares__runs_or_ends_with_the_group)
+static void form_with_reviews(void)
 {
-    static const int codes[] = {0, GRADWIRE_ETIMEOUT, GRADWIRE_EABORTED, GRADWIRE_EABORTED};
-    struct gradwire_request *sums[2][RANKS];
-
     join(0, options_with(0, 2, 2), "127.0.0.1:0");
     rdt_thread_lock(groups[0]->thread);
     groups[0]->member.bootstrap.sockets->lists[0][0].has_interfaces = true;
     rdt_thread_unlock(groups[0]->thread);
     join(1, options_with(1, 2, 2), gradwire_address(groups[0]));
     ranks_expect(0, "");
+}
+
+/* Rank 0 is three calls ahead.  The shares of the third depend on the review before the second. */
+START_TEST(a_call_that_awaits_its_shares__runs_or_ends_with_the_group)
+{
+    static const int codes[] = {0, GRADWIRE_ETIMEOUT, GRADWIRE_EABORTED, GRADWIRE_EABORTED};
+    struct gradwire_request *sums[2][RANKS];
+
+    form_with_reviews();
     if (_i == 1)
         gradwire_set_timeout(groups[0], 200);
     const int callers_count = _i == 0 ? 2 : 1;
@@ -470,6 +475,25 @@ START_TEST(a_call_that_awaits_its_shares__runs_or_ends_with_the_group)
         if (_i == 0)
             ck_assert(memcmp((void *)data[r], (void *)expected[0], sizeof(float) * RANKS * COUNT) ==
                       0);
+    }
+}
+END_TEST
+
+START_TEST(a_call_that_awaits_its_shares__has_its_own_timeout)
+{
+    struct gradwire_request *sums[RANKS];
+
+    form_with_reviews();
+    for (int call = 0; call < RANKS; call++) {
+        const struct gradwire_args *args =
+            GRADWIRE_ARGS(.in = data[call], .out = data[call], .count = COUNT,
+                          .timeout_ms = call + 1 < RANKS ? GRADWIRE_FOREVER : 100);
+
+        expect_error(gradwire_all_reduce(groups[0], args, &sums[call]), 0, "");
+    }
+    for (int call = RANKS; call-- > 0;) {
+        expect_error(gradwire_wait(sums[call], 3000), GRADWIRE_ETIMEOUT, "the timeout is 100 ms");
+        gradwire_request_free(sums[call]);
     }
 }
 END_TEST
@@ -654,6 +678,7 @@ int main(void)
     tcase_add_loop_test(tcase, subgroups__inherit_the_threads_and_the_key, 0, 2);
     tcase_add_test(tcase, bad_settings__are_explained);
     tcase_add_loop_test(tcase, a_call_that_awaits_its_shares__runs_or_ends_with_the_group, 0, 4);
+    tcase_add_test(tcase, a_call_that_awaits_its_shares__has_its_own_timeout);
     tcase_add_test(tcase, growing__stripes_only_the_calls_that_no_rank_has_started);
     tcase_add_loop_test(tcase, a_held_call__ends_by_timeout_abort_or_close, 0, 4);
     tcase_add_test(tcase, blocked_ports__leave_the_group_with_one_thread);
