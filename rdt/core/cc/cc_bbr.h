@@ -73,6 +73,7 @@ struct cc_bbr {
     bool filled;             /* start-up has found the path's rate */
     bool leaping;            /* start-up: the window has been opened by what a train measured */
     bool window_held;        /* the window, not the pacer, held the sender back in this round */
+    bool is_same_way;        /* CC_BBR_PROBE_RTT has shown that long round trips are no new route */
     uint32_t loss_ppm;       /* threshold: of a round, beyond the path's own */
     uint64_t random;         /* splitmix64 state */
     uint64_t measured_round; /* that knew a rate which is the path's, not the application's; 0: not
@@ -85,7 +86,6 @@ struct cc_bbr {
     uint64_t mode_rounds;   /* that began in this mode */
     uint64_t cruise_rounds; /* how many to cruise */
     uint64_t drained_ns;    /* in the newest CC_BBR_PROBE_RTT; 0 while packets still drain */
-    bool is_same_way;       /* CC_BBR_PROBE_RTT has shown that long round trips are no new route */
     struct cc_probe probe;  /* the newest UP */
     struct cc_tally judged; /* of the rounds that are judged together */
     struct cc_tally calm; /* of this round: of what left before or after, and found no long queue */
