@@ -214,12 +214,31 @@ static void list_member(struct monitor *monitor, struct status_model *model,
         rdt_addr_format(&member->peer, node->address);
 }
 
+/* A short run can end before any update has shown its layout. */
+static void update_places(struct status_model *model, struct members *members)
+{
+    for (struct status_node *node = model->nodes; node < model->nodes + model->nodes_count;
+         node++) {
+        if (node->state >= NODE_LEFT || node->id == STATUS_LOCAL_ID)
+            continue;
+        const struct member *member = members_entry(members, node->id);
+
+        if (member->id == node->id && member->plan.zone > 0) {
+            node->plan.host = member->plan.host;
+            node->plan.zone = member->plan.zone;
+            node->plan.zone_name = member->plan.zone_name;
+        }
+    }
+}
+
 /* The final status shows the nodes as they were at work, not as they said goodbye. */
 static void update_nodes(struct monitor *monitor, struct status_model *model,
                          struct lifecycle *life)
 {
-    if (life->phase == LIFECYCLE_END)
+    if (life->phase == LIFECYCLE_END) {
+        update_places(model, &life->members);
         return;
+    }
     for (uint32_t i = 0; i < life->members.end; i++) {
         const struct member *member = &life->members.all[i];
 
