@@ -207,18 +207,18 @@ START_TEST(cc_links__a_link_that_fades_every_ten_seconds_is_used)
 }
 END_TEST
 
-/* The first window alone takes 0.4 s, and twice as much does not fit the queue. */
+/* The first window alone takes 0.8 s, and twice as much does not fit the queue. */
 START_TEST(cc_links__a_start_up_does_not_overflow_a_slow_link)
 {
-    const struct transfer_config config = {.forward = "rate=1mbit,delay=20ms,queue=64k",
+    const struct transfer_config config = {.forward = "rate=500kbit,delay=20ms,queue=64k",
                                            .back = "delay=20ms",
                                            .message_len = 16384,
-                                           .seconds = 5,
+                                           .seconds = 10,
                                            .seed = suite_seed(0)};
     const struct transfer_result r = transfer_run(&config);
 
     ck_assert_uint_eq(r.sender.lost, 0);
-    ck_assert_double_ge(r.goodput_mbit, 0.85);
+    ck_assert_double_ge(r.goodput_mbit, 0.85 * 0.5);
 }
 END_TEST
 

@@ -77,6 +77,7 @@ static const uint64_t probe_rtt_ns = 10000000;
 static const uint64_t pause_often_ns = 2000000000; /* no more often than this, whatever it seems */
 static const uint64_t pause_max_ns = 200000000;
 static const uint64_t long_queue_ns = 100000000;
+static const uint64_t slow_window_ns = 1000000000;
 static const uint64_t slack_first_ns = 1000000;
 static const uint64_t slack_max_ns = 4000000;
 static const uint64_t slack_both_ways_ns = 16000000;
@@ -761,16 +762,18 @@ static void leap(struct cc *cc, const struct cc_ack *ack)
 }
 
 /* A start-up's first samples are of a part of the first window, so that doubles whatever they say.
- * It stops growing once it has made a long queue, which more would only overflow.  It does not
- * shrink, because that queue may be one of acknowledgements on a narrow return path. */
+ * On a path so slow that the doubled window would take a second, it stops growing once it has made
+ * a long queue, which more would only overflow.  On a faster one, such a queue may be that of the
+ * acknowledgements on a narrow return path, which needs the window. */
 static uint64_t least_window(const struct cc *cc, const struct cc_ack *ack)
 {
     const uint64_t doubled = 2 * first_window(cc);
+    const bool is_slow = rate_bytes_in(bw(cc), slow_window_ns) < doubled;
     const bool has_long_queue = ack->rtt_ns > 2 * cc->model.min_rtt_ns + long_queue_ns;
 
     if (cc->bbr.filled)
         return cc_datagrams(cc, WINDOW_LEAST);
-    return has_long_queue ? cc_least(cc->cwnd_bytes, doubled) : doubled;
+    return is_slow && has_long_queue ? cc_least(cc->cwnd_bytes, doubled) : doubled;
 }
 
 static void set_window(struct cc *cc, const struct cc_ack *ack)
