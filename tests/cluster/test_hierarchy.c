@@ -336,7 +336,8 @@ static const struct {
     {"abcd/efgh", PLAIN, ROUTE_MESH, 1},
     {"aabb/ccdd", PLAIN, ROUTE_MESH, 1},
     {"aaaabbbbccccdddd", PLAIN, ROUTE_MESH, 1.5},
-    {"aaabbb", PLAIN, ROUTE_MESH, 1.5},             /* each has two subtrees */
+    {"aaabbb", PLAIN, ROUTE_MESH, 1.5}, /* each has two subtrees */
+    {"aabbbccc", PLAIN, ROUTE_MESH, 2},
     {"aaaaaabb", PLAIN, ROUTE_MESH, 1},             /* the host with two subtrees owns everything */
     {"abbbbbbb", PLAIN, ROUTE_MESH, 1},             /* likewise, with three */
     {"aaaaaaaabcd", PLAIN, ROUTE_MESH, 1.5},        /* the large host owns only a quarter */
