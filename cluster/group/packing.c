@@ -33,6 +33,10 @@ static const double saving_min = 0.03;
 static const double gain_part_min = 1.0 / 3;
 static const double gain_enough = 0.1;
 
+/* A fast rate that fluctuates from one time slice to the next follows the scheduler, and not a
+ * link. A smaller gain than this is then chance. */
+static const double gain_beyond_noise = 0.5;
+
 bool packing_parse(bool *is_allowed, const char *setting, bool has_key)
 {
     if (!setting || !setting[0] || strcmp(setting, "auto") == 0) {
@@ -90,7 +94,8 @@ static bool is_phase_over(const struct packing *packing)
 
     if (has_stalled && phase->samples_count < NOISY_SAMPLES)
         return false;
-    if (phase->samples_count < factor || (packing->is_noisy && phase->measured.taken_ns < noisy_ns))
+    if (phase->samples_count < factor ||
+        (!packing->is_steady && phase->measured.taken_ns < noisy_ns))
         return false;
     /* A longer packed trial costs little on a slow link, and then surely shows the link's rate. */
     if (is_trial)
@@ -113,12 +118,18 @@ static void compare_phases(struct packing *packing)
 {
     const double possible_gain = packing->expansion - 1;
     const double gain = packing->packed_rate * packing->expansion / packing->unpacked_rate - 1;
-    const bool has_paid = gain >= gain_enough || gain >= gain_part_min * possible_gain;
+    const bool is_fast = packing->unpacked_rate * SAMPLE_MIN_NS / 1e9 > SAMPLE_LEN_MIN;
+    const bool follows_scheduler = is_fast && !packing->is_steady;
+    const bool has_paid = follows_scheduler
+                              ? gain >= gain_beyond_noise
+                              : gain >= gain_enough || gain >= gain_part_min * possible_gain;
 
     if (has_paid && packing->score < SCORE_MAX)
         packing->score++;
     else if (!has_paid && packing->score > -SCORE_MAX)
         packing->score--;
+    if (!has_paid && follows_scheduler && packing->score == -1)
+        packing->score--; /* Further short phases would only cost CPU time. */
 }
 
 static void end_phase(struct packing *packing, double rate, uint64_t backlog_len)
@@ -136,8 +147,13 @@ static void end_phase(struct packing *packing, double rate, uint64_t backlog_len
         packing->packed_rate = rate;
         packing->expansion = expansion;
     }
+    const bool favoured_packing = packing->score >= 0;
+
     if (packing->unpacked_rate > 0)
         compare_phases(packing);
+    /* An unpacked trial that has turned the score goes on as the favoured mode. */
+    if (was_unpacked && favoured_packing && packing->score < 0)
+        return;
     begin_phase(packing, !was_unpacked, backlog_len);
 }
 
@@ -155,9 +171,9 @@ static void end_sample(struct packing *packing, uint64_t backlog_len)
                                COLLAPSE_FACTOR * rates.best < packing->unpacked_rate;
 
     if (rates.best > noisy_ratio * rates.mean)
-        packing->is_noisy = true;
+        packing->is_steady = false;
     else if (phase->samples_count >= STEADY_SAMPLES_MIN)
-        packing->is_noisy = false;
+        packing->is_steady = true;
     if (has_collapsed) {
         packing->score = 0;
         packing->unpacked_rate = rates.best;

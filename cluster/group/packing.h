@@ -40,8 +40,8 @@ struct packing_phase {
 struct packing {
     bool is_allowed;
     struct packer packer;
-    int score;     /* negative: packing has not paid */
-    bool is_noisy; /* the rates of the latest samples differ widely */
+    int score;      /* negative: packing has not paid */
+    bool is_steady; /* the rates of the latest samples have been alike */
     struct packing_phase phase;
     /* In bytes a second as sent, or 0 if unknown: now, and at best in the latest phase of each
      * mode. */

@@ -107,6 +107,18 @@ START_TEST(packing__stops_while_a_cpu_is_the_limit)
 }
 END_TEST
 
+START_TEST(packing__stops_early_on_a_busy_core)
+{
+    struct path path = busy_core;
+
+    path.noise = 0.6;
+    state = (uint64_t)_i;
+    packed_percent(&path, 0.5);
+    ck_assert_int_lt(packing.score, 0);
+    ck_assert_double_le(packed_percent(&path, 1), 100.0 / 3);
+}
+END_TEST
+
 START_TEST(packing__starts_with_the_first_acknowledgements)
 {
     ck_assert_uint_eq(packing.packer.operation_len_min, 0);
@@ -162,6 +174,7 @@ int main(void)
                         sizeof slow_links / sizeof *slow_links);
     tcase_add_loop_test(tcase, packing__stops_while_a_cpu_is_the_limit, 0,
                         sizeof slow_cpus / sizeof *slow_cpus);
+    tcase_add_loop_test(tcase, packing__stops_early_on_a_busy_core, 0, 20);
     tcase_add_test(tcase, packing__starts_with_the_first_acknowledgements);
     tcase_add_test(tcase, packing__follows_a_change_of_the_limit);
     tcase_add_test(tcase, packing__is_not_judged_by_values_that_do_not_shrink);
