@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { CHUNK_DEFAULT = 60000, SOCKET_BYTES = 4 << 20, PENDING_MAX = 64 };
+enum { MESSAGE_DEFAULT = 60000, SOCKET_BYTES = 4 << 20, PENDING_MAX = 64 };
 enum { SERVICE_MS = 1 }; /* ENet does not retransmit while enet_host_service sleeps */
 
 static uint32_t pending;
@@ -91,7 +91,7 @@ static void receive(const struct args *a)
 
 static void send_all(const struct args *a)
 {
-    const size_t chunk = a->chunk ? a->chunk : CHUNK_DEFAULT;
+    const size_t chunk = a->chunk ? a->chunk : MESSAGE_DEFAULT;
     ENetHost *host = open_host(a, false);
     ENetPeer *peer = connect_to(a, host);
     uint8_t *body = calloc(1, chunk);
