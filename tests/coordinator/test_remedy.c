@@ -18,8 +18,12 @@ static struct member members[ELASTIC_MEMBERS_MAX];
 static struct group_table table;
 static struct plan running;
 static struct roles roles;
-static const struct roles_config config = {
-    .policy = &policy_default, .table = &table, .leader = &table.all[0], .running = &running};
+static const struct group_map map;
+static const struct roles_config config = {.policy = &policy_default,
+                                           .table = &table,
+                                           .map = &map,
+                                           .leader = &table.all[0],
+                                           .running = &running};
 
 /* Returns the last member, after its trial.  A sample takes a quarter of a second. */
 static struct group_member *start(struct run run)

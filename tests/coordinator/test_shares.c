@@ -45,7 +45,10 @@ static void reset(uint32_t count, uint32_t batch)
 
 static struct roles_config config(void)
 {
+    static const struct group_map map;
+
     return (struct roles_config){.policy = &policy_default,
+                                 .map = &map,
                                  .table = &table,
                                  .leader = &table.all[0],
                                  .running = &running,
