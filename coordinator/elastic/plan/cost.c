@@ -448,11 +448,12 @@ double cost_change_ns(const struct estimates *estimates, const struct plan *next
         const double rate = estimate_rate_among(estimates, member, plan_members(next));
         double change_ns = VIEW_ROUND_TRIPS * (double)times->rtt_ns;
 
-        if (was_local && !next->is_local)
+        if (was_local && !next->is_local) {
             change_ns +=
                 cost_snapshot_ns(estimates->job->count) +
                 (next->size - 1) * cost_state_transfer_ns(estimates->job->count,
                                                           (uint64_t)fmin(rate, (double)INT64_MAX));
+        }
 
         longest_ns = fmax(longest_ns, change_ns);
     }
