@@ -32,7 +32,7 @@ GRADWIRE_API void gradwire_cluster_disconnect(struct gradwire_cluster *cluster);
 GRADWIRE_API void gradwire_cluster_close(struct gradwire_cluster *cluster);
 
 /* Memory shared with the service, in up to 256 allocations.  Operands and results in it are not
- * copied, so leave them alone while a call is pending.  Other operands are copied at the call. */
+ * copied, so do not change them while a call is pending.  Other operands are copied at the call. */
 GRADWIRE_API int gradwire_cluster_alloc(struct gradwire_cluster *cluster, size_t len, void **out);
 GRADWIRE_API void gradwire_cluster_free(struct gradwire_cluster *cluster, void *memory);
 
@@ -92,7 +92,7 @@ struct gradwire_file_array {
  * handle serves as an operand's `cached` or as `out_file`, until gradwire_uncache.
  *
  * A call uses all of its elements in row-major order, and converts an operand's to the call's type.
- * Each call reads the file anew, so leave it alone while one is pending.
+ * Each call reads the file again, so do not change it while one is pending.
  */
 GRADWIRE_API int gradwire_attach_file(struct gradwire_cluster *cluster,
                                       const struct gradwire_file_array *array, uint32_t *handle);

@@ -109,9 +109,10 @@ struct gradwire_elastic_options {
     uint32_t uses_files;       /* 1: SAVE and LOAD have a temporary `file` in place of `state` */
     enum gradwire_merge merge; /* all members must agree */
 
-    /* Optional: so many floats at the start of a vector belong to parameters; default: all.  Only
-     * those are compared with the others' to find an update that is absurdly large.  Mode auto
-     * compresses gradients only if this is given, and the other floats always stay exact. */
+    /* Optional: the number of floats at the start of a vector that belong to parameters; default:
+     * all.  Only those are compared with the others' to find an update that is absurdly large.
+     * Mode auto compresses gradients only if this is given, and the other floats always stay
+     * exact. */
     size_t parameters;
 
     /* Optional: the steps of all passes together.  Mode auto then judges the run's length by them.
@@ -319,8 +320,9 @@ GRADWIRE_API int gradwire_elastic_next(struct gradwire_elastic *member, struct g
 
 /*
  * During a COMPUTE task that `may_hand_in`: starts to send the gradient while the backward pass
- * goes on.  The task's `vector` holds the final sum from float `first` up to `parameters`, and the
- * vectors of earlier parts are complete.  `count` is the value that the task's `count` will have.
+ * continues.  The task's `vector` holds the final sum from float `first` up to `parameters`, and
+ * the vectors of earlier parts are complete.  `count` is the value that the task's `count` will
+ * have.
  *
  * Call it again with a lower `first` whenever more is ready.  Those floats may then only be read,
  * and need not be asked for by GET_GRADIENT.  A bucket that is not finite, and all below it, wait
@@ -374,7 +376,7 @@ enum { GRADWIRE_ELASTIC_BULLETIN_MAX = 32768 };
 
 /*
  * Sends from 1 to GRADWIRE_ELASTIC_BULLETIN_MAX bytes to the other members that are connected,
- * without waiting.  The main member can so tell its successor what only it knows.  A bulletin
+ * without waiting.  The main member uses it to pass its own state to a successor.  A bulletin
  * replaces any earlier one that has not been sent or read yet, and may arrive twice.
  */
 GRADWIRE_API int gradwire_elastic_post_bulletin(struct gradwire_elastic *member, const void *bytes,

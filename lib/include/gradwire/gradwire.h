@@ -30,7 +30,7 @@ extern "C" {
 enum { GRADWIRE_RANKS_MAX = 256, GRADWIRE_ANY_SOURCE = -1, GRADWIRE_FOREVER = -1 };
 enum { GRADWIRE_IO_THREADS_MAX = 16 };
 
-/* What functions that return int return, unless stated otherwise. */
+/* The result of every function that returns int, unless its comment says otherwise. */
 enum gradwire_status {
     GRADWIRE_PENDING = 1, /* only from the two waits */
     GRADWIRE_OK = 0,
@@ -112,7 +112,7 @@ struct gradwire_options {
 
 GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwire_options *options);
 
-/* Text that tells other ranks how to reach this one.  Valid until gradwire_close. */
+/* The text with which other ranks reach this one.  Valid until gradwire_close. */
 GRADWIRE_API const char *gradwire_address(const struct gradwire_group *group);
 
 /* Connects to all other ranks, and must complete before any operation starts.  `addresses` holds

@@ -54,7 +54,7 @@ enum nn_answers { NN_UNLABELLED, NN_LABELS, NN_TARGETS };
 /* Detects the format from a file's contents.  Anything unknown or unreadable is a table. */
 enum nn_format nn_data_format(const char *path);
 
-/* Does this .npz file hold test samples (x_test) beside its training samples? */
+/* Whether this .npz file holds test samples (x_test) as well as training samples. */
 bool nn_data_has_test(const char *path);
 
 /* What in a table is not data; see data.csv.layout in docs/guide/data.md. */
@@ -190,7 +190,7 @@ const char *nn_dataset_file(const struct nn_dataset *data, uint64_t id);
 
 /* ---------- inspecting images ---------- */
 
-/* Do the bytes begin like a PNG, JPEG, WebP, BMP or TIFF file? */
+/* Whether the bytes begin like a PNG, JPEG, WebP, BMP or TIFF file. */
 bool nn_data_is_image(const void *bytes, size_t len);
 
 struct nn_layout {
@@ -228,7 +228,7 @@ int nn_schema_read(struct nn_schema **out, const char *path, struct nn_error *er
 int nn_schema_of_weights(struct nn_schema **out, const char *path, struct nn_error *error);
 void nn_schema_free(struct nn_schema *schema);
 
-/* Do both take the same features and answers, in any order, and standardize the same ones? */
+/* Whether both have the same features and answers, in any order, and standardize the same ones. */
 bool nn_schema_compatible(const struct nn_schema *a, const struct nn_schema *b);
 
 struct nn_split nn_schema_split(const struct nn_schema *schema);
@@ -241,7 +241,7 @@ const char *nn_schema_target(const struct nn_schema *schema, size_t idx);
 bool nn_schema_scales_targets(const struct nn_schema *schema);
 bool nn_schema_has_log_targets(const struct nn_schema *schema);
 
-/* Were the training samples uint8? */
+/* Whether the training samples were uint8. */
 bool nn_schema_has_bytes(const struct nn_schema *schema);
 
 struct nn_feature {
@@ -336,7 +336,7 @@ int nn_profile_open(struct nn_profile *out, const struct nn_source *source,
                     const struct nn_csv *csv, struct nn_error *error);
 void nn_profile_close(struct nn_profile *profile);
 
-/* Do its values look like classes rather than measurements? */
+/* Whether its values look like classes rather than measurements. */
 bool nn_column_has_classes(const struct nn_column *column, uint64_t rows);
 
 /* ---------- matrices and result files ---------- */
@@ -344,7 +344,7 @@ bool nn_column_has_classes(const struct nn_column *column, uint64_t rows);
 struct nn_operand {
     struct nn_matrix matrix; /* a vector is one row */
     uint32_t rank;           /* 0, 1 or 2 */
-    bool is_integer;         /* the dtype is, or every value of a table */
+    bool is_integer;         /* the dtype is an integer type, or a table has only integers */
     bool is_column;          /* a vector from a table of one column */
 };
 

@@ -52,7 +52,7 @@ void nn_matrix_table_free(struct nn_matrix_table *table);
 size_t nn_matrix_table_rows(const struct nn_matrix_table *table);
 size_t nn_matrix_table_cols(const struct nn_matrix_table *table);
 
-/* Was a first row of nothing but numbers skipped as the header? */
+/* Whether a first row of nothing but numbers was skipped as the header. */
 bool nn_matrix_table_skipped_numbers(const struct nn_matrix_table *table);
 
 /* The first name that both headers have, but for different columns of their matrices, or NULL.  It
@@ -65,7 +65,7 @@ const char *nn_matrix_table_moved_column(const struct nn_matrix_table *table,
 int nn_matrix_table_read(struct nn_matrix_table *table, void *out, size_t count,
                          struct nn_error *error);
 
-/* Were all elements that have been read whole numbers? */
+/* Whether all elements read so far were whole numbers. */
 bool nn_matrix_table_is_integer(const struct nn_matrix_table *table);
 
 #ifdef __cplusplus

@@ -3,16 +3,16 @@
 #define NN_NN_H
 
 /*
- * Neural networks on float vectors.  Knows nothing of networks, nodes or messages.
+ * Neural networks on float vectors.  The library contains no networking.
  *
- * All parameters of a model are one flat f32 vector, all gradients another, optimiser state a third
- * (64-byte aligned, no gaps between tensors).  The unit of work is the *leaf*: a fixed group of
- * samples whose gradient is a pure function of (weights, samples): same bits whoever computes it,
- * on whatever processor and in however many threads.  Only nn_matmul's bits are those of a BLAS
- * kernel.
+ * A model's parameters are one flat f32 vector, as are its gradients and its optimizer state.
+ * These are 64-byte aligned, without gaps between tensors.  The unit of work is the *leaf*, a fixed
+ * group of samples.  Its gradient depends only on the weights and the samples, and has the same
+ * bits on any processor and with any number of threads.  Only the bits of nn_matmul depend on the
+ * BLAS kernel.
  *
- * Functions return 0 or a negative enum nn_err and leave out-parameters untouched on failure; those
- * that take bad user input also fill a struct nn_error with one line for a person.
+ * Functions return 0 or a negative enum nn_err, and leave out-parameters untouched on failure.
+ * Those that check user input also fill a struct nn_error with a one-line message.
  */
 
 #include <stdbool.h>
@@ -25,15 +25,15 @@ extern "C" {
 
 enum nn_err {
     NN_OK = 0,
-    NN_EINVAL = -1, /* bad description or argument; nn_error says which */
+    NN_EINVAL = -1, /* an invalid description or argument, which nn_error names */
     NN_ENOMEM = -2,
     NN_EIO = -3,     /* a file could not be read or written; nn_error carries errno's text */
-    NN_EFORMAT = -4, /* a file's contents are not what its format promises */
-    NN_EMISSING = -5 /* a sample is not held here, a file has no such key */
+    NN_EFORMAT = -4, /* a file's contents do not match its format */
+    NN_EMISSING = -5 /* the dataset lacks a sample, or a file lacks a key */
 };
 
 struct nn_error {
-    char key[64];   /* where in a description, as JSON has it: "layers[2].dense"; "": not in one */
+    char key[64];   /* the JSON path in a description, such as "layers[2].dense", or "" */
     char text[448]; /* one line: what, where, what is allowed */
 };
 
@@ -56,16 +56,15 @@ void nn_weights_hash(const float *weights, size_t count, char out[17]);
 /* ---------- BLAS ---------- */
 
 /*
- * Opens OpenBLAS for the whole process with one thread a call.  kernel: its name ("Haswell",
- * "SkylakeX", "Zen" ...) or NULL: OPENBLAS_CORETYPE if the user set it, else what cpuid offers
- * (Debian's OpenBLAS takes CPUs newer than itself for a Prescott and runs 6-8 times slower).  Call
- * it once, before other threads start; a second call succeeds if it asks for the same kernel or
- * NULL.
+ * Opens OpenBLAS for the whole process, with one thread for each call.  `kernel` is a name such as
+ * "Haswell", "SkylakeX" or "Zen".  NULL selects OPENBLAS_CORETYPE if that is set, and otherwise the
+ * best kernel for the CPU's features. (On its own, Debian's OpenBLAS treats a CPU that it does not
+ * know as a Prescott, and runs 6 to 8 times slower.) Call it once, before other threads start.  A
+ * second call succeeds if it asks for the same kernel or NULL.
  */
 int nn_blas_open(const char *kernel, struct nn_error *error);
 
-/* The kernel in use ("SkylakeX"), and one line for the log: what was chosen, instead of what, why.
- */
+/* The kernel in use, such as "SkylakeX", and a line for the log that explains the choice. */
 const char *nn_blas_kernel(void);
 const char *nn_blas_note(void);
 
@@ -73,7 +72,7 @@ const char *nn_blas_note(void);
  * thread. Every thread that computes calls it first. */
 void nn_thread_init(void);
 
-/* c (m, n) = a (m, k) times b (k, n), row-major: the matrix service's door to BLAS. */
+/* c (m, n) = a (m, k) times b (k, n), row-major.  It is a wrapper of BLAS. */
 void nn_matmul(size_t m, size_t n, size_t k, const float *a, const float *b, float *c);
 
 /* Weighted sums of matrices: x = y = 1 adds, x = y = 1/2 is the mean. */
@@ -95,17 +94,17 @@ enum { NN_RANK_MAX = 4, NN_NAME_MAX = 32 };
 enum { NN_LAYERS_MAX = 1024, NN_NORMALIZED_MAX = 4 /* channels of NN_NORMALIZE */ };
 
 struct nn_tensor {
-    char name[NN_NAME_MAX]; /* "0.weight", "0.bias": place of the layer in the list, role */
+    char name[NN_NAME_MAX]; /* the layer's position and the role: "0.weight", "0.bias" */
     size_t offset;          /* in floats, from the start of the vector */
     size_t count;
     uint32_t rank;
     uint32_t shape[NN_RANK_MAX]; /* dense weight: (out, in); conv: (out, in / groups, h, w) */
-    /* A running mean or variance, which no gradient moves: in a gradient vector its place holds the
-     * sum over the samples of (running - seen), and nn_optim_apply moves it that way. */
+    /* A running mean or variance, which is not learned.  In a gradient vector, its elements hold
+     * the sum over the samples of (running - observed), from which nn_optim_apply updates it. */
     bool moving;
 };
 
-/* How the first values of a weight are drawn. */
+/* How a weight is initialized. */
 enum nn_init_kind {
     NN_INIT_DEFAULT, /* kaiming before a relu, else xavier */
     NN_INIT_KAIMING, /* normal, deviation sqrt(2 / fan_in): for relu */
@@ -126,8 +125,8 @@ struct nn_init {
                      others: a factor, 0 is 1 */
 };
 
-/* A sample, or what a layer makes of one.  Dense layers and what follows them: {units, 1, 1}.  In a
- * description {784} will do; an image has its channels first: {1, 28, 28}. */
+/* The shape of a sample or of a layer's output.  After a dense layer it is {units, 1, 1}.  In a
+ * description, {784} is enough for a vector, and an image has its channels first: {1, 28, 28}. */
 struct nn_shape {
     uint32_t channels, height, width;
 };
@@ -136,7 +135,7 @@ enum nn_kind {
     NN_DENSE,       /* units, no_bias, init */
     NN_CONV,        /* units (channels), kernel, stride, pad, groups, no_bias, init */
     NN_MAX_POOL,    /* kernel, stride (0: the kernel), pad */
-    NN_AVG_POOL,    /* likewise; what is padded counts as 0 */
+    NN_AVG_POOL,    /* likewise; padding counts as 0 */
     NN_GLOBAL_POOL, /* the mean of each channel */
     NN_FLATTEN,     /* to {values, 1, 1}; dense layers do so by themselves */
     NN_RELU,
@@ -149,15 +148,15 @@ enum nn_kind {
     NN_DROPOUT,    /* value: probability that an input is dropped, in training */
     NN_BATCH_NORM, /* over the leaf, each channel by itself; running statistics when evaluating */
     NN_LAYER_NORM, /* over all values of a sample; both norms: no_bias */
-    NN_ADD,        /* the last layer's output and that of `with` */
-    NN_CONCAT,     /* their channels, one behind the other */
+    NN_ADD,        /* the sum of the previous layer's output and that of `with` */
+    NN_CONCAT,     /* the channels of both, concatenated */
     NN_NORMALIZE,  /* (x - mean) / deviation, constants for each of `units` channels */
     NN_KINDS
 };
 
 /*
- * One layer of a list: what is 0 or NULL has its default.  Each layer reads the output of the one
- * before it, or that of the layer named by `from`.
+ * One layer of a list.  A field that is 0 or NULL has its default.  Each layer reads the output of
+ * the one before it, or that of the layer named by `from`.
  */
 struct nn_layer {
     enum nn_kind kind;
@@ -174,13 +173,14 @@ struct nn_layer {
     float mean[NN_NORMALIZED_MAX], deviation[NN_NORMALIZED_MAX];
 };
 
-/* The target of an output is a number of the batch's, or 1 for the label and 0 for the others. */
+/* An output's target is given in the batch's `targets`.  With labels, it is 1 for the label's
+ * output and 0 for the others. */
 enum nn_loss_kind {
-    NN_CROSS_ENTROPY, /* of the softmax of the outputs, of labels only; value: their smoothing, 0
-                         ... 1 */
-    NN_MSE,           /* mean over the outputs of the squared distance to the target */
-    NN_BCE,           /* mean over the outputs of the binary cross entropy of their sigmoids */
-    NN_HUBER,         /* half of NN_MSE, but linear where the distance is over `value` (0: 1) */
+    /* Of the softmax of the outputs; needs labels.  `value` is the label smoothing, from 0 to 1. */
+    NN_CROSS_ENTROPY,
+    NN_MSE,   /* mean over the outputs of the squared distance to the target */
+    NN_BCE,   /* mean over the outputs of the binary cross entropy of their sigmoids */
+    NN_HUBER, /* half of NN_MSE, but linear where the distance is over `value` (0: 1) */
     NN_LOSSES
 };
 
@@ -194,7 +194,7 @@ struct nn_description {
     const struct nn_layer *layers;
     size_t count;
     struct nn_loss loss;
-    bool unfused; /* every layer by itself: slower, to compare with */
+    bool unfused; /* turns layer fusion off, which is slower; for comparisons */
     /* Winograd's algorithm for 3 x 3 convolutions: faster, and rounds differently.  Its bits too
      * are the same on every processor and in any number of threads. */
     bool fast_math;
@@ -202,7 +202,7 @@ struct nn_description {
 
 struct nn_model; /* opaque, immutable once built: threads may share it */
 
-/* NN_EINVAL: error.key names the layer and what is wrong with it, "layers[2].kernel". */
+/* NN_EINVAL: error.key names the layer and its invalid field, such as "layers[2].kernel". */
 int nn_model_build(struct nn_model **out, const struct nn_description *description,
                    struct nn_error *error);
 
@@ -217,15 +217,15 @@ enum nn_loss_kind nn_model_loss(const struct nn_model *model);
 struct nn_shape nn_model_shape(const struct nn_model *model); /* of a sample */
 uint32_t nn_model_tensors(const struct nn_model *model);
 struct nn_tensor nn_model_tensor(const struct nn_model *model, uint32_t idx);
-double nn_model_flops(const struct nn_model *model); /* of training, a sample */
+double nn_model_flops(const struct nn_model *model); /* to train on one sample */
 
-/* What a layer is and costs, for people. */
+/* A layer's kind and cost, for display. */
 struct nn_layer_report {
     const char *kind; /* "conv" */
     struct nn_shape out;
     uint64_t parameters;
     double flops;  /* of one sample, forward */
-    uint32_t step; /* layers with the same number are done together; UINT32_MAX: nothing to do */
+    uint32_t step; /* fused layers share this number; UINT32_MAX: it computes nothing */
 };
 
 uint32_t nn_model_layers(const struct nn_model *model);
@@ -270,25 +270,27 @@ struct nn_batch {
     const float *targets;   /* (outputs, count), side by side as x: instead of labels; or NULL */
     size_t count;           /* 1 ... samples_max */
 
-    /* What the randomness of NN_DROPOUT depends on, in nn_gradient, beside layer and value. */
+    /* In nn_gradient, the mask of NN_DROPOUT depends only on these, the layer and the element. */
     const uint64_t *ids; /* (count); NULL: 0, 1, 2 ... */
     uint64_t seed, step;
 };
 
 struct nn_result {
-    double loss;      /* sum over the samples */
-    uint64_t correct; /* arg max equals label (first of equals); with targets NN_BCE counts samples
-                         whose outputs are all on their target's side of a half, the others none */
+    double loss; /* sum over the samples */
+    /* Samples whose first largest output is their label.  With targets, NN_BCE counts the samples
+     * whose outputs are all on their target's side of 0.5, and other losses count none. */
+    uint64_t correct;
     uint64_t count;
-    bool finite;   /* loss and gradient are */
-    int bad_layer; /* of nn_gradient, when they are not: the place in the list of the first layer
-                      that gives what is not, or else of the last whose gradient is not; -1: none */
+    bool finite; /* the loss and the gradient are finite */
+    /* Set by nn_gradient if they are not: the position of the first layer with a non-finite output,
+     * or else of the last with a non-finite gradient; -1: none. */
+    int bad_layer;
 };
 
-/* Forward and backward of one leaf.  grad (parameters) is overwritten with the SUM over the
- * samples; whoever applies it divides once by the number of samples of the step.  No allocation.
- * NN_EINVAL: the batch has neither labels nor targets, targets where the loss takes labels, or a
- * label that is no output of the model. */
+/* Runs the forward and backward passes of one leaf, without allocating.  It overwrites grad
+ * (parameters) with the sum over the samples, which the optimizer divides by the step's number of
+ * samples.  NN_EINVAL: the batch has neither labels nor targets, has targets although the loss
+ * needs labels, or has a label that is not below the number of outputs. */
 int nn_gradient(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
                 float *grad, struct nn_result *result);
 
@@ -296,12 +298,12 @@ int nn_gradient(struct nn_scratch *scratch, const float *weights, const struct n
 int nn_evaluate(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
                 struct nn_result *result);
 
-/* Forward only, without labels: (outputs, count) as the last layer gives them, of a softmax its
- * probabilities.  They live until the scratch is used again. */
+/* Runs the forward pass without labels.  Returns the last layer's outputs (outputs, count), which
+ * for a softmax are probabilities.  They are valid until the scratch is used again. */
 const float *nn_infer(struct nn_scratch *scratch, const float *weights,
                       const struct nn_batch *batch);
-/* What the model gave for the batch of the last nn_evaluate: (outputs, count), before the loss and
- * a softmax that it does itself.  Borrowed until the next call. */
+/* The outputs (outputs, count) of the last nn_evaluate, before the loss and before a softmax that
+ * is part of the loss.  They are valid until the next call. */
 const float *nn_outputs(const struct nn_scratch *scratch);
 
 /* XXH3 of a fixed self-test over every op and of the gradient of one synthetic
@@ -345,11 +347,11 @@ void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, 
 
 enum nn_optim_kind { NN_SGD, NN_MOMENTUM, NN_ADAM, NN_NESTEROV, NN_ADAMW, NN_RMSPROP };
 
-/* How the learning rate goes on after the warm-up, over what is left of the run's `steps`. */
+/* The schedule of the learning rate after the warm-up, over the rest of the run's `steps`. */
 enum nn_rate {
     NN_RATE_CONSTANT,
-    NN_RATE_LINEAR, /* falls in a line, to 1 / so many steps in the last one */
-    NN_RATE_COSINE, /* falls along half a cosine: slowly, fast, slowly */
+    NN_RATE_LINEAR, /* falls linearly, to lr / (its number of steps) in the last step */
+    NN_RATE_COSINE, /* falls along half a cosine wave */
     NN_RATE_STEP    /* times `rate_factor` (0: 0.1) after every `rate_every` steps (0: never) */
 };
 
@@ -361,29 +363,33 @@ struct nn_optim {
                             or 0.99; a beta2 is never 0 */
     double epsilon;      /* likewise; 0: 1e-8 */
     double weight_decay; /* added to the gradient (L2); NN_ADAMW: times lr, taken from the weight */
-    double clip;         /* a gradient (the mean over the samples) whose norm over all tensors is
-                            larger is shortened to it; 0: none is */
-    double moving_rate;  /* of moving tensors; 0: 0.1 */
+    /* The mean gradient is scaled down to this norm, taken over all tensors; 0: no clipping. */
+    double clip;
+    double moving_rate; /* of moving tensors; 0: 0.1 */
     enum nn_rate rate;
     uint64_t steps;  /* of the whole run; NN_RATE_LINEAR, NN_RATE_COSINE */
-    uint64_t warmup; /* in the first so many steps the rate climbs to lr in a line */
+    uint64_t warmup; /* steps in which the rate rises linearly to lr */
     uint64_t rate_every;
     double rate_factor;
-    uint64_t reset; /* the state was zeroed after so many steps: Adam's correction of its beginning
-                       counts from there */
-    uint32_t part, parts; /* threads can share a step: each calls nn_optim_apply with its own part,
-                             0 ... parts - 1, and else the same, whole vectors; nobody may write
-                             the gradient or read the weights meanwhile.  parts 0: one call */
+    /* The number of steps after which the state was zeroed.  Adam's bias correction counts from
+     * there. */
+    uint64_t reset;
+    /* To share a step, each thread calls nn_optim_apply with its own part, from 0 to parts - 1, and
+     * with the same whole vectors.  No thread may write the gradient or read the weights meanwhile.
+     * If parts is 0, one call does all. */
+    uint32_t part, parts;
 };
 
-/* Vectors of `parameters` floats of state: 0, 1 or 2.  They start as zero. */
+/* The number of state vectors, which is 0, 1 or 2.  Each has one float for each parameter, and
+ * starts as zero. */
 uint32_t nn_optim_vectors(const struct nn_optim *optim);
 
 /* The learning rate of a step; the first is 1. */
 double nn_optim_rate(const struct nn_optim *optim, uint64_t step);
 
-/* Applies one step: gradient = grad_sum / samples.  Moving tensors know no rate, decay, momentum or
- * clipping: they move by moving_rate.  step counts from 1.  Pure, and the same bits everywhere. */
+/* Applies one step with the gradient grad_sum / samples; `step` counts from 1.  Moving tensors are
+ * updated by moving_rate alone, without the rate, decay, momentum or clipping.  The result has the
+ * same bits on every machine. */
 void nn_optim_apply(const struct nn_optim *optim, const struct nn_model *model, uint64_t step,
                     uint64_t samples, float *weights, const float *grad_sum, float *state);
 
@@ -407,13 +413,13 @@ bool nn_optim_try(const struct nn_optim *optim, const struct nn_model *model,
 /* Philox4x32-10: four words for (key, counter).  A pure function. */
 void nn_philox(uint64_t key, uint64_t counter_low, uint64_t counter_high, uint32_t out[4]);
 
-/* Which sample stands at `position` of an epoch: a keyed bijection of [0, count) (six Feistel
- * rounds with cycle walking).  O(1) memory, every sample exactly once. */
+/* The sample at `position` of an epoch: a keyed bijection of [0, count) (six Feistel rounds with
+ * cycle walking).  O(1) memory, every sample exactly once. */
 uint64_t nn_order(uint64_t seed, uint64_t epoch, uint64_t count, uint64_t position);
 
 /* ---------- data ---------- */
 
-struct nn_dataset; /* samples as in their file, and their labels; threads may read it together */
+struct nn_dataset; /* samples as stored, and their labels; threads may share it */
 
 enum { NN_PATH_MAX = 1024 };
 
@@ -424,9 +430,9 @@ enum nn_element { NN_U8, NN_F32, NN_PACKED };
 /* Samples and labels from two files, each IDX (bytes; also gzipped) or .npy: samples of any real
  * dtype (u1 stays bytes) in C or Fortran order, labels of any numbers.  A plain file of bytes or f4
  * in C order is mapped, not copied: it must stay as it is until nn_dataset_free.  limit 0: all.
- * NN_EIO, NN_EFORMAT with file and reason: truncated, counts of samples and labels differ, a value
- * that is not finite, a label that is no whole number below classes.  NN_EINVAL: classes is 0.
- * labels NULL: there are none, and all are 0. */
+ * NN_EIO.  NN_EFORMAT, with the file and the reason: it is truncated, the counts of samples and
+ * labels differ, a value is not finite, or a label is not a whole number below `classes`.
+ * NN_EINVAL: classes is 0.  labels NULL: there are none, and all are 0. */
 int nn_dataset_read(struct nn_dataset **out, const char *samples, const char *labels,
                     uint64_t limit, uint32_t classes, struct nn_error *error);
 
@@ -445,8 +451,8 @@ int nn_dataset_read_table(struct nn_dataset **out, const char *path, const char 
 int nn_dataset_read_table_targets(struct nn_dataset **out, const char *path, const char *columns,
                                   uint64_t limit, uint32_t outputs, struct nn_error *error);
 
-/* An empty one, to be filled sample by sample (nn_dataset_put).  targets: so many numbers for each
- * sample; 0: a label. */
+/* Opens an empty dataset, which nn_dataset_put fills.  `targets` is the number of targets of each
+ * sample, or 0 for a label. */
 int nn_dataset_open(struct nn_dataset **out, uint64_t count, size_t sample_bytes,
                     enum nn_element element, uint32_t targets);
 
@@ -464,77 +470,77 @@ uint32_t nn_dataset_shape(const struct nn_dataset *data, const size_t **sizes);
 enum nn_element nn_dataset_element(const struct nn_dataset *data);
 uint32_t nn_dataset_targets(const struct nn_dataset *data); /* 0: labels */
 
-/* A sample on its way: its values (bytes or f32 LE), then its label (u32 LE) or targets (f32 LE).
- * The size of packed samples does not follow from their inputs: ask the dataset. */
+/* The size of a serialized sample: its values (bytes or f32 LE), then its label (u32 LE) or targets
+ * (f32 LE).  The size of packed samples does not follow from their inputs: ask the dataset. */
 size_t nn_sample_bytes(size_t inputs, enum nn_element element, uint32_t targets);
 size_t nn_dataset_sample_bytes(const struct nn_dataset *data);
 
-/* Content: XXH3-128 of count, values of a sample, kind of element + 2^32 times the targets of a
- * sample (u64 LE each), and of the XXH3-128 of all values and of all labels or targets.  Every
- * sample must be held. */
+/* A digest of the contents: XXH3-128 of count, values of a sample, kind of element + 2^32 times the
+ * targets of a sample (u64 LE each), and of the XXH3-128 of all values and of all labels or
+ * targets.  Every sample must be held. */
 struct nn_digest nn_dataset_digest(const struct nn_dataset *data);
 
 bool nn_dataset_has(const struct nn_dataset *data, uint64_t id);
 
-/* Copies a sample out, sample_bytes; false: it is not held. */
+/* Copies a serialized sample to `sample`.  Returns false if the dataset does not hold it. */
 bool nn_dataset_get(const struct nn_dataset *data, uint64_t id, uint8_t *sample);
 
-/* Takes a sample in; one that is held already stays as it is.  One thread may put while others read
- * and gather. */
+/* Stores a serialized sample, unless the dataset already holds it.  One thread may put while others
+ * read and gather. */
 void nn_dataset_put(struct nn_dataset *data, uint64_t id, const uint8_t *sample);
 
 /* x = (value * scale - mean) / deviation, in double, rounded once. */
 struct nn_normalize {
     double scale; /* 1/255 for bytes */
     double mean;
-    double deviation; /* 1: as they are; never 0 */
+    double deviation; /* 1: no scaling; never 0 */
 };
 
-/* Is it finite for every byte? */
+/* Whether the result is finite for every byte. */
 bool nn_normalize_ok(const struct nn_normalize *normalize);
 
 /* Gathers samples into a batch: x (inputs, count) and labels (count); NULL: not wanted.
- * NN_EMISSING names nothing: check nn_dataset_has first.  NN_EINVAL: the table would hold what is
- * not finite. */
+ * NN_EMISSING does not name the missing sample, so check nn_dataset_has first.  NN_EINVAL: the
+ * normalization gives a value that is not finite. */
 int nn_dataset_gather(const struct nn_dataset *data, const struct nn_normalize *normalize,
                       const uint64_t *ids, size_t count, float *x, uint32_t *labels);
 
-/* Their targets, (targets, count), as they are in the file; the samples are held. */
+/* Gathers the targets (targets, count) as they are in the file.  The samples must be held. */
 void nn_dataset_gather_targets(const struct nn_dataset *data, const uint64_t *ids, size_t count,
                                float *targets);
 
 /* The label of a sample that is held, and has one. */
 uint32_t nn_dataset_label(const struct nn_dataset *data, uint64_t id);
 
-/* Images a little different in every epoch. */
+/* Random changes to images, which differ in every epoch. */
 struct nn_augment {
     uint64_t seed;
     uint32_t channels, height, width; /* of a sample */
-    uint32_t shift;                   /* up or down, and left or right, by at most so many pixels */
-    double flip;                      /* how often left and right change places: 0 to 1 */
+    uint32_t shift;                   /* the largest shift in pixels, along each axis */
+    double flip;                      /* the probability of a horizontal flip */
 };
 
-/* Changes a batch that was gathered.  What becomes of a sample is a pure function of (seed, epoch,
- * id), the same for all its channels; what was outside of it is 0 before it is normalized. */
+/* Augments a gathered batch.  The change to a sample depends only on (seed, epoch, id), and is the
+ * same for all its channels.  Pixels from outside the image are 0 before normalization. */
 void nn_augment(const struct nn_augment *augment, const struct nn_normalize *normalize,
                 uint32_t epoch, const uint64_t *ids, size_t count, float *x);
 
 /* ---------- files ---------- */
 
-/* Writes {name: tensor} of the model's table, f32, to path by temporary name, fsync and rename;
- * text metadata pairs ("key", "value", ..., NULL) may be NULL.  If every layer with weights has a
- * unique name, tensors are saved under it ("fc1.weight"); reading accepts either form. */
+/* Writes the model's tensors as f32, and replaces `path` atomically after an fsync.  `metadata` is
+ * NULL, or a list of strings: "key", "value", ..., NULL.  If every layer with weights has a unique
+ * name, tensors are saved under it ("fc1.weight"); reading accepts either form. */
 int nn_safetensors_write(const char *path, const struct nn_model *model, const float *vector,
                          const char *const *metadata, struct nn_error *error);
 
-/* Reads the text of a key of the metadata: size bytes at most, with its NUL.  NN_EMISSING: there is
- * none; NN_EINVAL: it is longer, and error says how long. */
+/* Reads the metadata's value for `key`, in at most `size` bytes including the NUL.  NN_EMISSING:
+ * there is no such key.  NN_EINVAL: the value is longer, and `error` gives its length. */
 int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t size,
                             struct nn_error *error);
 
 /* Reads a vector for this model: every tensor of the table must be there with its shape, as F32, or
- * as F16, BF16 or F64, which are converted.  NN_OK with a text in error: the file has tensors that
- * the model has not, of any type and rank, and they were left out. */
+ * as F16, BF16 or F64, which are converted.  NN_OK with a text in error: the file has further
+ * tensors, of any type and rank, which were ignored. */
 int nn_safetensors_read(const char *path, const struct nn_model *model, float *vector,
                         struct nn_error *error);
 
@@ -546,8 +552,9 @@ int nn_optim_write(const char *path, const struct nn_model *model, const struct 
 int nn_optim_read(const char *path, const struct nn_model *model, const struct nn_optim *optim,
                   float *state, struct nn_error *error);
 
-/* A file on its own, for verify: names and shapes as stored, in file order.  A tensor of any other
- * type than those, or of more than NN_RANK_MAX dimensions, has a count of 0. */
+/* A file that is read without a model, with names and shapes as stored, in the file's order.  A
+ * tensor of a different type than those above, or with more than NN_RANK_MAX dimensions, has a
+ * count of 0. */
 struct nn_safetensors {
     uint32_t tensors;
     struct nn_tensor *table;
@@ -564,20 +571,21 @@ struct nn_matrix {
 };
 
 /* .npy, version 1-3, any real dtype (as f32), C or Fortran order, one or two dimensions (one: a
- * row).  nn_npy_shape reads the header alone: data stays NULL; the file is as long as it says. */
+ * row).  nn_npy_shape reads only the header, checks the file's length, and leaves `data` NULL. */
 int nn_npy_shape(struct nn_matrix *out, const char *path, struct nn_error *error);
 int nn_npy_read(struct nn_matrix *out, const char *path, struct nn_error *error);
 int nn_npy_write(const char *path, const struct nn_matrix *matrix, struct nn_error *error);
 void nn_matrix_free(struct nn_matrix *matrix);
 
-/* 64-byte aligned, zeroed floats; NULL when memory is out.  nn_floats_free(NULL) is nothing. */
+/* Allocates zeroed floats that are 64-byte aligned, or returns NULL.  nn_floats_free accepts
+ * NULL. */
 float *nn_floats(size_t count);
 void nn_floats_free(float *floats);
 
 /* sum += part; they do not overlap. */
 void nn_add(float *sum, const float *part, size_t count);
 
-/* Is there neither an infinity nor a NaN? */
+/* Whether no element is an infinity or a NaN. */
 bool nn_all_finite(const float *x, size_t count);
 
 #ifdef __cplusplus

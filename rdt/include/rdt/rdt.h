@@ -5,8 +5,9 @@
 /*
  * Reliable messages over UDP: the protocol core.
  *
- * The core does no I/O.  Bytes, time and randomness come in as arguments; datagrams and events are
- * pulled out as data.  Whoever owns the socket (rdt/uring.h, a simulator, your own loop) does:
+ * The core does no I/O.  It takes bytes, time and randomness as arguments, and returns datagrams
+ * and events as data.  The driver that owns the socket (rdt/uring.h, a simulator or your own code)
+ * runs this loop:
  *
  *     for each datagram received      rdt_input(ep, &arrival, now);
  *     if (now >= rdt_deadline(ep))    rdt_on_timeout(ep, now);
@@ -14,8 +15,11 @@
  *     while (rdt_next_train(ep, now, buf, cap, &train)) send it
  *     sleep until rdt_deadline(ep) or the next datagram
  *
- * Go round at least every fifth of the peer's dead_ns, however long the work: a program that does
- * not for all of it is dead to its peer.
+ * Run the loop at least five times within the peer's dead_ns, even while the program is busy.  If
+ * it does not run for all of dead_ns, the peer ends the connection.
+ *
+ * Two names differ from the glossary's terms: a "train" is a GSO/GRO batch of datagrams, and a
+ * "landing" is a posted receive buffer.
  *
  * Time is any monotonic count of nanoseconds; the origin does not matter.  One endpoint belongs to
  * one thread; different endpoints are independent.  The library changes no globals once it is
@@ -37,7 +41,7 @@ extern "C" {
 #endif
 
 enum {
-    RDT_PROTOCOL_VERSION = 3, /* of what goes over the wire: docs/protocol.md */
+    RDT_PROTOCOL_VERSION = 3, /* of the wire format in docs/protocol.md */
 };
 
 /* The version of these headers.  The number is major * 10000 + minor * 100 + patch. */
@@ -54,19 +58,21 @@ RDT_API int rdt_version_number(void);
 
 enum rdt_err {
     RDT_OK = 0,
-    RDT_EAGAIN = -1,    /* full; nothing was queued; one RDT_EV_WRITABLE will follow */
-    RDT_EINVAL = -2,    /* an argument is out of its documented range */
-    RDT_ENOMEM = -3,    /* the allocator said no */
-    RDT_ECONN = -4,     /* the handle names no connection, or one that is closing */
-    RDT_EMSGSIZE = -5,  /* larger than a message may be, or than the posted buffer */
-    RDT_ESYS = -6,      /* a system call failed; errno says why (drivers only) */
-    RDT_ELIMIT = -7,    /* a configured limit is reached (connections, posts) */
-    RDT_EEXIST = -8,    /* this (channel, tag) is posted already */
-    RDT_ABORTED = -9,   /* status of a release: cancelled, or the connection ended before the peer
-                           acknowledged */
-    RDT_EREFUSED = -10, /* status of a release: the peer refused the message (rdt_refuse) */
-    RDT_ELOST = -11, /* status of a release: the message was given up before the peer acknowledged
-                       enough of it (deadline_ns, loss_budget) */
+    RDT_EAGAIN = -1,   /* the queue is full; one RDT_EV_WRITABLE will follow */
+    RDT_EINVAL = -2,   /* an argument is out of its documented range */
+    RDT_ENOMEM = -3,   /* memory could not be allocated */
+    RDT_ECONN = -4,    /* the handle names no connection, or one that is closing */
+    RDT_EMSGSIZE = -5, /* larger than the maximum, or than the posted buffer */
+    RDT_ESYS = -6,     /* a system call failed; errno says why (drivers only) */
+    RDT_ELIMIT = -7,   /* a configured limit is reached (connections, posts) */
+    RDT_EEXIST = -8,   /* a buffer is already posted for this (channel, tag) */
+    /* In RDT_EV_RELEASED: the message was cancelled, or the connection ended before the peer
+     * acknowledged it. */
+    RDT_ABORTED = -9,
+    RDT_EREFUSED = -10, /* in RDT_EV_RELEASED: the peer called rdt_refuse */
+    /* In RDT_EV_RELEASED: the message was abandoned before the peer had acknowledged enough of it;
+     * see deadline_ns and loss_budget. */
+    RDT_ELOST = -11,
     RDT_ETIMEDOUT = -12, /* a call that waits ran out of time */
     RDT_ECLOSED = -13,   /* the connection was closed by either side (rdt/socket.h) */
     RDT_ERESOLVE = -14,  /* a host name could not be resolved */
@@ -107,8 +113,8 @@ RDT_API void rdt_addr_format(const struct rdt_addr *addr, char *buf);
 
 /* ---------- datagrams in and out ---------- */
 
-/* One received datagram.  The bytes are the core's to change until rdt_input returns, and are to be
- * left alone while rdt_has_segments. */
+/* One received datagram.  The core may change its bytes until rdt_input returns.  Do not change or
+ * free them while rdt_has_segments is true. */
 struct rdt_arrival {
     struct rdt_addr from;
     struct rdt_addr local; /* the address it was sent to; all zero: unknown */
@@ -117,15 +123,16 @@ struct rdt_arrival {
     uint8_t ecn; /* the two ECN bits */
 };
 
-/* Datagrams for one destination: all segment_len long, only the last may be shorter (UDP GSO). */
+/* A GSO batch: datagrams for one destination.  All are segment_len long, except that the last may
+ * be shorter. */
 struct rdt_train {
     struct rdt_addr to;
-    struct rdt_addr local; /* send from here; all zero: any */
-    size_t len;            /* bytes, of the body too */
+    struct rdt_addr local; /* the source address; all zero: any */
+    size_t len;            /* in bytes, including the body */
     size_t segment_len;
-    uint8_t ecn;      /* the two ECN bits of every datagram: 0, or 2 where a queue may mark it */
-    const void *body; /* rdt_next_train_lent: what is not in the buffer; NULL: nothing */
-    size_t body_at;   /* so many bytes of the buffer come before it */
+    uint8_t ecn;      /* the ECN bits of every datagram: 0, or 2 for ECT(0) */
+    const void *body; /* bytes that rdt_next_train_lent has not copied, or NULL */
+    size_t body_at;   /* the offset in the buffer at which the body belongs */
     size_t body_len;
 };
 
@@ -137,14 +144,15 @@ struct rdt_allocator {
     void *ctx;
 };
 
-/* Congestion control.  Numbers that are missing are not used. */
+/* Congestion control algorithms. */
 enum rdt_cc {
-    RDT_CC_AUTO = 0,  /* what suits most paths: RDT_CC_BBR */
+    RDT_CC_AUTO = 0,  /* the default, which is RDT_CC_BBR */
     RDT_CC_FIXED = 1, /* a constant window of fixed_window bytes, for tests */
-    RDT_CC_BBR = 2,   /* a model of the path: its rate, its delay, its own losses */
-    RDT_CC_CUBIC = 3, /* RFC 9438, what TCP does on most machines: yields to every loss */
-    RDT_CC_LAN = 4    /* a window and a delay target, not paced: for who is alone on a path of less
-                         than 200 us */
+    RDT_CC_BBR = 2,   /* models the path's rate, delay and random loss */
+    RDT_CC_CUBIC = 3, /* RFC 9438, as in most TCP stacks; slows down at every loss */
+    /* A window with a delay target and no pacing, for a sender that has a path to itself with a
+     * round trip under 200 us. */
+    RDT_CC_LAN = 4
 };
 
 enum {
@@ -154,10 +162,10 @@ enum {
 /* "auto", "fixed", "bbr", "cubic", "lan"; NULL: there is no such algorithm. */
 RDT_API const char *rdt_cc_name(enum rdt_cc algorithm);
 
-/* Whether a listening endpoint has an unknown address prove itself before it spends memory on it,
- * which costs the client a round trip. */
+/* Whether a listening endpoint validates a new peer's address before it allocates memory for it.
+ * Validation costs the client one round trip. */
 enum rdt_cookies {
-    RDT_COOKIES_AUTO = 0, /* while a quarter of connections_max has not proved itself */
+    RDT_COOKIES_AUTO = 0, /* while a quarter of connections_max are not validated */
     RDT_COOKIES_ALWAYS = 1,
     RDT_COOKIES_NEVER = 2
 };
@@ -171,74 +179,80 @@ enum rdt_cipher {
     RDT_CIPHER_AEGIS256 = 3    /* if both sides also have librdt 0.4.0 and libsodium 1.0.19 */
 };
 
-struct rdt_trace; /* at the end */
+struct rdt_trace; /* defined at the end of this file */
 
-/* Zero in a field means the default beside it; UINT64_MAX in dead_ns or handshake_ns, for ever. */
+/* Zero in a field selects the default, with which its comment begins.  UINT64_MAX in dead_ns or
+ * handshake_ns means no limit. */
 struct rdt_config {
     size_t size;         /* sizeof(struct rdt_config): fields are added at the end only */
     uint8_t entropy[32]; /* from getrandom, or from a seed; all randomness comes from it */
-    struct rdt_allocator allocator; /* reserved addresses; see rdt_open */
+    struct rdt_allocator allocator; /* reserved address space; see rdt_open */
     bool listen;                    /* accept connections */
     enum rdt_cc cc;                 /* RDT_CC_AUTO */
     uint32_t connections_max;       /* 64 */
-    uint32_t datagram_max;          /* 65507 bytes of UDP payload, the most; 548 ... 65507 */
+    uint32_t datagram_max;          /* 65507 bytes of UDP payload; from 548 to 65507 */
     uint32_t train_segments_max;    /* 44 datagrams */
     uint32_t train_bytes_max;       /* 65507; never below datagram_max */
-    uint32_t
-        messages_max;          /* 256 outgoing messages pending per connection; a sixteenth of them
-                                  is kept for those up to RDT_SMALL_MAX.  Unless it is set, large messages
-                                  also take the slots of small_messages_max if the path needs them */
-    uint64_t send_bytes_max;   /* 1 GiB of outgoing bytes pending per connection; a single larger
-                                  message is taken when nothing else is pending, and one up to
-                                  RDT_SMALL_MAX in any case */
+    /* 256 outgoing messages pending per connection.  A sixteenth of them is reserved for messages
+     * up to RDT_SMALL_MAX.  Unless it is set, large messages also use the slots of
+     * small_messages_max if the path needs them. */
+    uint32_t messages_max;
+    /* 1 GiB of outgoing bytes pending per connection.  A larger message is accepted if nothing else
+     * is pending, and one up to RDT_SMALL_MAX is always accepted. */
+    uint64_t send_bytes_max;
     uint32_t incoming_max;     /* 256 messages arriving or not yet released per connection */
     uint32_t posts_max;        /* 256 posted buffers per connection */
     uint32_t pool_message_max; /* 65536: larger messages need a posted buffer; at least 8 */
-    uint64_t pool_bytes; /* For messages without a posted buffer, in all: 16 MiB, and more on demand
-                            (docs/tuning.md); a message of pool_message_max has to fit.  With less
-                            than 4/3 of that for each of connections_max, what finds no room has to
-                            be sent again when many send at once */
-    uint64_t fixed_window;     /* 1 MiB, RDT_CC_FIXED */
-    uint64_t dead_ns;          /* 2.5 s without a valid packet: the peer is dead.  Raise it for a
-                                  peer that may not get round for so long */
-    uint64_t ping_ns;          /* dead_ns / 5, at most 15 s: so much silence, and a PING; has to
-                                  be less than dead_ns */
-    uint64_t handshake_ns;     /* 10 s after the first INIT, no answer yet: RDT_CLOSED_TIMEOUT */
+    /* 16 MiB, which grow on demand (docs/tuning.md).  All messages without a posted buffer share
+     * this pool, and one of pool_message_max must fit.  If it has less than 4/3 of pool_message_max
+     * for each of connections_max, packets may be dropped and retransmitted when many peers send at
+     * once. */
+    uint64_t pool_bytes;
+    uint64_t fixed_window; /* 1 MiB, RDT_CC_FIXED */
+    /* 2.5 s.  A peer that sends no valid packet for this long is dead.  Raise it if the peer's loop
+     * may pause for longer. */
+    uint64_t dead_ns;
+    /* dead_ns / 5, at most 15 s.  A PING is sent after this much silence.  It must be less than
+     * dead_ns. */
+    uint64_t ping_ns;
+    /* 10 s.  A handshake that gets no answer for this long ends with RDT_CLOSED_TIMEOUT. */
+    uint64_t handshake_ns;
     uint64_t max_ack_delay_ns; /* 1 ms, at most 1 s; up to five times as long on a long path */
     enum rdt_cookies cookies;  /* RDT_COOKIES_AUTO */
-    uint8_t reset_key[32]; /* secret: with the same one an endpoint that was started anew can tell
-                              the peers of the old one so.  All zero: drawn from the entropy, and
-                              peers notice after dead_ns */
-    /* Datagrams are as large as the path to the peer carries, and both sides' datagram_max allow.
-     * That is found out by probes while there is data to fill them, and found again when it
-     * changes.  They must never be fragmented: the sender sets DF. */
-    uint32_t datagram_first; /* 1200: the size to begin with; 548 ..., cut to datagram_max.  Where
-                                the route is known (rdt_uring_route_datagram), begin with that */
-    bool datagram_fixed;     /* datagram_max, always: no probes, and nothing smaller either */
-    bool no_ecn;             /* send nothing as ECT(0).  Without it each path is tried first */
-    /* NULL, or who is told what connections do, see struct rdt_trace.  It must not call the
-     * endpoint back.  rdt/trace.h has one that writes JSON. */
+    /* A secret.  An endpoint that restarts with the same key can reset its earlier connections at
+     * once.  If it is all zero, it is drawn from the entropy, and peers notice a restart only after
+     * dead_ns. */
+    uint8_t reset_key[32];
+    /* Datagrams grow to the size that the path and both sides' datagram_max allow.  Probes discover
+     * that size while there is data to fill them, and again when the path changes.  Datagrams must
+     * never be fragmented, so the driver sets DF. */
+    /* The first size defaults to 1200, and lies between 548 and datagram_max.  If the route's size
+     * is known (rdt_uring_route_datagram), begin with that. */
+    uint32_t datagram_first;
+    bool datagram_fixed; /* always use datagram_max, without probes */
+    bool no_ecn;         /* never set ECT(0); by default each path is tested for ECN */
+    /* NULL, or a function that receives each struct rdt_trace.  It must not call the endpoint.
+     * rdt/trace.h has one that writes JSON. */
     void (*trace)(void *ctx, const struct rdt_trace *event);
     void *trace_ctx;
-    uint64_t receive_buffer_bytes; /* 212992; what the socket holds for this endpoint before the
-                                      kernel drops: rdt_uring_receive_buffer, or SO_RCVBUF as
-                                      getsockopt tells it.  Peers are kept from having more under
-                                      way together than half of it, except on a long path: one
-                                      whose shortest round trip is 2 ms, or from 200 us on if that
-                                      half would not carry 1.6 Gbit/s.  UINT64_MAX: no bound */
-    uint32_t loss_permille; /* 20: RDT_CC_BBR takes a round trip for congested that loses so many
-                               thousandths more than the path does by itself and waits longer, too;
-                               at most 500 */
-    uint32_t busy_max;      /* connections_max: how many may have packets in flight at a time.  The
-                               messages of others wait until one of these has nothing in flight; until
-                               then such a connection lives, answers and receives, but what comes out
-                               of order has to be sent again.  Each takes 4.2 MB of address space, of
-                               which it touches what it uses, and idle ones use none */
-    char *why; /* NULL, or where rdt_open says in one line which field it does not take, and why */
+    /* 212992.  The size of the socket's receive buffer, from rdt_uring_receive_buffer or
+     * getsockopt(SO_RCVBUF).  All peers together may have at most half of it in flight.  Long paths
+     * are exempt: those whose shortest round trip is at least 2 ms, or at least 200 us if that half
+     * would not sustain 1.6 Gbit/s.  UINT64_MAX means no limit. */
+    uint64_t receive_buffer_bytes;
+    /* 20, at most 500.  RDT_CC_BBR treats a round trip as congested if its delay has grown and its
+     * loss exceeds the path's random loss by this many thousandths. */
+    uint32_t loss_permille;
+    /* connections_max.  The number of connections that may have packets in flight at once.  The
+     * messages of the others wait for a free place.  Meanwhile those connections stay alive and
+     * receive, but packets that arrive out of order must be retransmitted.  Each place takes 4.2 MB
+     * of address space, which takes memory only as it is used. */
+    uint32_t busy_max;
+    char *why; /* NULL, or a buffer in which rdt_open explains an invalid field */
     size_t why_cap;
-    bool
-        send_fifo; /* Send the messages of a channel one after the other instead of interleaved. The
-                      first then arrive sooner, but a small one waits for a large one before it. */
+    /* Sends the messages of a channel one after the other instead of interleaved.  The first then
+     * arrive sooner, but a small one waits for a large one before it. */
+    bool send_fifo;
     /* Messages up to RDT_SMALL_MAX per connection and direction in addition to messages_max and
      * incoming_max.  None if one of those is set; otherwise 16384 with up to 32 connections, and
      * fewer with more (docs/tuning.md). */
@@ -250,9 +264,10 @@ struct rdt_config {
      * rdt_open: together with the key it decrypts recorded traffic. */
     const uint8_t *key;
     /* For programs that keep connections through outages and act on silence themselves.  ping_ns
-     * defaults to 200 ms at most, however long dead_ns is, and PINGs go beside probes, too.  Time
-     * for which this process was paused is not the peer's silence.  RDT_EV_MOVED occurs
-     * only with it.  RDT_CLOSED_EXITED comes early, which assumes that the peer has it, too. */
+     * defaults to 200 ms at most, however long dead_ns is, and PINGs are sent in addition to
+     * probes.  Time for which this process was paused does not count as the peer's silence.
+     * RDT_EV_MOVED occurs only with this option.  RDT_CLOSED_EXITED is reported early, which
+     * assumes that the peer has set the option too. */
     bool monitor_peers;
     /* 0, or how long a peer may be silent while nothing suggests that it is gone; at least dead_ns.
      * dead_ns then applies only after an ICMP "port unreachable" (rdt_input_unreachable) or a RESET
@@ -265,24 +280,23 @@ struct rdt_endpoint; /* opaque */
 /* A connection of one endpoint.  A handle outlives its connection: later calls get RDT_ECONN. */
 struct rdt_conn {
     uint32_t slot;
-    uint32_t generation; /* never 0: an all-zero handle names nothing */
+    uint32_t generation; /* never 0, so an all-zero handle is invalid */
 };
 
-/* Reserves addresses for all that it will ever need, which take memory only once they are used.
- * With an allocator of yours, or too few addresses, the default pool stays at 16 MiB and fewer
- * packets may be in flight.  RDT_EINVAL, RDT_ENOMEM. */
+/* Opens an endpoint.  It reserves all the address space that it will need, which takes memory only
+ * once it is used.  With your own allocator, or with too little address space, the default pool
+ * stays at 16 MiB and fewer packets may be in flight.  RDT_EINVAL, RDT_ENOMEM. */
 RDT_API int rdt_open(struct rdt_endpoint **out, const struct rdt_config *config);
 RDT_API void rdt_free(struct rdt_endpoint *ep);
 
 /* Returns the memory of closed connections and of an idle pool to the system, unless it came from
  * your allocator.  It is cheap enough for every iteration of a loop, and rdt/uring.h calls it for
- * you.  Returns when it has more to do, or RDT_FOREVER. */
+ * you.  Returns the time of the next useful call, or RDT_FOREVER. */
 RDT_API uint64_t rdt_trim(struct rdt_endpoint *ep, uint64_t now_ns);
 
-/* ---------- the wire's side ---------- */
+/* ---------- input, output and timers ---------- */
 
-/* Takes one datagram.  What the wire brings is counted in the statistics, never the caller's error.
- */
+/* Processes one datagram.  An invalid one is dropped and counted in the statistics. */
 RDT_API void rdt_input(struct rdt_endpoint *ep, const struct rdt_arrival *arrival, uint64_t now_ns);
 
 /*
@@ -295,27 +309,26 @@ RDT_API size_t rdt_input_train(struct rdt_endpoint *ep, const struct rdt_arrival
                                size_t segment_len, uint64_t now_ns);
 
 /*
- * Writes the next datagrams to send into buf (cap >= datagram_max).  false: nothing to send now.
- * The bytes are final; whether they leave the machine is not the core's concern (a failed send is
- * a lost packet).
+ * Writes the next GSO batch into buf, where cap >= datagram_max.  Returns false if there is nothing
+ * to send now.  A failed send needs no report: the core treats it as a lost packet.
  */
 RDT_API bool rdt_next_train(struct rdt_endpoint *ep, uint64_t now_ns, void *buf, size_t cap,
                             struct rdt_train *out);
 
 /*
- * The same for a driver that sends from several places (sendmsg with an iovec) and so saves a copy:
- * of a train that is one datagram with a long piece of a message, that piece stays where
- * rdt_send was told, as out->body; buf has the rest, len - body_len bytes.  The body may be read
- * until the next call of rdt_input, rdt_next_event, rdt_move_body, rdt_close or rdt_free with this
- * endpoint.  An endpoint with a key always copies.
+ * The same for a driver that can gather (sendmsg with an iovec), which saves a copy.  If the batch
+ * is one datagram with a long chunk of a message, out->body points to that chunk in the buffer that
+ * rdt_send was given, and buf holds the other len - body_len bytes.  The body may be read until the
+ * next call of rdt_input, rdt_next_event, rdt_move_body, rdt_close or rdt_free on this endpoint.
+ * An endpoint with a key always copies.
  */
 RDT_API bool rdt_next_train_lent(struct rdt_endpoint *ep, uint64_t now_ns, void *buf, size_t cap,
                                  struct rdt_train *out);
 
 /*
- * A hint from who sends: the route to this peer (its port does not matter) takes no datagrams
- * larger than that, the kernel says (EMSGSIZE).  What was too large is lost, and without the hint
- * is found lost a little later.
+ * Reports that the kernel has refused (EMSGSIZE) datagrams larger than datagram_bytes on the route
+ * to this peer, whose port does not matter.  Without this hint, the core finds out a little later
+ * that they were lost.
  */
 RDT_API void rdt_route_limit(struct rdt_endpoint *ep, const struct rdt_addr *peer,
                              uint32_t datagram_bytes);
@@ -335,7 +348,7 @@ RDT_API bool rdt_has_output(const struct rdt_endpoint *ep);
 /* Whether rdt_next_event should be called before sleeping.  It may still find no event. */
 RDT_API bool rdt_has_events(const struct rdt_endpoint *ep);
 
-/* When rdt_on_timeout wants to be called; UINT64_MAX: never, until something else happens. */
+/* The time at which to call rdt_on_timeout; UINT64_MAX if no timer is running. */
 RDT_API uint64_t rdt_deadline(const struct rdt_endpoint *ep);
 RDT_API void rdt_on_timeout(struct rdt_endpoint *ep, uint64_t now_ns);
 
@@ -346,11 +359,14 @@ RDT_API int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer, ui
                         struct rdt_conn *out);
 
 /*
- * Ends a connection.  With flush_ns > 0 first waits up to that long (UINT64_MAX: for ever) until
- * the peer acknowledged everything queued.  RDT_EV_RELEASED for what is queued and one
- * RDT_EV_CLOSED follow, the latter when rdt_next_train has given the farewell; both sides get one.
- * The farewell may be lost: whoever goes on serving the endpoint repeats it until the peer answers,
- * and rdt_deadline is UINT64_MAX when that is done and there is no other connection.  RDT_ECONN.
+ * Ends a connection.  With flush_ns > 0, it first waits up to that long (UINT64_MAX: without limit)
+ * for the peer to acknowledge all queued messages.  An RDT_EV_RELEASED follows for each of them,
+ * and then one RDT_EV_CLOSED, once rdt_next_train has returned the CLOSE packet.  The peer gets
+ * that event too.
+ *
+ * The CLOSE packet may be lost.  As long as the loop runs, the endpoint repeats it until the peer
+ * answers.  rdt_deadline returns UINT64_MAX once that is done and no connection is left.
+ * RDT_ECONN.
  */
 RDT_API int rdt_close(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t flush_ns,
                       uint64_t now_ns);
@@ -364,7 +380,8 @@ RDT_API int rdt_shutdown(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t
  */
 RDT_API int rdt_close_status(const struct rdt_endpoint *ep, struct rdt_conn conn);
 
-/* Ends it now, telling the peer once.  RDT_EV_RELEASED (RDT_ABORTED) and RDT_EV_CLOSED follow. */
+/* Ends a connection at once, and notifies the peer with a single packet.  RDT_EV_RELEASED
+ * (RDT_ABORTED) and RDT_EV_CLOSED follow. */
 RDT_API int rdt_abort(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t now_ns);
 
 /* The peer's current address.  RDT_ECONN. */
@@ -403,49 +420,48 @@ RDT_API void rdt_set_listen(struct rdt_endpoint *ep, bool listen);
 enum {
     RDT_HEAD_MAX = 64,
     RDT_CHANNELS = 16,
-    RDT_SMALL_MAX = 4096, /* bytes: a message that needs no place or credit that large ones have */
+    RDT_SMALL_MAX = 4096, /* bytes; messages up to this size have slots and credit of their own */
 };
 #define RDT_MESSAGE_MAX UINT32_MAX /* bytes, head and body together */
 
-/* What a message carries; the wire tells the two apart.  Only an UPDATE may be delivered with bytes
- * missing, and only if its sender allows it. */
+/* What a message carries.  Only an UPDATE may be delivered with bytes missing, and only if its
+ * sender allows it. */
 enum rdt_kind {
     RDT_DATA = 0,
     RDT_UPDATE = 2, /* model updates: weights and gradients */
 };
 
 /*
- * One message: head, then body.  The head is copied by rdt_send; the body is borrowed until the
- * RDT_EV_RELEASED with this `user` and must not change until then.  (An empty body is released
- * too.)  An ordered message is delivered after every earlier ordered one of its channel; an
- * unordered one as soon as it is whole.  Within a channel every other turn to send is that of the
- * oldest message, and the others take turns in the rest: they do not all end at the same moment.
- * An ordered one gives its turns to the oldest, if that is ordered too.
+ * A message consists of a head and a body.  rdt_send copies the head.  It borrows the body, which
+ * must not change until the RDT_EV_RELEASED with this `user`.  An empty body is released too.
  *
- * Lower channels are sent first.  What one train holds may leave before a small message of a lower
- * channel, but nothing else: it passes by what waits for room at the peer.  Up to 336 bytes (of an
- * UPDATE 328; 8 fewer with a key) it does not wait for the window either, but for eight datagrams
- * of such between two acknowledgements.
+ * An ordered message is delivered after all earlier ordered messages of its channel, and an
+ * unordered one as soon as it is complete.  Within a channel, the oldest message gets every second
+ * turn to send and the others share the rest, so that they do not all finish at once.  An ordered
+ * message gives its turns to the oldest, if that is ordered too.
  *
- * An UPDATE may have a loss budget.  Bytes of it that are lost are not sent again as long as the
- * budget will do for them and for what will be lost of the rest, and the receiver gets the message
- * - its RDT_EV_MESSAGE names the gaps - when all bytes have had the chance to arrive once, and no
- * more than the budget are missing.  RDT_EV_RELEASED (RDT_OK) comes when it is known to have it.
- * With a budget of the whole length (SIZE_MAX will do) it is best effort.  A message of which
- * nothing is acknowledged ends with RDT_ELOST; one of which nothing comes is not delivered.
+ * Lower channels are sent first.  A small message waits for at most one GSO batch of a higher
+ * channel, and overtakes messages that wait for the peer's credit.  If it has at most 336 bytes
+ * (328 for an UPDATE; 8 fewer with a key), it also ignores the congestion window, for up to eight
+ * datagrams between two acknowledgements.
  *
- * Whatever the budget, no more than 128 stretches stay lost: with one more all of them are sent
- * again, and it begins anew.  In datagrams of Ethernet so many are lost of 17 MB at 1 % loss, of
- * 3.5 MB at 5 %.  Of much longer messages most of what is lost is repeated; several shorter ones
- * save that.
+ * An UPDATE may have a loss budget.  Its lost bytes are not retransmitted while the budget covers
+ * them and the expected loss of the rest.  The message is delivered once every byte has been sent
+ * and no more than the budget is missing; its RDT_EV_MESSAGE lists the gaps.  RDT_EV_RELEASED with
+ * RDT_OK follows when the sender knows that.  A budget of the whole length, or SIZE_MAX, means best
+ * effort.  If nothing of a message is acknowledged, it ends with RDT_ELOST, and if nothing arrives,
+ * it is not delivered.
  *
- * An UPDATE may have a deadline.  What is not acknowledged by then is given up, whether it was sent
- * or not.  If that is no more than the budget, and all of it was granted, it ends as above.  Else
- * RDT_EV_RELEASED says RDT_ELOST at once, and the receiver gets the message if what it has is
- * enough for the budget (acknowledgements may be late), else not at all, as if it had been
- * cancelled.
+ * A message has at most 128 gaps, whatever its budget.  At one more, all of them are retransmitted
+ * and the count starts again.  With Ethernet's datagrams, that happens after 17 MB at 1 % loss, or
+ * 3.5 MB at 5 %.  Divide much longer messages, or most of their losses will be retransmitted.
  *
- * Ordered messages behind one that ends either way are delivered.
+ * An UPDATE may have a deadline.  Bytes that are unacknowledged by then are abandoned, whether or
+ * not they were sent.  If they fit the budget and the whole message was granted, it ends as above.
+ * Otherwise RDT_EV_RELEASED reports RDT_ELOST at once.  Since acknowledgements may be late, the
+ * receiver still gets the message if its gaps fit the budget, and otherwise treats it as cancelled.
+ *
+ * In either case, the ordered messages after it are delivered.
  */
 struct rdt_message {
     const void *head;
@@ -457,94 +473,97 @@ struct rdt_message {
     enum rdt_kind kind;
     uint64_t tag;         /* the receiver finds its posted buffer by (channel, tag) */
     void *user;           /* comes back in RDT_EV_RELEASED */
-    size_t loss_budget;   /* UPDATE: bytes that may be missing, never more */
-    uint64_t deadline_ns; /* UPDATE: so long after rdt_send it is given up; 0: never */
+    size_t loss_budget;   /* UPDATE: the most bytes that may be missing */
+    uint64_t deadline_ns; /* UPDATE: abandon it this long after rdt_send; 0: never */
 };
 
 /*
  * Queues a message.  Nothing is queued on failure: RDT_EAGAIN (messages_max or send_bytes_max
- * reached; exactly one RDT_EV_WRITABLE follows when there is room again), RDT_ECONN, RDT_EMSGSIZE,
+ * reached; exactly one RDT_EV_WRITABLE follows once there is capacity), RDT_ECONN, RDT_EMSGSIZE,
  * RDT_EINVAL.  May be called before RDT_EV_CONNECTED.
  */
 RDT_API int rdt_send(struct rdt_endpoint *ep, struct rdt_conn conn,
                      const struct rdt_message *message, uint64_t now_ns);
 
 /*
- * Takes a message back: the newest with this `user` that has not been released.  Its
- * RDT_EV_RELEASED follows at once, with RDT_ABORTED, and the body is yours again.  The peer forgets
- * what it has of it (RDT_EV_CANCELLED), and delivers the ordered messages behind it; but it may
- * have delivered the whole message already.  Costs the same however many messages are pending.
- * RDT_EINVAL: there is none such.  RDT_ECONN.
+ * Cancels the newest unreleased message with this `user`.  Its RDT_EV_RELEASED follows at once with
+ * RDT_ABORTED, and returns the body to the caller.  The peer discards what it has received
+ * (RDT_EV_CANCELLED) and delivers the ordered messages after it, but it may already have delivered
+ * the whole message.  The cost does not depend on the number of pending messages.  RDT_EINVAL:
+ * there is no such message.  RDT_ECONN.
  */
 RDT_API int rdt_cancel(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user,
                        uint64_t now_ns);
 
 /*
- * The newest message with this `user` that has not been released is read from `body` from now on,
- * which holds the same bytes.  The old body is yours again.  So a message can be sent from where it
- * is, and copied only if that memory is needed early.  RDT_EINVAL: there is none such, or `body` is
+ * Replaces the body of the newest unreleased message with this `user` by `body`, which must hold
+ * the same bytes.  The caller owns the old body again.  A message can thus be sent in place, and
+ * copied only if its memory is needed early.  RDT_EINVAL: there is no such message, or `body` is
  * NULL.  RDT_ECONN.
  */
 RDT_API int rdt_move_body(struct rdt_endpoint *ep, struct rdt_conn conn, const void *user,
                           const void *body);
 
-/* Where one message is to land.  The buffer is the core's until RDT_EV_MESSAGE, RDT_EV_CANCELLED,
- * rdt_unpost or RDT_EV_CLOSED.  The first two name it; the last gives back all that are left, and
- * names none: keep a list of them. */
+/* A posted receive buffer for one message.  The core borrows it until RDT_EV_MESSAGE,
+ * RDT_EV_CANCELLED, rdt_unpost or RDT_EV_CLOSED.  The first two events name the buffer.
+ * RDT_EV_CLOSED returns all remaining buffers without naming them, so keep a list. */
 struct rdt_landing {
     void *buf;
-    size_t cap; /* head and body of the message fit; with `segments` 0 is any length */
+    size_t cap; /* for head and body; with `segments`, 0 means any length */
     uint64_t tag;
     uint16_t channel;
     void *user;    /* comes back in RDT_EV_MESSAGE, RDT_EV_SEGMENT or RDT_EV_CANCELLED */
-    bool segments; /* no buffer (buf is NULL): tell what comes as it comes, see RDT_EV_SEGMENT */
+    bool segments; /* buf is NULL, and bytes arrive as RDT_EV_SEGMENT events */
 };
 
 /*
- * Posts a buffer for the next message with this (channel, tag) that has none.  May come before the
- * message or after its RDT_EV_OFFER; before saves a copy, and can save a round trip.
- * If all of an offered message is there already, its RDT_EV_MESSAGE follows at once.
- * RDT_EEXIST, RDT_ELIMIT, RDT_ECONN, RDT_EINVAL; RDT_EMSGSIZE when the message has been offered and
- * is larger than cap (it stays offered). A message that turns out larger than its posted buffer is
- * offered instead; the post stays until rdt_unpost.
+ * Posts a buffer for the next message with this (channel, tag) that has none.  Call it before the
+ * message arrives, which saves a copy and can save a round trip, or after its RDT_EV_OFFER.  If an
+ * offered message has already arrived in full, its RDT_EV_MESSAGE follows at once.
+ *
+ * RDT_EEXIST, RDT_ELIMIT, RDT_ECONN, RDT_EINVAL.  RDT_EMSGSIZE: the offered message is larger than
+ * cap, and stays offered.  A later message that is larger than its posted buffer is offered
+ * instead, and the buffer stays posted until rdt_unpost.
  */
 RDT_API int rdt_post(struct rdt_endpoint *ep, struct rdt_conn conn,
                      const struct rdt_landing *landing, uint64_t now_ns);
 
-/* Takes a post back.  RDT_EINVAL: not posted, or bytes are landing in it already. */
+/* Withdraws a posted buffer.  RDT_EINVAL: it is not posted, or is already being filled. */
 RDT_API int rdt_unpost(struct rdt_endpoint *ep, struct rdt_conn conn, uint16_t channel,
                        uint64_t tag);
 
 /*
- * Says no to a message that was offered (RDT_EV_OFFER): the oldest of this channel and tag.  Its
- * sender gets RDT_EV_RELEASED with RDT_EREFUSED; ordered messages behind it are delivered.
- * RDT_EINVAL: none such is offered, or it was posted meanwhile.  RDT_ECONN.
+ * Refuses the oldest offered message (RDT_EV_OFFER) of this channel and tag.  Its sender gets
+ * RDT_EV_RELEASED with RDT_EREFUSED, and the ordered messages after it are delivered.  RDT_EINVAL:
+ * no such message is offered, or a buffer has been posted for it.  RDT_ECONN.
  */
 RDT_API int rdt_refuse(struct rdt_endpoint *ep, struct rdt_conn conn, uint16_t channel,
                        uint64_t tag, uint64_t now_ns);
 
-/* Gives a pooled message (rdt_event.pooled) back.  Until then it holds the sender's credit. */
+/* Frees a pooled message (rdt_event.pooled).  Until then it holds the sender's credit. */
 RDT_API void rdt_release(struct rdt_endpoint *ep, const void *bytes, uint64_t now_ns);
 
 /* ---------- events ---------- */
 
 enum rdt_event_kind {
-    RDT_EV_CONNECTED, /* handshake done; `incoming` says who began */
-    RDT_EV_MESSAGE,   /* a message: whole, or with gaps that its sender allows */
+    RDT_EV_CONNECTED, /* the handshake is complete; see `incoming` */
+    RDT_EV_MESSAGE,   /* a message has arrived, with gaps only if its sender allows them */
     RDT_EV_OFFER,     /* a message larger than pool_message_max waits for rdt_post or rdt_refuse */
-    RDT_EV_RELEASED, /* the body of a sent message is yours again, exactly once.  RDT_OK: the peer's
-                        endpoint has all of it.  Its program may not: an ordered message waits for
-                        those before it, and is lost if the connection ends first */
-    RDT_EV_WRITABLE, /* after RDT_EAGAIN: there is room again */
-    RDT_EV_CLOSED, /* the last event of a connection; what is left of posted buffers is yours again.
-                      Comes after rdt_next_train gave the farewell to the peer, if there is one */
-    RDT_EV_CANCELLED, /* the sender took back or gave up a message that was under way, see below */
-    RDT_EV_SEGMENT,   /* a stretch of a message that was posted with `segments`, see below */
-    RDT_EV_MOVED,     /* with monitor_peers: the peer has proved a new address, `peer` */
+    /* Returns the body of a sent message, exactly once.  RDT_OK means that the peer's endpoint has
+     * all of it.  The peer's program may never get it, because an ordered message waits for earlier
+     * ones and is lost if the connection ends first. */
+    RDT_EV_RELEASED,
+    RDT_EV_WRITABLE, /* after RDT_EAGAIN: rdt_send has capacity again */
+    /* The last event of a connection, which returns all its posted buffers.  If a CLOSE packet is
+     * due, the event comes after rdt_next_train has returned that. */
+    RDT_EV_CLOSED,
+    RDT_EV_CANCELLED, /* the sender cancelled or abandoned a message; see below */
+    RDT_EV_SEGMENT,   /* a byte range of a message posted with `segments`; see below */
+    RDT_EV_MOVED,     /* with monitor_peers: the peer has a new, validated address */
 };
 
-/* RDT_EV_CANCELLED tells of messages that were offered or that have a posted buffer, which is yours
- * again; of others you have never heard. */
+/* RDT_EV_CANCELLED occurs only for messages that were offered or have a posted buffer, which the
+ * event returns. */
 
 enum rdt_closed {
     RDT_CLOSED_LOCAL = 0,           /* rdt_close or rdt_abort here */
@@ -552,9 +571,9 @@ enum rdt_closed {
     RDT_CLOSED_DEAD = 2,            /* dead_ns without a valid packet */
     RDT_CLOSED_TIMEOUT = 3,         /* no answer to the handshake */
     RDT_CLOSED_PROTOCOL = 4,        /* the peer broke the protocol */
-    RDT_CLOSED_REFUSED = 5,         /* the peer does not accept connections, or has no room */
-    RDT_CLOSED_RESET = 6,           /* the peer was started anew, or has forgotten the connection */
-    RDT_CLOSED_VERSION = 7,         /* the peer speaks another version of the protocol */
+    RDT_CLOSED_REFUSED = 5,         /* the peer is not listening, or is full */
+    RDT_CLOSED_RESET = 6,           /* the peer restarted, or forgot the connection */
+    RDT_CLOSED_VERSION = 7,         /* the peer uses a different protocol version */
     RDT_CLOSED_KEY_MISMATCH = 8,    /* the two sides have different keys */
     RDT_CLOSED_KEY_REQUIRED = 9,    /* only the listening side has a key */
     RDT_CLOSED_KEY_UNEXPECTED = 10, /* only the connecting side has a key */
@@ -569,10 +588,11 @@ struct rdt_rejection {
     enum rdt_closed reason;
 };
 
-/* Takes the oldest of the latest 16.  Anyone can cause them, so limit the rate of logging. */
+/* Returns the oldest of the latest 16 rejections.  Anyone can cause them, so limit the rate of
+ * logging. */
 RDT_API bool rdt_next_rejection(struct rdt_endpoint *ep, struct rdt_rejection *out);
 
-/* Bytes of a message that never came.  They are zero in the buffer. */
+/* Bytes of a message that never arrived.  They are zero in the buffer. */
 struct rdt_gap {
     uint32_t offset;
     uint32_t len;
@@ -582,38 +602,41 @@ struct rdt_event {
     enum rdt_event_kind kind;
     struct rdt_conn conn;
     struct rdt_addr peer; /* CONNECTED, CLOSED, MOVED */
-    bool incoming;        /* CONNECTED: the peer began */
+    bool incoming;        /* CONNECTED: the peer opened the connection */
     bool pooled;      /* MESSAGE: rdt_release(bytes) when done; else bytes is your posted buffer */
     uint16_t channel; /* MESSAGE, OFFER, CANCELLED, SEGMENT */
-    enum rdt_kind type;     /* as channel */
+    enum rdt_kind type;     /* for the same events as `channel` */
     enum rdt_closed reason; /* CLOSED */
     int status;       /* RELEASED: RDT_OK (acknowledged), RDT_ABORTED, RDT_EREFUSED, RDT_ELOST;
                          CLOSED: RDT_ABORTED if the peer aborted or left messages unacknowledged */
-    uint32_t version; /* CLOSED with RDT_CLOSED_VERSION: the newest that the peer speaks */
-    uint64_t tag;     /* as channel */
+    uint32_t version; /* CLOSED with RDT_CLOSED_VERSION: the peer's newest version */
+    uint64_t tag;     /* for the same events as `channel` */
     uint8_t *bytes;   /* MESSAGE: 64-byte aligned when pooled; CANCELLED: your posted buffer,
                          or NULL when it was only offered */
-    size_t len;       /* MESSAGE, OFFER, CANCELLED: of the message; SEGMENT: of the stretch */
-    void *user;       /* of the landing; RELEASED: of the message; see also rdt_set_user */
+    size_t len;       /* MESSAGE, OFFER, CANCELLED: of the message; SEGMENT: of the range */
+    void *user;       /* of the posted buffer; RELEASED: of the message; see also rdt_set_user */
     const uint8_t *segment; /* SEGMENT: valid until the next rdt_next_event or rdt_input */
     size_t offset;          /* SEGMENT: of its first byte in the message */
-    size_t message_len;     /* as channel: of the whole message */
-    const struct rdt_gap
-        *gaps; /* MESSAGE: what is missing, by rising offset, no two touching; NULL:
-                  nothing.  The endpoint's: valid until the next rdt_next_event */
+    size_t message_len;     /* for the same events as `channel` */
+    /* MESSAGE: the missing ranges in ascending order, of which no two are adjacent, or NULL.  They
+     * are valid until the next rdt_next_event. */
+    const struct rdt_gap *gaps;
     size_t gap_count;
     size_t missing; /* bytes in all gaps */
 };
 
 /*
- * For who only adds up what comes, or writes it away: a landing with `segments` gets each stretch
- * of the message exactly once, in any order, straight from the datagram it came in; then
- * RDT_EV_MESSAGE, without bytes, says that it is whole, or which gaps were never told.  Stretches
- * begin and end at multiples of eight bytes, but for the end of the message: no aligned number is
- * ever torn, though `segment` itself need not be aligned.  The bytes are valid until the next
- * event is taken, and rdt_input must not be called before all of them were.  After
- * RDT_EV_CANCELLED or RDT_EV_CLOSED no more come.  A post for a message that was offered tells
- * first what has come already (RDT_ELIMIT: take some events first).
+ * Receiving without a copy, for programs that only add up or write out what arrives.
+ *
+ * A message that is posted with `segments` yields one RDT_EV_SEGMENT for each byte range, exactly
+ * once and in any order, which points into the received datagram.  An RDT_EV_MESSAGE without bytes
+ * then reports that the message is complete, or lists its gaps.
+ *
+ * Ranges begin and end at multiples of eight bytes, except at the end of the message.  An aligned
+ * number is therefore never divided, although `segment` itself need not be aligned.  The bytes are
+ * valid until the next event is taken, and all segments must be taken before the next rdt_input.
+ * None follow RDT_EV_CANCELLED or RDT_EV_CLOSED.  Posting for an offered message first yields the
+ * ranges that have already arrived; after RDT_ELIMIT, take some events and try again.
  */
 
 /*
@@ -625,10 +648,10 @@ struct rdt_event {
  */
 RDT_API size_t rdt_take_segments(struct rdt_endpoint *ep, size_t *stride);
 
-/* Segments wait to be taken: rdt_input would change them. */
+/* Whether segments are waiting.  Take them before rdt_input, which would invalidate them. */
 RDT_API bool rdt_has_segments(const struct rdt_endpoint *ep);
 
-/* Takes the oldest event.  Events wait for as long as you like; messages hold credit meanwhile. */
+/* Takes the oldest event.  Events never expire, but waiting messages hold the sender's credit. */
 RDT_API bool rdt_next_event(struct rdt_endpoint *ep, struct rdt_event *out);
 
 /* ---------- statistics ---------- */
@@ -639,53 +662,52 @@ struct rdt_stats {
     uint64_t datagrams_received; /* valid ones */
     uint64_t bytes_sent;         /* UDP payload */
     uint64_t bytes_received;
-    uint64_t payload_sent;          /* message bytes, first copies */
-    uint64_t payload_retransmitted; /* message bytes, later copies */
-    uint64_t payload_received;      /* message bytes, new ones */
+    uint64_t payload_sent;          /* message bytes, without retransmissions */
+    uint64_t payload_retransmitted; /* message bytes that were retransmitted */
+    uint64_t payload_received;      /* message bytes, without duplicates */
     uint64_t datagrams_retransmitted;
-    uint64_t lost;      /* own packets declared lost */
+    uint64_t lost;      /* sent packets that were declared lost */
     uint64_t spurious;  /* of those, acknowledged after all */
     uint64_t duplicate; /* packets received twice */
     uint64_t reordered; /* packets received after a later one */
     uint64_t corrupt;   /* wrong HASH or authentication tag */
     uint64_t malformed; /* too short, unknown type or bits, lengths that do not fit */
     uint64_t stray;     /* no connection, wrong state, outside the replay window */
-    uint64_t pool_full; /* packets dropped because the pool had no room */
+    uint64_t pool_full; /* packets dropped because the pool was full */
     uint64_t ptos;
     uint64_t messages_sent; /* acknowledged: whole, or all but their loss budget */
     uint64_t messages_received;
     uint64_t connections; /* open now (endpoint only) */
-    uint64_t rtt_min_ns;  /* 0: none measured (connection only, as all below) */
+    uint64_t rtt_min_ns;  /* 0: none yet; connection only, like the next five */
     uint64_t rtt_smoothed_ns;
     uint64_t cwnd_bytes;
     uint64_t in_flight_bytes;
     uint64_t pacing_bps;     /* bytes a second; 0: not paced */
     uint64_t datagram_bytes; /* of UDP payload: the size of datagrams now */
-    uint64_t cookies_sent;   /* endpoint only, as the next four */
+    uint64_t cookies_sent;   /* endpoint only, like the next four */
     uint64_t versions_sent;
     uint64_t resets_sent;
     uint64_t resets_received; /* with the right token */
-    uint64_t half_open;       /* connections now that have not yet proved their address */
-    uint64_t
-        paths_changed;   /* times that a peer was followed to another address (connection, too) */
-    uint64_t mtu_probes; /* larger datagrams sent to see whether they pass; both are counted for */
-    uint64_t mtu_falls;  /* connections, too; times that the path turned out to take less */
-    uint64_t marks_received;   /* packets that a queue on their way had marked (ECN, CE) */
-    uint64_t marks_reported;   /* own packets that the peer received so */
-    uint64_t ecn_capable;      /* connection only; 1: packets may be marked, and marks arrive */
-    uint64_t payload_given_up; /* own message bytes not acknowledged when a budget or a deadline
-                                  ended their message */
-    uint64_t payload_missing;  /* message bytes that never came: the gaps */
-    uint64_t messages_gapped;  /* received ones that have any */
-    uint64_t messages_lost;    /* own ones released with RDT_ELOST */
-    uint64_t gaps_full;        /* packets dropped because their message had too many gaps */
-    uint64_t unplaced;         /* or the buffer that was posted for it had gone */
-    uint64_t cipher;           /* connection only: an enum rdt_cipher */
-    uint64_t key_exchanges;    /* endpoint only: incoming handshakes that reached Diffie-Hellman */
+    uint64_t half_open;       /* connections whose address is not validated yet */
+    uint64_t paths_changed;   /* times that a peer moved to a different address */
+    uint64_t mtu_probes;      /* larger datagrams that were sent to probe the path's MTU */
+    uint64_t mtu_falls;       /* times that the path's MTU turned out to be smaller */
+    uint64_t marks_received;  /* received packets with the ECN mark CE */
+    uint64_t marks_reported;  /* sent packets that arrived with that mark */
+    uint64_t ecn_capable;     /* connection only; 1: packets may be marked, and marks arrive */
+    /* Message bytes that a loss budget or a deadline abandoned before they were acknowledged. */
+    uint64_t payload_given_up;
+    uint64_t payload_missing; /* bytes in the gaps of received messages */
+    uint64_t messages_gapped; /* received messages that have gaps */
+    uint64_t messages_lost;   /* sent messages that were released with RDT_ELOST */
+    uint64_t gaps_full;       /* packets dropped because their message had too many gaps */
+    uint64_t unplaced;        /* packets dropped because their posted buffer was gone */
+    uint64_t cipher;          /* connection only: an enum rdt_cipher */
+    uint64_t key_exchanges;   /* endpoint only: incoming handshakes that reached Diffie-Hellman */
     uint64_t handshakes_rejected; /* endpoint only: see rdt_next_rejection */
     uint64_t silent_ns;      /* connection only: rdt_silence_ns at the endpoint's latest call */
-    uint64_t batching_stops; /* times that a path lost whole trains, and got single datagrams */
-    uint64_t drops_batches;  /* connection only; 1: no train has arrived since the last of those */
+    uint64_t batching_stops; /* times that GSO stopped because whole batches were lost */
+    uint64_t drops_batches;  /* connection only; 1: no batch has arrived since then */
 
     /* The delivery rate of a connection, or of all connections of an endpoint together.  For an
      * interval of your own, divide the growth of the first counter by that of the second. */
@@ -709,14 +731,15 @@ RDT_API size_t rdt_unreached_peers(const struct rdt_endpoint *ep, struct rdt_add
 /* ---------- trace ---------- */
 
 enum rdt_trace_kind {
-    RDT_TRACE_SENT,     /* a datagram was written: seq, bytes, type, flags, channel */
-    RDT_TRACE_RECEIVED, /* one under the connection's key passed every check: the same */
-    RDT_TRACE_ACKED, /* the peer has one of ours: seq, bytes, late, rtt_latest_ns (since it left) */
-    RDT_TRACE_LOST,  /* one of ours was given up: seq, bytes, rtt_latest_ns */
-    RDT_TRACE_METRICS, /* an acknowledgement or a loss was worked in: cwnd_bytes to pto_count; with
-                          BBR its mode in state_to (else NULL) and its corrections in flags */
-    RDT_TRACE_STATE,   /* state_from, state_to */
-    RDT_TRACE_MTU,     /* the size of datagrams changed, from mtu_from to bytes */
+    RDT_TRACE_SENT,     /* a datagram was sent: seq, bytes, type, flags, channel */
+    RDT_TRACE_RECEIVED, /* a valid datagram arrived: the same fields */
+    RDT_TRACE_ACKED,    /* a packet was acknowledged: seq, bytes, late, rtt_latest_ns */
+    RDT_TRACE_LOST,     /* a packet was declared lost: seq, bytes, rtt_latest_ns */
+    /* An acknowledgement or a loss was processed: cwnd_bytes to pto_count.  With BBR, state_to is
+     * its mode and flags are its corrections; otherwise state_to is NULL. */
+    RDT_TRACE_METRICS,
+    RDT_TRACE_STATE, /* state_from, state_to */
+    RDT_TRACE_MTU,   /* the size of datagrams changed, from mtu_from to bytes */
 };
 
 /* The corrections that BBR applies at the moment; docs/tracing.md explains them. */
@@ -728,17 +751,17 @@ enum rdt_trace_correction {
     RDT_CORRECTION_DUPLEX = 16,
 };
 
-/* What the fields mean that the kind does not name is nothing. */
+/* Only the fields that enum rdt_trace_kind lists for the event's kind are valid. */
 struct rdt_trace {
     enum rdt_trace_kind kind;
     struct rdt_conn conn;
     uint64_t now_ns; /* of the call in which it happened */
     uint64_t seq;
     uint32_t bytes; /* of UDP payload */
-    uint8_t type;   /* docs/protocol.md, section 1, as the next two */
+    uint8_t type;   /* this and the next two: see docs/protocol.md, section 1 */
     uint8_t flags;
     uint16_t channel;
-    bool late; /* it had been given up */
+    bool late; /* the packet had been declared lost */
     uint64_t cwnd_bytes;
     uint64_t in_flight_bytes;
     uint64_t pacing_bps; /* bytes a second; 0: not paced */

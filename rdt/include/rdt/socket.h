@@ -13,7 +13,7 @@
  * No call is safe under pthread_cancel, which does not end a wait either; use an interrupt.
  *
  * In the child of a fork, calls on an inherited object return RDT_EFORKED or do nothing.  Closing
- * it does not affect the parent, and the child may listen and dial anew.
+ * it does not affect the parent, and the child may listen and dial again.
  */
 
 #include <rdt/uring.h>
@@ -47,7 +47,7 @@ struct rdt_socket_config {
  * buffer_bytes are unread, but what it has allowed by then still arrives.  So unread messages total
  * at most twice buffer_bytes, two messages, and its share of endpoint->pool_bytes.
  *
- * Unless buffer_bytes is set, the bytes that may be under way grow to what the path delivers in
+ * Unless buffer_bytes is set, the bytes that may be in flight grow to what the path delivers in
  * eight round trips, at most 128 MiB.  A listener with its sockets, or a dialled socket, keeps up
  * to 128 MiB of free buffers for reuse, each for at most 2 s.
  */
@@ -99,7 +99,7 @@ RDT_API int rdt_socket_flush(struct rdt_socket *s, uint64_t timeout_ns);
 RDT_API void rdt_socket_abort(struct rdt_socket *s);
 
 /* Flushes and ends the connection as rdt_socket_close does, but keeps the socket.  After
- * RDT_ETIMEDOUT, call it again to go on waiting. */
+ * RDT_ETIMEDOUT, call it again to keep waiting. */
 RDT_API int rdt_socket_shutdown(struct rdt_socket *s, uint64_t timeout_ns);
 
 /* Flushes, ends the connection and frees the socket whatever the result, which is the flush's. */

@@ -46,7 +46,7 @@ struct rdt_thread_config {
     /* NULL, or called like `step`, once, with the errno of a socket failure that ended the loop. */
     void (*on_failure)(void *ctx, int error);
     /* NULL, or called like `step` whenever received datagrams leave segments (rdt_has_segments).
-     * It takes all events, and the iteration goes on with the next datagrams.  Without it, they
+     * It takes all events, and the iteration continues with the next datagrams.  Without it, they
      * wait for `step` and the next iteration. */
     void (*on_segments)(void *ctx, struct rdt_endpoint *ep, uint64_t now_ns);
 };

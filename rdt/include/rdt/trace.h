@@ -3,10 +3,9 @@
 #define RDT_TRACE_H
 
 /*
- * Writers of what endpoints do: a line of JSON for each event, and the datagrams themselves in a
- * file that Wireshark reads (with tools/wireshark/rdt.lua, all of it).  Files, so no part of the
- * core; whoever links it decides what is written.  A full disk is no reason to stop: it is told
- * when the file is closed.
+ * Writes traces of an endpoint to files: a line of JSON for each event, or the datagrams in a
+ * capture that Wireshark decodes with tools/wireshark/rdt.lua.  The core does not depend on these
+ * functions.  A write error, such as a full disk, is reported only when the file is closed.
  */
 
 #include <rdt/rdt.h>
@@ -18,20 +17,20 @@ extern "C" {
 struct rdt_json; /* opaque */
 
 /*
- * One line an event, after qlog (draft-ietf-quic-qlog): time in milliseconds, name, the connection
- * and what the kind of the event knows, as in
+ * Each event is one line, modelled on qlog (draft-ietf-quic-qlog).  It has the time in
+ * milliseconds, the event's name, the connection and the fields of its kind:
  *
  *     {"time":12.003400,"name":"transport:packet_sent","conn":"0.1","data":{"type":"DATA","seq":5,
  *      "bytes":1472,"flags":1,"channel":0}}
  *
- * The first line says what the file is.  RDT_ESYS with errno, RDT_ENOMEM.
+ * The first line identifies the format.  RDT_ESYS with errno, RDT_ENOMEM.
  */
 RDT_API int rdt_json_open(struct rdt_json **out, const char *path);
 
-/* For rdt_config.trace; `json` is the rdt_json, for trace_ctx. */
+/* A function for rdt_config.trace.  Set trace_ctx to the struct rdt_json. */
 RDT_API void rdt_json_trace(void *json, const struct rdt_trace *event);
 
-/* NULL is fine.  RDT_ESYS with errno: not everything was written. */
+/* Accepts NULL.  RDT_ESYS with errno: not everything was written. */
 RDT_API int rdt_json_close(struct rdt_json *json);
 
 struct rdt_pcap; /* opaque */
@@ -39,16 +38,17 @@ struct rdt_pcap; /* opaque */
 /* RDT_ESYS with errno, RDT_ENOMEM. */
 RDT_API int rdt_pcap_open(struct rdt_pcap **out, const char *path);
 
-/* One datagram from `from` to `local`, with IP and UDP headers made up: of IPv4 when both are. */
+/* Writes one datagram from `from` to `local`, with generated IP and UDP headers.  They are IPv4
+ * headers if both addresses are. */
 RDT_API void rdt_pcap_put(struct rdt_pcap *pcap, const struct rdt_arrival *datagram,
                           uint64_t now_ns);
 
-/* The datagrams of a train of rdt_next_train that leaves `from` (train->local is taken instead
- * where it is known). */
+/* Writes a GSO batch from rdt_next_train.  Its source is train->local if that is known, and
+ * otherwise `from`. */
 RDT_API void rdt_pcap_put_train(struct rdt_pcap *pcap, const struct rdt_train *train, void *bytes,
                                 const struct rdt_addr *from, uint64_t now_ns);
 
-/* NULL is fine.  RDT_ESYS with errno: not everything was written. */
+/* Accepts NULL.  RDT_ESYS with errno: not everything was written. */
 RDT_API int rdt_pcap_close(struct rdt_pcap *pcap);
 
 #ifdef __cplusplus

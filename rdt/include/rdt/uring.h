@@ -3,16 +3,16 @@
 #define RDT_URING_H
 
 /*
- * The driver: one UDP socket, one io_uring, one thread.  A client of rdt.h like any other, and what
- * most programs want: open an endpoint, open a driver, call rdt_uring_turn in a loop.
+ * The driver connects an endpoint to one UDP socket, with one io_uring and on one thread.  Most
+ * programs open an endpoint and a driver, and call rdt_uring_turn in a loop.
  *
- * Receives by one multishot recvmsg into its own buffer ring with UDP_GRO, sends trains with
- * UDP_SEGMENT, submits once a turn.  Runs as an ordinary user.
+ * It receives with one multishot recvmsg and UDP_GRO into its own ring of buffers, sends GSO
+ * batches with UDP_SEGMENT, and submits once in each iteration.  It needs no privileges.
  *
- * Where the system refuses an io_uring - an old kernel, sysctl kernel.io_uring_disabled, the
- * seccomp profile of a container, no lockable memory - the same driver runs on epoll, sendmsg and
- * recvmmsg, with UDP_SEGMENT and UDP_GRO all the same.  Nothing else changes for the program; the
- * statistics say which it is.  A build without liburing refuses io_uring with ENOPKG.
+ * The system may refuse an io_uring because of an old kernel, the sysctl kernel.io_uring_disabled,
+ * a container's seccomp profile or a lack of lockable memory.  The driver then uses epoll, sendmsg
+ * and recvmmsg, still with UDP_SEGMENT and UDP_GRO.  Only the statistics show the difference.  A
+ * build without liburing refuses io_uring with ENOPKG.
  *
  * In the child of a fork, calls on an inherited driver return RDT_EFORKED or do nothing, and
  * rdt_uring_free does not affect the parent.  Only a driver on epoll can move to the child, and the
@@ -32,47 +32,51 @@ enum rdt_uring_backend {
 };
 
 struct rdt_uring_config {
-    size_t size;              /* sizeof(struct rdt_uring_config) */
-    struct rdt_addr bind;     /* all zero: any address (IPv4 and IPv6), any port; an address of
-                                 IPv4, 0.0.0.0 too: IPv4 alone, which saves the kernel work.
-                                 Its scope_id, unless 0, is the index of the interface to send on */
-    uint32_t receive_buffers; /* 16; a power of two up to 4096; each takes a whole GRO train of
-                                 64 KiB */
-    uint32_t send_buffers;    /* 16 trains under way, at most 4096 */
+    size_t size; /* sizeof(struct rdt_uring_config) */
+    /* All zero: any port on all IPv4 and IPv6 addresses.  An IPv4 address, including 0.0.0.0,
+     * selects IPv4 alone, which saves the kernel work.  Its scope_id, unless 0, is the index of the
+     * interface to send on. */
+    struct rdt_addr bind;
+    uint32_t receive_buffers; /* 16 GRO batches of 64 KiB; a power of two up to 4096 */
+    uint32_t send_buffers;    /* 16 GSO batches in flight; at most 4096 */
     uint32_t socket_bytes;    /* 4 MiB asked for in SO_RCVBUF and SO_SNDBUF */
     bool no_gso;              /* RDT_NO_OFFLOAD=1 in the environment sets both */
     bool no_gro;
-    bool spin; /* poll instead of sleeping: the lowest latency, a busy core.  Who never sleeps asks
-                  the socket itself, so AUTO takes epoll's system calls then: they are quicker at it
-                */
-    char *why; /* NULL, or where rdt_uring_open says in one line why it failed, and which setting of
-                  the system would help */
+    /* Polls instead of sleeping, which gives the lowest latency and occupies a core.
+     * RDT_BACKEND_AUTO then uses epoll's system calls, which poll a socket faster. */
+    bool spin;
+    /* NULL, or a buffer in which rdt_uring_open explains a failure in one line, with any system
+     * setting that would help. */
+    char *why;
     size_t why_cap;
     enum rdt_uring_backend backend;
     bool reuse_port;    /* share `bind` with other drivers, see below */
     const char *impair; /* NULL, or a simulated link for received datagrams: rdt_link_model_load */
     bool icmp_errors;   /* read the socket's error queue, for monitor_peers or outage_ns */
-    /* About so many bytes are sent, and received, in one turn.  128 KiB stay in the cache, which
-     * suits a loop that does little else.  0: as many as the buffers hold. */
+    /* The approximate limit on the bytes sent, and on those received, in one iteration.  128 KiB
+     * stay in the cache, which suits a loop that does little else.  0: as many as the buffers
+     * hold. */
     uint64_t batch_bytes;
 };
 
 /*
- * Several endpoints on one port (SO_REUSEPORT), each with a driver and a thread of its own: more
- * cores for those who are connected to.  The kernel deals peers out by a hash of both addresses, so
- * all datagrams of a peer that stays where it is come to one endpoint.
+ * A server can use more cores with several endpoints on one port (SO_REUSEPORT), each with its own
+ * driver and thread.  The kernel assigns peers by a hash of both addresses, so all datagrams of a
+ * peer reach the same endpoint while its address stays the same.
  *
- * - All drivers of the port set reuse_port and belong to one user.  The first may bind to port 0,
- *   the others to what rdt_uring_local says then.
- * - Whenever one of them is opened or closed the kernel deals anew, and peers land on endpoints
- * that do not know them.  So open all before the first peer comes.  With the same
- * rdt_config.reset_key everywhere such a peer is told at once (RDT_CLOSED_RESET) and may connect
- * again; else its connection is dead after dead_ns.
- * - A peer that moves, or that a NAT gives another port, is dealt out again, too: with n endpoints
- *   it lands on another one n - 1 times of n, and its connection is dead after dead_ns.  RESET does
- *   not help it: nobody but the endpoint that knows it can tell that it is the one that moved.
- * - Whoever connects twice from one address and port, as rdt_connect does twice on one driver, has
- *   both connections with the same endpoint.
+ * - All drivers of the port must set reuse_port and belong to one user. The first may bind to port
+ *   0, and the others to the result of rdt_uring_local.
+ *
+ * - Opening or closing a driver reassigns the peers, so open all before the first peer connects. If
+ *   all endpoints have the same rdt_config.reset_key, a reassigned peer gets RDT_CLOSED_RESET at
+ *   once and may connect again. Otherwise its connection ends after dead_ns.
+ *
+ * - A peer that moves, or whose NAT gives it a different port, is reassigned too. With n endpoints,
+ *   it reaches a different one with probability (n - 1) / n, and its connection ends after dead_ns.
+ *   A RESET cannot help, because only its own endpoint could recognize it.
+ *
+ * - All connections from one address and port, such as those of one driver, reach the same
+ *   endpoint.
  */
 
 struct rdt_uring; /* opaque */
@@ -81,7 +85,7 @@ struct rdt_uring; /* opaque */
  * is out of range, and `why` says which, or `size` is not set.  Nothing stays open on failure. */
 RDT_API int rdt_uring_open(struct rdt_uring **out, const struct rdt_uring_config *config);
 
-/* Waits for what the kernel still holds, then closes the socket and all else. */
+/* Waits until the kernel has returned all buffers, then closes the socket and frees the driver. */
 RDT_API void rdt_uring_free(struct rdt_uring *u);
 
 /* CLOCK_MONOTONIC in nanoseconds: the `now` for every call of the core. */
@@ -90,30 +94,30 @@ RDT_API uint64_t rdt_uring_now(const struct rdt_uring *u);
 /* The address the socket is bound to, its port filled in. */
 RDT_API struct rdt_addr rdt_uring_local(const struct rdt_uring *u);
 
-/* What the kernel lets the socket hold: the value for rdt_config.receive_buffer_bytes.  So open the
- * driver first, then the endpoint. */
+/* The size of the socket's receive buffer, for rdt_config.receive_buffer_bytes.  Open the driver
+ * before the endpoint to use it. */
 RDT_API uint64_t rdt_uring_receive_buffer(const struct rdt_uring *u);
 
 /*
- * One whole turn: take what arrived, run a due timeout, hand trains to the kernel, submit once and,
- * if `sleep` and nothing is left to do, wait until something arrives, rdt_uring_wake, a watched
- * descriptor, or min(rdt_deadline(ep), until_ns).  Drain rdt_next_event after it: a turn never
- * sleeps when it has taken datagrams in.  Work per turn is bounded.  RDT_ESYS: ring or
- * socket are broken.
+ * Runs one iteration of the loop: it processes received datagrams, runs a timeout that is due, and
+ * submits GSO batches to the kernel.  If `sleep` is set and nothing is left to do, it then waits
+ * for a datagram, rdt_uring_wake, a watched descriptor, or min(rdt_deadline(ep), until_ns).  It
+ * never sleeps after it has processed datagrams, and its work is bounded.  Afterwards, call
+ * rdt_next_event until that returns false.  RDT_ESYS: the ring or the socket is broken.
  *
- * Take turns whatever else there is to do, one every fifth of the peer's dead_ns: a program that
- * takes none for all of it (2.5 s) is dead to its peer, which ends the connection.
+ * Call it at least five times within the peer's dead_ns (2.5 s by default), even while the program
+ * is busy.  If there is no call for all of dead_ns, the peer ends the connection.
  *
- * A turn that comes late, because the program was busy or was not let run, takes what waits in the
- * socket before it lets a timeout expire.  A loop made of the parts below should do the same: while
- * rdt_uring_next_arrival has something after rdt_uring_wait(u, 0), no peer is silent.
+ * If the call is late, because the program was busy or paused, it reads the socket before it lets a
+ * timeout expire.  A loop built from the parts below should do the same: no peer counts as silent
+ * while rdt_uring_next_arrival returns datagrams after rdt_uring_wait(u, 0).
  */
 RDT_API int rdt_uring_turn(struct rdt_uring *u, struct rdt_endpoint *ep, uint64_t until_ns,
                            bool sleep);
 
-/* Whether a turn would find anything: a datagram, or a deadline that has come.  For a thread with
- * many endpoints: one that this is not true of, and that the program has given nothing since its
- * last turn, needs none.  With an io_uring it costs no system call. */
+/* Whether a datagram has arrived or a deadline has passed.  A thread with many endpoints may skip
+ * rdt_uring_turn for one if this is false and the program has made no call on it since its last
+ * iteration.  With an io_uring, the check needs no system call. */
 RDT_API bool rdt_uring_is_due(const struct rdt_uring *u, uint64_t now_ns);
 
 /*
@@ -132,31 +136,32 @@ RDT_API int rdt_resolve(struct rdt_addr *out, size_t cap, const char *text, char
 
 /* ---------- inside another event loop ---------- */
 
-/* A descriptor to poll for reading, level-triggered, on the thread that takes the turns.  It
- * belongs to the driver.  When it is readable or the timeout has passed, call
- * rdt_uring_turn(u, ep, 0, false) and take the events. */
+/* A descriptor to poll for reading, level-triggered, on the thread that calls rdt_uring_turn.  It
+ * belongs to the driver.  When it is readable or the timeout has passed, call rdt_uring_turn(u, ep,
+ * 0, false) and take the events. */
 RDT_API int rdt_uring_fd(const struct rdt_uring *u);
 
 /* Arms the descriptor and returns how long the loop may sleep, as poll(2) takes it: -1 is no limit.
  * Call it before every sleep, after the last call on the endpoint. */
 RDT_API int rdt_uring_timeout_ms(struct rdt_uring *u, const struct rdt_endpoint *ep);
 
-/* ---------- the parts, for loops that put something in between ---------- */
+/* ---------- the parts of rdt_uring_turn, for custom loops ---------- */
 
-/* The next received datagram (GRO trains come apart here).  Its bytes stay valid until the next
- * call of rdt_uring_next_arrival or rdt_uring_wait.  false: none; bounded per rdt_uring_wait. */
+/* Returns the next received datagram, dividing GRO batches.  Its bytes stay valid until the next
+ * call of rdt_uring_next_arrival or rdt_uring_wait.  Returns false if there is none, which happens
+ * after a bounded number for each rdt_uring_wait. */
 RDT_API bool rdt_uring_next_arrival(struct rdt_uring *u, struct rdt_arrival *out);
 
-/* The same for rdt_input_train: all datagrams that are left of a GRO train, each *segment_len long
+/* The same for rdt_input_train: all datagrams that are left of a GRO batch, each *segment_len long
  * except the last.  With `impair`, one at a time. */
 RDT_API bool rdt_uring_next_train(struct rdt_uring *u, struct rdt_arrival *out,
                                   size_t *segment_len);
 
-/* A free train buffer, or NULL when all are under way (they come back in rdt_uring_wait). */
+/* A free buffer for a GSO batch, or NULL if all are in flight.  rdt_uring_wait frees them. */
 RDT_API void *rdt_uring_train_buffer(struct rdt_uring *u, size_t *cap);
 
-/* Queues the train that was written to the last rdt_uring_train_buffer.  Sent by the next wait; a
- * body that it has elsewhere (rdt_next_train_lent) has left or is copied when that returns. */
+/* Queues the batch that was written to the last rdt_uring_train_buffer.  The next rdt_uring_wait
+ * sends it.  When that returns, a borrowed body (rdt_next_train_lent) has been sent or copied. */
 RDT_API void rdt_uring_send_train(struct rdt_uring *u, const struct rdt_train *train);
 
 /* Call it before rdt_uring_wait.  A steady stream then wakes the thread less often, if all of the
@@ -170,20 +175,22 @@ RDT_API int rdt_uring_wait(struct rdt_uring *u, uint64_t until_ns);
  * handler). */
 RDT_API void rdt_uring_wake(struct rdt_uring *u);
 
-/* Sleeps end when fd becomes readable, too (an eventfd, a signalfd).  At most 8.  RDT_ELIMIT;
- * RDT_ESYS: nobody can wait for it (a regular file). */
+/* Also ends a sleep when fd, such as an eventfd or a signalfd, becomes readable.  RDT_ELIMIT: 8
+ * descriptors are watched already.  RDT_ESYS: it cannot be polled, like a regular file. */
 RDT_API int rdt_uring_watch(struct rdt_uring *u, int fd);
 
 /*
- * What the network and the system do is never an error of a call, but counted here.
+ * Network errors do not fail a call, and are counted here instead.
  *
- * A train that the kernel refuses is lost like one that a router dropped: the endpoint slows down
- * and repeats it.  That holds for every errno (a firewall's EPERM, no route, an interface that is
- * down or has no room), and passes when its cause does; a peer that stays out of reach is dead
- * after dead_ns.  Two refusals lose nothing: EAGAIN waits until the socket has room; EIO or EINVAL
- * for a train that passes as single datagrams switches UDP_SEGMENT off for good.  EMSGSIZE, a
- * datagram larger than the route's MTU, makes those that follow smaller (rdt_uring_next_narrow).
- * Of ICMP errors only "port unreachable" is looked at, and only with icmp_errors.
+ * A batch that the kernel refuses counts as lost, so the endpoint slows down and retransmits it.
+ * That holds for every errno, such as a firewall's EPERM, a missing route, or an interface that is
+ * down or full.  The connection recovers when the cause ends, or is closed after dead_ns.
+ *
+ * Two refusals lose nothing.  After EAGAIN, the driver waits until the socket has capacity.  After
+ * EIO or EINVAL for a batch whose datagrams can be sent singly, it turns UDP_SEGMENT off
+ * permanently.  EMSGSIZE, for a datagram larger than the route's MTU, makes later ones smaller
+ * (rdt_uring_next_narrow).  The only ICMP error that is used is "port unreachable", and only with
+ * icmp_errors.
  */
 struct rdt_uring_stats {
     size_t size;
@@ -192,7 +199,7 @@ struct rdt_uring_stats {
     uint64_t trains_sent;
     uint64_t datagrams_sent;
     uint64_t send_errors; /* datagrams that the kernel refused, counted as loss */
-    uint64_t truncated;   /* received datagrams or trains that were cut off: dropped */
+    uint64_t truncated;   /* truncated datagrams or batches, which were dropped */
     uint64_t rearmed;     /* the receive ended and was started again */
     uint64_t out_of_buffers;
     uint64_t submits;                /* times that the kernel was asked to send, receive or wait */
@@ -200,36 +207,36 @@ struct rdt_uring_stats {
     bool gso;                        /* in use now */
     bool gro;
     bool clamped; /* a buffer is smaller than asked for: net.core.rmem_max or wmem_max is lower */
-    int last_send_error; /* errno of the newest refusal; 0: none but EMSGSIZE, which is no fault */
+    int last_send_error;   /* errno of the latest refusal other than EMSGSIZE, or 0 */
     uint64_t buffer_asked; /* socket_bytes */
     uint64_t send_buffer_granted;
     uint64_t send_stalls;           /* the socket was full */
     uint64_t trains_in_pieces;      /* sent as single datagrams */
     uint64_t receive_errors;        /* the receive was started again, a little later */
     enum rdt_uring_backend backend; /* IO_URING or EPOLL: what is in use */
-    int io_uring_refused;           /* errno, when RDT_BACKEND_AUTO wanted it in vain; else 0 */
+    int io_uring_refused;           /* errno if RDT_BACKEND_AUTO was refused an io_uring, or 0 */
 };
 
 RDT_API void rdt_uring_stats(const struct rdt_uring *u, struct rdt_uring_stats *out);
 
 /*
- * Datagrams are never fragmented: DF is set.  The route to `peer` has refused one that was too
- * large for it, and takes datagram_bytes: tell rdt_route_limit.  rdt_uring_turn does that by
- * itself. false: there is nothing to tell.
+ * The driver sets DF, so datagrams are never fragmented.  Returns true if the route to `peer` has
+ * refused one, with the largest size that it accepts in datagram_bytes.  Pass both to
+ * rdt_route_limit, as rdt_uring_turn does.
  */
 RDT_API bool rdt_uring_next_narrow(struct rdt_uring *u, struct rdt_addr *peer,
                                    uint32_t *datagram_bytes);
 
 /*
  * With icmp_errors: the next "port unreachable" that came from the host which the datagram was for.
- * out->from is that destination, and the bytes, valid until the next call, are the datagram's
- * first: tell rdt_input_unreachable.  rdt_uring_turn does that by itself; any other loop must call
+ * out->from is that destination, and the bytes, valid until the next call, are the start of the
+ * datagram.  Pass them to rdt_input_unreachable, as rdt_uring_turn does.  Any other loop must call
  * this after each wait until it is false, or no wait sleeps.
  */
 RDT_API bool rdt_uring_next_unreachable(struct rdt_uring *u, struct rdt_arrival *out);
 
-/* The largest UDP payload that fits the route to `peer` without fragments, by the kernel's table
- * (1472 for Ethernet, 65507 for loopback); 1452 when the kernel does not say. */
+/* The largest UDP payload that fits the route to `peer` without fragments, according to the kernel:
+ * 1472 for Ethernet and 65507 for loopback.  It is 1452 if the kernel gives no answer. */
 RDT_API uint32_t rdt_uring_route_datagram(const struct rdt_addr *peer);
 
 /* Fills rdt_config.entropy from the system's generator.  RDT_ESYS. */
