@@ -4,6 +4,7 @@
 #include <cluster/util/text.h>
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -45,17 +46,21 @@ static int add_operand(struct options *options, const char *word, char why[OPTIO
 int options_read(struct options *options, char *const *words, char why[OPTIONS_WHY_MAX])
 {
     for (; *words; words++) {
-        const struct option *option = options_find(options->tables[0], *words);
+        char name[OPTIONS_NAME_MAX];
+        const char *attached = options_split(*words, name);
+        const struct option *option = options_find(options->tables[0], name);
 
         if (!option)
-            option = options_find(options->tables[1], *words);
+            option = options_find(options->tables[1], name);
         if (!option) {
             if (add_operand(options, *words, why) < 0)
                 return -1;
             continue;
         }
         const bool has_value = option->text || option->number || option->take;
-        if (has_value && store(options, option, *++words, why) < 0)
+        if (attached && !has_value)
+            return options_fail(options->program, name, ": takes no value", why);
+        if (has_value && store(options, option, attached ? attached : *++words, why) < 0)
             return -1;
         if (option->given)
             *option->given = true;
@@ -63,6 +68,15 @@ int options_read(struct options *options, char *const *words, char why[OPTIONS_W
             break;
     }
     return 0;
+}
+
+const char *options_split(const char *word, char name[OPTIONS_NAME_MAX])
+{
+    const char *equals = strncmp(word, "--", 2) == 0 ? strchr(word, '=') : NULL;
+    const size_t len = equals ? (size_t)(equals - word) : strlen(word);
+
+    snprintf(name, OPTIONS_NAME_MAX, "%.*s", (int)len, word);
+    return equals ? equals + 1 : NULL;
 }
 
 const struct option *options_find(const struct option *table, const char *name)

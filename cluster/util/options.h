@@ -3,16 +3,16 @@
 #define CLUSTER_OPTIONS_H
 
 /*
- * The command-line parser of both programs.  Names match exactly, and an option's value is the next
- * word, whatever it looks like.  Stored words are borrowed.  A negative result leaves one line in
- * `why`.
+ * The command-line parser of both programs.  Names match exactly.  An option's value follows the
+ * first '=' in "--name=value", and is otherwise the next word, whatever that looks like.  Stored
+ * words are borrowed.  A negative result leaves one line in `why`.
  */
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-enum { OPTIONS_WHY_MAX = 512 };
+enum { OPTIONS_WHY_MAX = 512, OPTIONS_NAME_MAX = 64 };
 
 /* Has at most one of text, number and take; without any, the option has no value.  A table ends
  * with a NULL name. */
@@ -33,11 +33,15 @@ struct options {
     void *context;                  /* of `take` */
     const char **operands;          /* receives the words that are not options */
     size_t operands_max, operands_count;
-    const char *unknown; /* after a failure: the option that is in no table, if that is the cause */
+    const char *unknown; /* after a failure: the word that is in no table, if that is the cause */
 };
 
 /* `words` ends with NULL. */
 int options_read(struct options *options, char *const *words, char why[OPTIONS_WHY_MAX]);
+
+/* Returns the value of "--name=value", or NULL for any other word, which is its own name.  A name
+ * that is too long for an option is cut short. */
+const char *options_split(const char *word, char name[OPTIONS_NAME_MAX]);
 
 /* NULL: there is none, or `table` is NULL. */
 const struct option *options_find(const struct option *table, const char *name);

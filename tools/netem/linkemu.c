@@ -911,26 +911,37 @@ static bool is_flag(const char *option)
     return false;
 }
 
+/* `word` is "--name" or "--name=value". */
+static bool has_name(const char *word, const char *name)
+{
+    const size_t len = strcspn(word, "=");
+
+    return len == strlen(name) && memcmp(word, name, len) == 0;
+}
+
 /* false: not a command line of ours. */
 static bool read_options(int argc, char **argv)
 {
     node_count = NODES_MIN;
     for (int i = 1; i < argc; i++) {
-        const char *value = i + 1 < argc ? argv[i + 1] : NULL;
+        const char *word = argv[i], *equals = strchr(word, '=');
 
-        if (is_flag(argv[i]))
+        if (is_flag(word))
             continue;
-        if (value && strcmp(argv[i], "--link") == 0 && text_count < NODES_MAX)
-            texts[text_count++] = value;
-        else if (value && strcmp(argv[i], "--zone") == 0 && zone_count < NODES_MAX)
-            zone_texts[zone_count++] = value;
-        else if (value && strcmp(argv[i], "--control") == 0)
-            control_path = value;
-        else if (value && strcmp(argv[i], "--history") == 0)
-            history_path = value;
-        else if (!value || strcmp(argv[i], "--nodes") != 0 || !read_count(value))
+        const char *value = equals ? equals + 1 : argv[++i];
+
+        if (!value)
             return false;
-        i++;
+        if (has_name(word, "--link") && text_count < NODES_MAX)
+            texts[text_count++] = value;
+        else if (has_name(word, "--zone") && zone_count < NODES_MAX)
+            zone_texts[zone_count++] = value;
+        else if (has_name(word, "--control"))
+            control_path = value;
+        else if (has_name(word, "--history"))
+            history_path = value;
+        else if (!has_name(word, "--nodes") || !read_count(value))
+            return false;
     }
     if (text_count == 0)
         texts[text_count++] = "";

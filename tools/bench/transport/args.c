@@ -11,6 +11,8 @@
 /* What set_option says of words that it does not take. */
 enum { UNKNOWN = 0, BAD_VALUE = -1, NO_VALUE = -2 };
 
+enum { OPTION_NAME_MAX = 32 };
+
 static const char usage[] =
     "usage: %s ROLE [OPTION VALUE ...]\n"
     "roles (server, client):\n"
@@ -190,6 +192,27 @@ static int set_option(struct args *a, const char *option, const char *value)
     return 2;
 }
 
+/* Reads "--name value" or "--name=value" from `words`, which ends with NULL.  Returns how many
+ * words it took. */
+static int read_option(struct args *a, const char *program, char *const *words)
+{
+    const char *equals = strchr(words[0], '='), *value = equals ? equals + 1 : words[1];
+    char option[OPTION_NAME_MAX];
+
+    snprintf(option, sizeof option, "%.*s", (int)strcspn(words[0], "="), words[0]);
+    const int taken = set_option(a, option, value);
+
+    if (taken == UNKNOWN)
+        refuse(program, words[0], "unknown option", NULL);
+    if (taken == NO_VALUE)
+        refuse(program, option, "needs a value", NULL);
+    if (taken == BAD_VALUE)
+        refuse(program, option, "bad value", value);
+    if (equals && taken == 1)
+        refuse(program, option, "takes no value", NULL);
+    return equals ? 1 : taken;
+}
+
 static bool is_role(const char *word)
 {
     static const char *const roles[] = {"recv",   "send", "ping", "pong", "both",
@@ -230,18 +253,8 @@ struct args args_parse(int argc, char **argv)
     }
     if (!is_role(a.role))
         refuse(argv[0], a.role, "no such role", NULL);
-    while (i < argc) {
-        const char *value = i + 1 < argc ? argv[i + 1] : NULL;
-        int words = set_option(&a, argv[i], value);
-
-        if (words == UNKNOWN)
-            refuse(argv[0], argv[i], "unknown option", NULL);
-        if (words == NO_VALUE)
-            refuse(argv[0], argv[i], "needs a value", NULL);
-        if (words == BAD_VALUE)
-            refuse(argv[0], argv[i], "bad value", value);
-        i += words;
-    }
+    while (i < argc)
+        i += read_option(&a, argv[0], &argv[i]);
     return a;
 }
 
