@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/elements.h>
 
+#include <cluster/collective/cpu_features.h>
 #include <cluster/collective/half.h>
 #include <cluster/collective/vectorised.h>
 
@@ -88,16 +89,6 @@ __attribute__((target("avx2,f16c"))) static size_t widen_halves(const uint16_t *
     }
     return done;
 }
-
-/* Older releases of clang cannot ask for F16C, which every real CPU with AVX2 has. */
-static bool has_f16c(void)
-{
-#if defined(__clang__)
-    return __builtin_cpu_supports("avx2");
-#else
-    return __builtin_cpu_supports("avx2") && __builtin_cpu_supports("f16c");
-#endif
-}
 #endif
 
 void elements_widen_run(enum block_type type, const void *in, size_t count, bool f64, void *out)
@@ -105,7 +96,7 @@ void elements_widen_run(enum block_type type, const void *in, size_t count, bool
     size_t halves = 0;
 
 #if defined(__x86_64__)
-    if (type == BLOCK_F16 && has_f16c())
+    if (type == BLOCK_F16 && cpu_has(CPU_HAS_AVX2 | CPU_HAS_F16C))
         halves = widen_halves(in, count, f64, out);
 #endif
     widen_run(type, (const uint8_t *)in + halves * sizeof(uint16_t), count - halves, f64,

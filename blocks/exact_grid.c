@@ -206,7 +206,7 @@ static void add_up_fastest(const struct exact_grid *grid)
         add_up_with_avx512(grid);
         return;
     }
-    if (strcmp(nn_isa(), "avx2") == 0 && __builtin_cpu_supports("fma")) {
+    if (strcmp(nn_isa(), "avx2") == 0) {
         add_up_with_avx2(grid);
         return;
     }

@@ -1,40 +1,20 @@
 /* SPDX-License-Identifier: MIT */
 #include <blocks/screen.h>
 
+#include <cluster/collective/cpu_features.h>
 #include <nn/parallel.h>
 
 #include <math.h>
 #include <stdbool.h>
 #include <string.h>
 
-#if defined(__x86_64__)
-#include <cpuid.h>
-#elif defined(SCREEN_WITH_DOTPROD)
+#if defined(SCREEN_WITH_DOTPROD)
 #include <sys/auxv.h>
 #endif
 
 enum { KERNELS_MAX = 4 };
 
 static const double ratio_min = 0x1p-12;
-
-#if defined(SCREEN_WITH_AVX_VNNI)
-/* Older compilers have no name for this feature, and asking is slow in a virtual machine. */
-static bool has_avx_vnni(void)
-{
-    enum { UNKNOWN, ABSENT, PRESENT, FEATURES_LEAF = 7, AVX_VNNI_BIT = 1 << 4 };
-    static _Atomic int answer = UNKNOWN;
-    unsigned eax = 0, ebx, ecx, edx;
-
-    if (answer == UNKNOWN) {
-        const bool has_subleaf = __get_cpuid_count(FEATURES_LEAF, 0, &eax, &ebx, &ecx, &edx) &&
-                                 eax >= 1 &&
-                                 __get_cpuid_count(FEATURES_LEAF, 1, &eax, &ebx, &ecx, &edx);
-
-        answer = has_subleaf && (eax & AVX_VNNI_BIT) ? PRESENT : ABSENT;
-    }
-    return answer == PRESENT;
-}
-#endif
 
 const struct screen_kernel *screen_kernel_at(size_t idx)
 {
@@ -45,10 +25,10 @@ const struct screen_kernel *screen_kernel_at(size_t idx)
     const bool has_avx512 = strcmp(nn_isa(), "avx512") == 0;
     const bool has_avx2 = has_avx512 || strcmp(nn_isa(), "avx2") == 0;
 
-    if (has_avx512 && __builtin_cpu_supports("avx512vnni"))
+    if (has_avx512 && cpu_has(CPU_HAS_AVX512_VNNI))
         kernels[count++] = &screen_avx512_vnni;
 #if defined(SCREEN_WITH_AVX_VNNI)
-    if (has_avx2 && has_avx_vnni())
+    if (has_avx2 && cpu_has(CPU_HAS_AVX_VNNI))
         kernels[count++] = &screen_avx_vnni;
 #endif
     if (has_avx512)

@@ -7,6 +7,7 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(SODIUM REQUIRED IMPORTED_TARGET libsodium)
 
 add_library(collective STATIC collective/buffers.c collective/codec.c collective/collective.c
+  collective/cpu_features.c
   collective/element.c collective/encoding.c collective/equalize.c collective/hierarchy.c
   collective/layout.c collective/operation.c collective/ownership.c collective/packed.c
   collective/packer.c collective/placement.c collective/route.c collective/rotated.c
@@ -18,6 +19,8 @@ set_source_files_properties(collective/codec.c collective/element.c collective/e
   PROPERTIES COMPILE_OPTIONS "-O3;-ffp-contract=off;-fno-trapping-math")
 target_include_directories(collective PUBLIC ${PROJECT_SOURCE_DIR})
 target_link_libraries(collective PRIVATE gradwire_options m)
+# collective/cpu_features.c explains this.
+target_link_options(collective INTERFACE LINKER:--wrap=__cpu_indicator_init)
 
 add_library(peer_group STATIC group/candidates.c group/hello.c group/packing.c group/peers.c
   group/relay.c group/trial.c group/window.c group/zones.c)

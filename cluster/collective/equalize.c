@@ -2,6 +2,7 @@
 #include <cluster/collective/equalize.h>
 
 #include <assert.h>
+#include <cluster/collective/cpu_features.h>
 #include <cluster/collective/half.h>
 #include <cluster/collective/vectorised.h>
 #include <math.h>
@@ -144,8 +145,8 @@ static struct kernels best_kernels(bool is_reproducible)
     struct kernels rounded = {narrow_base, wide_base}, fastest = rounded;
 
 #if defined(__x86_64__)
-    if (__builtin_cpu_supports("avx2") && __builtin_cpu_supports("fma")) {
-        const bool has_avx512 = __builtin_cpu_supports("avx512f");
+    if (cpu_has(CPU_HAS_AVX2 | CPU_HAS_FMA)) {
+        const bool has_avx512 = cpu_has(CPU_HAS_AVX512F);
 
         rounded = (struct kernels){narrow_avx2, has_avx512 ? wide_avx512 : wide_avx2};
         fastest =

@@ -164,6 +164,13 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT GRADWIRE_SANITIZE)
     gradwire_script_test(NAME e2e_mixed_cpus_${case} TIMEOUT 180 LABELS e2e
       COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/mixed_cpus.py ${case})
   endforeach()
+  add_executable(cpu_choices cpu_choices.c)
+  target_link_libraries(cpu_choices PRIVATE blocks rdt_core gradwire_options)
+  set_target_properties(cpu_choices PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
+  foreach(case vendors hidden_features this_machine)
+    gradwire_script_test(NAME e2e_cpu_${case} LABELS e2e
+      COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/cpu_vendors.py ${case})
+  endforeach()
 endif()
 # The second coordinator must start within the node's fixed 2.5 s timeout.
 set_property(TEST e2e_t44_restarted_coordinator PROPERTY RUN_SERIAL ON)

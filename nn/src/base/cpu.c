@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /*
  * OpenBLAS chooses its kernel by a table of processor models, so one newer than the table gets the
- * slowest kernel there is.  This asks for instructions instead of names.
+ * slowest kernel there is.  This asks for instructions instead of names.  It reads the feature
+ * bits itself, because __builtin_cpu_supports of gcc 12 knows only Intel's and AMD's processors.
  */
 #include "cpu.h"
 
@@ -13,8 +14,38 @@
 
 enum {
     FAMILY_EXTENDED = 15, /* the base family that says: add the extended one */
-    FAMILY_MODEL = 6      /* the base family of which the extended model counts as well */
+    FAMILY_MODEL = 6,     /* the base family of which the extended model counts as well */
+    /* The bits of XCR0 for the registers that the operating system saves. */
+    STATE_AVX = 0x06,
+    STATE_AVX512 = 0xe6
 };
+
+/* A leaf that the processor lacks reads as zeros. */
+struct leaf {
+    unsigned eax, ebx, ecx, edx;
+};
+
+static struct leaf read_leaf(unsigned number)
+{
+    struct leaf leaf = {0, 0, 0, 0};
+
+    __get_cpuid_count(number, 0, &leaf.eax, &leaf.ebx, &leaf.ecx, &leaf.edx);
+    return leaf;
+}
+
+static bool has_all(unsigned bits, unsigned wanted)
+{
+    return (bits & wanted) == wanted;
+}
+
+static unsigned saved_state(struct leaf basic)
+{
+    unsigned low = 0, high;
+
+    if (basic.ecx & bit_OSXSAVE)
+        __asm__ volatile("xgetbv" : "=a"(low), "=d"(high) : "c"(0));
+    return low;
+}
 
 static void read_name(struct cpu *cpu)
 {
@@ -35,48 +66,35 @@ static void read_name(struct cpu *cpu)
         cpu->family += eax >> 20 & 255;
 }
 
-enum cpu_class cpu_class_here(void)
+/* A hypervisor may hide a feature and still show those that build on it, so each level counts only
+ * with the one below it. */
+static void read_features(struct cpu *cpu)
 {
-    /* The compiler's run-time library asks once, XGETBV too; in a virtual machine that is slow. */
-    __builtin_cpu_init();
-    if (!__builtin_cpu_supports("avx2") || !__builtin_cpu_supports("fma"))
-        return CPU_OLD;
-    if (__builtin_cpu_supports("avx512f") && __builtin_cpu_supports("avx512dq") &&
-        __builtin_cpu_supports("avx512bw") && __builtin_cpu_supports("avx512vl") &&
-        __builtin_cpu_supports("avx512cd"))
-        return CPU_AVX512;
-    return CPU_AVX2;
-}
+    const unsigned avx512 = bit_AVX512F | bit_AVX512DQ | bit_AVX512BW | bit_AVX512VL | bit_AVX512CD;
+    const struct leaf basic = read_leaf(1), extended = read_leaf(7), amd = read_leaf(0x80000001);
+    const unsigned state = saved_state(basic);
 
-static unsigned read_extensions(void)
-{
-    unsigned eax, ebx, ecx, edx = 0;
-
-    __builtin_cpu_init();
-    __get_cpuid(0x80000001, &eax, &ebx, &ecx, &edx);
-    return (__builtin_cpu_supports("ssse3") ? CPU_SSSE3 : 0u) |
-           (__builtin_cpu_supports("sse4.1") ? CPU_SSE41 : 0u) |
-           (__builtin_cpu_supports("avx") ? CPU_AVX : 0u) |
-           (__builtin_cpu_supports("fma") ? CPU_FMA : 0u) |
-           (__builtin_cpu_supports("fma4") ? CPU_FMA4 : 0u) | (edx & bit_3DNOW ? CPU_3DNOW : 0u);
+    cpu->extensions = (basic.ecx & bit_SSSE3 ? CPU_SSSE3 : 0u) |
+                      (basic.ecx & bit_SSE4_1 ? CPU_SSE41 : 0u) |
+                      (amd.edx & bit_3DNOW ? CPU_3DNOW : 0u);
+    if (!(basic.ecx & bit_AVX) || !has_all(state, STATE_AVX))
+        return;
+    cpu->extensions |=
+        CPU_AVX | (basic.ecx & bit_FMA ? CPU_FMA : 0u) | (amd.ecx & bit_FMA4 ? CPU_FMA4 : 0u);
+    cpu->avx2_fma = (extended.ebx & bit_AVX2) && (basic.ecx & bit_FMA);
+    cpu->avx512 = cpu->avx2_fma && has_all(extended.ebx, avx512) && has_all(state, STATE_AVX512);
 }
 
 struct cpu cpu_read(void)
 {
-    struct cpu cpu = {.extensions = read_extensions()};
+    struct cpu cpu = {.vendor = ""};
 
     read_name(&cpu);
-    cpu.avx2_fma = cpu_class_here() >= CPU_AVX2;
-    cpu.avx512 = cpu_class_here() >= CPU_AVX512;
+    read_features(&cpu);
     return cpu;
 }
 #else
 #include <sys/auxv.h>
-
-enum cpu_class cpu_class_here(void)
-{
-    return CPU_OLD;
-}
 
 struct cpu cpu_read(void)
 {
@@ -90,6 +108,19 @@ struct cpu cpu_read(void)
 }
 #endif
 
+/* The answer is kept, because CPUID is slow in a virtual machine. */
+enum cpu_class cpu_class_here(void)
+{
+    static _Atomic int level = -1;
+
+    if (level < 0) {
+        const struct cpu cpu = cpu_read();
+
+        level = (int)cpu_class(&cpu);
+    }
+    return (enum cpu_class)level;
+}
+
 const char *cpu_kernel(const struct cpu *cpu)
 {
     bool amd = strcmp(cpu->vendor, "AuthenticAMD") == 0 || strcmp(cpu->vendor, "HygonGenuine") == 0;
@@ -99,7 +130,7 @@ const char *cpu_kernel(const struct cpu *cpu)
         return "SkylakeX";
     if (cpu->avx2_fma)
         return amd ? "Zen" : "Haswell";
-    return NULL;
+    return cpu->extensions & CPU_AVX ? "Sandybridge" : NULL;
 }
 
 /* ASCII, whatever the locale. */
@@ -197,7 +228,7 @@ const char *cpu_fallback_kernel(const struct cpu *cpu)
 #if defined(__aarch64__)
     return "ARMv8";
 #else
-    return cpu->extensions & CPU_AVX ? "Sandybridge" : "Prescott";
+    return "Prescott";
 #endif
 }
 

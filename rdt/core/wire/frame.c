@@ -18,6 +18,9 @@
 #include "../util/bytes.h"
 
 #include <assert.h>
+#ifdef FRAME_HASH_X86
+#include <cpuid.h>
+#endif
 
 #include <rdt/rdt.h>
 
@@ -170,15 +173,34 @@ bool frame_is_like(const uint8_t *bytes, const uint8_t *model, uint64_t seq)
     return load_le64(bytes) == seq && load_le64(bytes + 8) == load_le64(model + 8);
 }
 
-static unsigned best_set(void)
+/* This reads the feature bits itself, because __builtin_cpu_supports of gcc 12 reports nothing
+ * unless Intel or AMD made the CPU.  XCR0 tells which registers the operating system saves. */
+static enum instruction_set read_best_set(void)
 {
 #ifdef FRAME_HASH_X86
-    if (__builtin_cpu_supports("avx512f"))
-        return SET_AVX512;
-    if (__builtin_cpu_supports("avx2"))
-        return SET_AVX2;
+    enum { BASIC_LEAF = 1, EXTENDED_LEAF = 7, STATE_AVX = 0x06, STATE_AVX512 = 0xe6 };
+    unsigned eax, ebx, ecx, edx, state;
+
+    if (!__get_cpuid(BASIC_LEAF, &eax, &ebx, &ecx, &edx) || !(ecx & bit_OSXSAVE))
+        return SET_BASE;
+    __asm__ volatile("xgetbv" : "=a"(state), "=d"(edx) : "c"(0));
+    const bool has_avx = (ecx & bit_AVX) && (state & STATE_AVX) == STATE_AVX;
+
+    if (has_avx && __get_cpuid_count(EXTENDED_LEAF, 0, &eax, &ebx, &ecx, &edx) && (ebx & bit_AVX2))
+        return (ebx & bit_AVX512F) && (state & STATE_AVX512) == STATE_AVX512 ? SET_AVX512
+                                                                             : SET_AVX2;
 #endif
     return SET_BASE;
+}
+
+/* The answer is kept, because CPUID is slow in a virtual machine. */
+static unsigned best_set(void)
+{
+    static _Atomic int set = -1;
+
+    if (set < 0)
+        set = (int)read_best_set();
+    return (unsigned)set;
 }
 
 void frame_key_init(struct frame_key *key, uint64_t seed)

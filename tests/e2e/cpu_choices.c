@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: MIT */
+
+/* Prints the instruction set that each library chooses on this CPU, for cpu_vendors.py. */
+#include "rdt/core/wire/frame.h"
+
+#include <blocks/screen.h>
+#include <cluster/collective/cpu_features.h>
+#include <cluster/collective/vectorised.h>
+#include <nn/nn.h>
+#include <nn/parallel.h>
+
+#include <stdio.h>
+
+/* The emulator's log shows which of its clones runs. */
+WIDELY_VECTORISED static void cloned_function(const char *isa)
+{
+    printf("nn=%s\n", isa);
+}
+
+int main(void)
+{
+    struct frame_key key;
+    struct nn_error error;
+
+    if (nn_blas_open(NULL, &error) < 0) {
+        fprintf(stderr, "%s\n", error.text);
+        return 1;
+    }
+    frame_key_init_public(&key);
+    cloned_function(nn_isa());
+    printf("blas=%s\nrdt=%u\n", nn_blas_kernel(), (unsigned)key.instruction_set);
+    printf("screen=%d\nf16c=%d\n", screen_kernel_at(0) != NULL, cpu_has(CPU_HAS_F16C));
+    return 0;
+}
