@@ -10,6 +10,12 @@ option(GRADWIRE_TESTS_WERROR
   "Compile the Check programs' own sources as the dev preset does: -O1, warnings are errors" OFF)
 set(GRADWIRE_SANITIZE "" CACHE STRING "address,undefined | thread | empty")
 option(GRADWIRE_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
+option(GRADWIRE_CORE "Leave out the features that need image, ZIP, XML, HTTP or curses libraries" OFF)
+if(GRADWIRE_CORE AND SKBUILD)
+  message(FATAL_ERROR "The Python package has every feature, so it cannot be built with GRADWIRE_CORE")
+elseif(GRADWIRE_CORE AND GRADWIRE_TESTS)
+  message(FATAL_ERROR "The tests need every feature, so GRADWIRE_CORE requires -DGRADWIRE_TESTS=OFF")
+endif()
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)

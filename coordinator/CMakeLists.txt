@@ -40,21 +40,43 @@ set_source_files_properties(dispatch/freivalds.c PROPERTIES COMPILE_OPTIONS -O3)
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
-# Not through pkg-config, which would also require the development files of GnuTLS.
-find_library(MICROHTTPD microhttpd REQUIRED)
-add_library(coordinator_listen STATIC listen/http.c listen/socket_path.c listen/unix_listener.c)
+
+if(NOT GRADWIRE_CORE)
+  # Not through pkg-config, which would also require the development files of GnuTLS.
+  find_library(MICROHTTPD microhttpd REQUIRED)
+  pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
+  pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
+endif()
+
+# Adds STEM.c, the only user of a library, to a target.  The core build takes STEM_absent.c instead.
+# The library's flags reach only that file, so a compiler cache shares all other objects.
+function(add_wrapper target stem library)
+  if(GRADWIRE_CORE)
+    target_sources(${target} PRIVATE ${stem}_absent.c)
+    return()
+  endif()
+  set(wrapper ${target}_wrapper)
+  add_library(${wrapper} OBJECT ${stem}.c)
+  target_compile_definitions(${wrapper} PRIVATE _GNU_SOURCE)
+  target_link_libraries(${wrapper} PRIVATE cluster nn gradwire_options PkgConfig::JANSSON ${library})
+  target_sources(${target} PRIVATE $<TARGET_OBJECTS:${wrapper}>)
+  target_link_libraries(${target} INTERFACE $<LINK_ONLY:${library}>)
+endfunction()
+
+add_library(coordinator_listen STATIC listen/socket_path.c listen/unix_listener.c)
 target_compile_definitions(coordinator_listen PRIVATE _GNU_SOURCE)
 target_link_libraries(coordinator_listen PUBLIC cluster nn
-  PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON ${MICROHTTPD})
+  PRIVATE gradwire_options Threads::Threads PkgConfig::JANSSON)
+add_wrapper(coordinator_listen listen/http "${MICROHTTPD}")
 
-pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
-add_library(coordinator_store STATIC store/npz_writer.c store/product_dir.c store/tile_journal.c
+add_library(coordinator_store STATIC store/product_dir.c store/tile_journal.c
   store/checkpoint.c store/checkpoint_state.c store/csv_writer.c store/float_text.c
   store/text_file.c store/json_reader.c store/log_file.c store/replay.c store/room.c store/run_log.c store/rundir.c
   store/run_index.c store/stored_run.c store/file_system.c store/tile_file.c
   store/group_files.c store/group_work.c store/summary.c)
 target_compile_definitions(coordinator_store PRIVATE _GNU_SOURCE)
-target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options PkgConfig::ZIP m)
+target_link_libraries(coordinator_store PUBLIC blocks cluster nn PRIVATE gradwire_options m)
+add_wrapper(coordinator_store store/npz_writer PkgConfig::ZIP)
 
 add_library(coordinator_decisions STATIC store/decision_check.c store/decision_fields.c
   store/decision_json.c store/decision_reader.c store/decision_writer.c)
@@ -115,14 +137,14 @@ target_compile_definitions(coordinator_serve PRIVATE _GNU_SOURCE GRADWIRE_VERSIO
 target_link_libraries(coordinator_serve PUBLIC coordinator_dashboard coordinator_run coordinator_listen
   PRIVATE gradwire_options PkgConfig::JANSSON)
 
-pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
 add_library(coordinator_cmd STATIC cmd/command.c cmd/list.c cmd/init_arrays.c cmd/init_columns.c cmd/init_photos.c
   cmd/eval.c cmd/eval_targets.c cmd/group.c cmd/init.c cmd/init_config.c cmd/keygen.c cmd/launch.c
-  cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/top.c cmd/train.c cmd/verify.c
+  cmd/matmul.c cmd/operate.c cmd/plan.c cmd/predict.c cmd/serve.c cmd/train.c cmd/verify.c
   cmd/explain.c cmd/explain_document.c cmd/explain_print.c cmd/explain_replay.c cmd/explain_settings.c
   cmd/describe.c cmd/eval_data.c cmd/explain_training.c cmd/init_pretrained.c cmd/init_commands.c cmd/init_list.c cmd/init_remedies.c)
 target_compile_definitions(coordinator_cmd PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")
-target_link_libraries(coordinator_cmd PUBLIC coordinator_serve coordinator_decisions PRIVATE gradwire_options PkgConfig::NCURSES)
+target_link_libraries(coordinator_cmd PUBLIC coordinator_serve coordinator_decisions PRIVATE gradwire_options)
+add_wrapper(coordinator_cmd cmd/top PkgConfig::NCURSES)
 
 add_executable(coordinator cmd/main.c)
 target_compile_definitions(coordinator PRIVATE _GNU_SOURCE GRADWIRE_VERSION="${PROJECT_VERSION}")

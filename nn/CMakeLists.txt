@@ -24,7 +24,6 @@ endif()
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
-pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET libpng libjpeg libtiff-4 libwebp libwebpdemux libexif libzip expat)
 find_package(ZLIB REQUIRED)
 
 add_library(nn STATIC
@@ -50,13 +49,7 @@ add_library(nn STATIC
   src/text/notes.c
   src/io/encoding.c
   src/io/image.c
-  src/io/image_bmp.c
-  src/io/image_decoder.c
-  src/io/image_jpeg.c
-  src/io/image_png.c
-  src/io/image_tiff.c
-  src/io/image_webp.c
-  src/io/npz.c
+  src/io/npz_arrays.c
   src/io/object_ids.c
   src/data/classes.c
   src/data/layout.c
@@ -68,7 +61,7 @@ add_library(nn STATIC
   src/base/buffer.c
   src/text/serial_date.c
   src/io/foreign.c
-  src/io/package.c
+  src/io/xml_tag.c
   src/table/grid.c
   src/table/json_rows.c
   src/table/numbers.c
@@ -180,7 +173,25 @@ target_compile_options(nn PRIVATE -ffp-contract=off)
 target_compile_definitions(nn PRIVATE _POSIX_C_SOURCE=200809L)
 # gemm.c loads OpenBLAS at run time.
 target_link_libraries(nn PRIVATE $<BUILD_INTERFACE:gradwire_options> PkgConfig::JANSSON PkgConfig::XXHASH
-  PkgConfig::NN_FORMATS ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
+  ZLIB::ZLIB ${CMAKE_DL_LIBS} m)
+
+# The core build replaces the readers of images, .npz files and workbooks with files that refuse them.
+# The libraries' flags reach only those readers, so a compiler cache shares all other objects.
+if(GRADWIRE_CORE)
+  set(NN_FORMAT_MODULES "")
+  target_sources(nn PRIVATE src/io/image_absent.c src/io/npz_absent.c src/io/package_absent.c)
+else()
+  set(NN_FORMAT_MODULES libpng libjpeg libtiff-4 libwebp libwebpdemux libexif libzip expat)
+  pkg_check_modules(NN_FORMATS REQUIRED IMPORTED_TARGET ${NN_FORMAT_MODULES})
+  add_library(nn_readers OBJECT src/io/image_bmp.c src/io/image_decoder.c src/io/image_jpeg.c
+    src/io/image_png.c src/io/image_tiff.c src/io/image_webp.c src/io/npz.c src/io/package.c)
+  target_include_directories(nn_readers PRIVATE include)
+  target_compile_options(nn_readers PRIVATE -ffp-contract=off)
+  target_compile_definitions(nn_readers PRIVATE _POSIX_C_SOURCE=200809L)
+  target_link_libraries(nn_readers PRIVATE gradwire_options PkgConfig::JANSSON PkgConfig::NN_FORMATS)
+  target_sources(nn PRIVATE $<TARGET_OBJECTS:nn_readers>)
+  target_link_libraries(nn INTERFACE $<LINK_ONLY:PkgConfig::NN_FORMATS>)
+endif()
 
 # Optimised whatever the build type, so that a test of the dev build tests these loops.  Sanitizers
 # make them so large that gcc takes minutes to optimise them fully, and clang as long for anything:
@@ -230,13 +241,15 @@ include(CMakePackageConfigHelpers)
 set(NN_CONFIG_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/nn)
 file(RELATIVE_PATH NN_PC_INCLUDEDIR
   ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig ${CMAKE_INSTALL_FULL_INCLUDEDIR})
+list(JOIN NN_FORMAT_MODULES " " NN_FORMAT_REQUIRES)
 configure_file(nn.pc.in nn.pc @ONLY)
+configure_file(nnConfig.cmake.in nnConfig.cmake @ONLY)
 write_basic_package_version_file(nnConfigVersion.cmake COMPATIBILITY SameMinorVersion)
 install(TARGETS nn EXPORT nnTargets COMPONENT nn)
 install(EXPORT nnTargets NAMESPACE nn:: DESTINATION ${NN_CONFIG_DIR} COMPONENT nn)
 install(DIRECTORY include/nn DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT nn
   PATTERN internal EXCLUDE)
-install(FILES nnConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/nnConfigVersion.cmake
+install(FILES ${CMAKE_CURRENT_BINARY_DIR}/nnConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/nnConfigVersion.cmake
   DESTINATION ${NN_CONFIG_DIR} COMPONENT nn)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/nn.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig
   COMPONENT nn)

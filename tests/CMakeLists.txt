@@ -29,6 +29,7 @@ test_folder(dashboard coordinator/serve/)
 test_folder(compat)
 test_folder(netem tools/netem/)
 test_folder(packaging packaging/)
+test_folder(core_build cmake/)
 test_folder(checks docs/ tools/)
 
 add_custom_target(all_but_tests)

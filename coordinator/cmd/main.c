@@ -5,6 +5,7 @@
 #include <cluster/util/text.h>
 #include <coordinator/cmd/launch.h>
 #include <coordinator/job/lifecycle.h>
+#include <coordinator/listen/http.h>
 #include <coordinator/setup/image_loading.h>
 #include <nn/mapping.h>
 
@@ -147,6 +148,10 @@ int main(int argc, char **argv)
         return printed(EXIT_DONE);
     case COMMAND_RUN:
         break;
+    }
+    if (args.http && http_absence()) {
+        text_format(why, sizeof why, "--http: %s", http_absence());
+        return command_fail(EXIT_USAGE, why);
     }
     if (image_loading_init(args.json, why) < 0)
         return command_fail(EXIT_USAGE, why);

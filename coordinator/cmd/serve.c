@@ -234,6 +234,10 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
     if (args->first)
         return command_misused(args->first,
                                ": unexpected argument; a model is given as --model NAME=DIR", why);
+    if (given.models_count > 0 && http_absence()) {
+        text_format(why, COMMAND_WHY_MAX, "--model: %s", http_absence());
+        return EXIT_USAGE;
+    }
     if (given.has_client_fd && check_client_fd(why) != 0)
         return EXIT_USAGE;
     command_catch_signals(args,

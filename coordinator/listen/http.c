@@ -484,6 +484,11 @@ static int start(struct http *http, char *why, size_t cap)
     return EXIT_NOT_STARTED;
 }
 
+const char *http_absence(void)
+{
+    return NULL;
+}
+
 int http_open(struct http **out, const struct http_config *config, char *why, size_t cap)
 {
     struct http *http = calloc(1, sizeof *http);

@@ -62,6 +62,9 @@ struct http_config {
     size_t body_max;
 };
 
+/* NULL, or why this build has no server and what to install. */
+const char *http_absence(void);
+
 /* 0, or an exit code with one line in `why`. */
 int http_open(struct http **out, const struct http_config *config, char *why, size_t cap);
 const char *http_address(const struct http *http);

@@ -10,6 +10,7 @@
 #include <coordinator/serve/dispatch_budget.h>
 #include <coordinator/serve/dispatch_loop.h>
 #include <coordinator/setup/datasets.h>
+#include <coordinator/store/npz_writer.h>
 
 #include <errno.h>
 #include <inttypes.h>
@@ -35,6 +36,22 @@ static const char *wrong_output(const char *path)
     if (S_ISDIR(info.st_mode))
         return "a directory (allowed: a file)";
     return S_ISREG(info.st_mode) ? NULL : "a device or a pipe (allowed: a file)";
+}
+
+/* Parquet is made from a .npz file. */
+static bool check_npz_support(struct matmul *matmul)
+{
+    const char *path = matmul->args->out, *package = npz_missing_package();
+    const bool is_binary_npz = strcmp(matmul->request.kind->result->suffix, ".npz") == 0;
+    const bool needs_npz = output_file_has_suffix(path, ".parquet") ||
+                           (is_binary_npz && !output_file_has_suffix(path, ".csv"));
+
+    if (!package || !needs_npz)
+        return true;
+    return failure_set(&matmul->failure, EXIT_USAGE,
+                       "-o %.400s: this core build cannot write .npz or Parquet files; end the "
+                       "name in .csv, or install %s and make the default build",
+                       path, package);
 }
 
 static bool check_output(struct matmul *matmul)
@@ -153,7 +170,8 @@ bool matmul_open(struct matmul *matmul, const struct matmul_options *given)
     struct nn_error error = {.key = ""};
 
     progress_init(&matmul->progress, args->json, 0, 0);
-    if (!matmul_options_read(given, &matmul->request, &matmul->failure))
+    if (!matmul_options_read(given, &matmul->request, &matmul->failure) ||
+        !check_npz_support(matmul))
         return false;
     matmul->operands.output = args->out;
     matmul->operands.progress = &matmul->progress;

@@ -142,6 +142,11 @@ static bool add_member(zip_t *archive, struct member *member)
                                     deflates ? FASTEST_LEVEL : 0) == 0;
 }
 
+const char *npz_missing_package(void)
+{
+    return NULL;
+}
+
 int npz_write(FILE *stream, const struct npz_array *arrays, size_t count, void *context)
 {
     struct writer writer = {.stream = stream, .context = context};

@@ -20,6 +20,9 @@ struct npz_array {
     bool is_compressed;
 };
 
+/* NULL, or the Debian package without which this build writes no .npz files. */
+const char *npz_missing_package(void);
+
 /* The stream is empty and seekable, and stays open.  Returns 0 or an errno. */
 int npz_write(FILE *stream, const struct npz_array *arrays, size_t count, void *context);
 

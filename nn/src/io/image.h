@@ -31,6 +31,10 @@ struct image_request {
     struct nn_error *error;
 };
 
+/* Fails in the core build, which has no decoders.  Ask before the first image, so that their
+ * absence is not taken for a bad file that may be skipped. */
+int nn_image_check_support(const char *path, struct nn_error *error);
+
 /* The format is detected from the bytes.  Takes the first frame or page of several. */
 int nn_image_decode(struct image *out, const struct image_request *request);
 void nn_image_close(struct image *image);

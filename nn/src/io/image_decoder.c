@@ -11,6 +11,13 @@ enum {
     SIDE_MAX = 1000000 /* libpng's limit; resizing sums a whole row for each row of its output */
 };
 
+int nn_image_check_support(const char *path, struct nn_error *error)
+{
+    (void)path;
+    (void)error;
+    return NN_OK;
+}
+
 int nn_image_allocate(struct image *image, const struct image_request *request, uint32_t height,
                       uint32_t width)
 {

@@ -57,13 +57,6 @@ bool nn_package_has(const struct package *package, const char *part)
     return zip_name_locate(package->zip, part, ZIP_FL_NOCASE) >= 0;
 }
 
-static const char *local_name(const char *name)
-{
-    const char *colon = strchr(name, ':');
-
-    return colon ? colon + 1 : name;
-}
-
 static int refuse(const struct parse *parse, const char *problem)
 {
     return file_fail(parse->package->error, NN_EFORMAT, parse->package->path,
@@ -82,8 +75,8 @@ static void end_event(struct parse *parse, int err)
 static void on_start(void *context, const char *name, const char **attributes)
 {
     struct parse *parse = context;
-    const struct xml_tag tag = {local_name(name), parse->names[parse->depth], false, attributes,
-                                ""};
+    const struct xml_tag tag = {nn_xml_local_name(name), parse->names[parse->depth], false,
+                                attributes, ""};
 
     if (parse->err)
         return;
@@ -104,7 +97,7 @@ static void on_end(void *context, const char *name)
 
     if (parse->err)
         return;
-    const struct xml_tag tag = {local_name(name), parse->names[--parse->depth], true, NULL,
+    const struct xml_tag tag = {nn_xml_local_name(name), parse->names[--parse->depth], true, NULL,
                                 buffer_text(&parse->text)};
     end_event(parse, parse->visit(parse->context, &tag));
     parse->text.len = 0;
@@ -181,23 +174,4 @@ int nn_package_parse(struct package *package, const char *part, xml_visitor *vis
     nn_buffer_close(&parse.text);
     zip_fclose(member);
     return err;
-}
-
-bool nn_xml_starts(const struct xml_tag *tag, const char *parent, const char *name)
-{
-    return !tag->is_end && strcmp(tag->name, name) == 0 && strcmp(tag->parent, parent) == 0;
-}
-
-bool nn_xml_ends(const struct xml_tag *tag, const char *parent, const char *name)
-{
-    return tag->is_end && strcmp(tag->name, name) == 0 && strcmp(tag->parent, parent) == 0;
-}
-
-const char *nn_xml_attribute(const struct xml_tag *tag, const char *name)
-{
-    for (const char **at = tag->attributes; at && at[0]; at += 2) {
-        if (strcmp(local_name(at[0]), name) == 0)
-            return at[1];
-    }
-    return "";
 }

@@ -6,20 +6,13 @@
  * decompressed, within the limits of file_check_expansion. */
 
 #include "file.h"
+#include "xml_tag.h"
 
 struct package {
     struct zip *zip;
     uint64_t packed, unpacked; /* bytes of the file, and of the parts read so far */
     const char *path;          /* borrowed, like the file's bytes and the error */
     struct nn_error *error;
-};
-
-/* A start tag or an end tag.  Names have no namespace prefix. */
-struct xml_tag {
-    const char *name, *parent;
-    bool is_end;
-    const char **attributes; /* of a start tag */
-    const char *text;        /* UTF-8: of an end tag, what stands since the tag before it */
 };
 
 /* Anything but NN_OK stops the parser. */
@@ -32,11 +25,5 @@ void nn_package_close(struct package *package);
 
 bool nn_package_has(const struct package *package, const char *part);
 int nn_package_parse(struct package *package, const char *part, xml_visitor *visit, void *context);
-
-bool nn_xml_starts(const struct xml_tag *tag, const char *parent, const char *name);
-bool nn_xml_ends(const struct xml_tag *tag, const char *parent, const char *name);
-
-/* "" if it is absent. */
-const char *nn_xml_attribute(const struct xml_tag *tag, const char *name);
 
 #endif

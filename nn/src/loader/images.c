@@ -300,8 +300,10 @@ static int read_contents(struct reading *reading)
 int nn_images_read(struct nn_dataset *data, const struct load *load)
 {
     struct reading reading = {.load = load, .data = data, .list = {.load = load}};
-    int err = take_settings(&reading);
+    int err = nn_image_check_support(load->path, load->error);
 
+    if (!err)
+        err = take_settings(&reading);
     if (!err && !load->contents)
         err = list_images(&reading.list);
     if (!err)
@@ -318,8 +320,10 @@ int nn_images_read(struct nn_dataset *data, const struct load *load)
 int nn_images_survey(struct nn_pixels *out, const struct load *load)
 {
     struct image_list list = {.load = load};
-    const int err = list_images(&list);
+    int err = nn_image_check_support(load->path, load->error);
 
+    if (!err)
+        err = list_images(&list);
     if (!err)
         *out = nn_image_survey_pixels(&list);
     nn_image_list_close(&list);
