@@ -42,12 +42,11 @@ take_build_only() {
     $build_only
 }
 
-# packages GROUP...: the names listed for these groups in tools/packages, except $without.
+# packages GROUP...: the names listed for these groups in tools/packages.
 packages() {
     local group
     for group in "$@"; do
-        awk -v group="$group" -v without="${without:-}" \
-            '$1 == group && $2 != without {print $2}' tools/packages
+        awk -v group="$group" '$1 == group {print $2}' tools/packages
     done
 }
 

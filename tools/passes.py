@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: MIT
-"""usage: passes.py names | options | targets  BUILD_DIR SELECTION [FOLDER]
+"""usage: passes.py names | options | targets | kinds  BUILD_DIR SELECTION [FOLDER]
 
 Defines which labels each pass selects, and prints one item a line for a configured build:
   names    the selected tests
   options  the options with which ctest selects them
   targets  the C test programs that they run
+  kinds    which of these they include: c (a C test program), check (a script that only reads files),
+           and script (one that runs the programs or loads the libraries)
 With a FOLDER, only the tests that concern it are selected.
 """
 
@@ -31,10 +33,14 @@ class Selection(NamedTuple):
 
 
 SHARED_IMPORTS = "imports_torch|imports_transformers"
+OWN_PASS = "pytorch|installed|long|serial|integration"
 SELECTIONS = {
-    # The gate
+    "core": Selection(("core",), excluded=OWN_PASS),
+    "release": Selection(excluded=f"unit|{OWN_PASS}"),
+    # The gate, whose passes share no test
+    "core-without-unit": Selection(("core",), excluded=f"unit|{OWN_PASS}"),
     "asan-unit": Selection(("unit",)),
-    "release": Selection(excluded="unit|pytorch|installed|long|serial|integration"),
+    "release-without-core": Selection(excluded=f"core|unit|{OWN_PASS}"),
     "finetune": Selection(("finetune",)),
     "pytorch": Selection(("pytorch",), excluded=SHARED_IMPORTS),
     "pytorch-shared": Selection(("pytorch", SHARED_IMPORTS)),
@@ -58,6 +64,11 @@ class Test(NamedTuple):
     labels: list[str]
     command: list[str]  # empty if its program is not built yet
     targets: list[str]
+
+    def kind(self) -> str:
+        if self.targets:
+            return "c"
+        return "check" if "checks" in self.labels else "script"
 
 
 def selected(build: Path, selection: Selection) -> list[Test]:
@@ -105,6 +116,8 @@ def main() -> None:
             lines = selection.options()
         case "targets":
             lines = sorted({target for test in tests for target in test.targets})
+        case "kinds":
+            lines = sorted({test.kind() for test in tests})
         case _:
             sys.exit(__doc__)
     print("\n".join(lines))

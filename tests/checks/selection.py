@@ -27,6 +27,12 @@ class Coverage(unittest.TestCase):
         counts.update(test.name for test in ALL if "installed" in test.labels and test.name in NAMES["versions"])
         self.assertEqual({test.name: counts[test.name] for test in ALL if counts[test.name] != 1}, {})
 
+    def test_core_and_the_rest_make_up_the_release_pass(self):
+        core, rest = NAMES["core-without-unit"], NAMES["release-without-core"]
+        self.assertEqual(core | rest, NAMES["release"])
+        self.assertLessEqual(NAMES["core"] - core, NAMES["asan-unit"])
+        self.assertLessEqual({"test_rdt_ack", "test_gemm", "sim", "e2e_quickstart", "netem_training"}, NAMES["core"])
+
     def test_no_selection_is_empty(self):
         self.assertEqual([selection for selection, names in NAMES.items() if not names], [])
 
@@ -54,6 +60,10 @@ class Quick(unittest.TestCase):
         self.assertEqual(self.selected("rdt/core") & sample, {"test_rdt_ack", "fuzz_frame"})
         self.assertEqual(self.selected("tests/nn") & sample, {"test_gemm"})
         self.assertEqual(self.selected("."), NAMES["quick"])
+
+    def test_the_transport_needs_neither_program(self):
+        selection = passes.narrowed(BUILD, passes.SELECTIONS["quick"], "rdt")
+        self.assertEqual({test.kind() for test in passes.selected(BUILD, selection)}, {"c", "check"})
 
     def test_pytorch_and_long_tests_are_left_out(self):
         self.assertEqual(NAMES["quick"] - NAMES["asan-unit"] - NAMES["release"], set())
