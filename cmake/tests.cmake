@@ -21,6 +21,32 @@ target_link_libraries(gradwire_marks PRIVATE gradwire_options PUBLIC PkgConfig::
 target_link_options(gradwire_marks INTERFACE LINKER:--wrap=_mark_point)
 target_link_libraries(gradwire_test_options INTERFACE gradwire_marks)
 
+# Every test runs under this program.  It is compiled now, so that it exists whichever targets are built.
+set(GRADWIRE_SUPERVISE ${PROJECT_BINARY_DIR}/supervise)
+set(supervise_source ${PROJECT_SOURCE_DIR}/tests/supervise.c)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${supervise_source})
+if(NOT CMAKE_CROSSCOMPILING AND ${supervise_source} IS_NEWER_THAN ${GRADWIRE_SUPERVISE})
+  try_compile(GRADWIRE_HAS_SUPERVISE ${PROJECT_BINARY_DIR} ${supervise_source}
+    COPY_FILE ${GRADWIRE_SUPERVISE} OUTPUT_VARIABLE compiler_output)
+  if(NOT GRADWIRE_HAS_SUPERVISE)
+    message(FATAL_ERROR "${supervise_source} does not compile:\n${compiler_output}")
+  endif()
+endif()
+# This target only gives clang-tidy the file's compile command.
+add_library(supervise_for_lint OBJECT EXCLUDE_FROM_ALL ${supervise_source})
+target_link_libraries(supervise_for_lint PRIVATE gradwire_options)
+
+# Sets `variable` to the start of a test's command.  `program` is a target or a file.
+function(gradwire_supervised variable name program)
+  if(CMAKE_CROSSCOMPILING)
+    set(${variable} ${program} PARENT_SCOPE) # add_test then inserts the emulator
+  elseif(TARGET ${program})
+    set(${variable} ${GRADWIRE_SUPERVISE} ${name} $<TARGET_FILE:${program}> PARENT_SCOPE)
+  else()
+    set(${variable} ${GRADWIRE_SUPERVISE} ${name} ${program} PARENT_SCOPE)
+  endif()
+endfunction()
+
 # What the scripts labelled "threads" need, for the thread sanitizer's pass.
 add_custom_target(tests_with_threads)
 
@@ -58,7 +84,8 @@ function(gradwire_program_test)
   if(NOT "${T_LABELS}" MATCHES "${GRADWIRE_NOT_UNIT}")
     list(APPEND T_LABELS unit)
   endif()
-  add_test(NAME ${T_NAME} COMMAND ${T_PROGRAM} ${T_ARGS})
+  gradwire_supervised(start ${T_NAME} ${T_PROGRAM})
+  add_test(NAME ${T_NAME} COMMAND ${start} ${T_ARGS})
   gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" program ${T_LABELS})
   set_property(TEST ${T_NAME} APPEND PROPERTY ENVIRONMENT ${T_ENVIRONMENT})
   set_property(TEST ${T_NAME} PROPERTY REQUIRED_FILES $<TARGET_FILE:${T_PROGRAM}>)
@@ -71,9 +98,11 @@ function(gradwire_script_test)
   if(T_UNPARSED_ARGUMENTS OR NOT T_NAME OR NOT T_COMMAND)
     message(FATAL_ERROR "gradwire_script_test: bad arguments: ${ARGV}")
   endif()
-  add_test(NAME ${T_NAME} COMMAND ${T_COMMAND} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
-  gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" ${T_LABELS})
   list(GET T_COMMAND 0 program)
+  gradwire_supervised(start ${T_NAME} ${program})
+  string(REGEX REPLACE "^[^;]+(.*)" "\\1" arguments "${T_COMMAND}") # list() would split an escaped ";"
+  add_test(NAME ${T_NAME} COMMAND ${start} ${arguments} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
+  gradwire_test_properties(${T_NAME} "${T_TIMEOUT}" ${T_LABELS})
   if(TARGET ${program})
     set_property(TEST ${T_NAME} PROPERTY REQUIRED_FILES $<TARGET_FILE:${program}>)
   endif()

@@ -71,6 +71,21 @@ run_script() {
     fi
 }
 
+# run_pass NAME: runs the function pass_NAME, and prints its times and its longest tests.
+run_pass() {
+    local TIMEFORMAT="== $1 took %0R s, CPU %0U + %0S s"
+    local -x GRADWIRE_TEST_TIMES=$PWD/build/test-times/$1
+    mkdir -p build/test-times
+    : >"$GRADWIRE_TEST_TIMES"
+    say "pass $1"
+    time "pass_$1"
+    LC_ALL=C sort -rn "$GRADWIRE_TEST_TIMES" | LC_ALL=C awk '
+        NR == 1  { print "     CPU  elapsed  the longest tests" }
+        NR <= 20 { printf "%6.1f s %6.1f s  %s\n", $1, $2, $3 }
+                 { total += $1 }
+        END      { if (NR) printf "%6.1f s           all %d tests\n", total, NR }' >&2
+}
+
 # skip NAME REASON
 skip() {
     say "skipped $1: $2"

@@ -7,7 +7,6 @@ Runs a selection of tools/passes.py with this Python and the package that is ins
 The label imports_torch lets a test find PyTorch imported, and imports_transformers adds transformers and peft.
 The output of each goes to the directory LOGS, and is shown if it fails.
 """
-import contextlib
 import gc
 import os
 import runpy
@@ -42,21 +41,23 @@ def import_transformers():
 
 
 class Tests:
-    def __init__(self, logs):
-        self._logs, self._running, self.has_failed = logs, {}, False
+    def __init__(self, supervise, logs):
+        self._supervise, self._logs, self._running, self.has_failed = supervise, logs, {}, False
 
     def start(self, name, file, *arguments):
-        """The child exits as a script does, so that its exit handlers run."""
+        """The child becomes tests/supervise.c. Its child exits as a script does, so that its exit handlers run."""
         gc.freeze()  # a collection would otherwise copy every page that holds an object of the libraries
         log = self._logs / f"{name}.log"
         if pid := os.fork():
             self._running[pid] = name, log, time.monotonic()
             return
         os.setpgid(0, 0)
-        signal.alarm(LIMIT_S)
         with log.open("w") as output:
             os.dup2(output.fileno(), 1)
             os.dup2(output.fileno(), 2)
+        if pid := os.fork():
+            os.execv(self._supervise, [self._supervise, name, "--child", str(pid)])
+        signal.alarm(LIMIT_S)
         sys.argv = [os.path.abspath(file), *arguments]
         runpy.run_path(sys.argv[0], run_name="__main__")
         sys.exit(0)
@@ -67,12 +68,9 @@ class Tests:
                 pid, status, usage = os.wait4(-1, 0)
             except KeyboardInterrupt:  # the terminal does not signal the tests' process groups
                 for pid in self._running:
-                    os.killpg(pid, signal.SIGINT)
+                    os.kill(pid, signal.SIGINT)
                 raise
             name, log, start = self._running.pop(pid)
-            if os.waitstatus_to_exitcode(status) == -signal.SIGALRM:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(pid, signal.SIGKILL)
             if status:
                 self.has_failed = True
                 print(log.read_text(errors="replace"))
@@ -92,7 +90,7 @@ def main(build, selection, jobs, logs):
     if not selected:
         return f"together.py: '{selection}' selects no test in {build}"
     os.makedirs(logs, exist_ok=True)
-    tests, imported = Tests(Path(logs)), []
+    tests, imported = Tests(Path(build, "supervise").resolve(), Path(logs)), []
     for test in sorted(selected, key=lambda test: len(imports_of(test))):
         tests.wait_until_at_most(int(jobs) - 1)
         for load in imports_of(test)[len(imported):]:

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: MIT
+"""usage: supervise.py BUILD_DIR
+
+However a test ends, tests/supervise.c leaves none of its processes.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+SUPERVISE = Path(sys.argv.pop(), "supervise").resolve()
+# Starts a daemon that has a child, waits until both exist, and runs its argument.
+LEAKING = """
+mkfifo started
+(setsid sh -c 'sleep 600 & echo $$ $! >started; wait' &)
+cat started >pids
+eval "$1"
+"""
+
+
+class Supervise(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (self.folder / "leaking").write_text(LEAKING)
+
+    def run_here(self, *command):
+        """The daemon inherits the pipe, so this returns only when the daemon has ended."""
+        environment = os.environ | {"GRADWIRE_TEST_TIMES": "times"}
+        return subprocess.run(command, cwd=self.folder, env=environment, text=True, capture_output=True, timeout=300)
+
+    def assert_nothing_is_left(self):
+        pids = (self.folder / "pids").read_text().split()
+        self.assertEqual(len(pids), 2)
+        for pid in pids:
+            try:
+                state = Path(f"/proc/{pid}/stat").read_text().split()[2]
+            except (FileNotFoundError, ProcessLookupError):
+                continue
+            self.assertIn(state, "ZX")
+        (self.folder / "started").unlink()
+
+    def test_a_test_that_passes_fails_skips_or_crashes(self):
+        endings = {"true": 0, "exit 1": 1, "exit 77": 77, "kill -KILL $$": 128 + signal.SIGKILL}
+        for ending, code in endings.items():
+            self.assertEqual(self.run_here(SUPERVISE, "x", "sh", "leaking", ending).returncode, code)
+            self.assert_nothing_is_left()
+
+    def test_a_terminated_supervisor(self):
+        done = self.run_here(SUPERVISE, "x", "sh", "leaking", "kill $PPID; exec sleep 600")
+        self.assertEqual(done.returncode, 128 + signal.SIGTERM)
+        self.assert_nothing_is_left()
+
+    def test_a_test_that_was_forked_earlier(self):
+        start = f'mkfifo go; (read -r _ <go; exec sh leaking "exit 3") & exec "{SUPERVISE}" x --child $!'
+        with subprocess.Popen(["sh", "-c", start], cwd=self.folder, env={"PATH": os.environ["PATH"]}) as supervisor:
+            while Path(f"/proc/{supervisor.pid}/comm").read_text() != "supervise\n" or not is_asleep(supervisor.pid):
+                self.assertIsNone(supervisor.poll())
+            (self.folder / "go").write_text("\n")
+        self.assertEqual(supervisor.returncode, 3)
+        self.assert_nothing_is_left()
+
+    def test_a_timeout_of_ctest(self):
+        """The limit starts when the daemon exists, however slow the machine is."""
+        (self.folder / "CTestTestfile.cmake").write_text(
+            f'add_test(x [=[{SUPERVISE}]=] x sh leaking "echo ready; sleep 600")\n'
+            'set_tests_properties(x PROPERTIES TIMEOUT_AFTER_MATCH "0.1;ready")\n'
+        )
+        self.assertIn("Timeout", self.run_here("ctest").stdout)
+        self.assert_nothing_is_left()
+
+    def test_the_cpu_time_of_an_orphan_is_counted(self):
+        busy = "import time\nwhile time.process_time() < 0.1: pass"
+        self.run_here(SUPERVISE, "busy", "sh", "-c", '("$0" -Sc "$1" &) | cat', sys.executable, busy)
+        cpu_s, _, name = (self.folder / "times").read_text().split()
+        self.assertEqual(name, "busy")
+        self.assertGreaterEqual(float(cpu_s), 0.1)
+
+    def test_bad_commands(self):
+        missing = self.run_here(SUPERVISE, "x", "./missing")
+        self.assertEqual(missing.returncode, 127)
+        self.assertIn("cannot start ./missing", missing.stderr)
+        for arguments in (), ("x",), ("x", "--child"), ("x", "--child", str(os.getpid())):
+            self.assertEqual(self.run_here(SUPERVISE, *arguments).returncode, 2)
+
+
+def is_asleep(pid):
+    return Path(f"/proc/{pid}/stat").read_text().split()[2] == "S"
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: MIT */
+/*
+ * usage: supervise NAME COMMAND...
+ *        supervise NAME --child PID
+ *
+ * Runs one test, kills every process that it leaves, and exits with its status.  With --child, the
+ * test was forked before this program replaced its parent.  If GRADWIRE_TEST_TIMES names a file,
+ * the test's CPU seconds, its elapsed seconds and NAME are appended to it as one line.
+ *
+ * DESIGN: this is a subreaper, so it inherits the test's orphans, even from other sessions.  They
+ * therefore stay in the process tree that ctest kills at a timeout, and their CPU time is counted.
+ */
+#define _GNU_SOURCE
+#include <dirent.h>
+#include <errno.h>
+#include <signal.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+/* The exit codes are those of a shell. */
+enum { EXIT_USAGE = 2, EXIT_NOT_STARTED = 127, EXIT_SIGNAL_BASE = 128 };
+
+/* Returns 0 if the text does not begin with a number. */
+static pid_t parse_pid(const char *text)
+{
+    return (pid_t)strtol(text, NULL, 10);
+}
+
+static pid_t start_test(char **command, const sigset_t *signal_mask)
+{
+    const pid_t pid = fork();
+
+    if (pid == 0) {
+        sigprocmask(SIG_SETMASK, signal_mask, NULL);
+        execvp(command[0], command);
+    }
+    if (pid <= 0) {
+        fprintf(stderr, "supervise: cannot start %s: %s\n", command[0], strerror(errno));
+        _exit(EXIT_NOT_STARTED);
+    }
+    return pid;
+}
+
+/* Returns the test's wait status.  Until then it reaps orphans and forwards the blocked signals. */
+static int wait_for_test(pid_t test, const sigset_t *blocked)
+{
+    for (;;) {
+        siginfo_t info;
+        int status;
+        pid_t ended;
+
+        while ((ended = waitpid(-1, &status, WNOHANG)) > 0)
+            if (ended == test)
+                return status;
+        const int number = sigwaitinfo(blocked, &info);
+        /* A signal from the terminal has reached the test too. */
+        if (number > 0 && number != SIGCHLD && info.si_code != SI_KERNEL)
+            kill(test, number);
+    }
+}
+
+static bool is_own_child(pid_t pid)
+{
+    siginfo_t info;
+
+    return pid > 0 && waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
+}
+
+/* Returns whether it killed any.  Their own children then become ours. */
+static bool kill_children(void)
+{
+    DIR *processes = opendir("/proc");
+    bool has_killed = false;
+
+    if (!processes)
+        return false;
+    for (const struct dirent *entry; (entry = readdir(processes));) {
+        const pid_t pid = parse_pid(entry->d_name);
+
+        if (is_own_child(pid) && kill(pid, SIGKILL) == 0) {
+            waitpid(pid, NULL, 0);
+            has_killed = true;
+        }
+    }
+    closedir(processes);
+    return has_killed;
+}
+
+static double now_s(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+static double seconds_of(struct timeval time)
+{
+    return (double)time.tv_sec + (double)time.tv_usec / 1e6;
+}
+
+static void record_times(const char *path, const char *name, double elapsed_s)
+{
+    FILE *file = fopen(path, "a");
+    struct rusage usage;
+
+    if (!file) {
+        fprintf(stderr, "supervise: cannot append to %s: %s\n", path, strerror(errno));
+        return;
+    }
+    getrusage(RUSAGE_CHILDREN, &usage);
+    const double cpu_s = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
+    fprintf(file, "%.2f %.2f %s\n", cpu_s, elapsed_s, name);
+    fclose(file);
+}
+
+int main(int argc, char **argv)
+{
+    const bool is_forked = argc > 2 && strcmp(argv[2], "--child") == 0;
+    const char *times_path = getenv("GRADWIRE_TEST_TIMES");
+    const double start_s = now_s();
+    sigset_t blocked, original;
+
+    if (argc < 3 || (is_forked && (argc != 4 || !is_own_child(parse_pid(argv[3]))))) {
+        fputs("usage: supervise NAME COMMAND... | supervise NAME --child PID\n", stderr);
+        return EXIT_USAGE;
+    }
+    sigemptyset(&blocked);
+    sigaddset(&blocked, SIGCHLD);
+    sigaddset(&blocked, SIGHUP);
+    sigaddset(&blocked, SIGINT);
+    sigaddset(&blocked, SIGTERM);
+    sigprocmask(SIG_BLOCK, &blocked, &original);
+    prctl(PR_SET_CHILD_SUBREAPER, 1UL);
+    prctl(PR_SET_PDEATHSIG, (unsigned long)SIGTERM);
+
+    const pid_t test = is_forked ? parse_pid(argv[3]) : start_test(argv + 2, &original);
+    const int status = wait_for_test(test, &blocked);
+
+    while (kill_children())
+        continue;
+    if (times_path)
+        record_times(times_path, argv[1], now_s() - start_s);
+    if (WIFEXITED(status))
+        return WEXITSTATUS(status);
+    fprintf(stderr, "supervise: %s ended with a signal: %s\n", argv[1],
+            strsignal(WTERMSIG(status)));
+    return EXIT_SIGNAL_BASE + WTERMSIG(status);
+}
