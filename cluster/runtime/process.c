@@ -48,10 +48,9 @@ static void on_signal(int number)
     uint64_t now = now_ns(), first = 0;
     int saved = errno;
 
-    (void)number;
     if (!atomic_compare_exchange_strong(&first_ns, &first, now)) {
         /* Another thread's may have begun later than this one, and be first. */
-        if (now > first && now - first >= again_ns)
+        if (number != SIGUSR2 && now > first && now - first >= again_ns)
             _exit(PROCESS_EXIT_FORCED);
         return;
     }
@@ -74,6 +73,7 @@ static void install_handlers(void)
     /* Caught even if ignored: a script's background jobs inherit an ignored SIGINT. */
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
+    sigaction(SIGUSR2, &action, NULL);
     if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN)
         sigaction(SIGHUP, &action, NULL);
 }

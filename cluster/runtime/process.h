@@ -8,6 +8,9 @@
  * SIGINT, SIGTERM and SIGHUP request a stop; a SIGHUP that was ignored at startup (nohup) stays
  * ignored.  Signals within a second of the first count as the same request, because some senders
  * signal twice.  A later one exits immediately with PROCESS_EXIT_FORCED.
+ *
+ * SIGUSR2 requests a stop too, but never forces the exit.  It is for a parent that passes on a
+ * request, and cannot know whether this process has already received it.
  */
 
 #include <cluster/proto/body.h>

@@ -107,8 +107,8 @@ static int check_hosts(const struct args *args, char why[COMMAND_WHY_MAX])
                                "add the host localhost",
                                why);
     }
-    if (args->port_fd != 0 || args->ready_fd != 0)
-        return command_misused(option, " cannot be used with --pool, --port-fd or --ready-fd", why);
+    if (args->port_fd != 0)
+        return command_misused(option, " cannot be used with --pool or --port-fd", why);
     if (args->token_file)
         return command_misused(option, " makes a new key for each job; leave out --token-file",
                                why);

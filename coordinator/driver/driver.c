@@ -158,12 +158,16 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     driver->on_event(driver->context, &event);
     if (!driver->config->has_token && !rdt_addr_is_loopback(&local))
         warn_of_open_port(driver);
-    if (driver->config->ready_fd != 0) {
-        if (!monitor_announce(driver->monitor, driver->config->ready_fd)) {
-            text_format(why, cap, "--ready-fd %d: %s", driver->config->ready_fd, strerror(errno));
-            return EXIT_NOT_STARTED;
-        }
-    } else if (hosts_of(driver)) {
+    const int ready_fd = driver->config->ready_fd;
+    const bool has_ticket = ready_fd != 0 && !hosts_of(driver);
+
+    if (ready_fd != 0 && !monitor_announce(driver->monitor, ready_fd, has_ticket)) {
+        text_format(why, cap, "--ready-fd %d: %s", ready_fd, strerror(errno));
+        return EXIT_NOT_STARTED;
+    }
+    if (has_ticket) /* its host starts the nodes, and says how to join */
+        return 0;
+    if (hosts_of(driver)) {
         if (ssh_nodes_start(hosts_of(driver), &local) < 0) {
             text_format(why, cap, "cannot start the nodes: %s", strerror(errno));
             return EXIT_NOT_STARTED;

@@ -126,11 +126,11 @@ const char *monitor_listen(struct monitor *monitor, char *why, size_t cap)
     return control_socket_open(&monitor->control, monitor->dir, monitor->board, why, cap);
 }
 
-bool monitor_announce(struct monitor *monitor, int fd)
+bool monitor_announce(struct monitor *monitor, int fd, bool has_ticket)
 {
     char link[32], path[PATH_MAX] = "";
 
-    status_board_lock(monitor->board)->has_ticket = true;
+    status_board_lock(monitor->board)->has_ticket = has_ticket;
     status_board_unlock(monitor->board);
     text_format(link, sizeof link, "/proc/self/fd/%d", monitor->dir);
     if (monitor->dir >= 0 && readlink(link, path, sizeof path - 1) < 0)

@@ -26,9 +26,9 @@ struct monitor *monitor_open_product(const char *dir, const char *name, uint32_t
 /* As control_socket_open. */
 const char *monitor_listen(struct monitor *monitor, char *why, size_t cap);
 
-/* For a job under the host of a ticket: writes the absolute path of the directory, if there is one,
+/* For a job under the gradwire command: writes the absolute path of the directory, if there is one,
  * and a zero byte to `fd`, and closes that.  false: with errno. */
-bool monitor_announce(struct monitor *monitor, int fd);
+bool monitor_announce(struct monitor *monitor, int fd, bool has_ticket);
 
 struct status_board *monitor_board(struct monitor *monitor);
 

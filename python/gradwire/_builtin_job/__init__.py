@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: MIT
-"""The jobs of gradwire-coordinator in a pool: training a built-in model, products, searches and the service."""
+"""The jobs of gradwire-coordinator with --pool or --hosts: built-in models, products, searches and the service."""

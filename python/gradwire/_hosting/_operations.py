@@ -11,7 +11,7 @@ from pathlib import Path
 from .._coordinator_process import CoordinatorDirectory
 from .._entry_points import coordinator
 from .._terminal import plain
-from ..errors import Error, InputError
+from ..errors import STOPPED, Error, InputError
 from ._phase import Phase
 from .host._stored_run import StoredRun
 from .local import _control
@@ -23,7 +23,8 @@ _REFRESH_S = 1
 _COORDINATOR_FILES = ("run.jsonl", "status.json", "control.sock", "decisions.jsonl")
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 _NONE_RUNNING = (
-    "no finetune, run or join is running on this machine with this user and GRADWIRE_CACHE, and no pool's job"
+    "no finetune, run or join is running on this machine with this user and GRADWIRE_CACHE, and no job with --pool "
+    "or --hosts"
 )
 
 
@@ -121,6 +122,9 @@ def _as_json(command: Description) -> Description:
     if fields.pop("has_coordinator"):
         with contextlib.suppress(Error):
             fields["coordinator"] = _group(command).status()
+    if command.get("coordinator_directory") and fields["coordinator"]:
+        # A built-in job's own status is at the top level too, where it is once the job has ended.
+        return {**fields["coordinator"], **fields}
     return fields
 
 
@@ -141,9 +145,12 @@ def _only(found: dict[Path, Description]) -> tuple[Path, Description]:
     return found.popitem()
 
 
-def _show_end(command: Description) -> None:
+def _show_end(command: Description) -> bool:
+    """Returns whether the command is known to have failed or been killed."""
     if (last := _control.last()) and last["pid"] == command["pid"]:
         _show({**last, "has_coordinator": False, "is_running": False})
+        return last["exit_code"] not in (0, STOPPED)
+    return False
 
 
 def top(which: str | None) -> None:
@@ -188,7 +195,9 @@ def stop(which: str | None) -> None:
     ending = "which has not had its turn" if command.get("jobs_ahead") else "and waiting for its checkpoints"
     _print(f"stopping process {command['pid']}, {ending}")
     _control.stop(path)
-    _show_end(command)
+    has_failed = _show_end(command)
+    if has_failed and command.get("coordinator_directory"):  # As for `gradwire-coordinator stop`.
+        raise Error("the job did not stop cleanly; see its output")
 
 
 def members_named(name: str, members: list[str]) -> list[str]:
@@ -204,8 +213,10 @@ def drain(name: str, which: str | None) -> None:
     if not hosts:
         raise InputError("drain needs the host of a run that is training; on a joined machine, use `gradwire stop`")
     group = _group(_only(hosts)[1])
-    present = [node["name"] for node in group.status()["nodes"] if node["state"] not in ("left", "lost")]
-    if not (chosen := members_named(name, present)):
+    nodes = [node for node in group.status()["nodes"] if node["state"] not in ("left", "lost")]
+    present = [node["name"] for node in nodes]
+    is_address = any(node["address"] == name for node in nodes)
+    if not (chosen := [name] if is_address else members_named(name, present)):
         raise InputError(f"the run has no machine or member {name!r}; its members are: {', '.join(present) or 'none'}")
     for member in chosen:
         group.drain(member)

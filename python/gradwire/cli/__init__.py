@@ -4,9 +4,11 @@ import argparse
 import importlib
 import os
 import re
+import signal
 import sys
 from collections.abc import Callable, Sequence
 
+from .._option_words import separate_values
 from .._terminal import log
 from ..errors import STOPPED, Error, InputError, NumericError, PeerError
 from . import _coordinator
@@ -116,11 +118,14 @@ def _run(words: Sequence[str]) -> int:
     name = words[0] if words else ""
     is_passed_on = name in _COMMANDS and _COMMANDS[name][0] == _PASSED_ON
     if is_passed_on:
+        words = separate_values(words)
         _coordinator.offer_readers()
         _coordinator.warn_of_duplicate_jobs(words)
-    if is_passed_on and _coordinator.uses_pool(words):
+    if is_passed_on and _coordinator.is_lasting_job(words):
         from . import _pool_job
 
+        # As in the coordinator, SIGINT counts even in a script's background job, which inherits it as ignored.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         return _in_session(name, lambda: _pool_job.main(_coordinator.own_name(), words))
     if is_passed_on or (name == "eval" and _coordinator.evaluates_builtin_model(words[1:])):
         return _coordinator.pass_on(words)

@@ -18,7 +18,7 @@ from .._terminal import log, write
 
 JOBS = ("train", "resume", "matmul", "nearest", "serve")
 # Without any of these, a job computes in the coordinator's process.
-_CLUSTER_OPTIONS = {"--listen", "--nodes", "--standalone", "--tcp", "--token-file", "--hosts", "--hostfile"}
+_CLUSTER_OPTIONS = {"--listen", "--nodes", "--standalone", "--tcp", "--token-file"}
 _INTERNAL_SECTIONS = ("Hosting", "Pool")
 _WHERE = "The job runs on this machine and opens no port for nodes, unless --pool or a cluster option asks for them."
 
@@ -105,8 +105,13 @@ def _asks_for_help(words: Sequence[str]) -> bool:
 
 
 def uses_pool(words: Sequence[str]) -> bool:
-    has_option = any(word.partition("=")[0] in ("--pool", "--address", "--new-ticket") for word in words)
-    return words[0] in JOBS and has_option and not _asks_for_help(words)
+    return not {"--pool", "--address", "--new-ticket"}.isdisjoint(word.partition("=")[0] for word in words)
+
+
+def is_lasting_job(words: Sequence[str]) -> bool:
+    """A job with --pool or --hosts outlives its terminal, and `gradwire status` and `stop` find it."""
+    uses_hosts = "--hosts" in words or "--hostfile" in words
+    return words[0] in JOBS and (uses_pool(words) or uses_hosts) and not _asks_for_help(words)
 
 
 def warn_of_duplicate_jobs(words: Sequence[str]) -> None:

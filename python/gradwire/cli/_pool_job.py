@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The arguments that `gradwire` reads of `train`, `resume`, `matmul`, `nearest` and `serve` with --pool."""
+"""The arguments that `gradwire` reads of `train`, `resume`, `matmul`, `nearest` and `serve` with --pool or --hosts."""
 
 import argparse
 import itertools
@@ -8,13 +8,14 @@ import subprocess
 import threading
 from collections.abc import Sequence
 
-from .._builtin_job._command import run_in_pool
+from .._builtin_job._command import run_in_pool, run_on_hosts
 from .._hosting.host._options import HostOptions
 from .._hosting.host._pool import POOL_NAME
 from .._hosting.host._roster import MACHINES_MAX
 from .._hosting.local._session import SESSION
 from .._native import program
 from ..errors import InputError
+from ._coordinator import uses_pool
 
 _EXCLUDED = ("--standalone", "--token-file", "--hosts", "--hostfile", "--port-fd", "--ready-fd")
 
@@ -51,6 +52,13 @@ def _value_of(arguments: Sequence[str], *options: str) -> str | None:
     """As in the coordinator, the last one counts."""
     values = [value for option, value in itertools.pairwise(arguments) if option in options]
     return values[-1] if values else None
+
+
+def _directory_of(name: str, arguments: Sequence[str]) -> str | None:
+    """Returns the path by which `status` and `stop` know the job from its start."""
+    if name == "resume" and arguments and not arguments[0].startswith("-"):
+        return arguments[0]
+    return _value_of(arguments, "-o", "--out")
 
 
 def _parse(name: str, words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
@@ -95,8 +103,10 @@ def _stop_at_hang_up(client_fd: int) -> None:
 
 def main(program_name: str, words: Sequence[str]) -> int:
     name = words[0]
+    if not uses_pool(words):
+        return run_on_hosts([program_name, *words], _directory_of(name, words[1:]))
     args, arguments = _parse(name, words[1:])
-    out = _value_of(arguments, "-o", "--out")
+    out = _directory_of(name, arguments)
     _check(name, arguments, out)
     options = HostOptions(
         listen=args.listen,
@@ -105,8 +115,6 @@ def main(program_name: str, words: Sequence[str]) -> int:
         wants_new_ticket=args.new_ticket,
         reserves_stdout="--json" in arguments,
     )
-    if name == "resume" and arguments and not arguments[0].startswith("-"):
-        out = arguments[0]
     if client_fd := _value_of(arguments, "--client-fd"):
         threading.Thread(target=_stop_at_hang_up, args=[int(client_fd)], daemon=True).start()
     threads = _value_of(arguments, "--threads")

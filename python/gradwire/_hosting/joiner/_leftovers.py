@@ -220,6 +220,9 @@ def _other_findings() -> Iterator[_Finding]:
         yield _Finding(f"{counted(len(bare), 'record')} of finished runs", None, removals)
     if sockets := _control.stale_sockets():
         yield _Finding(f"{counted(len(sockets), 'socket')} of killed commands", None, [path.unlink for path in sockets])
+    for directory in _control.stale_directories():
+        removal = functools.partial(_remove, str(directory), ())
+        yield _Finding(f"{directory}: the output or status of a job with --hosts", None, [removal])
 
 
 def _clean_findings(findings: Iterable[_Finding], is_dry_run: bool) -> int:

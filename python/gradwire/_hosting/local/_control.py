@@ -24,6 +24,7 @@ from ...errors import InputError
 _DESCRIBE, _STOP = b"d", b"s"
 _ANSWER_S = 30
 _LAST = "last.json"
+_FILES = ".files"
 
 Description = dict[str, Any]
 
@@ -46,6 +47,7 @@ class Listener:
     def __init__(self, describe: Callable[[], Description], stop: Callable[[], None]) -> None:
         self._describe, self._stop = describe, stop
         self._path = _directory() / f"{secrets.token_hex(8)}.sock"
+        self.directory = self._path.with_suffix(_FILES)  # The command may make it, for files that have no other place.
         for directory in (cache_directory(), _directory()):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         with contextlib.ExitStack() as stack, _address(self._path) as address:
@@ -111,6 +113,12 @@ def _is_stale(path: Path) -> bool:
 def stale_sockets() -> list[Path]:
     """Returns those that killed commands have left."""
     return list(filter(_is_stale, sorted(_directory().glob("*.sock"))))
+
+
+def stale_directories() -> list[Path]:
+    """Returns those of commands that have ended."""
+    sockets = {directory: directory.with_suffix(".sock") for directory in sorted(_directory().glob(f"*{_FILES}"))}
+    return [directory for directory, path in sockets.items() if not path.exists() or _is_stale(path)]
 
 
 def stop(path: Path) -> None:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
-"""A script that ends the command's process groups when its input closes, as it does if the command is killed.
+"""A script that ends the command's children when its input closes, as it does if the command is killed.
 
-Each line is a process group and the signal for it, or 0 for a group that has ended.
+Each line is a target as for kill(2), which is negative for a process group, and its signal, or 0 if it has ended.
 """
 import os
 import signal
@@ -11,23 +11,23 @@ import time
 _CHECKPOINT_S, _POLL_S = 10, 0.05
 
 
-def _send(group: int, number: int) -> bool:
+def _send(target: int, number: int) -> bool:
     try:
-        os.killpg(group, number)
+        os.kill(target, number)
     except OSError:
         return False
     return True
 
 
 def main() -> None:
-    signals = {int(group): int(number) for group, number in map(str.split, sys.stdin)}
-    groups = [group for group, number in signals.items() if number and _send(group, number)]
+    signals = {int(target): int(number) for target, number in map(str.split, sys.stdin)}
+    targets = [target for target, number in signals.items() if number and _send(target, number)]
     deadline = time.monotonic() + _CHECKPOINT_S
-    while groups and time.monotonic() < deadline:
+    while targets and time.monotonic() < deadline:
         time.sleep(_POLL_S)
-        groups = [group for group in groups if _send(group, 0)]
-    for group in groups:
-        _send(group, signal.SIGKILL)
+        targets = [target for target in targets if _send(target, 0)]
+    for target in targets:
+        _send(target, signal.SIGKILL)
 
 
 if __name__ == "__main__":

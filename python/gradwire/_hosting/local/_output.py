@@ -74,6 +74,10 @@ class Output:
         """Names the file that gets the output if the terminal fails, or has failed."""
         self._ask("keep", path)
 
+    def target_of(self, descriptor: int) -> int:
+        """Returns the descriptor to which the relay copies what is written to this one."""
+        return self._originals.get(descriptor, descriptor)
+
     def position(self) -> int:
         return int(self._ask("position") or 0)
 

@@ -89,28 +89,30 @@ def inherited_environment() -> dict[str, str]:
 
 
 class Processes:
-    """Each child has a session of its own, so Ctrl-C reaches only this process, which passes it on once."""
+    """A child normally has a session of its own, so Ctrl-C reaches only this process, which passes it on once."""
 
-    def __init__(self, lock: IO[str]) -> None:
+    def __init__(self, lock: IO[str] | None = None) -> None:
         """The lock stays held until all children have ended, even if this process is killed."""
         self._keeper = subprocess.Popen([sys.executable, "-I", "-S", Path(__file__).with_name("_keeper.py")],
                                         stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, bufsize=0,
-                                        pass_fds=[lock.fileno()], start_new_session=True)
-        self._running: list[Process] = []
+                                        pass_fds=[lock.fileno()] if lock else [], start_new_session=True)
+        self._running: dict[Process, int] = {}  # Each has its target for kill(2).
 
     def _tell_keeper(self, process: Process, number: int) -> None:
         assert self._keeper.stdin
         with contextlib.suppress(BrokenPipeError):
-            self._keeper.stdin.write(f"{process.pid} {number:d}\n".encode())
+            self._keeper.stdin.write(f"{self._running[process]} {number:d}\n".encode())
 
-    def start(self, command: Sequence[str | Path], if_orphaned: int, **options: Any) -> Process:
+    def start(self, command: Sequence[str | Path], if_orphaned: int, *, uses_terminal: bool = False,
+              **options: Any) -> Process:
+        """A child that `uses_terminal` stays in this process group, and must itself end whatever it starts."""
         options.setdefault("stdin", subprocess.DEVNULL)
-        process = subprocess.Popen(command, start_new_session=True, **options)
-        return self.adopt(process, if_orphaned)
+        process = subprocess.Popen(command, start_new_session=not uses_terminal, **options)
+        return self.adopt(process, if_orphaned, has_session=not uses_terminal)
 
-    def adopt(self, process: Process, if_orphaned: int) -> Process:
-        """The process must be a child with a session of its own."""
-        self._running.append(process)
+    def adopt(self, process: Process, if_orphaned: int, *, has_session: bool = True) -> Process:
+        """The process must be a child."""
+        self._running[process] = -process.pid if has_session else process.pid
         self._tell_keeper(process, if_orphaned)
         return process
 
@@ -128,9 +130,9 @@ class Processes:
     def kill(self, process: Process) -> None:
         if process in self._running:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
+                os.kill(self._running[process], signal.SIGKILL)
             self._tell_keeper(process, 0)
-            self._running.remove(process)
+            del self._running[process]
             process.wait()
 
     def stop(self, processes: Sequence[Process]) -> None:

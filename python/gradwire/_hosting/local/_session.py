@@ -25,14 +25,17 @@ class Session:
         self._phase: Callable[[], str] = str
         self._is_stopping = False
         self._is_stop_requested = False
-        self._stops: list[None] | None = None
+        self._pass_on_stop: Callable[[], None] | None = None
+        self._is_job = False  # Otherwise `status` does not remember the command.
+        self.directory: Path | None = None  # It may not exist yet. `gradwire clean` removes it after the command.
 
     def run(self, command: str, main: Callable[[], int]) -> int:
         """Calls `main`, and returns its exit code."""
         self._facts = {"command": command, "pid": os.getpid(), "run": None, "directory": None,
                        "has_coordinator": False, "exit_code": None, "pool": None, "jobs_ahead": 0}
         self._phase, self._is_stopping = lambda: "preparing", False
-        self._is_stop_requested = False
+        self._is_stop_requested = self._is_job = False
+        self.directory = None
         with contextlib.ExitStack() as stack:
             stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_IGN))
             self._output = stack.enter_context(contextlib.closing(Output()))
@@ -40,7 +43,8 @@ class Session:
             if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
                 stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, self._interrupt))
             try:
-                stack.callback(_control.Listener(self._describe, self.stop).close)
+                listener = stack.enter_context(contextlib.closing(_control.Listener(self._describe, self.stop)))
+                self.directory = listener.directory
             except OSError as error:
                 log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
                     f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
@@ -50,24 +54,24 @@ class Session:
                 traceback.print_exc()
                 code = 1
             self.note_stopping()
-            if self._facts["run"] or self._facts["pool"]:
+            if self._is_job:
                 _control.note_last({**self._describe(), "exit_code": code})
             return code
 
     def _interrupt(self, *_: object) -> None:
         self.note_stopping()
-        if self._stops is None:
+        if not self._pass_on_stop:
             raise KeyboardInterrupt
-        self._stops.append(None)
+        self._pass_on_stop()
 
     @contextlib.contextmanager
-    def collecting_stops(self) -> Iterator[list[None]]:
-        """In the block, Ctrl-C and `gradwire stop` raise nothing. Each adds an item to the list instead."""
-        self._stops = []
+    def passing_on_stops(self, pass_on: Callable[[], None]) -> Iterator[None]:
+        """In the block, Ctrl-C, SIGTERM and `gradwire stop` raise nothing. Their signal handler calls `pass_on`."""
+        self._pass_on_stop = pass_on
         try:
-            yield self._stops
+            yield
         finally:
-            self._stops = None
+            self._pass_on_stop = None
 
     def stop(self) -> None:
         """Has the effect of Ctrl-C, from any thread."""
@@ -104,6 +108,9 @@ class Session:
         if self._is_stop_requested:
             raise KeyboardInterrupt
 
+    def note_phase(self, phase: str) -> None:
+        self._phase = lambda: phase
+
     def note_directory(self, directory: Path) -> None:
         self.note_out(directory)
         self.keep_output_in(directory.absolute() / OUTPUT_FILE)
@@ -119,12 +126,15 @@ class Session:
 
     def note_pool(self, name: str, *, jobs_ahead: int) -> None:
         self._facts.update(pool=name, jobs_ahead=jobs_ahead)
+        self._is_job = True
 
     def note_coordinator_directory(self, directory: Path) -> None:
         """Is needed only if the coordinator has chosen it."""
         self._facts["coordinator_directory"] = str(directory)
 
-    def note_run(self, run: str, directory: Path | None, phase: Callable[[], str]) -> None:
+    def note_run(self, run: str | None, directory: Path | None, phase: Callable[[], str]) -> None:
+        """Only a job with a ticket has an identity, `run`."""
+        self._is_job = True
         self._facts["run"], self._phase = run, phase
         if directory:
             self.note_directory(directory)
@@ -137,6 +147,10 @@ class Session:
 
     def note_coordinator(self, *, is_running: bool) -> None:
         self._facts["has_coordinator"] = is_running
+
+    def target_of(self, descriptor: int) -> int:
+        """Returns the descriptor at which output to this one arrives in the end."""
+        return self._output.target_of(descriptor) if self._output else descriptor
 
     def position(self) -> int:
         return self._output.position() if self._output else 0
