@@ -73,3 +73,10 @@ RELEASES = {
                         trainer=commands.trainer, elastic=groups.elastic, split=groups.split)),
 }
 CASES = {case.__name__: case for release in RELEASES.values() for case in release}
+
+
+def later_releases(name):
+    """The releases after the one that recorded this case. It cannot need their fixtures."""
+    order = list(RELEASES)
+    own = next(release for release in order if CASES[name] in RELEASES[release])
+    return order[order.index(own) + 1:]

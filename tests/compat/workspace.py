@@ -4,7 +4,6 @@ import contextlib
 import json
 import pathlib
 import shlex
-import shutil
 import subprocess
 import tempfile
 import time
@@ -21,11 +20,12 @@ def finish(process, expect=0):
 
 
 class Workspace(contextlib.ExitStack):
-    def __init__(self, source, build):
+    def __init__(self, source, build, omitted_folders=()):
         super().__init__()
         self.source, self.build = source, build
         self.path = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="gradwire-compat-"))).resolve()
-        shutil.copytree(FIXTURES, self.path, dirs_exist_ok=True)
+        entries = [path for path in FIXTURES.iterdir() if path.name not in omitted_folders]
+        subprocess.run(["cp", "-Rp", *entries, self.path], check=True)  # twice as fast as shutil
 
     def start(self, *command, stdin=subprocess.DEVNULL, **options):
         process = self.enter_context(subprocess.Popen(
