@@ -1,15 +1,11 @@
 # SPDX-License-Identifier: MIT
 """Train neural networks, multiply and search matrices, and run collectives across ordinary machines."""
+import importlib as _importlib
 import typing as _typing
 
 from . import _native, layers, rdt
 from ._communicator import Request
-from ._default_cluster import matmul, nearest
-from .cluster import Cached, Cluster, Neighbours
 from .errors import Error, InputError, MismatchError, NumericError, PeerError, Timeout
-from .group import Group
-from .model import Model
-from .run import Nodes, Run
 
 __all__ = [
     "Cached",
@@ -32,12 +28,39 @@ __all__ = [
     "rdt",
 ]
 
+# These modules load NumPy, which would take most of a short command's time. They are imported on first use.
+_MODULE_OF = {
+    "Cached": "cluster",
+    "Cluster": "cluster",
+    "Group": "group",
+    "Model": "model",
+    "Neighbours": "cluster",
+    "Nodes": "run",
+    "Run": "run",
+    "matmul": "_default_cluster",
+    "nearest": "_default_cluster",
+}
+
 if _typing.TYPE_CHECKING:  # With a visible __getattr__, a type checker would accept any misspelt name.
+    from ._default_cluster import matmul, nearest
+    from .cluster import Cached, Cluster, Neighbours
+    from .group import Group
+    from .model import Model
+    from .run import Nodes, Run
+
     __version__: str
 else:
 
-    def __getattr__(name: str) -> str:
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *_MODULE_OF, *_MODULE_OF.values()})
+
+    def __getattr__(name: str) -> object:
         """The version comes from libgradwire, which importing the package must not load."""
+        if name in _MODULE_OF.values():
+            return _importlib.import_module(f".{name}", __name__)
+        if name in _MODULE_OF:
+            globals()[name] = getattr(__getattr__(_MODULE_OF[name]), name)
+            return globals()[name]
         if name != "__version__":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         try:

@@ -2,12 +2,14 @@
 """Reads and changes the header of a safetensors file. The programs validate and use the tensors."""
 import json
 from pathlib import Path
-
-import numpy as np
-from numpy.typing import NDArray
+from typing import TYPE_CHECKING
 
 from ._coordinator import Json
 from .errors import InputError
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
 
 _DTYPES = {"F16": "<f2", "F32": "<f4", "F64": "<f8"}
 _HEADER_MAX = 100_000_000  # as in the format's specification
@@ -49,7 +51,9 @@ def with_metadata(content: bytes, key: str, value: str) -> bytes:
     return len(text).to_bytes(8, "little") + text + body
 
 
-def tensors(content: bytes) -> dict[str, NDArray[np.float32]]:
+def tensors(content: bytes) -> "dict[str, NDArray[np.float32]]":
+    import numpy as np  # `gradwire run` and `gradwire join` read only headers, and start faster without it
+
     header, body = _split(content)
     header.pop("__metadata__", None)
     arrays = {}
