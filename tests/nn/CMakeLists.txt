@@ -37,15 +37,17 @@ function(nn_program name)
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin-tests)
 endfunction()
 
-# Debian's PyTorch belongs to /usr/bin/python3, whatever python3 comes first in the path.
 nn_program(optim_steps optim_steps.c)
 gradwire_script_test(NAME test_pytorch_optim
-  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/pytorch_optim.py $<TARGET_FILE:optim_steps>
+  COMMAND tests/python/with-torch tests/nn/pytorch_optim.py $<TARGET_FILE:optim_steps>
   LABELS nn slow long)
 nn_program(random_nets random_nets.c nets.c reference.c)
 gradwire_script_test(NAME test_pytorch_nets
-  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/pytorch_nets.py $<TARGET_FILE:random_nets>
+  COMMAND tests/python/with-torch tests/nn/pytorch_nets.py $<TARGET_FILE:random_nets>
   LABELS nn)
+if(NOT GRADWIRE_SANITIZE) # the pass asan would leave it out
+  gradwire_label(pytorch test_pytorch_nets)
+endif()
 
 # What tests/e2e/data.py asks about the samples of a run.
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)

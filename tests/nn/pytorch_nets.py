@@ -9,14 +9,9 @@ import math
 import subprocess
 import sys
 
-SKIPPED = 77
-try:
-    import numpy as np
-    import torch
-    import torch.nn.functional as F
-except ImportError as missing:
-    print(f"skipped: {missing} (packages python3-torch and python3-numpy)")
-    sys.exit(SKIPPED)
+import numpy as np
+import torch
+import torch.nn.functional as F
 
 # Floats of the library against doubles of PyTorch, relative to the largest.
 TOLERANCE = 3e-5

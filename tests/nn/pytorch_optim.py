@@ -1,20 +1,16 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """Every optimiser with every schedule, clipped or not, takes the steps that PyTorch's takes (in
-double).  Debian's python3-torch is for the system's python3; exit 77 without it."""
+double)."""
 import os
 import random
 import subprocess
 import sys
 import warnings
 
-try:
-    import numpy as np
-    import torch
-    from torch.optim import lr_scheduler as schedules
-except ImportError as error:
-    print(f"skipped: {error} (package python3-torch)")
-    sys.exit(77)
+import numpy as np
+import torch
+from torch.optim import lr_scheduler as schedules
 
 COUNT, WEIGHTS, CASES = 40, 35, 10
 KINDS = ("sgd", "momentum", "adam", "nesterov", "adamw", "rmsprop")
