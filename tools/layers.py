@@ -79,6 +79,7 @@ LAYERS = {
     "lib/include/":         (set(),                          PURE),
     "lib/src/":             ({"lib/include/", "cluster/collective/", "cluster/group/", "cluster/proto/service.h",
                               "cluster/runtime/interfaces.h", "rdt/include/"}, ANY),
+    "lib/src/address.c":    ({"lib/", "cluster/runtime/lookup.h", "cluster/util/text.h"}, ANY),
     "lib/src/load.c":       ({"lib/", "cluster/util/cgroup.h"}, ANY),
     "lib/src/elastic/":     ({"lib/", "cluster/", "rdt/include/"}, PURE),
     "lib/src/elastic/api.c": ({"lib/", "cluster/", "rdt/include/"}, ANY),

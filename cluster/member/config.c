@@ -17,8 +17,7 @@ static bool read_port(struct rdt_addr *out, const char *text)
     char numeric[LOOKUP_TEXT_MAX];
     struct rdt_addr addr;
 
-    if (!colon || host_len > HOST_LEN_MAX || strlen(text) >= LOOKUP_TEXT_MAX ||
-        (!has_brackets && memchr(text, ':', host_len)))
+    if (!colon || host_len > HOST_LEN_MAX || (!has_brackets && memchr(text, ':', host_len)))
         return false;
     text_format(numeric, sizeof numeric, "0.0.0.0%s", colon);
     if (rdt_addr_parse(&addr, numeric) < 0)
@@ -30,21 +29,29 @@ static bool read_port(struct rdt_addr *out, const char *text)
 bool worker_config_set_coordinator(struct worker_config *config, const char *text, char *why,
                                    size_t why_cap)
 {
-    struct rdt_addr addr;
-    const bool is_numeric = rdt_addr_parse(&addr, text) == 0;
-    const bool is_name = !is_numeric && text[0] != ':';
+    struct rdt_addr addr = {.port = 0};
+    bool needs_lookup = strchr(text, ',');
 
-    if (!is_numeric && !read_port(&addr, text)) {
-        text_format(why, why_cap, "%s: invalid address (allowed: HOST:PORT or [IPV6]:PORT)", text);
-        return false;
-    }
-    if (addr.port == 0) {
-        text_format(why, why_cap, "%s: invalid port 0 (allowed: 1 to 65535)", text);
-        return false;
+    for (const char *rest = text; rest;) {
+        char entry[LOOKUP_TEXT_MAX];
+
+        lookup_take_entry(&rest, entry);
+        const bool is_numeric = rdt_addr_parse(&addr, entry) == 0;
+
+        if (strlen(text) >= LOOKUP_TEXT_MAX || (!is_numeric && !read_port(&addr, entry))) {
+            text_format(why, why_cap, "%s: invalid address (allowed: HOST:PORT or [IPV6]:PORT)",
+                        text);
+            return false;
+        }
+        if (addr.port == 0) {
+            text_format(why, why_cap, "%s: invalid port 0 (allowed: 1 to 65535)", text);
+            return false;
+        }
+        needs_lookup = needs_lookup || (!is_numeric && entry[0] != ':');
     }
     config->peers[0] = addr;
-    config->peers_count = is_name ? 0 : 1;
-    config->resolver = is_name ? &system_resolver : NULL;
+    config->peers_count = needs_lookup ? 0 : 1;
+    config->resolver = needs_lookup ? &system_resolver : NULL;
     text_format(config->coordinator, sizeof config->coordinator, "%s", text);
     return true;
 }

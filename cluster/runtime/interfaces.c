@@ -2,15 +2,26 @@
 #define _GNU_SOURCE
 #include <cluster/runtime/interfaces.h>
 
+#include <assert.h>
 #include <ifaddrs.h>
 #include <limits.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
 enum { V4_OFFSET = 12, ROUTE_LINE_MAX = 256, UNUSABLE = INT_MAX };
 enum { DEFAULT_V4, OTHER_V4, DEFAULT_V6, OTHER_V6, BRIDGE_V4, BRIDGE_V6 };
+
+/* Where an address leads from this machine.  They are tried in this order. */
+enum reach {
+    REACH_OWN,
+    REACH_OWN_BRIDGE,
+    REACH_SUBNET,
+    REACH_ROUTED,
+    REACH_LIKELY_BRIDGE /* of a different machine, to which no router leads */
+};
 
 struct preferences {
     const char *names;
@@ -141,6 +152,84 @@ struct addresses interfaces_list(const struct rdt_addr *bound, const char *names
         rank = add_rank(&addresses, all, &preferences, bound->port, rank);
     freeifaddrs(all);
     return addresses;
+}
+
+/* The four bytes of an IPv4 address or netmask, or the sixteen of an IPv6 one. */
+static const uint8_t *ip_bytes(const struct sockaddr *name, bool is_v4)
+{
+    return (const uint8_t *)name + (is_v4 ? offsetof(struct sockaddr_in, sin_addr)
+                                          : offsetof(struct sockaddr_in6, sin6_addr));
+}
+
+static enum reach reach_through(const struct ifaddrs *entry, const struct preferences *preferences,
+                                const struct rdt_addr *addr)
+{
+    const bool is_v4 = rdt_addr_is_v4(addr);
+    const size_t offset = is_v4 ? V4_OFFSET : 0, len = sizeof addr->ip - offset;
+    const bool has_family = entry->ifa_addr && entry->ifa_netmask &&
+                            entry->ifa_addr->sa_family == (is_v4 ? AF_INET : AF_INET6);
+
+    if (!has_family)
+        return REACH_ROUTED;
+    const uint8_t *ip = addr->ip + offset, *own = ip_bytes(entry->ifa_addr, is_v4);
+    const uint8_t *netmask = ip_bytes(entry->ifa_netmask, is_v4);
+    const char *default_name = is_v4 ? preferences->default_v4 : preferences->default_v6;
+    const bool is_local_bridge =
+        is_bridge(entry->ifa_name) && strcmp(entry->ifa_name, default_name) != 0;
+
+    if (memcmp(ip, own, len) == 0)
+        return is_local_bridge ? REACH_OWN_BRIDGE : REACH_OWN;
+    for (size_t i = 0; i < len; i++)
+        if ((ip[i] ^ own[i]) & netmask[i])
+            return REACH_ROUTED;
+    return is_local_bridge ? REACH_ROUTED : REACH_SUBNET;
+}
+
+static enum reach reach_of(const struct ifaddrs *all, const struct preferences *preferences,
+                           const struct rdt_addr *addr)
+{
+    enum reach best = rdt_addr_is_loopback(addr) ? REACH_OWN : REACH_ROUTED;
+
+    for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
+        const enum reach reach = reach_through(at, preferences, addr);
+
+        best = reach < best ? reach : best;
+    }
+    /* A bridge takes the first address of its subnet. */
+    const bool is_first_of_subnet = addr->ip[sizeof addr->ip - 1] == 1;
+
+    return best == REACH_ROUTED && is_first_of_subnet ? REACH_LIKELY_BRIDGE : best;
+}
+
+size_t interfaces_select(struct rdt_addr *addrs, size_t count, enum address_origin origin)
+{
+    struct preferences preferences = {.names = NULL};
+    struct rdt_addr given[INTERFACES_SELECT_MAX];
+    enum reach reaches[INTERFACES_SELECT_MAX];
+    bool has_own = false, has_foreign = false;
+    struct ifaddrs *all;
+    size_t kept = 0;
+
+    assert(count <= INTERFACES_SELECT_MAX);
+    if (count < 2 || getifaddrs(&all) < 0)
+        return count;
+    find_default_interface(preferences.default_v4, true);
+    find_default_interface(preferences.default_v6, false);
+    for (size_t i = 0; i < count; i++) {
+        given[i] = addrs[i];
+        reaches[i] = reach_of(all, &preferences, &addrs[i]);
+        has_own = has_own || reaches[i] == REACH_OWN;
+        has_foreign = has_foreign || reaches[i] >= REACH_SUBNET;
+    }
+    freeifaddrs(all);
+    const bool is_elsewhere = has_foreign && (origin == ADDRESSES_OF_INTERFACES || !has_own);
+    const enum reach first = is_elsewhere ? REACH_SUBNET : REACH_OWN;
+
+    for (enum reach reach = first; reach <= REACH_LIKELY_BRIDGE; reach++)
+        for (size_t i = 0; i < count; i++)
+            if (reaches[i] == reach)
+                addrs[kept++] = given[i];
+    return kept;
 }
 
 static void add_named(struct interfaces *interfaces, const struct ifaddrs *entry,

@@ -16,6 +16,21 @@ bool interfaces_is_wildcard(const struct rdt_addr *addr);
  */
 struct addresses interfaces_list(const struct rdt_addr *bound, const char *names);
 
+enum { INTERFACES_SELECT_MAX = 64 };
+
+enum address_origin {
+    ADDRESSES_OF_INTERFACES, /* the other process's machine has all of them */
+    ADDRESSES_OF_NAME        /* some may belong to a router, or be out of date */
+};
+
+/*
+ * Sorts the addresses of a different process, with those in this machine's subnets first, and
+ * returns how many remain.  Many machines have the same address on a bridge such as docker0, so if
+ * that process is not on this machine, the addresses that would lead here are removed.  At least
+ * one remains.  `count` is at most INTERFACES_SELECT_MAX.
+ */
+size_t interfaces_select(struct rdt_addr *addrs, size_t count, enum address_origin origin);
+
 enum { INTERFACES_MAX = 4 };
 
 struct interface {

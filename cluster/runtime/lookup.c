@@ -22,6 +22,29 @@ struct lookup {
     struct lookup_result result;
 };
 
+void lookup_take_entry(const char **list, char entry[LOOKUP_TEXT_MAX])
+{
+    const char *text = *list;
+    const size_t len = strcspn(text, ",");
+
+    text_format(entry, LOOKUP_TEXT_MAX, "%.*s", len < LOOKUP_TEXT_MAX ? (int)len : 0, text);
+    *list = text[len] ? text + len + 1 : NULL;
+}
+
+void lookup_resolve(struct lookup_result *out, const char *text)
+{
+    *out = (struct lookup_result){.count = 0};
+    while (text && out->count < LOOKUP_ADDRS_MAX) {
+        char entry[LOOKUP_TEXT_MAX];
+
+        lookup_take_entry(&text, entry);
+        const int count = rdt_resolve(out->addrs + out->count, LOOKUP_ADDRS_MAX - out->count, entry,
+                                      out->why, sizeof out->why);
+
+        out->count += count > 0 ? (size_t)count : 0;
+    }
+}
+
 static void release(struct lookup *lookup)
 {
     if (atomic_fetch_sub(&lookup->users, 1) == 1)
@@ -31,11 +54,8 @@ static void release(struct lookup *lookup)
 static void *resolve(void *arg)
 {
     struct lookup *lookup = arg;
-    struct lookup_result *result = &lookup->result;
-    const int count =
-        rdt_resolve(result->addrs, LOOKUP_ADDRS_MAX, lookup->text, result->why, sizeof result->why);
 
-    result->count = count > 0 ? (size_t)count : 0;
+    lookup_resolve(&lookup->result, lookup->text);
     release(lookup);
     return NULL;
 }

@@ -14,10 +14,17 @@ struct lookup_result {
     char why[LOOKUP_WHY_MAX];
 };
 
+/* Copies the first entry of a list with commas, and advances `*list` to the next one, or to NULL.
+ * An entry that does not fit is copied as "". */
+void lookup_take_entry(const char **list, char entry[LOOKUP_TEXT_MAX]);
+
+/* Blocks.  `text` is "HOST:PORT", or several of them with commas, of which any may fail. */
+void lookup_resolve(struct lookup_result *out, const char *text);
+
 struct lookup; /* opaque */
 
 struct resolver {
-    struct lookup *(*open)(const char *text); /* "HOST:PORT"; NULL: no memory or no thread */
+    struct lookup *(*open)(const char *text); /* as above; NULL: no memory or no thread */
     bool (*poll)(struct lookup *lookup, struct lookup_result *out); /* false: not finished */
     void (*close)(struct lookup *lookup);                           /* at any time; never waits */
 };

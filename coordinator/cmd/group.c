@@ -423,10 +423,17 @@ static int show_launcher(char why[COMMAND_WHY_MAX])
     }
     if (launcher_read(&launcher, why) < 0)
         return EXIT_USAGE;
+    launcher_avoid_own_bridges(&launcher);
     json_write_begin(&json, stdout, JSON_LAYOUT_SPACED);
     json_write_uint(&json, "rank", launcher.rank);
     json_write_uint(&json, "size", launcher.size);
-    json_write_text(&json, "host", launcher.host);
+    json_write_text(&json, "host", launcher.hosts[0]);
+    if (launcher.hosts_count > 1) {
+        json_write_open(&json, "other_hosts", JSON_AS_ARRAY);
+        for (size_t i = 1; i < launcher.hosts_count; i++)
+            json_write_text(&json, NULL, launcher.hosts[i]);
+        json_write_close(&json, JSON_AS_ARRAY);
+    }
     json_write_uint(&json, "port", launcher.port);
     json_write_text(&json, "job", launcher.job);
     json_write_end(&json);

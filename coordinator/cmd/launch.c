@@ -39,7 +39,7 @@ static int cannot_start(const char *program)
 
 static bool is_loopback(const struct launcher *launcher)
 {
-    return strcmp(launcher->host, "127.0.0.1") == 0;
+    return strcmp(launcher->hosts[0], "127.0.0.1") == 0;
 }
 
 static bool trains(const struct args *args)
@@ -51,10 +51,10 @@ static bool trains(const struct args *args)
 static int exec_node(const char *program, const struct args *args, const struct launcher *launcher)
 {
     const uint32_t cpus = launcher->cpus < ARGS_THREADS_MAX ? launcher->cpus : ARGS_THREADS_MAX;
-    char join[LAUNCHER_HOST_MAX + WORD_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
+    char join[LOOKUP_TEXT_MAX], name[WORD_MAX], threads[WORD_MAX], wait[WORD_MAX];
     const char *extra[6] = {NULL}, **next = extra;
 
-    text_format(join, sizeof join, "%s:%u", launcher->host, launcher->port);
+    launcher_format_addresses(launcher, join);
     text_format(name, sizeof name, "rank%u", launcher->rank);
     text_format(threads, sizeof threads, "%u", args->threads ? args->threads : cpus);
     text_format(wait, sizeof wait, "%u", args->has_wait ? args->wait_s : NODE_WAIT_S);
@@ -73,7 +73,7 @@ static int exec_node(const char *program, const struct args *args, const struct 
     }
     if (is_loopback(launcher)) {
         *next++ = "--bind";
-        *next++ = launcher->host;
+        *next++ = launcher->hosts[0];
     }
     if (args->token_file) {
         *next++ = "--token-file";
@@ -120,7 +120,7 @@ static int lead(const struct args *typed, const struct launcher *launcher)
     struct args args = *typed;
 
     /* Not the host's name, which often resolves to 127.0.1.1 on the host itself. */
-    text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->host : "",
+    text_format(listen, sizeof listen, "%s:%u", is_loopback(launcher) ? launcher->hosts[0] : "",
                 launcher->port);
     args.command = args.job;
     args.launch = &launch;
@@ -161,6 +161,7 @@ static int run(struct args *args, char why[COMMAND_WHY_MAX])
         return EXIT_USAGE;
     if (standalone_program(program, sizeof program) < 0)
         return cannot_start(program);
+    launcher_avoid_own_bridges(&launcher);
     if (launcher.rank > 0)
         return exec_node(program, args, &launcher);
     node.pids[0] = fork_node(program, args, &launcher);

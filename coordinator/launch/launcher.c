@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/launch/launcher.h>
 
+#include <cluster/runtime/interfaces.h>
 #include <cluster/util/cpus.h>
 #include <cluster/util/text.h>
 #include <coordinator/membership/members.h>
@@ -20,6 +21,8 @@ struct placement {
     uint32_t local_cpus;          /* shared by them */
     char host[LAUNCHER_HOST_MAX]; /* where rank 0 runs by default; "": unknown */
     char id[LAUNCHER_HOST_MAX];   /* distinguishes simultaneous launches; "": unknown */
+    struct rdt_addr addrs[INTERFACES_SELECT_MAX]; /* instead of `host`, all those of its machine */
+    size_t addrs_count;
 };
 
 static const char *variable(const char *name)
@@ -67,17 +70,33 @@ static int place_torchrun(struct placement *place, uint32_t size, char *why)
     return read_number("LOCAL_WORLD_SIZE", 1, size, &place->local_ranks, why);
 }
 
+/* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT;tcp6://[fd00::1]:PORT". */
+static void read_mpirun_addresses(struct placement *place, const char *scheme)
+{
+    const char *at = strstr(variable("OMPI_MCA_orte_hnp_uri"), scheme);
+
+    if (!at)
+        return;
+    at += strlen(scheme);
+    while (place->addrs_count < INTERFACES_SELECT_MAX) {
+        const size_t bracketed_len = at[0] == '[' ? strcspn(at, "]") : 0;
+        const size_t len = bracketed_len + strcspn(at + bracketed_len, ",:;");
+        char text[LOOKUP_TEXT_MAX];
+
+        text_format(text, sizeof text, "%.*s:0", (int)len, at);
+        if (rdt_addr_parse(&place->addrs[place->addrs_count], text) == 0)
+            place->addrs_count++;
+        if (at[len] != ',')
+            return;
+        at += len + 1;
+    }
+}
+
 static int place_mpirun(struct placement *place, uint32_t size, char *why)
 {
-    /* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT". */
-    const char *uri = strstr(variable("OMPI_MCA_orte_hnp_uri"), "tcp://");
-
-    if (uri) {
-        uri += strlen("tcp://");
-        text_format(place->host, sizeof place->host, "%.*s", (int)strcspn(uri, ",:"), uri);
-    } else {
-        first_host(variable("SLURM_JOB_NODELIST"), place->host);
-    }
+    read_mpirun_addresses(place, "tcp://");
+    read_mpirun_addresses(place, "tcp6://");
+    first_host(variable("SLURM_JOB_NODELIST"), place->host);
     /* The affinity mask of a bound rank is not shared by all local ranks. */
     if (variable("OMPI_MCA_orte_bound_at_launch")[0])
         place->local_cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
@@ -142,19 +161,51 @@ bool launcher_is_present(void)
     return find_kind();
 }
 
-static int read_address(struct launcher *launcher, const struct placement *place, char *why)
+/* Takes the first of them, as many as launcher_format_addresses can write. */
+static void set_hosts(struct launcher *launcher, const struct rdt_addr *addrs, size_t count)
 {
-    const char *host = variable("MASTER_ADDR")[0] ? variable("MASTER_ADDR") : place->host;
+    size_t total_len = 0;
 
-    if (place->local_ranks == launcher->size || strcmp(host, "localhost") == 0)
+    launcher->hosts_count = 0;
+    for (size_t i = 0; i < count && i < LOOKUP_ADDRS_MAX; i++) {
+        char *host = launcher->hosts[i];
+
+        rdt_addr_format(&addrs[i], host);
+        *strrchr(host, ':') = '\0';
+        total_len += strlen(host) + strlen(":65535,");
+        if (total_len >= LOOKUP_TEXT_MAX)
+            return;
+        launcher->hosts_count++;
+    }
+}
+
+static int read_hosts(struct launcher *launcher, struct placement *place, char *why)
+{
+    const char *given = variable("MASTER_ADDR"), *host = given[0] ? given : place->host;
+    const bool is_one_machine = place->local_ranks == launcher->size;
+
+    if (!is_one_machine && !given[0] && place->addrs_count > 0) {
+        const size_t count =
+            interfaces_select(place->addrs, place->addrs_count, ADDRESSES_OF_INTERFACES);
+
+        set_hosts(launcher, place->addrs, count);
+        return 0;
+    }
+    if (is_one_machine || strcmp(host, "localhost") == 0)
         host = "127.0.0.1";
     if (!host[0]) {
         text_format(why, LAUNCHER_WHY_MAX,
                     "MASTER_ADDR is not set: expected the host name or address of rank 0");
         return -1;
     }
-    text_format(launcher->host, sizeof launcher->host,
+    text_format(launcher->hosts[0], LAUNCHER_HOST_MAX,
                 strchr(host, ':') && host[0] != '[' ? "[%s]" : "%s", host);
+    launcher->hosts_count = 1;
+    return 0;
+}
+
+static int read_port(struct launcher *launcher, const struct placement *place, char *why)
+{
     launcher->port = PORT_DEFAULT;
     if (place->id[0])
         launcher->port =
@@ -218,5 +269,30 @@ int launcher_read(struct launcher *launcher, char why[LAUNCHER_WHY_MAX])
     if (launcher->cpus > available)
         launcher->cpus = available;
     read_job(launcher->job, place.local_ranks == launcher->size);
-    return read_address(launcher, &place, why);
+    return read_hosts(launcher, &place, why) < 0 ? -1 : read_port(launcher, &place, why);
+}
+
+void launcher_avoid_own_bridges(struct launcher *launcher)
+{
+    struct lookup_result found;
+    char text[LOOKUP_TEXT_MAX];
+
+    if (launcher->rank == 0 || launcher->hosts_count > 1)
+        return;
+    launcher_format_addresses(launcher, text);
+    lookup_resolve(&found, text);
+    const size_t count = interfaces_select(found.addrs, found.count, ADDRESSES_OF_NAME);
+
+    /* Otherwise the name stays, since its addresses change when a pod is replaced. */
+    if (count < found.count)
+        set_hosts(launcher, found.addrs, count);
+}
+
+void launcher_format_addresses(const struct launcher *launcher, char out[LOOKUP_TEXT_MAX])
+{
+    out[0] = '\0';
+    for (size_t i = 0; i < launcher->hosts_count; i++) {
+        text_append(out, LOOKUP_TEXT_MAX, "%s%s:%u", i > 0 ? "," : "", launcher->hosts[i],
+                    launcher->port);
+    }
 }

@@ -4,16 +4,17 @@
 
 #include "error.h"
 
+#include <cluster/runtime/lookup.h>
+#include <cluster/util/text.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
-#include <rdt/uring.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { RESOLVED_MAX = 8, INSTANCE_DIGITS = 16, HOST_TEXT_MAX = 300, V4_AT = 12 };
+enum { INSTANCE_DIGITS = 16, HOST_TEXT_MAX = 300, V4_AT = 12 };
 
 union socket_address {
     struct sockaddr any;
@@ -58,50 +59,102 @@ int address_find_source(struct rdt_addr *out, const struct rdt_addr *target)
     return err;
 }
 
-static int resolve(struct rdt_addr *out, const char *field, const char *text)
+static int look_up(struct lookup_result *out, const char *field, const char *text)
 {
-    struct rdt_addr found[RESOLVED_MAX], source;
-    char why[ERROR_TEXT_MAX] = "an address is NULL";
-    const int count = text ? rdt_resolve(found, RESOLVED_MAX, text, why, sizeof why) : 0;
-    int best = -1;
+    lookup_resolve(out, text);
+    return out->count > 0 ? 0 : error_set(GRADWIRE_EINVAL, "%s: %s", field, out->why);
+}
 
-    if (count <= 0)
-        return error_set(GRADWIRE_EINVAL, "%s: %s", field, why);
-    for (int i = 0; i < count; i++) {
-        const bool has_route = count == 1 || address_find_source(&source, &found[i]) == 0;
-        const int merit = 2 * has_route + rdt_addr_is_v4(&found[i]);
+/* The first that has a route, preferably of IPv4. */
+static struct rdt_addr best_of(const struct lookup_result *found)
+{
+    struct rdt_addr best = found->addrs[0], source;
+    int best_merit = -1;
 
-        if (merit > best) {
-            best = merit;
-            *out = found[i];
+    for (size_t i = 0; found->count > 1 && i < found->count; i++) {
+        const bool has_route = address_find_source(&source, &found->addrs[i]) == 0;
+        const int merit = 2 * has_route + rdt_addr_is_v4(&found->addrs[i]);
+
+        if (merit > best_merit) {
+            best_merit = merit;
+            best = found->addrs[i];
         }
     }
+    return best;
+}
+
+static int resolve(struct rdt_addr *out, const char *field, const char *text)
+{
+    struct lookup_result found;
+
+    if (look_up(&found, field, text) < 0)
+        return GRADWIRE_EINVAL;
+    *out = best_of(&found);
     return 0;
+}
+
+/* Sets only the instance of `out`. */
+static int read_text(struct rank_address *out, struct lookup_result *found, const char *field,
+                     const char *text)
+{
+    char hosts[ADDRESS_LIST_TEXT_MAX];
+
+    *out = (struct rank_address){.instance = 0};
+    if (!text)
+        return error_set(GRADWIRE_EINVAL, "%s: an address is NULL", field);
+    const char *mark = strchr(text, '#');
+
+    if (!mark)
+        return look_up(found, field, text);
+    if (strlen(mark + 1) != INSTANCE_DIGITS ||
+        strspn(mark + 1, "0123456789abcdef") != INSTANCE_DIGITS ||
+        mark - text >= ADDRESS_LIST_TEXT_MAX)
+        return error_set(GRADWIRE_EINVAL, "%s: %s is not the whole text of gradwire_address", field,
+                         text);
+    out->instance = strtoull(mark + 1, NULL, 16);
+    snprintf(hosts, sizeof hosts, "%.*s", (int)(mark - text), text);
+    return look_up(found, field, hosts);
 }
 
 int address_resolve(struct rank_address *out, const char *field, const char *text)
 {
-    const char *mark = text ? strchr(text, '#') : NULL;
-    char host[HOST_TEXT_MAX];
+    struct lookup_result found = {.count = 0};
 
-    out->instance = 0;
-    if (!mark)
-        return resolve(&out->addr, field, text);
-    if (strlen(mark + 1) != INSTANCE_DIGITS ||
-        strspn(mark + 1, "0123456789abcdef") != INSTANCE_DIGITS || mark - text >= HOST_TEXT_MAX)
-        return error_set(GRADWIRE_EINVAL, "%s: %s is not the whole text of gradwire_address", field,
-                         text);
-    out->instance = strtoull(mark + 1, NULL, 16);
-    snprintf(host, sizeof host, "%.*s", (int)(mark - text), text);
-    return resolve(&out->addr, field, host);
+    if (read_text(out, &found, field, text) < 0)
+        return GRADWIRE_EINVAL;
+    out->addr = best_of(&found);
+    return 0;
 }
 
-void address_format(const struct rank_address *address, char out[ADDRESS_TEXT_MAX])
+int address_resolve_peer(struct rank_address *out, const char *field, const char *text)
 {
-    rdt_addr_format(&address->addr, out);
+    struct lookup_result found = {.count = 0};
+
+    if (read_text(out, &found, field, text) < 0)
+        return GRADWIRE_EINVAL;
+    const enum address_origin origin =
+        strchr(text, ',') ? ADDRESSES_OF_INTERFACES : ADDRESSES_OF_NAME;
+
+    found.count = interfaces_select(found.addrs, found.count, origin);
+    out->addr = best_of(&found);
+    for (size_t i = 0; i < found.count; i++)
+        if (!rdt_addr_equal(&found.addrs[i], &out->addr))
+            addresses_add(&out->others, &found.addrs[i]);
+    return 0;
+}
+
+void address_format(const struct rank_address *address, char *out, size_t cap)
+{
+    char text[RDT_ADDR_TEXT_MAX];
+
+    rdt_addr_format(&address->addr, text);
+    text_format(out, cap, "%s", text);
+    for (uint32_t i = 0; i < address->others.count; i++) {
+        rdt_addr_format(&address->others.list[i], text);
+        text_append(out, cap, ",%s", text);
+    }
     if (address->instance != 0)
-        snprintf(out + strlen(out), ADDRESS_TEXT_MAX - strlen(out), "#%016" PRIx64,
-                 address->instance);
+        text_append(out, cap, "#%016" PRIx64, address->instance);
 }
 
 /* Appends a port unless the text has one. */

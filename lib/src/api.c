@@ -61,9 +61,12 @@ static int take_addresses(struct group_config *config, const struct gradwire_opt
     const struct rdt_addr *rendezvous = &config->rendezvous.addr;
     struct rank_address bind = {.instance = 0};
 
-    if ((options->bind && address_resolve(&bind, "bind", options->bind) < 0) ||
-        (options->rendezvous &&
-         address_resolve(&config->rendezvous, "rendezvous", options->rendezvous) < 0))
+    if (options->bind && address_resolve(&bind, "bind", options->bind) < 0)
+        return GRADWIRE_EINVAL;
+    if (listens && address_resolve(&config->rendezvous, "rendezvous", options->rendezvous) < 0)
+        return GRADWIRE_EINVAL;
+    if (options->rendezvous && !listens &&
+        address_resolve_peer(&config->rendezvous, "rendezvous", options->rendezvous) < 0)
         return GRADWIRE_EINVAL;
     if (options->rendezvous && !listens &&
         (rendezvous->port == 0 || interfaces_is_wildcard(rendezvous)))
@@ -75,6 +78,7 @@ static int take_addresses(struct group_config *config, const struct gradwire_opt
         (config->port.is_shared || options->advertise || config->port.impair[0]))
         config->io_threads = 1;
     config->port.bind = bind.addr;
+    config->has_advertise = options->advertise;
     config->interfaces = interfaces_named(&bind.addr, options->interfaces);
     if (listens && bind.addr.port == 0)
         config->port.bind.port = rendezvous->port;
@@ -136,6 +140,11 @@ const char *gradwire_address(const struct gradwire_group *group)
     return group->address;
 }
 
+const char *gradwire_all_addresses(const struct gradwire_group *group)
+{
+    return group->all_addresses;
+}
+
 int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
                      struct gradwire_request **request)
 {
@@ -147,7 +156,7 @@ int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
         return error_set(GRADWIRE_EINVAL,
                          "connect: give either addresses or the rendezvous option");
     for (uint32_t r = 0; addresses && r < group->config.size; r++) {
-        if (address_resolve(&resolved[r], "connect", addresses[r]) < 0)
+        if (address_resolve_peer(&resolved[r], "connect", addresses[r]) < 0)
             return GRADWIRE_EINVAL;
     }
     return stripes_connect(group, addresses ? resolved : NULL, request);

@@ -39,8 +39,10 @@ static int open_member(struct gradwire_group *group, const struct group_config *
     group->member.bootstrap.are_all_listening = config->are_all_listening;
     group->member.topology.zone = config->zone;
     group->member.sequencer.packing.is_allowed = config->may_pack;
-    if (config->has_rendezvous && config->rank != 0)
+    if (config->has_rendezvous && config->rank != 0) {
         links_peer(&group->member.links, 0)->instance = config->rendezvous.instance;
+        group->member.bootstrap.contacts[0].local = config->rendezvous.others;
+    }
     return 0;
 }
 
@@ -59,7 +61,13 @@ static void set_addresses(struct gradwire_group *group)
     group->advertised.addr = peers->own.list[0];
     if (group->port->mux.default_member != &group->member)
         group->advertised.instance = peers->self.instance;
-    address_format(&group->advertised, group->address);
+    address_format(&group->advertised, group->address, sizeof group->address);
+
+    struct rank_address all = group->advertised;
+
+    for (uint32_t i = 1; i < peers->own.count && !group->config.has_advertise; i++)
+        addresses_add(&all.others, &peers->own.list[i]);
+    address_format(&all, group->all_addresses, sizeof group->all_addresses);
 }
 
 int group_open(struct gradwire_group **out, const struct group_config *config,
@@ -98,6 +106,7 @@ static void give_addresses(struct gradwire_group *group, const struct rank_addre
         struct peer *peer = links_peer(&member->links, r);
 
         member->bootstrap.addresses[r] = addresses[r].addr;
+        member->bootstrap.contacts[r].local = addresses[r].others;
         if (peer && peer->instance == 0)
             peer->instance = addresses[r].instance;
     }
@@ -177,7 +186,8 @@ int group_refuse_unconnected(enum call_kind kind)
 struct rank_address group_address_beside(struct gradwire_group *group, uint32_t rank, uint16_t port,
                                          uint64_t instance)
 {
-    struct rank_address address = {links_peer(&group->member.links, rank)->addr, instance};
+    struct rank_address address = {.addr = links_peer(&group->member.links, rank)->addr,
+                                   .instance = instance};
 
     if (port != 0)
         address.addr.port = port;

@@ -13,7 +13,7 @@ struct group_config {
     uint32_t rank, size;
     uint32_t io_threads; /* 0: automatic */
     bool has_rendezvous, are_all_listening, times_only_waits;
-    bool may_pack;
+    bool may_pack, has_advertise;
     struct zone_name zone;
     struct rank_address rendezvous;
     struct addresses own;         /* the first is the advertised one; port 0: that of the socket */
@@ -28,6 +28,7 @@ struct gradwire_group {
     struct rdt_thread *thread; /* of the port */
     struct rank_address advertised;
     char address[ADDRESS_TEXT_MAX]; /* the same */
+    char all_addresses[ADDRESS_LIST_TEXT_MAX];
     int pid;
     bool is_connecting;
     struct member member;

@@ -46,6 +46,7 @@ def api() -> ctypes.CDLL:
         "request_free": (None, c_void_p),
         "open": (c_int, result, POINTER(Options)),
         "address": (c_char_p, c_void_p),
+        "all_addresses": (c_char_p, c_void_p),
         "connect": (c_int, c_void_p, POINTER(c_char_p), result),
         "abort": (None, c_void_p),
         "close": (None, c_void_p),

@@ -213,6 +213,7 @@ class Communicator:
         check(self._api.gradwire_open(self._handle, options))
         _open.add(self)
         self.address: str = self._api.gradwire_address(self._handle).decode()
+        self.all_addresses: str = self._api.gradwire_all_addresses(self._handle).decode()
 
     def check_process(self) -> None:
         if self.forked:

@@ -99,7 +99,7 @@ def is_second_rank() -> bool:
 
 
 def find_launcher(scratch: Path) -> dict[str, Any] | None:
-    """Returns the rank, size, host, port and job, or None if no launcher has started this command."""
+    """Returns the rank, size, hosts of rank 0, port and job, or None if no launcher has started this command."""
     if launcher_name() == _SRUN and (task := _lone_slurm_task()):
         log(
             f"this is {task} of a Slurm job, so no other rank can come, and the command runs alone. To use all "
@@ -107,6 +107,8 @@ def find_launcher(scratch: Path) -> dict[str, Any] | None:
         )
         return None
     found: dict[str, Any] | None = json.loads(call("group", "--show-launcher", scratch=scratch))
+    if found:
+        found["hosts"] = [found.pop("host"), *found.pop("other_hosts", [])]
     return found
 
 

@@ -12,18 +12,25 @@
 
 #define SRUN     "SLURM_PROCID=2 SLURM_STEP_NUM_TASKS=4 SLURM_STEP_NUM_NODES=2 SLURM_JOB_ID=17 "
 #define MPIRUN   "OMPI_COMM_WORLD_RANK=1 OMPI_COMM_WORLD_SIZE=3 "
+#define URI      "OMPI_MCA_orte_hnp_uri=5.0;"
 #define MPICH    "PMI_RANK=5 PMI_SIZE=8 "
 #define UUID     "0f8fad5b-d9cb-469f-a165-70867728950e"
 #define TORCHRUN "RANK=0 WORLD_SIZE=2 "
 
-/* An environment, and "RANK/SIZE HOST JOB" or the error. */
+/* An environment, and "RANK/SIZE HOSTS JOB" or the error. */
 static const char *const cases[][2] = {
     {SRUN "SLURM_STEP_NODELIST=a-b,c", "2/4 a-b 17"},
     {SRUN "SLURM_STEP_NODELIST=rack[2-3]-n[07,09].ib,login", "2/4 rack2-n07.ib 17"},
     {SRUN "SLURM_STEP_NODELIST=n[1", "2/4 n1 17"},
     {SRUN "SLURM_STEP_NODELIST=a,b MASTER_ADDR=b WORLD_SIZE=9", "2/4 b 17"},
     {SRUN "SLURM_STEP_NODELIST=a SLURM_STEP_NUM_NODES=1", "2/4 127.0.0.1 17"},
-    {SRUN MPIRUN "OMPI_MCA_orte_hnp_uri=5.0;tcp://192.0.2.1,192.0.2.9:80", "1/3 192.0.2.1 17"},
+    {SRUN MPIRUN URI "tcp://198.51.100.7,203.0.113.9:80", "1/3 198.51.100.7,203.0.113.9 17"},
+    {MPIRUN URI "tcp://198.51.100.1:80;tcp6://[2001:db8::7],[2001:db8::8]:81",
+     "1/3 [2001:db8::7],[2001:db8::8],198.51.100.1 "},
+    {MPIRUN URI "tcp://127.0.0.1,,x,198.51.100.7", "1/3 198.51.100.7 "},
+    {MPIRUN URI "tcp://198.51.100.7:80 MASTER_ADDR=b", "1/3 b "},
+    {MPIRUN URI "tcp6://[2001:db8:",
+     "MASTER_ADDR is not set: expected the host name or address of rank 0"},
     {MPIRUN "OMPI_COMM_WORLD_LOCAL_SIZE=3", "1/3 127.0.0.1 "},
     {SRUN MPIRUN TORCHRUN "MASTER_ADDR=::1 TORCHELASTIC_RUN_ID=x", "0/2 [::1] 17"},
     {TORCHRUN "MASTER_ADDR=a TORCHELASTIC_RUN_ID=../x", "0/2 a ---x"},
@@ -58,8 +65,10 @@ static struct launcher read_from(const char *environment, char result[LAUNCHER_W
     for (char *word = strtok(words, " "); word; word = strtok(NULL, " "))
         putenv(word);
     if (launcher_read(&launcher, result) == 0) {
-        text_format(result, LAUNCHER_WHY_MAX, "%u/%u %s %s", launcher.rank, launcher.size,
-                    launcher.host, launcher.job);
+        text_format(result, LAUNCHER_WHY_MAX, "%u/%u", launcher.rank, launcher.size);
+        for (size_t i = 0; i < launcher.hosts_count; i++)
+            text_append(result, LAUNCHER_WHY_MAX, "%c%s", i > 0 ? ',' : ' ', launcher.hosts[i]);
+        text_append(result, LAUNCHER_WHY_MAX, " %s", launcher.job);
     }
     return launcher;
 }

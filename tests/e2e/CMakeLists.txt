@@ -60,6 +60,15 @@ foreach(case matrices pods local_host)
   gradwire_script_test(NAME e2e_launch_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/launch_matrices.py ${case})
 endforeach()
+set(rank_addresses /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/rank_addresses.py)
+foreach(case listed_addresses named_addresses library)
+  gradwire_script_test(NAME e2e_rank_${case} TIMEOUT 180 LABELS e2e netns COMMAND ${rank_addresses} ${case})
+endforeach()
+gradwire_script_test(NAME e2e_rank_dead_networks TIMEOUT 180 LABELS e2e netns long
+  COMMAND ${rank_addresses} dead_networks)
+foreach(case backend engines finetune)
+  gradwire_script_test(NAME e2e_rank_${case} TIMEOUT 600 LABELS e2e netns integration COMMAND ${rank_addresses} ${case})
+endforeach()
 foreach(case wrong_keys changed_data taken_port)
   gradwire_script_test(NAME e2e_staying_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/staying.py ${case})

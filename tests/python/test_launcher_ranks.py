@@ -84,7 +84,7 @@ class LostRankTest(unittest.TestCase):
 
     def connect(self, ending):
         link = mock.Mock()
-        link.receive.return_value = {"rank": 1, "command": "command"}
+        link.receive.return_value = {"rank": 1, "command": "command", "reached": "127.0.0.1"}
         link.poll.side_effect = [resources()._asdict(), ending]
         self.first._serve(link)
 

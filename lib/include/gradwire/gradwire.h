@@ -115,8 +115,12 @@ GRADWIRE_API int gradwire_open(struct gradwire_group **out, const struct gradwir
 /* The text with which other ranks reach this one.  Valid until gradwire_close. */
 GRADWIRE_API const char *gradwire_address(const struct gradwire_group *group);
 
+/* Like gradwire_address, but with the addresses of the other interfaces too, in under 512 bytes.
+ * Other ranks try them all, so it does not matter which network connects them. */
+GRADWIRE_API const char *gradwire_all_addresses(const struct gradwire_group *group);
+
 /* Connects to all other ranks, and must complete before any operation starts.  `addresses` holds
- * the gradwire_address of every rank, or is NULL with a rendezvous. */
+ * one of these texts for every rank, or is NULL with a rendezvous. */
 GRADWIRE_API int gradwire_connect(struct gradwire_group *group, const char *const *addresses,
                                   struct gradwire_request **request);
 

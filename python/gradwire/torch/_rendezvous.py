@@ -120,7 +120,7 @@ def connect(store: dist.Store, rank: int, size: int, timeout: float) -> Communic
         exchange(store, rank, size, f"{_FAILED}{error}", timeout)
         raise
     try:
-        addresses = exchange(store, rank, size, communicator.address, timeout)
+        addresses = exchange(store, rank, size, communicator.all_addresses, timeout)
         for other, address in enumerate(addresses):
             if address.startswith(_FAILED):
                 raise PeerError(f"rank {other} cannot join the group: {address.removeprefix(_FAILED)}")

@@ -16,11 +16,14 @@ IGNORE_ADVICE = "to run this command by itself, add --ignore-launcher"
 class Placement(NamedTuple):
     rank: int
     size: int
-    address: Address  # Rank 0 hands out the ticket there.
+    addresses: list[Address]  # Rank 0 hands out the ticket at one port, on any of these hosts.
 
     @property
     def is_one_machine(self) -> bool:
-        return self.address.host == "127.0.0.1"
+        return self.addresses[0].host == "127.0.0.1"
+
+    def describe_addresses(self) -> str:
+        return " or ".join(map(str, self.addresses))
 
 
 def find_placement() -> Placement | None:
@@ -35,4 +38,4 @@ def find_placement() -> Placement | None:
         return None
     log(f"detected {launcher_name()}: this is rank {found['rank']} of {found['size']} in one run; {IGNORE_ADVICE}")
     port = found["port"] + 1 if "MASTER_PORT" in os.environ else found["port"]  # torchrun itself has that TCP port.
-    return Placement(found["rank"], found["size"], Address(found["host"].strip("[]"), port))
+    return Placement(found["rank"], found["size"], [Address(host.strip("[]"), port) for host in found["hosts"]])

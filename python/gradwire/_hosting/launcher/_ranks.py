@@ -43,7 +43,7 @@ RunHost = Callable[[HostOptions, OnOpen], int]
 
 declare_messages(
     {
-        "rank": {"rank": int, "command": str},
+        "rank": {"rank": int, "command": str, "reached": str},
         "resources": {"machine": str, "cpus": [int], "memory": {str: int}, "gpus": [str]},
         "try": {"gpus": [str]},
         "tried": {"unusable": [str]},
@@ -59,6 +59,11 @@ def _await(link: Link, *expected: str) -> Message:
     while not (message := link.poll(POLL_S, *expected)):
         pass
     return message
+
+
+def _ticket_for_rank(host: Host, reached: str) -> Ticket:
+    name = reached if host.address.is_wildcard() else host.address.host
+    return host.ticket._replace(addresses=[host.address._replace(host=name)])
 
 
 class _FirstRank:
@@ -88,7 +93,7 @@ class _FirstRank:
 
     def _check_arrivals(self) -> None:
         if missing := sorted(set(range(self._placement.size)) - self._arrived):
-            address = self._placement.address
+            address = self._placement.describe_addresses()
             self._give_up(f"rank {missing[0]} has not reached {address} in {_ARRIVAL_S} s; {IGNORE_ADVICE}")
 
     def _watch(self, link: Link, is_ready: Callable[[], object]) -> bool:
@@ -98,8 +103,8 @@ class _FirstRank:
                 raise PeerError("it has exited")
         return self._code is None
 
-    def _admit(self, link: Link, rank: int) -> None:
-        """Sends the rank its share and the ticket, unless the run ends first."""
+    def _admit(self, link: Link, rank: int, reached: str) -> None:
+        """Sends the rank its share and the ticket, unless the run ends first. It has reached us by that name."""
         message = _await(link, "resources")
         self._resources[rank] = Resources(*(message[name] for name in Resources._fields))
         if self._shares:
@@ -113,7 +118,7 @@ class _FirstRank:
         link.send("share", **self._shares[rank]._asdict())
         if not self._shares[rank].is_spare and self._watch(link, lambda: self._host):
             assert self._host
-            link.send("ticket", word=self._ticket_for_ranks(self._host).word())
+            link.send("ticket", word=_ticket_for_rank(self._host, reached).word())
 
     def _serve(self, link: Link) -> None:
         first = link.receive("rank")
@@ -129,7 +134,7 @@ class _FirstRank:
                 self._give_up(f"rank {rank} has arrived, but rank 0 was started as one of {size}")
                 _await(link, "resources")
             else:
-                self._admit(link, rank)
+                self._admit(link, rank, first["reached"])
             self._watch(link, lambda: False)
             link.send("exit", code=self._code)
             link.receive()  # The rank closes the connection once it has read that.
@@ -169,7 +174,8 @@ class _FirstRank:
         gpus = visible_gpus()
         self._resources[0] = own_resources(gpus)
         if missing := self._placement.size - len(self._arrived):
-            log(f"waiting up to {_ARRIVAL_S} s for {counted(missing, 'more rank')} at {self._placement.address}")
+            address = self._placement.describe_addresses()
+            log(f"waiting up to {_ARRIVAL_S} s for {counted(missing, 'more rank')} at {address}")
         self._wait_for_all(self._resources)
         self._trials = gpus_to_try(self._resources)
         self._unusable[0] = gpus.find_unusable(self._trials[0])
@@ -178,16 +184,11 @@ class _FirstRank:
         self._shares = divide({rank: own.without(unusable) for rank, own in self._resources.items()})
         take_share(self._shares[0], gpus)
 
-    def _ticket_for_ranks(self, host: Host) -> Ticket:
-        """The ranks already reach this machine by the launcher's name for it."""
-        name = self._placement.address.host if host.address.is_wildcard() else host.address.host
-        return host.ticket._replace(addresses=[host.address._replace(host=name)])
-
     def _on_open(self, host: Host) -> None:
         self._host = host
 
     def _listen(self, key_file: Path) -> Server:
-        address = self._placement.address
+        address = self._placement.addresses[0]
         listen = address if self._placement.is_one_machine else Address("", address.port)
         try:
             return Server(str(listen), key_file, self._serve)
@@ -240,16 +241,17 @@ def _join_and_exit(link: Link, ticket: Ticket, kind: JobKind) -> int:
 
 def _run_other_rank(placement: Placement, command: str, kind: JobKind, meeting: Ticket, key_file: Path) -> int:
     try:
-        _, link = reach(meeting, key_file, _ARRIVAL_S)
+        reached, link = reach(meeting, key_file, _ARRIVAL_S)
     except NotReached as error:
         if error.is_refused_everywhere:
             raise PeerError(
                 "rank 0 has a different key. Without a shared home directory, set GRADWIRE_KEY_FILE on all machines "
                 "to a copy of one file from `gradwire-coordinator keygen`"
             ) from None
-        raise PeerError(f"rank 0 does not answer at {placement.address}; MASTER_ADDR names a different host") from None
+        address = placement.describe_addresses()
+        raise PeerError(f"rank 0 does not answer at {address}; MASTER_ADDR names a different host") from None
     with link:
-        link.send("rank", rank=placement.rank, command=command)
+        link.send("rank", rank=placement.rank, command=command, reached=reached.host)
         gpus = visible_gpus()
         link.send("resources", **own_resources(gpus)._asdict())
         answer = _await(link, "try", "share", "exit")
@@ -271,7 +273,7 @@ def run_rank(placement: Placement, command: str, kind: JobKind, options: HostOpt
         raise InputError(
             f"there are {placement.size} ranks; the maximum is {MACHINES_MAX}, so start one on each machine"
         )
-    meeting = Ticket(shared_key(placement), ANY_RUN, [placement.address])
+    meeting = Ticket(shared_key(placement), ANY_RUN, placement.addresses)
     with temporary_key_file(meeting) as key_file:
         if placement.rank == 0:
             return _FirstRank(placement, command).run(options, run_host, key_file)

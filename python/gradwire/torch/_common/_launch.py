@@ -15,6 +15,7 @@ from torch import distributed as dist
 
 from ..._coordinator_process import Coordinator, start_child
 from ..._finished import has_finished, is_supervised, note_finish
+from ..._hosting.net._link import own_hosts
 from ..._launcher import find_launcher
 from ..._waiting import slices
 from ...errors import InputError
@@ -24,6 +25,7 @@ from ._console import log
 _WAIT_S = 300  # for the other ranks, as in `launch`
 _LEAVE_S, _POLL_S = 3, 0.1
 _GRACE_MAX_S = 86400
+_HOSTS_MAX = 4  # so that even IPv6 addresses fit the library's text for the coordinator
 
 _finished: set[str] = set()  # the addresses at which this process has finished a run, with "" for one alone
 _open: set[tuple[int, str | None]] = set()  # the thread and the address of each open Elastic block
@@ -48,22 +50,25 @@ def _dead_options() -> tuple[str, ...]:
 
 
 def _process_group() -> dict[str, Any]:
-    """As a launcher. The default process group only carries the address of rank 0."""
+    """As a launcher. The default process group only carries the addresses of rank 0."""
+    machine = Path("/proc/sys/kernel/random/boot_id").read_text(), os.readlink("/proc/self/ns/net")
+    names = [os.environ.get("MASTER_ADDR") or socket.gethostname(), *own_hosts()]
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         probe.bind(("127.0.0.1", 0))
-        own = [Path("/proc/sys/kernel/random/boot_id").read_text(), os.readlink("/proc/self/ns/net"),
-               os.environ.get("MASTER_ADDR") or socket.gethostname(), probe.getsockname()[1]]
+        own = machine, names, probe.getsockname()[1]
     everyone: list[Any] = [None] * dist.get_world_size()
     dist.all_gather_object(everyone, own)
-    *_, host, port = everyone[0]
-    if all(other[:2] == own[:2] for other in everyone):
-        host = "127.0.0.1"
+    first_machine, hosts, port = everyone[0]
+    if all(other[0] == machine for other in everyone):
+        hosts = ["127.0.0.1"]
+    elif first_machine != machine:  # An address that this machine has too, as on docker0, would lead here.
+        hosts = [host for host in hosts if host not in names[1:]] or hosts
     return {"rank": dist.get_rank(), "size": len(everyone), "port": port, "job": "",
-            "host": f"[{host.strip('[]')}]" if ":" in host else host}
+            "hosts": [f"[{host.strip('[]')}]" if ":" in host else host for host in hosts[:_HOSTS_MAX]]}
 
 
 class Placement:
-    """`address` is None if this process trains alone."""
+    """`address` is None if this process trains alone. Under a launcher it may list several, with commas."""
 
     def __init__(self, join: str | None, *, is_split: bool = False) -> None:
         self.address = join or os.environ.get("GRADWIRE_JOIN") or None
@@ -78,13 +83,13 @@ class Placement:
             has_group = is_split and dist.is_initialized()
             self._launcher = _process_group() if has_group else find_launcher(RUNS)
         if self._launcher and self._launcher["size"] > 1:
-            self.address = f"{self._launcher['host']}:{self._launcher['port']}"
+            self.address = ",".join(f"{host}:{self._launcher['port']}" for host in self._launcher["hosts"])
             self.name, self.wait_s = f"rank{self._launcher['rank']}", _WAIT_S
             self.rank, self.size = self._launcher["rank"], self._launcher["size"]
             # Started by hand, rank 0 of a split model may name itself localhost while the others are elsewhere.
             self._listens_widely = (is_split and not has_group and os.environ.get("MASTER_ADDR") == "localhost"
                                     and "LOCAL_WORLD_SIZE" not in os.environ)
-            self.is_local = is_split and self._launcher["host"] == "127.0.0.1" and not self._listens_widely
+            self.is_local = is_split and self._launcher["hosts"] == ["127.0.0.1"] and not self._listens_widely
             # The ranks of a split model tell the coordinator how many they are, so that it can name a mistake.
             start = _dead_options() if is_split else ("--nodes", str(self.size))
             self._options = start + _grace_options() + _use_all_options()
@@ -137,7 +142,7 @@ class Placement:
                 "start a new one there, with a different --out")
         if self.name != "rank0" or not self._launcher:
             return
-        host, port = self._launcher["host"], self._launcher["port"]
+        host, port = self._launcher["hosts"][0], self._launcher["port"]
         directory = (RUNS / f"{script_name()}-group-{self._launcher['job'] or port}").absolute()
         # Not the host's name, which often resolves to 127.0.1.1 on the host itself.
         listen = f"{host if host == '127.0.0.1' and not self._listens_widely else ''}:{port}"

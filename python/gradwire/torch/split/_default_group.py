@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: MIT
 """PyTorch's default process group, for a launched script's own collectives. Split itself does not use it."""
 import contextlib
+import itertools
 import os
 import secrets
+import socket
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
@@ -14,6 +16,7 @@ from ._group import Group
 
 _MEET, _WAIT = timedelta(seconds=60), timedelta(days=1)  # all ranks are present; one may later download a model
 _DEAD_MS = "60000"  # for which the coordinator also waits for a rank that the others need
+_PROBES_S = (0.5, 4)  # for each address of rank 0, in the first and the second round
 
 
 @contextlib.contextmanager
@@ -28,17 +31,31 @@ def _environment(variables: dict[str, str]) -> Iterator[None]:
         os.environ.update(before)
 
 
+def _answering_host(hosts: list[str], port: int) -> str:
+    """PyTorch's store takes one host, and waits long at an address that does not answer. Its server is listening."""
+    addresses = []
+    for host in hosts:
+        with contextlib.suppress(socket.gaierror):
+            addresses += [str(found[4][0]) for found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
+    if len(addresses) > 1:
+        for timeout_s, address in itertools.product(_PROBES_S, addresses):
+            with contextlib.suppress(OSError), socket.create_connection((address, port), timeout_s):
+                return address
+    return hosts[0]
+
+
 def _open_store(group: Group, address: str | None) -> dist.Store:
     """On the TCP port with the number of the coordinator's UDP port. Under torchrun its agent has that."""
     if address is None:
         return dist.HashStore()
-    host, _, port = address.rpartition(":")
+    hosts = [entry.rpartition(":")[0].strip("[]") for entry in address.split(",")]
+    port = int(address.rpartition(":")[2])
     is_server = group.rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True"
     store = None
     if is_server:
-        store = dist.TCPStore(host.strip("[]"), int(port), None, True, _MEET, wait_for_workers=False, multi_tenant=True)
+        store = dist.TCPStore(hosts[0], port, None, True, _MEET, wait_for_workers=False, multi_tenant=True)
     prefix = group.gather(secrets.token_hex(8))[0]  # also waits for the server
-    return dist.PrefixStore(prefix, store or dist.TCPStore(host.strip("[]"), int(port), None, False, _MEET))
+    return dist.PrefixStore(prefix, store or dist.TCPStore(_answering_host(hosts, port), port, None, False, _MEET))
 
 
 def open_default_group(group: Group, address: str | None, key_file: bytes | None, *, is_local: bool) -> None:
