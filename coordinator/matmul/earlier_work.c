@@ -185,6 +185,17 @@ static bool has_digest(struct earlier_work *work, size_t side, const struct inpu
     return digest->len == saved->len && digest->hash == saved->hash;
 }
 
+static void say_partly_compared(const struct earlier_work *work, const struct input_file *file)
+{
+    char text[MATMUL_WHY_MAX];
+
+    text_format(text, sizeof text,
+                "%.400s got a new owner or mode before it had been hashed; its size, modification "
+                "time, hashed part and samples are unchanged",
+                file->path);
+    progress_say(work->progress, text);
+}
+
 /* A digest counts even against equal metadata, because FAT has no status change time that would
  * reveal a file that was overwritten with its modification time preserved. */
 static const char *compare_inputs(struct earlier_work *work, const struct description *old)
@@ -197,14 +208,17 @@ static const char *compare_inputs(struct earlier_work *work, const struct descri
     const struct input_digests saved = old->has_digests ? old->digests : work->digests;
 
     for (size_t i = 0; i < 2; i++) {
+        const struct input_file *file = work->operands->views[i].file;
         const bool is_known = old->plan.head.inputs[i] == work->plan.head.inputs[i] ||
                               input_digest_is_complete(&saved.inputs[i]) ||
-                              input_file_has_stamp(work->operands->views[i].file, saved.stamps[i]);
+                              input_file_has_stamp(file, saved.stamps[i]);
 
-        if (!is_known)
+        if (!is_known && !input_file_has_new_permissions(file, saved.stamps[i], saved.access[i]))
             return unknown[i];
         if (!has_digest(work, i, &saved.inputs[i]))
             return changed[i];
+        if (!is_known && i < work->operands->files_count)
+            say_partly_compared(work, file);
     }
     return NULL;
 }

@@ -11,6 +11,8 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/inotify.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 enum {
@@ -18,7 +20,8 @@ enum {
     DIGEST_PIECE_LEN = 128 << 10, /* saved digests depend on these two */
     DIGEST_STEP_PIECES = 32,
     STAMP_SAMPLES = 64,
-    STAMP_SAMPLE_LEN = 4096
+    STAMP_SAMPLE_LEN = 4096,
+    WATCHED_SHARDS_MAX = 1024 /* all programs of a user may have only 8,192 watches */
 };
 
 static bool is_same_version(const struct stat *a, const struct stat *b)
@@ -74,7 +77,8 @@ bool input_file_open(struct input_file *file, const struct input_request *reques
                                 .failure = request->failure,
                                 .source.request = *request,
                                 .fd = -1,
-                                .converted_fd = -1};
+                                .converted_fd = -1,
+                                .watch_fd = -1};
     if (!record_source_open(&file->source))
         return false;
     file->layout = source->info.layout;
@@ -103,6 +107,9 @@ void input_file_close(struct input_file *file)
         close(file->fd);
     if (file->converted_fd >= 0)
         close(file->converted_fd);
+    if (file->watch_fd >= 0)
+        close(file->watch_fd);
+    free(file->samples);
     file->path = NULL;
 }
 
@@ -249,52 +256,12 @@ bool input_file_check_unchanged(const struct input_file *file)
            input_report_change(&file->source.request, file->path);
 }
 
-/* A step ends with its shard at the latest. */
-static int hash_step(int fd, const struct shard *shard, struct input_digest *digest)
-{
-    const uint64_t end = shard->start + (uint64_t)shard->opened.st_size;
-    uint8_t piece[DIGEST_PIECE_LEN];
-    struct stat now;
-
-    for (size_t i = 0; i < DIGEST_STEP_PIECES && digest->len < end; i++) {
-        const size_t len = end - digest->len < sizeof piece ? end - digest->len : sizeof piece;
-        const int err =
-            matrix_file_read_bytes(fd, piece, len, (int64_t)(digest->len - shard->start));
-
-        if (err)
-            return err == ENODATA ? ESTALE : err;
-        digest->hash = chain(digest->hash, nn_hash64(piece, len));
-        digest->len += len;
-    }
-    /* The digest must describe the bytes from which the earlier tiles were computed. */
-    if (read_status(fd, shard, &now) < 0)
-        return errno;
-    return identity_of(&now) == identity_of(&shard->opened) ? 0 : ESTALE;
-}
-
-int input_file_extend_digest(const struct input_file *file, struct input_digest *digest)
-{
-    const struct shard *shard = shard_list_at(&file->source.list, digest->len);
-    struct input_digest extended = *digest;
-
-    if (input_digest_is_complete(digest))
-        return 0;
-    const int fd = open_shard(file, shard);
-    if (fd < 0)
-        return errno;
-    const int err = hash_step(fd, shard, &extended);
-    close(fd);
-    if (!err)
-        *digest = extended;
-    return err;
-}
-
 static uint64_t nanoseconds(struct timespec time)
 {
     return (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
 }
 
-/* 0: it cannot be read. */
+/* It also covers the name, size and modification time.  0: it cannot be read. */
 static uint64_t hash_samples(const struct input_file *file, const struct shard *shard)
 {
     const char *name = shard_name(shard);
@@ -318,19 +285,113 @@ static uint64_t hash_samples(const struct input_file *file, const struct shard *
     return len < 0 ? 0 : nn_hash64(facts, sizeof facts);
 }
 
+/* Without inotify, or beyond its limits, the samples have to do. */
+bool input_file_watch(struct input_file *file, bool hears_writes)
+{
+    const struct shard_list *list = &file->source.list;
+
+    file->samples = calloc(list->count, sizeof *file->samples);
+    if (!file->samples)
+        return failure_set(file->failure, EXIT_OTHER, "%.400s: not enough memory", file->path);
+    file->watch_fd = hears_writes ? inotify_init1(IN_CLOEXEC) : -1;
+    for (size_t i = 0; i < list->count; i++) {
+        /* A write through a mapping causes only the second event. */
+        if (file->watch_fd >= 0 && i < WATCHED_SHARDS_MAX)
+            inotify_add_watch(file->watch_fd, list->shards[i].path, IN_MODIFY | IN_CLOSE_WRITE);
+        file->samples[i] = hash_samples(file, &list->shards[i]);
+    }
+    return true;
+}
+
+/* The events are never taken from the queue. */
+static bool has_heard_writes(const struct input_file *file)
+{
+    int queued_len = 0;
+
+    return file->watch_fd >= 0 && ioctl(file->watch_fd, FIONREAD, &queued_len) == 0 &&
+           queued_len > 0;
+}
+
+/* 0 or an errno.  A new status change time alone may come from chown or chmod, which Kubernetes
+ * runs whenever a pod starts, or from a write after which the modification time was restored. */
+static int check_unwritten(const struct input_file *file, const struct shard *shard, int fd,
+                           struct stat *now)
+{
+    const uint64_t first_samples = file->samples[shard - file->source.list.shards];
+
+    if (read_status(fd, shard, now) < 0)
+        return errno;
+    if (identity_of(now) == identity_of(&shard->opened))
+        return 0;
+    const bool is_unwritten = is_same_version(now, &shard->opened) && !has_heard_writes(file) &&
+                              hash_samples(file, shard) == first_samples;
+    return is_unwritten ? 0 : ESTALE;
+}
+
+/* A step ends with its shard at the latest. */
+static int hash_step(int fd, const struct shard *shard, struct input_digest *digest)
+{
+    const uint64_t end = shard->start + (uint64_t)shard->opened.st_size;
+    uint8_t piece[DIGEST_PIECE_LEN];
+
+    for (size_t i = 0; i < DIGEST_STEP_PIECES && digest->len < end; i++) {
+        const size_t len = end - digest->len < sizeof piece ? end - digest->len : sizeof piece;
+        const int err =
+            matrix_file_read_bytes(fd, piece, len, (int64_t)(digest->len - shard->start));
+
+        if (err)
+            return err == ENODATA ? ESTALE : err;
+        digest->hash = chain(digest->hash, nn_hash64(piece, len));
+        digest->len += len;
+    }
+    return 0;
+}
+
+int input_file_extend_digest(const struct input_file *file, struct input_digest *digest)
+{
+    const struct shard *shard = shard_list_at(&file->source.list, digest->len);
+    struct input_digest extended = *digest;
+    struct stat now;
+
+    if (input_digest_is_complete(digest))
+        return 0;
+    const int fd = open_shard(file, shard);
+    if (fd < 0)
+        return errno;
+    int err = hash_step(fd, shard, &extended);
+    /* The digest must describe the bytes from which the earlier tiles were computed. */
+    if (!err)
+        err = check_unwritten(file, shard, fd, &now);
+    close(fd);
+    if (!err)
+        *digest = extended;
+    return err;
+}
+
 /* The time of a folder is the sum over its shards. */
-struct input_stamp input_file_stamp(const struct input_file *file)
+struct input_stamp input_file_stamp(const struct input_file *file, struct input_access *access)
 {
     const struct shard_list *list = &file->source.list;
     struct input_stamp stamp = {0, 0};
 
+    *access = (struct input_access){0, 0};
     for (size_t i = 0; i < list->count; i++) {
-        const uint64_t hash = hash_samples(file, &list->shards[i]);
+        const int fd = open_shard(file, &list->shards[i]);
+        struct stat now;
 
-        if (hash == 0)
+        if (fd < 0)
             return (struct input_stamp){0, 0};
-        stamp.hash = i == 0 ? hash : chain(stamp.hash, hash);
-        stamp.status_change_ns += nanoseconds(list->shards[i].opened.st_ctim);
+        const int err = check_unwritten(file, &list->shards[i], fd, &now);
+        close(fd);
+        if (err || file->samples[i] == 0)
+            return (struct input_stamp){0, 0};
+        const uint64_t permissions[] = {now.st_mode, now.st_uid, now.st_gid};
+
+        stamp.hash = i == 0 ? file->samples[i] : chain(stamp.hash, file->samples[i]);
+        stamp.status_change_ns += nanoseconds(now.st_ctim);
+        access->inodes = chain(access->inodes, now.st_ino);
+        access->permissions =
+            chain(access->permissions, nn_hash64(permissions, sizeof permissions));
     }
     return stamp;
 }
@@ -339,13 +400,24 @@ struct input_stamp input_file_stamp(const struct input_file *file)
  * Elsewhere the two differ once a program has set the latter back. */
 bool input_file_has_stamp(const struct input_file *file, struct input_stamp stamp)
 {
-    const struct input_stamp own = input_file_stamp(file);
+    struct input_access access;
+    const struct input_stamp own = input_file_stamp(file, &access);
     uint64_t modified_ns = 0;
 
     for (size_t i = 0; i < file->source.list.count; i++)
         modified_ns += nanoseconds(file->source.list.shards[i].opened.st_mtim);
     return own.hash != 0 && own.hash == stamp.hash &&
            (own.status_change_ns == stamp.status_change_ns || own.status_change_ns == modified_ns);
+}
+
+bool input_file_has_new_permissions(const struct input_file *file, struct input_stamp stamp,
+                                    struct input_access access)
+{
+    struct input_access own_access;
+    const struct input_stamp own = input_file_stamp(file, &own_access);
+
+    return own.hash != 0 && own.hash == stamp.hash && own_access.inodes == access.inodes &&
+           own_access.permissions != access.permissions;
 }
 
 /* ---------- views ---------- */

@@ -21,6 +21,8 @@ struct input_file {
     int fd, converted_fd;        /* negative: none; a folder has no fd */
     struct nn_npy_layout layout; /* of the converted file, if there is one */
     struct row_ids *ids;         /* after the conversion; NULL: it has none */
+    uint64_t *samples;           /* (shards) hashes from input_file_watch; 0: unreadable */
+    int watch_fd;                /* of inotify; negative: none */
     bool is_table;
     bool is_integer; /* the dtype is, or every value of a converted table */
 };
@@ -51,13 +53,22 @@ bool input_file_convert(struct input_file *file, const struct product_dir *dir,
 uint64_t input_file_identity(const struct input_file *file);
 bool input_file_check_unchanged(const struct input_file *file);
 
+/* Call it before the functions below, and before the elements are used.  It reads a few dozen
+ * pages, or one of each shard, by which they tell a write from a change of the owner or mode.  With
+ * `hears_writes`, they also know of every write on this machine, but closing takes some 15 ms. */
+bool input_file_watch(struct input_file *file, bool hears_writes);
+
 /* Adds the next few MB of the file, if there are any.  Returns 0 or an errno, and sets no failure.
- * ESTALE: the identity has changed since the file was opened.  For any thread. */
+ * ESTALE: it was written since it was opened.  For any thread. */
 int input_file_extend_digest(const struct input_file *file, struct input_digest *digest);
 
-/* Reads a few dozen pages, or one of each shard.  The stamp is zero if that fails. */
-struct input_stamp input_file_stamp(const struct input_file *file);
+/* Its present stamp, which is zero if it was written or cannot be read.  For any thread. */
+struct input_stamp input_file_stamp(const struct input_file *file, struct input_access *access);
 bool input_file_has_stamp(const struct input_file *file, struct input_stamp stamp);
+
+/* Are these the stamp's files, apart from a new owner or mode and the status change time? */
+bool input_file_has_new_permissions(const struct input_file *file, struct input_stamp stamp,
+                                    struct input_access access);
 
 /* An arrangement of the file's elements as a matrix.  A step is the number of elements from one
  * row or column to the next in the file, and is 0 where the file is broadcast. */

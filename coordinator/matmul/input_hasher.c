@@ -11,7 +11,9 @@
 
 static const double time_share = 0.03;  /* of one thread, over the whole run */
 static const double cost_per_s = 100e9; /* of a fast thread, to predict the length of the run */
+static const double bytes_per_s = 4e9;  /* likewise, for reading the inputs */
 static const double delay_s = 0.5;      /* a shorter run hashes nothing */
+static const double long_run_s = 10;    /* on one thread; such a run hashes without the delay */
 static const double save_interval_s = 10;
 static const double closing_s = 3;
 
@@ -33,6 +35,21 @@ static double seconds_on(clockid_t clock)
     return (double)now.tv_sec + (double)now.tv_nsec * 1e-9;
 }
 
+static double predicted_arithmetic_s(const struct operands *operands)
+{
+    return block_cost(&operands->block) / cost_per_s;
+}
+
+/* Is it long enough, even on many threads, not to notice a few more milliseconds? */
+static bool is_long_run(const struct operands *operands)
+{
+    double predicted_s = predicted_arithmetic_s(operands);
+
+    for (size_t i = 0; i < operands->files_count; i++)
+        predicted_s += (double)operands->files[i].source.list.len / bytes_per_s;
+    return predicted_s >= long_run_s;
+}
+
 static bool is_complete(const struct input_hasher *hasher)
 {
     const struct input_digest *digests = hasher->config.digests.inputs;
@@ -48,9 +65,6 @@ static bool advance(struct input_hasher *hasher)
     struct input_digest *digests = hasher->config.digests.inputs;
 
     hasher->is_saved = false;
-    for (size_t i = 0; i < 2; i++)
-        if (hasher->config.digests.stamps[i].hash == 0)
-            hasher->config.digests.stamps[i] = input_file_stamp(operands->views[i].file);
     for (size_t i = 0; i < operands->files_count; i++)
         if (input_file_extend_digest(&operands->files[i], &digests[i]) != 0)
             return false;
@@ -66,6 +80,11 @@ static void save(struct input_hasher *hasher)
 
     if (hasher->is_saved)
         return;
+    for (size_t i = 0; i < 2; i++) {
+        if (!input_digest_is_complete(&digests->inputs[i]))
+            digests->stamps[i] =
+                input_file_stamp(hasher->config.operands->views[i].file, &digests->access[i]);
+    }
     const int fd = product_dir_file(hasher->config.dir, PRODUCT_DIGESTS, O_CREAT);
     if (fd < 0)
         return;
@@ -93,17 +112,20 @@ static bool sleep_until(struct input_hasher *hasher, double time_s)
 static void *run(void *arg)
 {
     struct input_hasher *hasher = arg;
-    const double predicted_s = block_cost(&hasher->config.operands->block) / cost_per_s;
+    const double predicted_s = predicted_arithmetic_s(hasher->config.operands);
+    const double first_s = is_long_run(hasher->config.operands) ? 0 : delay_s;
     const double start_s = seconds_on(CLOCK_MONOTONIC);
     double spent_s = 0, next_save_s = start_s;
 
     while (!is_complete(hasher) &&
-           sleep_until(hasher, start_s + fmax(delay_s, spent_s / time_share - predicted_s))) {
+           sleep_until(hasher, start_s + fmax(first_s, spent_s / time_share - predicted_s))) {
         const double before_s = seconds_on(CLOCK_MONOTONIC);
         const double cpu_before_s = seconds_on(CLOCK_THREAD_CPUTIME_ID);
 
-        if (!advance(hasher))
+        if (!advance(hasher)) {
+            save(hasher); /* a stamp must not vouch for an input that was written */
             break;
+        }
         const double now_s = seconds_on(CLOCK_MONOTONIC);
         const double cpu_s = seconds_on(CLOCK_THREAD_CPUTIME_ID) - cpu_before_s;
         spent_s += *hasher->config.readers > 0 ? now_s - before_s : cpu_s;
@@ -120,6 +142,14 @@ static void destroy(struct input_hasher *hasher)
     pthread_cond_destroy(&hasher->closing);
     pthread_mutex_destroy(&hasher->mutex);
     free(hasher);
+}
+
+bool input_hasher_prepare(struct operands *operands)
+{
+    for (size_t i = 0; i < operands->files_count; i++)
+        if (!input_file_watch(&operands->files[i], is_long_run(operands)))
+            return false;
+    return true;
 }
 
 int input_hasher_open(struct input_hasher **out, const struct input_hasher_config *config)

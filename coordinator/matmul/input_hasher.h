@@ -23,6 +23,9 @@ struct input_hasher_config {
 
 struct input_hasher;
 
+/* Call it before the inputs are compared with earlier work, or used.  false: the failure is set. */
+bool input_hasher_prepare(struct operands *operands);
+
 /* 0 or an errno. */
 int input_hasher_open(struct input_hasher **out, const struct input_hasher_config *config);
 

@@ -304,7 +304,7 @@ bool stored_product_open(struct stored_product *product)
 {
     int tiles_fd = -1;
 
-    if (!choose_plan(product))
+    if (!input_hasher_prepare(product->operands) || !choose_plan(product))
         return false;
     const bool resumes = product->earlier.recorded > 0;
     if (resumes && !product->checks && !check_undisputed(product))

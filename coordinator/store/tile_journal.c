@@ -10,7 +10,7 @@
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the structs are written as they are");
 static_assert(sizeof(struct tile_journal_head) == 64, "the head has no padding");
 static_assert(sizeof(struct tile_record) == 24, "a record has no padding");
-static_assert(sizeof(struct input_digests) == 88, "the digests have no padding");
+static_assert(sizeof(struct input_digests) == 128, "the digests have no padding");
 static_assert(sizeof(struct tile_plan) == 144, "the plan has no padding");
 
 /* The new number keeps an earlier release from misreading packed tiles. */
@@ -81,17 +81,21 @@ void tile_journal_seal_digests(const struct tile_journal_head *head, struct inpu
                                 nn_hash64(digests, offsetof(struct input_digests, checksum))};
 
     digests->checksum = nn_hash64(covered, sizeof covered);
+    digests->access_checksum = nn_hash64(digests, offsetof(struct input_digests, access_checksum));
 }
 
 bool tile_journal_read_digests(FILE *file, const struct tile_journal_head *head,
                                struct input_digests *out)
 {
-    if (fread(out, sizeof *out, 1, file) != 1)
+    *out = (struct input_digests){.checksum = 0};
+    if (fread(out, 1, sizeof *out, file) < offsetof(struct input_digests, access))
         return false;
     for (size_t i = 0; i < 2; i++)
         if (out->inputs[i].len > out->inputs[i].file_len)
             return false;
     struct input_digests sealed = *out;
     tile_journal_seal_digests(head, &sealed);
+    if (out->access_checksum != sealed.access_checksum)
+        memset(out->access, 0, sizeof out->access);
     return out->checksum == sealed.checksum;
 }

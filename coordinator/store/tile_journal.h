@@ -68,11 +68,20 @@ struct input_stamp {
     uint64_t status_change_ns;
 };
 
+/* Hashes that show whether a new status change time comes with a new owner or mode of the same
+ * files. */
+struct input_access {
+    uint64_t inodes, permissions;
+};
+
 /* The head has the inputs' metadata.  Their digests come later, in a file of their own. */
 struct input_digests {
     struct input_digest inputs[2];
     struct input_stamp stamps[2]; /* zero: unknown */
     uint64_t checksum;            /* also covers the head */
+    /* The files of release 0.7.0 end here. */
+    struct input_access access[2]; /* zero: unknown */
+    uint64_t access_checksum;      /* also covers the checksum above */
 };
 
 static inline bool input_digest_is_complete(const struct input_digest *digest)
@@ -99,7 +108,7 @@ bool tile_journal_read_record(FILE *file, const struct tile_journal_head *head,
 void tile_journal_seal_plan(struct tile_plan *plan);
 bool tile_journal_read_plan(FILE *file, struct tile_plan *out);
 
-/* A digest that was read covers no more than its file. */
+/* A digest that was read covers no more than its file.  Missing or damaged `access` is zero. */
 void tile_journal_seal_digests(const struct tile_journal_head *head, struct input_digests *digests);
 bool tile_journal_read_digests(FILE *file, const struct tile_journal_head *head,
                                struct input_digests *out);

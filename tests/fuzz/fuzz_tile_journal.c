@@ -49,6 +49,14 @@ static bool accepts_digests(struct input_digests digests, const struct tile_jour
     assert(file);
     const bool is_accepted = tile_journal_read_digests(file, head, &found);
     fclose(file);
+    if (is_accepted) {
+        const struct input_access unknown[2] = {{0, 0}, {0, 0}};
+        struct input_digests sealed = digests;
+
+        tile_journal_seal_digests(head, &sealed);
+        const bool is_intact = sealed.access_checksum == digests.access_checksum;
+        assert(memcmp(found.access, is_intact ? digests.access : unknown, sizeof unknown) == 0);
+    }
     return is_accepted;
 }
 
@@ -62,8 +70,12 @@ static void check_digests(const uint8_t *bytes, size_t len)
     tile_journal_seal_digests(&head, &digests);
     assert(accepts_digests(digests, &head) == (a->len <= a->file_len && b->len <= b->file_len));
     assert(!accepts_digests(digests, &other));
-    ((uint8_t *)&digests)[bytes[0] % sizeof digests] ^= 1;
-    assert(!accepts_digests(digests, &head));
+    const bool is_valid = accepts_digests(digests, &head);
+    const size_t damaged_at = bytes[0] % sizeof digests;
+    const bool is_optional = damaged_at >= offsetof(struct input_digests, access);
+
+    ((uint8_t *)&digests)[damaged_at] ^= 1;
+    assert(accepts_digests(digests, &head) == (is_valid && is_optional));
 }
 
 static bool accepts_plan(struct tile_plan plan)
