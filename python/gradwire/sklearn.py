@@ -15,6 +15,7 @@ from numpy.typing import ArrayLike, NDArray
 from . import _estimator_settings, _labels, _tables
 from ._coordinator import SCRATCH, FilePath, Json, capture, sets
 from ._frames import LAYOUT, Frame, is_frame
+from ._installation import install_command
 from ._messages import reword
 from ._scratch import scratch_prefix
 from ._warnings import warn_caller, warning_in
@@ -31,7 +32,7 @@ try:
     from ._neighbours_transformer import KNeighborsTransformer
 except ImportError as error:
     raise ImportError(f"gradwire.sklearn needs scikit-learn 1.6 or later ({error}); "
-                      "run: pip install --upgrade scikit-learn") from None
+                      f"run: {install_command('scikit-learn')}") from None
 
 __all__ = ["Classifier", "KNeighborsTransformer", "Regressor"]
 

@@ -131,7 +131,7 @@ class RuleTest(JoinCase):
         own = {"torch": "2.9.1", "transformers": "5.4.0"}.get
         welcome = {"version": "0.0.1", "packages": {"torch": "2.13.0+cu128", "transformers": "5.3.0", "peft": "0.18.0"}}
         with (mock.patch.object(_packages, "installed_version", own), contextlib.redirect_stderr(io.StringIO()) as log,
-              self.assertRaisesRegex(InputError, "pip install gradwire==0.0.1 torch==2.13.0 peft==0.18.0$")):
+              self.assertRaisesRegex(InputError, "(?s)Gradwire 0.0.1.*install .*torch==2.13.0 peft==0.18.0")):
             _packages.check_packages(welcome, SCRIPT)
         self.assertIn("transformers 5.4.0", log.getvalue())
 

@@ -53,7 +53,7 @@ class DoctorTest(JoinCase):
         self.write({"file": ""}, "a")
         with mock.patch.object(_roster, "own_version", return_value="0.0.1"):
             self.start("a", "join", "--doctor", ticket.word(), environment={"GRADWIRE_CACHE": "file/cache"}).expect(
-                3, "pip install gradwire==0.0.1", "see packages and cache above")
+                3, "Gradwire 0.0.1", "see packages and cache above")
         self.assertNotIn("has connected", host_log.getvalue())
 
 

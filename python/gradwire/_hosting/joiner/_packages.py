@@ -2,8 +2,8 @@
 """Checks that a joiner's packages fit those of the host."""
 
 import re
-import shlex
 
+from ..._installation import install_command, upgrade_advice
 from ..._terminal import log
 from ...errors import InputError
 from .._kind import JobKind
@@ -11,6 +11,7 @@ from ..local._machine import installed_version, own_version
 from ..net._messages import Message
 
 _MINIMUMS = {"torch": (2, 10), "transformers": (5, 3), "peft": (0, 18)}
+_RESTART = "Then start `gradwire join` again"
 _VERSION = re.compile(r"[0-9][\w.+!-]{0,63}", re.ASCII)
 
 
@@ -31,18 +32,31 @@ def _fits(name: str, own: str, theirs: str) -> bool:
 
 
 def _compare(versions: dict[str, str]) -> None:
-    problems, requirements = [], []
+    problems, remedies, requirements = [], [], []
     for name, theirs in versions.items():
         own = own_version() if name == "gradwire" else installed_version(name)
-        if not (own and _fits(name, own, theirs)):
-            problems.append(f"{name} is {own or 'not installed'} here, and {theirs} on the host")
-            requirements.append(shlex.quote(f"{name}=={theirs.partition('+')[0]}"))
+        if own and _fits(name, own, theirs):
+            continue
+        problems.append(f"{name} is {own or 'not installed'} here, and {theirs} on the host")
+        if name == "gradwire":
+            remedies.append(upgrade_advice(theirs))
+        else:
+            requirements.append(f"{name}=={theirs.partition('+')[0]}")
+    if requirements:
+        remedies.append(f"Run: {install_command(*requirements)}")
     if problems:
-        raise InputError(f"{'; '.join(problems)}. Run: pip install {' '.join(requirements)}")
+        raise InputError(f"{'; '.join(problems)}. " + "\n".join([*remedies, _RESTART]))
+
+
+def explain_refusal(reason: str) -> str:
+    """A host with a different protocol gives its version only in this sentence."""
+    if found := re.match(rf"it has Gradwire ({_VERSION.pattern});", reason, re.ASCII):
+        return f"{reason}, instead of {own_version()}. {upgrade_advice(found[1])}"
+    return reason
 
 
 def check_own_version(welcome: Message) -> None:
-    """Explains a kind of job that this machine does not know."""
+    """Raises InputError, with advice, unless the host has the same release."""
     if _VERSION.fullmatch(welcome["version"]):
         _compare({"gradwire": welcome["version"]})
 
@@ -60,4 +74,5 @@ def check_optional_package(name: str, host_version: str | None, kind: JobKind) -
     if host_version:
         _compare({name: host_version})
     elif not installed_version(name):
-        raise InputError(f"the run has {kind.optional_packages[name]}, which needs {name}. Run: pip install {name}")
+        purpose = kind.optional_packages[name]
+        raise InputError(f"the run has {purpose}, which needs {name}. Run: {install_command(name)}")

@@ -5,14 +5,13 @@ import os
 import subprocess
 from pathlib import Path
 
+from ..._installation import is_in_container
 from ...errors import InputError
 from ._ticket import Address, given_addresses
 
 _ROOT = Path("/")
 _WSLINFO_S = 5
 _WSL_CREATOR = "{40E0AC32-46A5-438A-A0B2-2B479E8F2E90}"  # names WSL in the rules of the Hyper-V firewall
-_CONTAINER_FILES = (".dockerenv", "run/.containerenv")
-_CONTAINER_VARIABLES = ("container", "KUBERNETES_SERVICE_HOST")
 # A provider's variables for the public address, and for the public port to which it maps an inner one.
 _MAPPINGS = (("Vast.ai", "PUBLIC_IPADDR", "VAST_UDP_PORT_"), ("Vast.ai", "PUBLIC_IPADDR", "VAST_TCP_PORT_"),
              ("RunPod", "RUNPOD_PUBLIC_IP", "RUNPOD_TCP_PORT_"))
@@ -39,7 +38,7 @@ def _container_advice(port: int, has_address: bool) -> str | None:
         remedy = f"add {port} to the pod's exposed TCP ports"
     elif "VAST_CONTAINERLABEL" in os.environ:
         remedy = f"add `-p {port}:{port}/udp` to the instance's Docker options"
-    elif any((_ROOT / name).exists() for name in _CONTAINER_FILES) or any(map(os.environ.get, _CONTAINER_VARIABLES)):
+    elif is_in_container(_ROOT):
         remedy = f"publish port {port}, as with `docker run -p {port}:{port}/udp -p {port}:{port}/tcp`"
     else:
         return None
