@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 
 from .._option_words import separate_values
 from .._terminal import log
+from .._visible_arguments import hide_tickets
 from ..errors import STOPPED, Error, InputError, NumericError, PeerError
 from . import _coordinator
 
@@ -133,4 +134,5 @@ def _run(words: Sequence[str]) -> int:
 
 
 def main(words: Sequence[str] | None = None) -> int:
+    hide_tickets()
     return _exit_code(lambda: _run(sys.argv[1:] if words is None else words))

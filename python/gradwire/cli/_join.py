@@ -2,6 +2,7 @@
 """The arguments of `gradwire join`."""
 
 import argparse
+import contextlib
 import os
 import subprocess
 import sys
@@ -17,7 +18,8 @@ from .._hosting.net._dialling import redirected
 from .._hosting.net._link import prefer_tcp
 from .._hosting.net._ticket import Ticket
 from .._native import program
-from .._terminal import parse_size, write
+from .._terminal import log, parse_size, write
+from .._visible_arguments import process_showing_ticket
 from ..errors import InputError
 from ._kinds import KINDS
 from ._memory import add_memory_argument, apply_memory_limit
@@ -94,12 +96,24 @@ def _node_options(args: argparse.Namespace) -> list[str]:
     return options
 
 
-def _read_ticket(text: str) -> Ticket:
-    if text == "-" and sys.stdin.isatty():
+def _read_input() -> str:
+    """Stops at the end of a whole ticket, since a pipe may stay open. A mail program may have wrapped the word."""
+    if sys.stdin is None:
+        return ""
+    if sys.stdin.isatty():
         write("Ticket: ")
-        text = sys.stdin.readline(_TICKET_MAX)
-    elif text == "-":
-        text = sys.stdin.read(_TICKET_MAX)
+        return sys.stdin.readline(_TICKET_MAX)
+    text = ""
+    while line := sys.stdin.buffer.readline(_TICKET_MAX - len(text)):
+        text += line.decode(errors="replace")
+        with contextlib.suppress(InputError):
+            Ticket.parse(text)
+            break
+    return text
+
+
+def _read_ticket(source: str) -> Ticket:
+    text = _read_input() if source == "-" else source
     if not text.strip():
         raise InputError(f"there is no ticket; give it as an argument, in {TICKET_VARIABLE} or on standard input")
     return Ticket.parse(text)
@@ -109,6 +123,8 @@ def main(args: argparse.Namespace) -> int:
     apply_memory_limit(args)
     source = args.ticket or os.environ.get(TICKET_VARIABLE) or "-"
     ticket = _read_ticket(source)
+    if args.stay and (process := process_showing_ticket()):
+        log(f"warning: other users can see the ticket in the arguments of {process}; give it on standard input instead")
     kinds = (*KINDS, BuiltinKind(_node_options(args)))
     if args.doctor:
         return doctor(redirected(ticket, args.address), args.wait, kinds)
