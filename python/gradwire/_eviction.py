@@ -65,10 +65,10 @@ def _digests_in_use() -> set[str]:
             else:
                 lease.unlink()
     # A joiner of release 0.3.0 has no lease, and neither have the members that outlive a killed command.
-    for key in cache_directory().glob("runs/*/*/key"):
+    for offered in cache_directory().glob("runs/*/*/offered"):
         with contextlib.suppress(FileNotFoundError):
-            if is_locked(key.with_name("lock")):
-                digests.update(os.listdir(key.with_name("offered")))
+            if is_locked(offered.with_name("lock")):
+                digests.update(os.listdir(offered))
     return digests
 
 

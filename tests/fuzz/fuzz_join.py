@@ -13,6 +13,7 @@ from gradwire import InputError
 from gradwire import _terminal
 from gradwire._hosting.net import _inspection, _messages
 from gradwire._hosting.files import _job_files, _manifest
+from gradwire._hosting.host import _known_machines
 from gradwire._hosting.launcher import _ranks
 from gradwire._script_job._launch import script_command
 from gradwire._script_job import _references, _variables
@@ -28,6 +29,7 @@ MESSAGES = [
     {"type": "welcome", "attempt": "1", "kind": "run", "version": "1.0", "packages": {"torch": "2.13"}},
     {"type": "ready", "instance": "i", "port": 1, "machine": ["m", 2, 3, [["cpu", "CPU", 3, False]]]},
     {"type": "description", "run": "0" * 16, "attempt": "a", "kind": "run", "version": "1.0", "packages": {}},
+    {"type": "staying", "id": "0" * 16, "name": "m"},
     {"type": "model", "files": FILES},
     {"type": "job", "settings": {"script": "t.py", "arguments": ["a"]}, "files": FILES, "peers": ["10.0.0.1:1"]},
     {"type": "job", "files": FILES, "peers": [],
@@ -101,6 +103,8 @@ def message(rng):
         assert _manifest.name_problem(_messages.parse_machine(parsed["machine"]).name, allows_code=False) is None
     if parsed["type"] == "description":
         assert len(bytes.fromhex(_inspection.checked_description(parsed)["run"])) == 8
+    if parsed["type"] == "staying":
+        assert _messages.parse_identity(parsed).name.isprintable()
     if parsed["type"] == "figures":
         figures = _live_figures.parse_figures(parsed)
         assert figures.device.isprintable() and json.dumps(figures, allow_nan=False)
@@ -120,6 +124,13 @@ def message(rng):
         target = command[1] if command[0] == "-m" else command[0]
         assert not target.startswith("-") and _terminal.plain(" ".join(command)).isprintable()
         check_variables(_variables.Variables.of_job(parsed["settings"]).passed)
+
+
+def known_machines(rng):
+    machine = {"id": "0" * 16, "name": "m", "last_seen": 1.5, "answer_s": 3, "missed_s": 3, "found_absent": 9}
+    data = json.dumps(mutate_value(rng, {"machines": [machine, machine]})).encode()
+    machines = _known_machines.parse_machines(mutate_bytes(rng, data) if rng.random() < 0.3 else data, "machines.json")
+    assert all(machine.describe().isprintable() for machine in machines)
 
 
 def layout(rng):
@@ -160,4 +171,4 @@ def main(targets):
 
 
 if __name__ == "__main__":
-    main((ticket, manifest, message, layout, command_line))
+    main((ticket, manifest, message, known_machines, layout, command_line))

@@ -175,7 +175,7 @@ class QueueTest(PoolCase):
             answers = [NotReached(ticket, {ticket.addresses[0]: error}), {"attempt": "new"}]
             with mock.patch.object(_stay, "_describe", side_effect=answers), mock.patch.object(_stay, "time") as clock:
                 clock.monotonic.side_effect = lambda: waited_s * _stay._describe.call_count
-                _stay._next_attempt(ticket, Path(), "old")
+                _stay._next_attempt(ticket, Path(), "old", mock.Mock(), mock.Mock())
             return clock.sleep.call_args.args[0]
 
         self.enterContext(contextlib.redirect_stderr(io.StringIO()))
@@ -185,7 +185,7 @@ class QueueTest(PoolCase):
 
     def test_neither_a_bad_description_nor_a_bug_ends_a_machine_that_stays(self):
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=str(self.root / "cache")))
-        answers = [InputError("invalid"), {"attempt": "1", "run": "1"}, {"attempt": "2", "run": "2"}]
+        answers = [InputError("invalid"), *({"attempt": run, "run": run, "version": "1"} for run in "12")]
         join_run = mock.Mock(side_effect=[KeyError("settings"), KeyboardInterrupt])
         with mock.patch.object(_stay, "_describe", side_effect=answers), contextlib.redirect_stderr(io.StringIO()):
             self.assertRaises(KeyboardInterrupt, _stay.stay, Ticket.fresh([]), join_run)

@@ -10,10 +10,13 @@ from pathlib import Path
 
 from .._coordinator_process import CoordinatorDirectory
 from .._entry_points import coordinator
-from .._terminal import plain
+from .._terminal import log, plain
 from ..errors import STOPPED, Error, InputError
 from ._phase import Phase
+from .host._known_machines import KnownMachine, absence_text, changing_machines, missing, read_machines
+from .host._pool import pool_directory, stored_pools
 from .host._stored_run import StoredRun
+from .host._ticket_output import without_tickets
 from .local import _control
 from .local._control import Description
 from .local._session import OUTPUT_FILE
@@ -102,8 +105,13 @@ def _group(command: Description) -> CoordinatorDirectory:
     return StoredRun(Path(command["directory"])).group
 
 
+def _output_lines(command: Description) -> list[str]:
+    """They may have been printed on a terminal, and now go to a log."""
+    return [without_tickets(line) if command.get("pool") else line for line in command["output"]]
+
+
 def _show(command: Description) -> None:
-    lines = [] if command.get("jobs_ahead") else command["output"]  # They would repeat the headline.
+    lines = [] if command.get("jobs_ahead") else _output_lines(command)  # They would repeat the headline.
     _print("\n  | ".join([_headline(command), *lines]))
     output = command.get("output_file") or (command["directory"] and Path(command["directory"], OUTPUT_FILE))
     if output and os.path.exists(output):
@@ -115,8 +123,23 @@ def _show(command: Description) -> None:
             _print(f"the coordinator has no status: {error}")
 
 
-def _as_json(command: Description) -> Description:
+def _machines_by_pool() -> dict[str, list[KnownMachine]]:
+    machines = {}
+    for directory in stored_pools():
+        try:
+            machines[directory.name] = read_machines(directory)
+        except (InputError, OSError) as error:
+            log(f"warning: {error}")
+    return machines
+
+
+def _as_json(command: Description, pool_machines: list[KnownMachine]) -> Description:
     fields = {"activity": "", "pool": None, "jobs_ahead": 0, **command, "coordinator": None}
+    fields["output"] = _output_lines(command)
+    fields["missing_machines"] = [
+        {"name": machine.identity.name, "last_seen": machine.last_seen, "is_absent": bool(machine.found_absent)}
+        for machine in missing(pool_machines)
+    ]
     for private in ("output_file", "coordinator_directory"):
         fields.pop(private, None)
     if fields.pop("has_coordinator"):
@@ -128,10 +151,22 @@ def _as_json(command: Description) -> Description:
     return fields
 
 
+def _show_missing(pools: dict[str, list[KnownMachine]]) -> None:
+    for name, machines in pools.items():
+        if missing(machines):
+            _print(absence_text(name, machines))
+
+
 def status(which: str | None, *, as_json: bool = False) -> None:
-    for command in _running(which).values() or [_ended(which)]:
+    pools = _machines_by_pool()
+    if not (which or as_json):
+        _show_missing(pools)  # A pool outlasts the record of the last command.
+    commands = list(_running(which).values()) or [_ended(which)]
+    if which and not as_json:
+        _show_missing({name: pools[name] for name in pools if any(each.get("pool") == name for each in commands)})
+    for command in commands:
         if as_json:
-            print(json.dumps(_as_json(command)), flush=True)
+            print(json.dumps(_as_json(command, pools.get(command.get("pool", ""), []))), flush=True)
             continue
         if not (which or command["is_running"]):
             _print(f"{_NONE_RUNNING}. The last one was:")
@@ -207,16 +242,34 @@ def members_named(name: str, members: list[str]) -> list[str]:
     return [member for member in members if name in (member.rpartition("-")[0], member.partition(".")[0])]
 
 
+def _forget_absent(name: str) -> bool:
+    """Returns whether a pool had such a machine. It is listed again if it returns."""
+
+    def named(machines: list[KnownMachine]) -> list[KnownMachine]:
+        return [machine for machine in missing(machines) if machine.identity.name == name]
+
+    pools = [pool for pool, machines in _machines_by_pool().items() if named(machines)]
+    for pool in pools:
+        with changing_machines(pool_directory(pool)) as machines:
+            for machine in named(machines):
+                machines.remove(machine)
+        _print(f"the pool {pool} has forgotten the absent machine {name}")
+    return bool(pools)
+
+
 def drain(name: str, which: str | None) -> None:
-    """Takes a member, or all those of a machine, out of the run without losing work."""
+    """Takes a member, or all those of a machine, out of the run without losing work. A pool forgets an absent one."""
     hosts = {path: command for path, command in _running(which).items() if command["has_coordinator"]}
+    if not hosts and _forget_absent(name):
+        return
     if not hosts:
         raise InputError("drain needs the host of a run that is training; on a joined machine, use `gradwire stop`")
     group = _group(_only(hosts)[1])
     nodes = [node for node in group.status()["nodes"] if node["state"] not in ("left", "lost")]
     present = [node["name"] for node in nodes]
     is_address = any(node["address"] == name for node in nodes)
-    if not (chosen := [name] if is_address else members_named(name, present)):
+    chosen = [name] if is_address else members_named(name, present)
+    if not (chosen or _forget_absent(name)):
         raise InputError(f"the run has no machine or member {name!r}; its members are: {', '.join(present) or 'none'}")
     for member in chosen:
         group.drain(member)

@@ -26,6 +26,7 @@ from ..local._processes import POLL_S, Processes
 from ..local._session import SESSION
 from ..net._messages import Outcome, encode
 from ..net._ticket import Address, Ticket
+from ._attendance import Attendance
 from ._children import Children, Setup
 from ._driver import Driver
 from ._events import Exit
@@ -89,6 +90,8 @@ class Host:
             self._listener = Listener(self._options, self._stored, stack)
             welcome = Welcome(self.ticket.run, self._kind, self._packages)
             self._roster = Roster(welcome, self._stored.private, self._accept_result)
+            if pool_directory := self._listener.pool_directory:
+                self._roster.attendance = Attendance(pool_directory)
             self._listener.open(self._roster.handle)
             stack.callback(self.service.close)
             self._processes = stack.enter_context(contextlib.closing(Processes(lock)))
@@ -99,6 +102,8 @@ class Host:
                 log(f"resuming the run in {self.out}" + (", with the same ticket" if earlier == self.ticket else ""))
                 self._listener.log_changes(earlier)
             self._print_ticket()
+            if self._roster.attendance:
+                stack.enter_context(self._roster.attendance.watching())
             announcer = stack.enter_context(contextlib.closing(self._roster.announcer))
             announcer.watch(self._listener.present_addresses, self._on_new_addresses)
             if earlier != self.ticket:

@@ -2,10 +2,13 @@
 """Opens the host's port, and keeps its ticket in step with its addresses and its pool."""
 
 import contextlib
+import itertools
+import shlex
 import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from ..._native import library
 from ..._shares import is_on_smb, posix_path
@@ -16,9 +19,11 @@ from ..net._forwarding import forwarding_advice, public_addresses
 from ..net._link import Link, Server
 from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
 from ._announcer import host_addresses
-from ._options import FIRST_PORT, HostOptions
+from ._options import HostOptions
 from ._pool import Pool, pool_turn, ports_of_pools, state_directory
+from ._ports import ports_for_pool, ports_for_run
 from ._stored_run import StoredRun
+from ._ticket_output import is_private
 
 _PORTS_TRIED = 64
 _RELEASE_S = 10  # The kernel may close the port of a killed command later than it releases its lock.
@@ -60,8 +65,9 @@ class Listener:
         if port := given_port or self._stored.record.get("port", 0):
             return [Address(host, port)]
         reserved = ports_of_pools()
-        ports = range(FIRST_PORT, FIRST_PORT + _PORTS_TRIED + len(reserved))
-        return [Address(host, port) for port in ports if port not in reserved]
+        ports = ports_for_pool(self._options.addresses) if self._pool else ports_for_run()
+        unreserved = (port for port in ports if port not in reserved)
+        return [Address(host, port) for port in itertools.islice(unreserved, _PORTS_TRIED)]
 
     def _attempts(self) -> Iterator[Address]:
         deadline = time.monotonic() + _RELEASE_S
@@ -80,12 +86,17 @@ class Listener:
             except Error as error:
                 reason = str(error)
         else:
-            raise PeerError(
-                f"cannot listen at port {address.port} for UDP and TCP ({reason}); choose a different one with --listen"
-            )
+            advice = "choose a different one with --listen"
+            if self._pool and self._pool.port == address.port:
+                advice = f"the pool's machines dial it, so free it, or {advice} and give them the new ticket"
+            raise PeerError(f"cannot listen at port {address.port} for UDP and TCP ({reason}); {advice}")
         self.address = address
         self._stack.callback(server.close)
         self._update_ticket()
+
+    @property
+    def pool_directory(self) -> Path | None:
+        return self._pool.directory if self._pool else None
 
     def local_address(self) -> Address:
         return self.address._replace(host="127.0.0.1") if self.address.is_wildcard() else self.address
@@ -118,15 +129,22 @@ class Listener:
         return earlier != self.ticket
 
     def print_ticket(self) -> None:
+        """A pool's ticket lasts, so only the command that creates the pool prints it where others may read it."""
+        stream = sys.stderr if self._options.reserves_stdout else sys.stdout
+        is_withheld = bool(self._pool and self._pool.port) and not is_private(stream)
         if self._pool:
             log(self._pool.keep(self._options, self.ticket, self.address.port))
         own = host_addresses(self.address, [])
         if own and (advice := forwarding_advice(own[0], has_address=bool(self._options.addresses))):
             log(advice)
         addresses = " or ".join(map(str, self.ticket.addresses))
+        if self._pool and is_withheld:
+            log(f"to add a machine, run `gradwire join --stay` on it. It must reach {addresses} by UDP or TCP.")
+            show = f"cat {shlex.quote(str(self._pool.ticket_file))}"
+            log(f"the ticket is left out, since others may read this output. To show it, run: {show}")
+            return
         if self._pool:
             log("to keep a machine for the pool's later jobs, use `join --stay` in the command below")
         log(f"to add a machine, run this on it. It must reach {addresses} by UDP or TCP. Keep the ticket secret.")
         shown = self.ticket._replace(run=ANY_RUN) if self._pool else self.ticket
-        stream = sys.stderr if self._options.reserves_stdout else sys.stdout
         print(f"gradwire join {shown.word()}", file=stream, flush=True)

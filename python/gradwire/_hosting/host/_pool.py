@@ -53,15 +53,19 @@ def _read(path: Path) -> dict[str, Any]:
     raise InputError(f"{path} is damaged; delete it, and give the other machines the new ticket")
 
 
-def ports_of_pools() -> set[int]:
+def stored_pools() -> list[Path]:
+    """Returns the directories of this user's pools."""
     try:
-        directory = _pools_directory()
-    except InputError:  # A run outside a pool needs no home directory.
-        return set()
+        return sorted(path.parent for path in _pools_directory().glob("*/pool.json"))
+    except (InputError, OSError):  # A command outside a pool needs no home directory.
+        return []
+
+
+def ports_of_pools() -> set[int]:
     ports = set()
-    for path in directory.glob("*/pool.json"):
+    for directory in stored_pools():
         with contextlib.suppress(OSError, InputError, KeyError):  # Only a command that uses the pool reports that.
-            ports.add(_read(path)["port"])
+            ports.add(_read(directory / "pool.json")["port"])
     return ports
 
 
@@ -88,9 +92,15 @@ class Pool:
 
     def __init__(self, name: str) -> None:
         assert name in _turns
-        self._name = name
-        self._path = pool_directory(name) / "pool.json"
+        self._name, self.directory = name, pool_directory(name)
+        self._path = self.directory / "pool.json"
+        self.ticket_file = self.directory / "ticket"  # It is a copy for the user, which no command reads.
         self._stored = _read(self._path)
+
+    @property
+    def port(self) -> int | None:
+        """It is None until a new pool has been stored."""
+        return self._stored.get("port")
 
     def with_defaults(self, options: HostOptions) -> HostOptions:
         """Returns the options with the pool's latest --listen and --address, where they have none of their own."""
@@ -115,6 +125,11 @@ class Pool:
         earlier_word, word = self._stored.get("ticket"), ticket._replace(run=ANY_RUN).word()
         self._stored = {"ticket": word, "port": port, "listen": options.listen, "address": options.addresses}
         write_private(self._path, json.dumps(self._stored))
+        with contextlib.suppress(FileNotFoundError):
+            if self.ticket_file.read_bytes() != f"{word}\n".encode():
+                self.ticket_file.unlink()
+        if not self.ticket_file.exists():
+            write_private(self.ticket_file, f"{word}\n")
         if not earlier_word:
             return (f"the pool {self._name} is new. Its ticket is valid until --new-ticket replaces it, and "
                     "machines that join with --stay wait for its later runs")

@@ -24,9 +24,20 @@ from ..files._manifest import Manifest, parse_manifest, total_size
 from ..local._machine import Machine, devices_text, own_version
 from ..local._processes import POLL_S, ending_text
 from ..net._link import Link
-from ..net._messages import PEERS_MAX, PROTOCOL, Disconnected, Message, Outcome, parse_choice, parse_machine
+from ..net._messages import (
+    PEERS_MAX,
+    PROTOCOL,
+    Disconnected,
+    Identity,
+    Message,
+    Outcome,
+    parse_choice,
+    parse_identity,
+    parse_machine,
+)
 from ..net._ticket import Address
 from ._announcer import Announcer
+from ._attendance import Attendance
 from ._events import Delivered, Event, Left, Reported
 from ._names import MachineNames
 
@@ -50,6 +61,7 @@ class Joiner:
     instance: str
     files_address: Address  # Its host is the source of the control connection.
     activity: Activity = Activity.IDLE
+    identity: Identity | None = None  # A machine that stays has one.
     can_help: bool = True  # Otherwise the host has already said why not.
     held: Manifest = dataclasses.field(default_factory=dict)
     may_deliver: bool = False
@@ -93,6 +105,7 @@ class Roster:
         self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
         self.service = welcome.kind.open_service(directory / "job", posix_path(directory / "offered"))
         self.announcer = Announcer(directory)
+        self.attendance: Attendance | None = None  # A pool has one.
 
         self.waiting_text = "the host is preparing the job"
         self.early_files: Manifest = {}  # Machines may fetch these before the job is ready.
@@ -128,9 +141,14 @@ class Roster:
                 self._take_result(link, first["instance"])
             case "inspect":
                 link.send("description", run=self._welcome.run, **self._description())
-                link.receive()  # The peer closes the connection once it has read that.
+                # A peer that does not stay closes the connection once it has read that.
+                self._note_present(parse_identity(link.receive("staying")), link, is_connected=False)
             case _:
                 self.service.answer(link, first, self.offer)
+
+    def _note_present(self, identity: Identity | None, link: Link, *, is_connected: bool) -> None:
+        if self.attendance and identity:
+            self.attendance.note(identity, is_tcp=link.is_tcp, is_connected=is_connected)
 
     def _description(self) -> Message:
         _, kind, packages = self._welcome
@@ -188,8 +206,9 @@ class Roster:
         try:
             while True:
                 self._send_changes(joiner)
-                if message := link.poll(POLL_S, "report", "declined", "failed"):
+                if message := link.poll(POLL_S, "report", "declined", "failed", "staying"):
                     self._on_message(joiner, message)
+                self._note_present(joiner.identity, link, is_connected=True)
                 if time.monotonic() > joiner.delivery_deadline:
                     raise Disconnected("its delivery has not begun")
         except Disconnected:
@@ -245,6 +264,8 @@ class Roster:
             case "failed":
                 ending = ". The last output there:" if message["output"] else ", and printed nothing"
                 _log_quoting(f"a member on {name} {ending_text(message['code'])}{ending}", message["output"])
+            case "staying":
+                joiner.identity = parse_identity(message)
             case "report":
                 self._on_report(joiner, message)
 

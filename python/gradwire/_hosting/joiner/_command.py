@@ -17,7 +17,7 @@ from ..local._processes import Processes
 from ..local._session import SESSION
 from ..net._dialling import redirected
 from ..net._link import Server
-from ..net._messages import Disconnected, Message
+from ..net._messages import Disconnected, Identity, Message
 from ..net._ticket import ANY_RUN, Ticket
 from ._connection import Connection, Refused, serve_peer
 from ._driver import Driver
@@ -52,7 +52,13 @@ def _take_part(options: JoinOptions, slot: Slot, connection: Connection, members
             log(f"any output that the host has not received stays in {workspace.path}")
 
 
-def join_run(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind], kind_name: str = "") -> int:
+def join_run(
+    ticket: Ticket,
+    options: JoinOptions,
+    kinds: Sequence[JobKind],
+    kind_name: str = "",
+    identity: Identity | None = None,
+) -> int:
     """The kind's name is known in advance if the host of a pool has described its run."""
     with_gpus = all(kind.uses_gpus for kind in kinds if kind.name == kind_name)
     if _records.has_finished(ticket.run) and not holding_slots(ticket.run):
@@ -69,6 +75,7 @@ def join_run(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind], kin
         server = Server("127.0.0.1:0" if is_local else ":0", slot.key_file, lambda link: serve_peer(link, slot, route))
         stack.callback(server.close)
         connection = Connection(route, slot, this_machine(with_gpus=with_gpus), kinds, server.port)
+        connection.identity = identity
         stack.callback(connection.close)
         try:
             return _take_part(options, slot, connection, Members(processes, directory))
@@ -84,8 +91,8 @@ def join(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind]) -> int:
     ticket = redirected(ticket, list(options.addresses))
     is_pool = ticket.run == ANY_RUN
 
-    def join_described(pool: Ticket, description: Message) -> int:
-        return join_run(pool._replace(run=description["run"]), options, kinds, description["kind"])
+    def join_described(pool: Ticket, description: Message, identity: Identity | None = None) -> int:
+        return join_run(pool._replace(run=description["run"]), options, kinds, description["kind"], identity)
 
     if is_pool and not options.stays:
         return join_described(ticket, present_run(ticket, options.wait_s))
@@ -97,4 +104,4 @@ def join(ticket: Ticket, options: JoinOptions, kinds: Sequence[JobKind]) -> int:
         )
     if options.consent.is_given:
         log("warning: with --yes, the script of every later run in this pool will run without a question")
-    stay(ticket, join_described)
+    stay(ticket, join_described, is_redirected=bool(options.addresses))

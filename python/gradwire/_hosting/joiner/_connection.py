@@ -9,13 +9,13 @@ from typing import Any
 from ..._terminal import log
 from ...errors import Error, InputError, PeerError
 from .._kind import JobKind, Settings
-from ..local._machine import Machine, own_version
+from ..local._machine import Machine
 from ..local._processes import POLL_S
 from ..net._dialling import REFUSALS_MAX, NotReached
 from ..net._link import Link, prefers_tcp
-from ..net._messages import PROTOCOL, Disconnected, Message
+from ..net._messages import PROTOCOL, Disconnected, Identity, Message
 from ._events import Connected, ConnectionLost
-from ._packages import check_optional_package, check_own_version, check_packages
+from ._packages import check_optional_package, check_own_version, check_packages, explain_refusal
 from ._route import Route
 from ._slot import Slot
 
@@ -55,6 +55,7 @@ def _check_refusal(message: Message) -> None:
 
 class Connection:
     def __init__(self, route: Route, slot: Slot, machine: Machine, kinds: Sequence[JobKind], files_port: int) -> None:
+        self.identity: Identity | None = None  # A machine that stays has one.
         self.route, self.machine = route, machine
         self._slot, self._kinds, self._files_port = slot, kinds, files_port
         self._link: Link | None = None
@@ -71,8 +72,8 @@ class Connection:
         link = self._link = self.route.connect(self._slot.key_file, wait_s)
         link.send("hello", protocol=PROTOCOL, run=self.route.ticket.run)
         welcome = link.receive("welcome", "refused")
-        if welcome["type"] == "refused" and welcome["reason"].startswith("it has Gradwire"):
-            welcome["reason"] += f", instead of {own_version()}"
+        if welcome["type"] == "refused":
+            welcome["reason"] = explain_refusal(welcome["reason"])
         _check_refusal(welcome)
         if all(kind.name != welcome["kind"] for kind in self._kinds):
             check_own_version(welcome)
@@ -81,6 +82,8 @@ class Connection:
         check_packages(welcome, self.kind)
         self._host_packages: dict[str, str] = welcome["packages"]
         link.send("ready", instance=self._slot.instance, machine=self.machine, port=self._files_port)
+        if self.identity:
+            link.send("staying", **self.identity._asdict())
         self._is_on_tcp, self._refusals = link.is_tcp, 0
         return Connected(welcome["attempt"], self.route.address.host + (f" {_over_tcp()}" if link.is_tcp else ""))
 

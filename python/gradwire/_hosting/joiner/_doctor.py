@@ -13,7 +13,8 @@ from .._kind import JobKind
 from ..local._machine import installed_version, this_machine
 from ..net._diagnosis import attempt_text
 from ..net._dialling import reach
-from ..net._inspection import inspect, temporary_key_file
+from ..net._inspection import inspect
+from ..net._key_file import key_in_memory
 from ..net._link import Link, dial_all
 from ..net._messages import Disconnected, Message
 from ..net._ticket import ANY_RUN, Address, Ticket
@@ -71,7 +72,7 @@ def _check_other_addresses(checklist: _Checklist, others: list[Address], key_fil
 
 def _check_network(checklist: _Checklist, ticket: Ticket, wait_s: float) -> Message | None:
     """Returns the host's description of its run, if it gives one."""
-    with temporary_key_file(ticket) as key_file:
+    with key_in_memory(ticket.key) as key_file:
         try:
             address, link = reach(ticket, key_file, wait_s)
             transport = "TCP, since UDP gets no answer" if link.is_tcp else "UDP"

@@ -17,6 +17,7 @@ from .. import _migration
 from .._phase import JoinerPhase
 from ..local import _records
 from ..local._processes import try_lock, write_private, write_record
+from ..net._key_file import key_in_memory
 
 
 def read_phase(directory: Path) -> JoinerPhase:
@@ -61,7 +62,6 @@ def lock_slot(run: str) -> tuple[Path, IO[str]]:
 class Slot:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.key_file = posix_path(directory / "key")
         self.offered = posix_path(directory / "offered")  # It serves files to other machines by their hashes.
         instance_file = directory / "instance"
         if not instance_file.exists():
@@ -71,13 +71,14 @@ class Slot:
 
     @contextlib.contextmanager
     def in_use(self, key: bytes) -> Iterator[None]:
+        """`key_file` exists only in the block."""
         shutil.rmtree(self.offered, ignore_errors=True)
         self.offered.mkdir()
-        write_private(self.key_file, key.hex())
+        posix_path(self.directory / "key").unlink(missing_ok=True)  # A killed command of an earlier release left it.
         try:
-            yield
+            with key_in_memory(key) as self.key_file:
+                yield
         finally:
-            self.key_file.unlink(missing_ok=True)
             remove_stand_ins(self.directory)
 
     def enter(self, phase: JoinerPhase) -> None:

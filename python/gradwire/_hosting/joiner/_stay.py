@@ -15,10 +15,13 @@ from ...errors import Error
 from ..local._machine import own_version
 from ..local._session import SESSION
 from ..net._dialling import NotReached, reach
-from ..net._inspection import inspect, temporary_key_file
-from ..net._messages import Disconnected, Message
+from ..net._inspection import inspect
+from ..net._key_file import key_in_memory
+from ..net._messages import Disconnected, Identity, Message
 from ..net._ticket import Ticket
+from ._identity import own_identity
 from ._leftovers import trim_cache
+from ._readiness import Readiness
 from ._route import announced_in
 from ._slot import check_cache
 
@@ -29,17 +32,19 @@ _EAGER_S, _LOGGED_PAUSE_S = 900, 5  # After the first of these times, attempts t
 _FAULTS_MIN = 3  # in a row before a message, since a host that is just closing also refuses
 
 
-def _describe(pool: Ticket, key_file: Path, wait_s: float) -> Message:
+def _describe(pool: Ticket, key_file: Path, wait_s: float, identity: Identity | None = None) -> Message:
     _, link = reach(pool, key_file, wait_s)
-    return inspect(link)
+    return inspect(link, identity)
 
 
 def present_run(pool: Ticket, wait_s: float) -> Message:
-    with temporary_key_file(pool) as key_file:
+    with key_in_memory(pool.key) as key_file:
         return _describe(pool, key_file, wait_s)
 
 
-def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Message:
+def _next_attempt(
+    pool: Ticket, key_file: Path, last_attempt: str | None, identity: Identity, readiness: Readiness
+) -> Message:
     """Waits for a command on the host other than the one that this machine has dealt with."""
     SESSION.note_waiting()
     log("waiting for the pool's next run. Press Ctrl-C to leave")
@@ -47,16 +52,20 @@ def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Mes
     faults, was_refused = 0, False
     eager_until = time.monotonic() + _EAGER_S
     while True:
+        readiness.publish()
         next_time = time.monotonic() + _QUESTION_S
         try:
-            description = _describe(pool, key_file, 0)
+            description = _describe(pool, key_file, 0, identity)
+            readiness.note_answer(description)
             if description["attempt"] != last_attempt:
+                readiness.publish()
                 return description
             faults = 0
         except NotReached as error:
             if error.is_refused_everywhere != was_refused:  # A different cause deserves a message of its own.
                 faults, was_refused = 0, error.is_refused_everywhere
             faults = faults + (_FAULTS_MIN if is_first else 1) if error.may_need_user else 0
+            readiness.note_unreached(error)
             if is_first or faults == _FAULTS_MIN:
                 log(f"{error}\nThis machine keeps trying.")
             is_first = False
@@ -66,6 +75,7 @@ def _next_attempt(pool: Ticket, key_file: Path, last_attempt: str | None) -> Mes
             pass
         except Error as error:
             faults += 1
+            readiness.note_bad_answer(error)
             if faults == _FAULTS_MIN:
                 log(f"{error}. This machine has Gradwire {own_version()}, and keeps trying")
         time.sleep(max(next_time - time.monotonic(), 0))
@@ -90,26 +100,33 @@ def _discard_typed_input() -> None:
             termios.tcflush(terminal, termios.TCIFLUSH)
 
 
-def stay(pool: Ticket, join_run: Callable[[Ticket, Message], int]) -> NoReturn:
+def stay(
+    pool: Ticket, join_run: Callable[[Ticket, Message, Identity], int], *, is_redirected: bool = False
+) -> NoReturn:
     """Calls `join_run` once for each command of the host, however that ends, until the user stops this process."""
     cache_limit()  # A bad value is reported now, and not after the first run.
     check_cache()
+    own_version()  # An upgrade may replace the programs, while this process remains of the earlier release.
     last_attempt, given = None, pool.addresses
+    identity, readiness = own_identity(), Readiness(is_redirected=is_redirected)
     while True:
-        with temporary_key_file(pool) as key_file:
-            description = _next_attempt(pool, key_file, last_attempt)
+        with key_in_memory(pool.key) as key_file:
+            description = _next_attempt(pool, key_file, last_attempt, identity, readiness)
+        readiness.skip_reason = ""
         last_attempt = description["attempt"]
         _discard_typed_input()
         try:
             with _restoring_environment():
-                join_run(pool, description)
+                join_run(pool, description, identity)
         except (NotReached, Disconnected):
             log("lost the host")
             last_attempt = ""  # The same command is worth joining if it answers again.
         except (Error, OSError) as error:
             log(f"this machine skips this run, and stays in the pool: {error}")
-        except Exception:  # Even a job that provokes a bug must not cost the pool a machine.
+            readiness.skip_reason = str(error)
+        except Exception as error:  # Even a job that provokes a bug must not cost the pool a machine.
             log(f"this machine skips this run, and stays in the pool:\n{traceback.format_exc()}")
+            readiness.skip_reason = repr(error)
         with contextlib.suppress(OSError):  # trim_cache reports a cache that has become unusable.
             if announced := announced_in(description["run"]):  # The host may have moved during the run.
                 pool = pool._replace(addresses=list(dict.fromkeys(given + announced)))

@@ -8,11 +8,12 @@ from pathlib import Path
 from ..._terminal import log
 from ...errors import Error, PeerError
 from ...rdt import Unreachable, _Refused
-from ._diagnosis import explain
+from ._diagnosis import attempt_text, explain
 from ._link import Link, dial_all
 from ._ticket import Address, Ticket, given_addresses
 
 _ATTEMPT_S, _ATTEMPT_MAX_S, _PAUSE_S = 2, 8, 0.3
+_BUSY = "refused by the peer"  # librdt describes a host that is closing or full like this.
 REFUSALS_MAX = 3  # in a row; a host that is just closing or has too many connections also refuses
 
 
@@ -27,11 +28,15 @@ class NotReached(PeerError):
         super().__init__(explain(ticket, errors))
         is_refused = any(isinstance(error, _Refused) for error in errors.values())
         self.is_refused_everywhere = all(isinstance(error, _Refused) for error in errors.values())
-        lacks_tunnel = all(address.is_loopback() and _tcp_errno(error) == errno.ECONNREFUSED
-                           for address, error in errors.items())
+        self.is_key_refused = any(isinstance(error, _Refused) and _BUSY not in str(error) for error in errors.values())
+        self.lacks_tunnel = all(address.is_loopback() and _tcp_errno(error) == errno.ECONNREFUSED
+                                for address, error in errors.items())
+        # A host without a run never looks like this, unlike a closed port or silence.
+        is_broken = all(_tcp_errno(error) in (None, errno.ENETUNREACH, errno.EPROTO) for error in errors.values())
+        self.broken_path = attempt_text(*next(iter(errors.items()))) if is_broken else ""
         # A different run records each attempt, and so does a tunnel that leads to a closed port.
         self.is_logged = is_refused or any(_tcp_errno(error) == errno.ECONNRESET for error in errors.values())
-        self.may_need_user = is_refused or lacks_tunnel  # Otherwise it looks like a host that has no run.
+        self.may_need_user = is_refused or self.lacks_tunnel or is_broken
 
 
 def redirected(ticket: Ticket, texts: list[str]) -> Ticket:

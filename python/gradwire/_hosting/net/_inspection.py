@@ -10,7 +10,7 @@ from ..._shares import posix_path
 from ...errors import Error, InputError
 from ..local._processes import write_private
 from ._link import Link
-from ._messages import Message
+from ._messages import Disconnected, Identity, Message
 from ._ticket import Ticket
 
 
@@ -36,8 +36,12 @@ def checked_description(message: Message) -> Message:
     return message
 
 
-def inspect(link: Link) -> Message:
-    """Returns the host's message "description", and closes the connection."""
+def inspect(link: Link, identity: Identity | None = None) -> Message:
+    """Returns the host's message "description", and closes the connection. A machine that stays gives its identity."""
     with link:
         link.send("inspect")
-        return checked_description(link.receive("description"))
+        description = checked_description(link.receive("description"))
+        if identity:
+            with contextlib.suppress(Disconnected):
+                link.send("staying", **identity._asdict())
+        return description

@@ -3,7 +3,7 @@
 import json
 import re
 from enum import StrEnum, auto
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from ...errors import InputError, PeerError
 from ..local._machine import Device, Machine
@@ -12,6 +12,7 @@ PROTOCOL = 2
 MESSAGE_MAX = 4 << 20
 PEERS_MAX = 2  # A job names up to this many further sources of its files.
 _DEVICES_MAX = 64
+_MACHINE_NAME = re.compile(r"[A-Za-z0-9-]{1,40}")
 
 Message = dict[str, Any]
 _Choice = TypeVar("_Choice", bound=StrEnum)
@@ -37,6 +38,7 @@ _FIELDS: dict[str, dict[str, Any]] = {
     "ended": {"outcome": str},
     "inspect": {},
     "description": {"run": str, "attempt": str, "kind": str, "version": str, "packages": {str: str}},
+    "staying": {"id": str, "name": str},
     "fetch": {},
     "locate": {"convert": [str]},
     "located": {"repository": str, "commit": str, "converts": bool, "packed": dict},
@@ -99,13 +101,26 @@ def parse_choice(choices: type[_Choice], text: str) -> _Choice:
 
 def parse_machine(fields: list[Any]) -> Machine:
     """Its name is fit for a directory."""
-    is_valid = (list(map(type, fields)) == [str, int, int, list] and re.fullmatch(r"[A-Za-z0-9-]{1,40}", fields[0])
+    is_valid = (list(map(type, fields)) == [str, int, int, list] and _MACHINE_NAME.fullmatch(fields[0])
                 and fields[1] > 0 and 0 <= fields[2] < 2**62 and 1 <= len(fields[3]) <= _DEVICES_MAX)
     if not is_valid or not all(isinstance(device, list) and list(map(type, device)) == [str, str, int, bool]
                                and len(device[1]) <= 200 and device[1].isprintable() and 0 <= device[2] < 2**62
                                for device in fields[3]):
         raise InputError("a peer sent an invalid description of its machine")
     return Machine(fields[0], fields[1], fields[2], [Device(*device) for device in fields[3]])
+
+
+class Identity(NamedTuple):
+    """A pool knows a machine that stays by this, from job to job."""
+
+    id: str
+    name: str
+
+
+def parse_identity(fields: Message) -> Identity:
+    if not (re.fullmatch(r"[0-9a-f]{16}", fields["id"]) and _MACHINE_NAME.fullmatch(fields["name"])):
+        raise InputError("a peer sent an invalid identity of its machine")
+    return Identity(fields["id"], fields["name"])
 
 
 class Disconnected(PeerError):
