@@ -115,6 +115,16 @@ def _dispatch(args: argparse.Namespace) -> int:
     return _in_session(args.command, lambda: module.main(args))
 
 
+def _run_lasting_job(words: Sequence[str]) -> int:
+    if _coordinator.uses_pool(words):
+        from . import _pool_job
+
+        return _pool_job.main(_coordinator.own_name(), words)
+    from .._builtin_job._hosts import run_on_hosts
+
+    return run_on_hosts([_coordinator.own_name(), *words])
+
+
 def _run(words: Sequence[str]) -> int:
     name = words[0] if words else ""
     is_passed_on = name in _COMMANDS and _COMMANDS[name][0] == _PASSED_ON
@@ -123,11 +133,9 @@ def _run(words: Sequence[str]) -> int:
         _coordinator.offer_readers()
         _coordinator.warn_of_duplicate_jobs(words)
     if is_passed_on and _coordinator.is_lasting_job(words):
-        from . import _pool_job
-
         # As in the coordinator, SIGINT counts even in a script's background job, which inherits it as ignored.
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        return _in_session(name, lambda: _pool_job.main(_coordinator.own_name(), words))
+        return _in_session(name, lambda: _run_lasting_job(words))
     if is_passed_on or (name == "eval" and _coordinator.evaluates_builtin_model(words[1:])):
         return _coordinator.pass_on(words)
     return _dispatch(_parse(words))

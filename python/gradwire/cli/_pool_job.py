@@ -1,21 +1,20 @@
 # SPDX-License-Identifier: MIT
-"""The arguments that `gradwire` reads of `train`, `resume`, `matmul`, `nearest` and `serve` with --pool or --hosts."""
+"""The arguments that `gradwire` reads of `train`, `resume`, `matmul`, `nearest` and `serve` with --pool."""
 
 import argparse
-import itertools
 import select
 import subprocess
 import threading
 from collections.abc import Sequence
 
-from .._builtin_job._command import run_in_pool, run_on_hosts
+from .._builtin_job._command import run_in_pool
+from .._builtin_job._preparation import value_of
 from .._hosting.host._options import HostOptions
 from .._hosting.host._pool import POOL_NAME
 from .._hosting.host._roster import MACHINES_MAX
 from .._hosting.local._session import SESSION
 from .._native import program
 from ..errors import InputError
-from ._coordinator import uses_pool
 
 _EXCLUDED = ("--standalone", "--token-file", "--hosts", "--hostfile", "--port-fd", "--ready-fd")
 
@@ -48,19 +47,6 @@ def add_pool_arguments(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--new-ticket", action="store_true", help="revoke the pool's earlier ticket")
 
 
-def _value_of(arguments: Sequence[str], *options: str) -> str | None:
-    """As in the coordinator, the last one counts."""
-    values = [value for option, value in itertools.pairwise(arguments) if option in options]
-    return values[-1] if values else None
-
-
-def _directory_of(name: str, arguments: Sequence[str]) -> str | None:
-    """Returns the path by which `status` and `stop` know the job from its start."""
-    if name == "resume" and arguments and not arguments[0].startswith("-"):
-        return arguments[0]
-    return _value_of(arguments, "-o", "--out")
-
-
 def _parse(name: str, words: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     """Returns the pool's options, and the arguments for the coordinator."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
@@ -78,7 +64,7 @@ def _parse(name: str, words: Sequence[str]) -> tuple[argparse.Namespace, list[st
     return args, arguments
 
 
-def _check(name: str, arguments: Sequence[str], out: str | None) -> None:
+def _check(name: str, arguments: Sequence[str]) -> None:
     """A mistyped option must not first wait for its turn. Files are opened later, as an earlier job may write them."""
     # The coordinator reads all options up to --help. The first may become the value of an option that lacks its own.
     command = [str(program("coordinator")), name, *arguments, "--help", "--help"]
@@ -86,9 +72,9 @@ def _check(name: str, arguments: Sequence[str], out: str | None) -> None:
     if checked.returncode:
         message = checked.stderr.strip().removeprefix("gradwire-coordinator: ")
         raise InputError(message.replace("gradwire-coordinator --help", f"gradwire {name} --help"))
-    if name in ("matmul", "nearest") and not out:
+    if name in ("matmul", "nearest") and not value_of(arguments, "-o"):
         raise InputError(f"{name} needs -o and the file for its result")
-    nodes = _value_of(arguments, "--nodes") or ""
+    nodes = value_of(arguments, "--nodes") or ""
     if nodes.isdecimal() and int(nodes) > MACHINES_MAX:
         raise InputError(f"--nodes is {nodes}; a pool has at most {MACHINES_MAX} machines")
 
@@ -103,11 +89,8 @@ def _stop_at_hang_up(client_fd: int) -> None:
 
 def main(program_name: str, words: Sequence[str]) -> int:
     name = words[0]
-    if not uses_pool(words):
-        return run_on_hosts([program_name, *words], _directory_of(name, words[1:]))
     args, arguments = _parse(name, words[1:])
-    out = _directory_of(name, arguments)
-    _check(name, arguments, out)
+    _check(name, arguments)
     options = HostOptions(
         listen=args.listen,
         addresses=args.address,
@@ -115,8 +98,8 @@ def main(program_name: str, words: Sequence[str]) -> int:
         wants_new_ticket=args.new_ticket,
         reserves_stdout="--json" in arguments,
     )
-    if client_fd := _value_of(arguments, "--client-fd"):
+    if client_fd := value_of(arguments, "--client-fd"):
         threading.Thread(target=_stop_at_hang_up, args=[int(client_fd)], daemon=True).start()
-    threads = _value_of(arguments, "--threads")
-    command = [program_name, name, "--pool", args.pool, *arguments]
-    return run_in_pool(command, options, out, ["--threads", threads] if threads else [])
+    threads = value_of(arguments, "--threads")
+    command = [program_name, name, *arguments]
+    return run_in_pool(command, options, ["--threads", threads] if threads else [])
