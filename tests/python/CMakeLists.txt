@@ -35,6 +35,12 @@ gradwire_script_test(NAME python_builtin_jobs LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_builtin_jobs.py LocalTest QueueTest)
 gradwire_script_test(NAME python_builtin_job_faults LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_builtin_jobs.py FaultTest)
+gradwire_script_test(NAME python_job_hang_up LABELS python e2e TIMEOUT 180
+  COMMAND ${with_package} python3 tests/python/test_job_rules.py HostsTest.test_a_product_outlives_its_terminal)
+gradwire_script_test(NAME python_job_rules_hosts LABELS python e2e long TIMEOUT 600
+  COMMAND ${with_package} python3 tests/python/test_job_rules.py HostsTest)
+gradwire_script_test(NAME python_job_rules_pool LABELS python e2e long TIMEOUT 600
+  COMMAND ${with_package} python3 tests/python/test_job_rules.py PoolTest)
 gradwire_script_test(NAME python_hosting_sim LABELS python
   COMMAND ${with_package} python3 tests/python/test_hosting_sim.py Seeds)
 gradwire_script_test(NAME python_hosting_planted_faults LABELS python long TIMEOUT 400
