@@ -41,9 +41,9 @@ add_library(cluster STATIC
   proto/body.c
   proto/elastic.c proto/split.c
   proto/federated.c
-  proto/invitation.c proto/probe.c proto/release.c
+  proto/invitation.c proto/probe.c proto/release.c proto/tunnel_record.c
   proto/matches.c proto/operand_file.c proto/panel_pieces.c proto/palette.c proto/panel_set.c proto/panels.c proto/row_gather.c proto/row_selection.c proto/tiling.c
-  runtime/caution.c runtime/echo.c
+  runtime/caution.c runtime/echo.c runtime/tunnel.c
   config/config.c
   config/config_fields.c
   config/config_print.c

@@ -2,15 +2,26 @@
 #include <node/invited.h>
 
 #include <cluster/runtime/process.h>
+#include <cluster/runtime/tunnel.h>
 #include <cluster/util/machine.h>
 #include <cluster/util/text.h>
+#include <node/succession.h>
 #include <rdt/key.h>
 
+#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { STOP_WAIT_S = 10 };
+
+static const char greeting[] = TUNNEL_GREETING "\n";
+
+/* Both are set before the thread starts. */
+static int succession_fd = -1;
+static struct tunnel *own_tunnel; /* NULL: none */
 
 static bool read_line(char line[INVITATION_LINE_MAX])
 {
@@ -25,32 +36,7 @@ static bool read_line(char line[INVITATION_LINE_MAX])
     return false;
 }
 
-static void *stop_at_end_of_input(void *unused)
-{
-    char byte;
-
-    (void)unused;
-    while (read(STDIN_FILENO, &byte, 1) > 0)
-        continue;
-    kill(getpid(), SIGTERM);
-    sleep(STOP_WAIT_S);
-    _exit(PROCESS_EXIT_FORCED);
-}
-
-static bool watch_input(void)
-{
-    sigset_t all, before;
-    pthread_t thread;
-
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    const int err = pthread_create(&thread, NULL, stop_at_end_of_input, NULL);
-
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return err == 0 && pthread_detach(thread) == 0;
-}
-
-bool invited_begin(struct invitation *out, char *why, size_t cap)
+bool invited_begin(struct invitation *out, const char *name, char *why, size_t cap)
 {
     char line[INVITATION_LINE_MAX];
     const bool is_valid = read_line(line) && invitation_decode(out, line);
@@ -63,8 +49,99 @@ bool invited_begin(struct invitation *out, char *why, size_t cap)
                     CANDIDATES_MAX);
         return false;
     }
-    if (watch_input())
+    if (name) /* the earlier node gets time to end by itself */
+        succession_fd = succession_begin(out->key, name, STOP_WAIT_S + 1);
+    return true;
+}
+
+/* Waits for the entries after the first, which it fills in.  false: a successor has called. */
+static bool await_input(struct pollfd *polled, nfds_t count)
+{
+    polled[0] = (struct pollfd){.fd = succession_fd, .events = POLLIN};
+    poll(polled, count, -1);
+    return !polled[0].revents || !succession_is_requested(succession_fd);
+}
+
+/* Skips the input up to the offer of a tunnel that it can take.  false: the node must stop. */
+static bool await_greeting(void)
+{
+    for (size_t matched = 0; greeting[matched] != '\0';) {
+        struct pollfd polled[2] = {[1] = {.fd = STDIN_FILENO, .events = POLLIN}};
+        char byte;
+
+        if (!await_input(polled, 2))
+            return false;
+        if (!polled[1].revents)
+            continue;
+        if (read(STDIN_FILENO, &byte, 1) != 1)
+            return false;
+        matched = own_tunnel && byte == greeting[matched] ? matched + 1 : 0;
+    }
+    return true;
+}
+
+/* Returns when the node must stop.  A profile may have left an unfinished line in the output. */
+static void run_tunnel(void)
+{
+    struct pollfd polled[1 + TUNNEL_POLLED];
+
+    dprintf(STDOUT_FILENO, "\n%s", greeting);
+    fcntl(STDOUT_FILENO, F_SETFL, fcntl(STDOUT_FILENO, F_GETFL) | O_NONBLOCK);
+    do
+        tunnel_prepare_poll(own_tunnel, polled + 1);
+    while (await_input(polled, 1 + TUNNEL_POLLED) &&
+           tunnel_on_polled(own_tunnel, polled + 1) == TUNNEL_OPEN);
+}
+
+static void *watch(void *unused)
+{
+    (void)unused;
+    if (await_greeting())
+        run_tunnel();
+    kill(getpid(), SIGTERM);
+    sleep(STOP_WAIT_S);
+    _exit(PROCESS_EXIT_FORCED);
+}
+
+static bool start_thread(void)
+{
+    sigset_t all, before;
+    pthread_t thread;
+
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int err = pthread_create(&thread, NULL, watch, NULL);
+
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return err == 0 && pthread_detach(thread) == 0;
+}
+
+/* A script around the node may have led it to a file, or mixed the log into it. */
+static bool can_output_carry_tunnel(void)
+{
+    struct stat output, log;
+
+    if (fstat(STDOUT_FILENO, &output) < 0 || fstat(STDERR_FILENO, &log) < 0)
+        return false;
+    const bool is_log = output.st_dev == log.st_dev && output.st_ino == log.st_ino;
+
+    return !is_log && (S_ISFIFO(output.st_mode) || S_ISSOCK(output.st_mode));
+}
+
+bool invited_watch(const struct rdt_addr *bind, struct rdt_addr *tunnel, char *why, size_t cap)
+{
+    if (can_output_carry_tunnel())
+        own_tunnel = tunnel_open(STDIN_FILENO, STDOUT_FILENO, bind);
+    if (own_tunnel)
+        *tunnel = tunnel_address(own_tunnel);
+    if (start_thread())
         return true;
     text_format(why, cap, "cannot start a thread " MACHINE_THREADS_HINT);
     return false;
+}
+
+void invited_connect_tunnel(const struct rdt_addr *local)
+{
+    if (own_tunnel)
+        tunnel_connect(own_tunnel, local); /* if it fails, the tunnel is one more silent address */
 }

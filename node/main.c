@@ -378,7 +378,12 @@ static int configure(const struct node_args *args, struct node_config *node,
     err = resolve_bind(&host->bind, args->bind, why);
     if (err < 0)
         return err == RDT_EINVAL ? EXIT_BAD_USAGE : WORKER_NOT_STARTED;
-    if (node->worker.peers_count > 1 || (node->worker.resolver && !args->doctor))
+    if (args->invitation.count > 0 &&
+        !invited_watch(&host->bind, &node->worker.tunnel, why, WHY_MAX))
+        return WORKER_NOT_STARTED;
+    const bool has_alternatives = node->worker.peers_count > 1 || node->worker.tunnel.port != 0;
+
+    if (has_alternatives || (node->worker.resolver && !args->doctor))
         host->handshake_ns = worker_handshake_ns;
     if (args->data && !is_directory(args->data, why))
         return EXIT_BAD_USAGE;
@@ -446,7 +451,10 @@ static int run(struct node_config *node, struct host_config *host_config, char w
     if (host_open(&host, host_config, &client) < 0) {
         code = WORKER_NOT_STARTED;
     } else {
-        sampler_start(worker, host_local(host));
+        const struct rdt_addr local = host_local(host);
+
+        invited_connect_tunnel(&local);
+        sampler_start(worker, local);
         disk_threads_set_wake(disk, wake, host);
         code = host_run(host, why);
         if (code == HOST_EXIT_FAILED && node->worker.stays) { /* as when messages fill the memory */
@@ -501,7 +509,7 @@ static int set_up_process(struct node_args *args, char **argv, char why[WHY_MAX]
         idle_begin();
     if (args->stay && !args->doctor)
         process_allow_restart(argv);
-    if (strcmp(args->join, "-") == 0 && !invited_begin(&args->invitation, why, WHY_MAX))
+    if (strcmp(args->join, "-") == 0 && !invited_begin(&args->invitation, args->name, why, WHY_MAX))
         return EXIT_BAD_USAGE;
     process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
     return 0;

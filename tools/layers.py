@@ -69,6 +69,8 @@ LAYERS = {
     "cluster/runtime/interfaces.c": ({"cluster/"},                   ANY),
     "cluster/runtime/owner.c":      ({"cluster/"},                   ANY),
     "cluster/runtime/process.c":    ({"cluster/"},                   ANY),
+    "cluster/runtime/tunnel.c":     ({"cluster/"},                   ANY),
+    "cluster/runtime/tunnel.h":     ({"cluster/", "rdt/include/"},   TEXT | {"poll.h"}),
     "cluster/threads/":     (set(),                          PURE | {"stdatomic.h"}),
     "cluster/threads/thread_system.c": ({"cluster/threads/"}, ANY),
     "cluster/collective/":  ({"cluster/util/bytes.h"},       PURE | {"stdatomic.h"}),

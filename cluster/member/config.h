@@ -15,10 +15,11 @@ static const uint64_t worker_handshake_ns = 2500000000;
 struct worker_config {
     struct rdt_addr peers[WORKER_PEERS_MAX]; /* of one coordinator: tried in turn */
     size_t peers_count;                      /* may be 0 with a resolver */
-    const struct resolver *resolver;         /* NULL: the addresses never change */
-    char coordinator[LOOKUP_TEXT_MAX];       /* what it resolves */
-    char address_file[LOOKUP_PATH_MAX];      /* unless empty, it resolves this instead */
-    uint64_t instance;                       /* random: this process */
+    struct rdt_addr tunnel; /* leads to it too, but is slower; port 0: none.  Not with a resolver */
+    const struct resolver *resolver;    /* NULL: the addresses never change */
+    char coordinator[LOOKUP_TEXT_MAX];  /* what it resolves */
+    char address_file[LOOKUP_PATH_MAX]; /* unless empty, it resolves this instead */
+    uint64_t instance;                  /* random: this process */
     char name[BODY_NAME_MAX];
     uint32_t threads;
     uint64_t wait_ns;  /* give up after so long without a coordinator; UINT64_MAX: never */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <cluster/member/dialer.h>
 
+#include <cluster/proto/tunnel_record.h>
 #include <cluster/util/text.h>
 
 #include <assert.h>
@@ -8,7 +9,43 @@
 
 static const uint64_t retry_min_ns = 1000000000;
 static const uint64_t retry_max_ns = 5000000000;
-static const uint64_t poll_ns = 10000000; /* for the result of a lookup */
+static const uint64_t poll_ns = 10000000;          /* for the result of a lookup */
+static const uint64_t address_lead_ns = 250000000; /* RFC 8305, section 5 */
+static const uint64_t tunnel_lag_ns = 1000000000;  /* allows for a few lost packets */
+static const uint64_t recheck_min_ns = 2000000000;
+static const uint64_t recheck_max_ns = 30000000000;
+
+enum { TUNNEL_IDX = LOOKUP_ADDRS_MAX }; /* an attempt is named by this or by its address's index */
+
+static_assert(TUNNEL_IDX < 32, "each attempt has a bit");
+
+static size_t latest_attempt(const struct dialer *dialer)
+{
+    return dialer->is_via_tunnel ? TUNNEL_IDX : dialer->idx;
+}
+
+static const struct rdt_addr *address_of(const struct dialer *dialer, size_t attempt)
+{
+    return attempt == TUNNEL_IDX ? &dialer->config->tunnel : &dialer->known.addrs[attempt];
+}
+
+static bool is_outcome_of(const struct dialer *dialer, size_t attempt, const struct input *input)
+{
+    return (input->kind == IN_CONNECTED || input->kind == IN_CLOSED) && !input->incoming &&
+           rdt_addr_equal(&input->peer, address_of(dialer, attempt));
+}
+
+static bool is_tunnel_in_use(const struct dialer *dialer)
+{
+    return dialer->is_tunnelled && dialer->uplink->conn.generation != 0;
+}
+
+static bool has_next_attempt(const struct dialer *dialer)
+{
+    const bool may_try_tunnel = dialer->config->tunnel.port != 0 && !is_tunnel_in_use(dialer);
+
+    return !dialer->is_via_tunnel && (dialer->tried + 1 < dialer->known.count || may_try_tunnel);
+}
 
 static void select_address(struct dialer *dialer, size_t idx)
 {
@@ -23,6 +60,7 @@ void dialer_init(struct dialer *dialer, const struct worker_config *config, stru
     dialer->config = config;
     dialer->uplink = uplink;
     dialer->retry_ns = retry_min_ns;
+    dialer->recheck_ns = recheck_min_ns;
     dialer->known.count = config->peers_count;
     memcpy(dialer->known.addrs, config->peers, sizeof config->peers);
     if (dialer->known.count > 0)
@@ -65,26 +103,65 @@ static void take_lookup(struct dialer *dialer)
     }
 }
 
+static uint64_t overlap_time(const struct dialer *dialer)
+{
+    const bool is_last_address = dialer->tried + 1 >= dialer->known.count;
+
+    if (dialer->config->tunnel.port == 0 || !has_next_attempt(dialer))
+        return UINT64_MAX;
+    return dialer->uplink->now + (is_last_address ? tunnel_lag_ns : address_lead_ns);
+}
+
 static void connect_now(struct dialer *dialer)
 {
     struct actions *out = dialer->uplink->out;
+    const size_t attempt = latest_attempt(dialer);
+    const bool is_still_open = dialer->overlapping & 1u << attempt; /* since the previous round */
 
-    if (!dialer->has_logged)
+    dialer->state = DIALER_CONNECTING;
+    dialer->overlap_at = overlap_time(dialer);
+    dialer->overlapping &= ~(1u << attempt);
+    if (is_still_open)
+        return;
+    if (!dialer->has_logged && !dialer->is_via_tunnel)
         actions_event(out, EVENT_CONNECTING, "coordinator=%s", dialer->addr_text);
     struct action *connect = actions_add(out, ACT_CONNECT);
 
-    connect->is_coordinator = true;
-    connect->peer = dialer->known.addrs[dialer->idx];
-    dialer->state = DIALER_CONNECTING;
+    connect->is_coordinator = !dialer->is_via_tunnel; /* which allows TCP to that address */
+    connect->peer = *address_of(dialer, attempt);
+}
+
+static void connect_first(struct dialer *dialer)
+{
+    if (is_tunnel_in_use(dialer)) {
+        const uint64_t doubled_ns = 2 * dialer->recheck_ns;
+
+        dialer->recheck_at = dialer->uplink->now + dialer->recheck_ns;
+        dialer->recheck_ns = doubled_ns < recheck_max_ns ? doubled_ns : recheck_max_ns;
+    }
+    dialer->is_via_tunnel = false;
+    connect_now(dialer);
+}
+
+static void connect_next(struct dialer *dialer)
+{
+    select_address(dialer, dialer->idx + 1);
+    dialer->is_via_tunnel = ++dialer->tried >= dialer->known.count;
+    connect_now(dialer);
 }
 
 void dialer_advance(struct dialer *dialer)
 {
-    if (dialer->state != DIALER_IDLE || dialer->uplink->now < dialer->retry_at)
+    if (dialer->uplink->now < dialer_deadline(dialer))
         return;
+    if (dialer->state == DIALER_CONNECTING) {
+        dialer->overlapping |= 1u << latest_attempt(dialer);
+        connect_next(dialer);
+        return;
+    }
     take_lookup(dialer);
     if (dialer->known.count > 0) {
-        connect_now(dialer);
+        connect_first(dialer);
     } else if (dialer->uplink->now >= dialer->retry_at) {
         start_lookup(dialer);
         dialer->retry_at = dialer->uplink->now + (dialer->lookup ? poll_ns : retry_min_ns);
@@ -93,15 +170,50 @@ void dialer_advance(struct dialer *dialer)
 
 uint64_t dialer_deadline(const struct dialer *dialer)
 {
+    if (dialer->state == DIALER_CONNECTING)
+        return dialer->overlap_at;
     return dialer->state == DIALER_IDLE ? dialer->retry_at : UINT64_MAX;
+}
+
+bool dialer_seeks_direct_path(const struct dialer *dialer)
+{
+    return is_tunnel_in_use(dialer) &&
+           (dialer->state != DIALER_IDLE || dialer->uplink->now >= dialer->recheck_at);
+}
+
+/* The attempt that has succeeded changes places with the latest one. */
+static void prefer_attempt(struct dialer *dialer, size_t attempt)
+{
+    dialer->overlapping |= 1u << latest_attempt(dialer);
+    dialer->overlapping &= ~(1u << attempt);
+    dialer->is_via_tunnel = attempt == TUNNEL_IDX;
+    if (!dialer->is_via_tunnel)
+        select_address(dialer, attempt);
+}
+
+bool dialer_absorbs(struct dialer *dialer, const struct input *input)
+{
+    for (size_t attempt = 0; dialer->overlapping >> attempt != 0; attempt++) {
+        if (!(dialer->overlapping & 1u << attempt) || !is_outcome_of(dialer, attempt, input))
+            continue;
+        if (input->kind == IN_CONNECTED && dialer->state == DIALER_CONNECTING) {
+            prefer_attempt(dialer, attempt);
+            return false;
+        }
+        if (input->kind == IN_CONNECTED)
+            actions_add(dialer->uplink->out, ACT_ABORT)->conn = input->conn;
+        else
+            dialer->overlapping &= ~(1u << attempt);
+        return true;
+    }
+    return false;
 }
 
 bool dialer_owns(const struct dialer *dialer, const struct input *input)
 {
     if (dialer->state != DIALER_CONNECTING)
         return dialer->state != DIALER_IDLE && step_same_conn(dialer->conn, input->conn);
-    return (input->kind == IN_CONNECTED || input->kind == IN_CLOSED) && !input->incoming &&
-           rdt_addr_equal(&input->peer, &dialer->known.addrs[dialer->idx]);
+    return is_outcome_of(dialer, latest_attempt(dialer), input);
 }
 
 void dialer_on_connected(struct dialer *dialer, const struct input *input)
@@ -121,11 +233,12 @@ void dialer_on_closed(struct dialer *dialer, bool was_refused)
     assert(dialer->state != DIALER_IDLE);
     dialer->state = DIALER_IDLE;
     if (was_connecting) {
-        select_address(dialer, dialer->idx + 1);
-        if (++dialer->tried < dialer->known.count) {
-            connect_now(dialer);
+        if (has_next_attempt(dialer)) {
+            connect_next(dialer);
             return;
         }
+        if (!dialer->is_via_tunnel)
+            select_address(dialer, dialer->idx + 1);
         dialer->tried = 0;
         dialer->has_logged = true;
         start_lookup(dialer);
@@ -157,7 +270,11 @@ void dialer_hand_over(struct dialer *dialer)
     assert(dialer->state == DIALER_CONNECTED);
     dialer->state = DIALER_IDLE;
     dialer->uplink->conn = dialer->conn;
-    dialer->uplink->addr = dialer->known.addrs[dialer->idx];
+    dialer->uplink->addr = *address_of(dialer, latest_attempt(dialer));
+    if (dialer->is_tunnelled != dialer->is_via_tunnel)
+        actions_event(dialer->uplink->out, EVENT_NOTE, "%s",
+                      dialer->is_via_tunnel ? TUNNEL_ENTERED : TUNNEL_LEFT);
+    dialer->is_tunnelled = dialer->is_via_tunnel;
     dialer_close(dialer); /* its result would be stale by the next time */
 }
 

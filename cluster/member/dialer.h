@@ -8,6 +8,10 @@
  *
  *     idle -> connecting -> connected -> closing
  *       ^---------'-------------'-----------'
+ *
+ * With a tunnel, silent addresses are to be expected, so the attempts overlap: each has a short
+ * lead over the next, and the tunnel comes last.  While the worker uses the tunnel, the addresses
+ * are tried again from time to time.
  */
 
 #include <cluster/member/config.h>
@@ -32,6 +36,14 @@ struct dialer {
     bool has_logged;       /* its addresses */
     uint64_t retry_at;
     uint64_t retry_ns; /* the next growing pause */
+
+    /* These matter only with a tunnel. */
+    bool is_via_tunnel;   /* the latest attempt or its connection, instead of the address `idx` */
+    bool is_tunnelled;    /* the connection that the worker took last */
+    uint32_t overlapping; /* a bit for each earlier attempt that has not closed */
+    uint64_t overlap_at;  /* CONNECTING: when the next attempt begins at the latest */
+    uint64_t recheck_at;
+    uint64_t recheck_ns; /* the next growing pause */
 };
 
 /* On zeroed memory.  Borrows its arguments. */
@@ -41,6 +53,13 @@ void dialer_close(struct dialer *dialer);
 /* While a connection is wanted, call the first after every input and at the deadline. */
 void dialer_advance(struct dialer *dialer);
 uint64_t dialer_deadline(const struct dialer *dialer);
+
+/* Whether the worker's connection is in the tunnel, and a direct one is wanted now. */
+bool dialer_seeks_direct_path(const struct dialer *dialer);
+
+/* Call it before dialer_owns.  Returns whether the input has been dealt with, since it is about an
+ * overlapping attempt that is of no use. */
+bool dialer_absorbs(struct dialer *dialer, const struct input *input);
 
 bool dialer_owns(const struct dialer *dialer, const struct input *input);
 void dialer_on_connected(struct dialer *dialer, const struct input *input);

@@ -16,7 +16,7 @@ static const uint64_t millisecond_ns = 1000000;
 static const uint64_t second_ns = 1000000000;
 static const uint64_t unanswered_ns = 10 * 1000000000ull; /* and a person should hear of it */
 static const uint64_t search_ns = MESSAGE_SILENCE_MS * 1000000ull; /* of silence, until it dials */
-static const uint64_t one_way_ns = 10000000000; /* until a ticket's member dials too */
+static const uint64_t one_way_ns = 10000000000; /* without answers, until it dials */
 static const uint64_t watch_ns = 100000000;     /* between looks at a silent connection */
 
 static const uint64_t handover_ns =
@@ -445,7 +445,17 @@ static bool watch_coordinator(struct worker *worker)
     }
     worker->is_absent = is_absent;
     worker->watch_at = uplink->now + (silent_ns < dial_ns ? dial_ns - silent_ns : watch_ns);
-    return silent_ns >= dial_ns || (worker->config->address_file[0] && is_unanswered(worker));
+    const bool may_have_other_path =
+        worker->config->address_file[0] || worker->config->tunnel.port != 0;
+
+    return silent_ns >= dial_ns || (may_have_other_path && is_unanswered(worker));
+}
+
+/* The coordinator refuses a node that is still a member, so the farewell must arrive first. */
+static void leave_tunnel(struct worker *worker)
+{
+    send_leave(worker, LEAVE_SIGNAL, NULL);
+    disconnect(worker, ACT_CLOSE);
 }
 
 static void find_coordinator(struct worker *worker)
@@ -455,7 +465,8 @@ static void find_coordinator(struct worker *worker)
 
     if (worker->state == WORKER_CLOSING)
         return;
-    const bool is_wanted = is_idle ? worker->uplink.jobs == 0 : watch_coordinator(worker);
+    const bool is_needed = is_idle ? worker->uplink.jobs == 0 : watch_coordinator(worker);
+    const bool is_wanted = is_needed || (worker->stop_at == 0 && dialer_seeks_direct_path(dialer));
 
     if (is_idle && is_wanted && worker->is_job_over)
         close_job(worker);
@@ -466,6 +477,8 @@ static void find_coordinator(struct worker *worker)
         dialer_drop(dialer);
     } else if (is_idle) {
         join(worker);
+    } else if (is_superseded(worker) && !is_needed) {
+        leave_tunnel(worker);
     } else if (is_superseded(worker)) {
         if (!is_alone(worker))
             log_loss(worker, RDT_CLOSED_RESET);
@@ -714,10 +727,15 @@ static void on_peer(struct worker *worker, const struct input *input)
 
 static void on_network(struct worker *worker, const struct input *input)
 {
-    if (is_uplink(worker, input))
+    if (is_uplink(worker, input)) {
         on_uplink(worker, input);
-    else if (peers_link(&worker->peering.peers, input->conn) ||
-             !dialer_owns(&worker->dialer, input))
+        return;
+    }
+    const bool is_peer = peers_link(&worker->peering.peers, input->conn) != NULL;
+
+    if (!is_peer && dialer_absorbs(&worker->dialer, input))
+        return;
+    if (is_peer || !dialer_owns(&worker->dialer, input))
         on_peer(worker, input);
     else if (input->kind == IN_CONNECTED)
         dialer_on_connected(&worker->dialer, input);

@@ -2,6 +2,7 @@
 #include <coordinator/launch/ssh_dialogue.h>
 
 #include <cluster/proto/release.h>
+#include <cluster/proto/tunnel_record.h>
 #include <cluster/util/text.h>
 #include <coordinator/launch/args.h>
 #include <rdt/key.h>
@@ -18,7 +19,11 @@ enum {
 /* The script stands in single quotes.  All shells agree on those as long as it has no single quote,
  * backslash, exclamation mark or newline. */
 static const char script_start[] =
-    "exec >&2; echo; echo \"gradwire-login $SSH_CONNECTION\"; IFS= read -r node || exit; ";
+    "exec 3>&1 >&2; echo; echo \"gradwire-login $SSH_CONNECTION\"; IFS= read -r node || exit; ";
+
+/* The search follows in the braces that this opens. */
+static const char script_given[] = "[ -e \"$node\" ] || command -v \"$node\" >/dev/null || { "
+                                   "echo gradwire-missing; IFS= read -r node || exit; ";
 
 /* A command from ssh lacks the directories that the user's profile adds to PATH. */
 static const char script_search[] =
@@ -43,13 +48,17 @@ void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *h
     const uint32_t slots = host->slots < ARGS_THREADS_MAX ? host->slots : ARGS_THREADS_MAX;
 
     assert(body_name_ok(host->name));
-    text_format(
-        out, SSH_COMMAND_MAX,
-        "exec /bin/sh -c '%s%s%s\"$node\" --version && exec \"$node\" --join - --name %s --wait %d",
-        script_start, job->may_search ? script_search : "", script_zone, host->name, NODE_WAIT_S);
+    text_format(out, SSH_COMMAND_MAX, "exec /bin/sh -c '%s", script_start);
+    if (job->given_program[0])
+        text_append(out, SSH_COMMAND_MAX, "%s%s}; ", script_given, script_search);
+    else
+        text_append(out, SSH_COMMAND_MAX, "%s", script_search);
+    text_append(out, SSH_COMMAND_MAX,
+                "%s\"$node\" --version && exec \"$node\" --join - --name %s --wait %d", script_zone,
+                host->name, NODE_WAIT_S);
     if (job->threads > 0 || host->has_slots)
         text_append(out, SSH_COMMAND_MAX, " --threads %u", job->threads > 0 ? job->threads : slots);
-    text_append(out, SSH_COMMAND_MAX, "%s'", job->tcp ? " --tcp" : "");
+    text_append(out, SSH_COMMAND_MAX, "%s >&3 3>&-'", job->tcp ? " --tcp" : "");
 }
 
 /* NULL: the line does not begin with it. */
@@ -100,9 +109,22 @@ static void on_log(struct ssh_dialogue *dialogue, const char *line, struct ssh_r
         text_format(out->warning, sizeof out->warning, "%s", warning);
     } else if (silent) {
         text_format(out->warning, sizeof out->warning,
-                    "its node gets no response from %.*s; allow that UDP port on this machine, or "
-                    "choose an open one with --listen :PORT",
+                    "its node gets no response from %.*s, directly or through SSH; allow that UDP "
+                    "port on this machine, or choose an open one with --listen :PORT",
                     (int)strcspn(silent, ";"), silent);
+    } else if (strcmp(text, TUNNEL_ENTERED) == 0) {
+        dialogue->is_tunnelled = out->is_specific = true;
+        text_format(
+            out->warning, sizeof out->warning,
+            "UDP does not reach this machine, so the node uses a tunnel through SSH, which "
+            "is slower; to avoid that, open a UDP port here and name it with --listen :PORT");
+    } else if (strcmp(text, TUNNEL_LEFT) == 0) {
+        dialogue->is_tunnelled = false;
+        out->is_specific = true;
+        text_format(out->warning, sizeof out->warning,
+                    "UDP now reaches this machine, so the node joins again without the tunnel");
+    } else if (after("joined ", text)) {
+        dialogue->has_joined = true;
     } else if (own) {
         text_format(dialogue->error, sizeof dialogue->error, "%s", own);
     }
@@ -123,11 +145,17 @@ void ssh_dialogue_on_line(struct ssh_dialogue *dialogue, const struct ssh_job *j
     const bool is_version = version && version[0] >= '0' && version[0] <= '9';
 
     out->answer[0] = out->warning[0] = '\0';
+    out->is_specific = false;
     if (dialogue->phase == SSH_RUNNING) {
         on_log(dialogue, line, out);
     } else if (dialogue->phase == SSH_CONNECTING && connection) {
         on_login(dialogue, connection, job->port);
-        text_format(out->answer, sizeof out->answer, "%s", job->program);
+        text_format(out->answer, sizeof out->answer, "%s",
+                    job->given_program[0] ? job->given_program : job->usual_program);
+    } else if (dialogue->phase == SSH_LOGGED_IN && strcmp(line, "gradwire-missing") == 0) {
+        text_format(out->answer, sizeof out->answer, "%s", job->usual_program);
+        text_format(out->warning, sizeof out->warning,
+                    "it lacks the path of --remote-node, so the usual places are searched");
     } else if (dialogue->phase == SSH_LOGGED_IN && is_version) {
         dialogue->phase = SSH_RUNNING;
         dialogue->error[0] = '\0';

@@ -8,6 +8,7 @@
  *     the host's stderr                       its stdin
  *     banners, and the messages of ssh
  *     gradwire-login CLIENT_ADDRESS ...       the path of the node
+ *     gradwire-missing                        the usual path, if the host lacks --remote-node
  *     gradwire-node VERSION                   the invitation, with the key
  *     the node's log
  *
@@ -20,13 +21,13 @@
 
 #include <limits.h>
 
-enum { SSH_COMMAND_MAX = 1024, SSH_TEXT_MAX = 256, SSH_VERSION_MAX = 24 };
+enum { SSH_COMMAND_MAX = 1536, SSH_TEXT_MAX = 256, SSH_VERSION_MAX = 24 };
 
 /* What is the same for all hosts. */
 struct ssh_job {
-    char program[PATH_MAX];
-    bool may_search;  /* for the node, on a host that lacks that path */
-    uint32_t threads; /* 0: the host's slots, or all its CPUs */
+    char given_program[PATH_MAX]; /* by --remote-node; may be empty */
+    char usual_program[PATH_MAX]; /* where the search begins */
+    uint32_t threads;             /* 0: the host's slots, or all its CPUs */
     bool tcp;
     uint8_t key[RDT_KEY_BYTES];
     uint16_t port;
@@ -40,12 +41,15 @@ struct ssh_dialogue {
     char version[SSH_VERSION_MAX];
     char error[SSH_TEXT_MAX]; /* the line that best explains a failure */
     bool needs_terminal;      /* a password or a confirmation may help */
+    bool has_joined;
+    bool is_tunnelled;
 };
 
 /* Either may be empty. */
 struct ssh_reaction {
     char answer[PATH_MAX];      /* a line for the host, without its newline; secret */
     char warning[SSH_TEXT_MAX]; /* for the user */
+    bool is_specific;           /* to this host, even if a different one has the same warning */
 };
 
 /* The command for the host's login shell, which may also be csh or fish. */

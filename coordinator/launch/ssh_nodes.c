@@ -65,14 +65,12 @@ static bool read_hosts(struct host_list *list, const struct args *args, char *wh
 
 static bool choose_program(struct ssh_job *job, const char *given, char *why, size_t cap)
 {
-    job->may_search = !given;
-    if (!given) {
-        if (standalone_program(job->program, sizeof job->program) < 0)
-            text_format(job->program, sizeof job->program, "/usr/bin/gradwire-node");
+    if (standalone_program(job->usual_program, sizeof job->usual_program) < 0)
+        text_format(job->usual_program, sizeof job->usual_program, "/usr/bin/gradwire-node");
+    if (!given)
         return true;
-    }
-    text_format(job->program, sizeof job->program, "%s", given);
-    if (!given[0] || given[0] == '-' || strcmp(job->program, given) != 0) {
+    text_format(job->given_program, sizeof job->given_program, "%s", given);
+    if (!given[0] || given[0] == '-' || strcmp(job->given_program, given) != 0) {
         text_format(why, cap,
                     "--remote-node \"%.200s\": expected a path of fewer than %d bytes, without "
                     "control characters or a leading '-'",
@@ -80,7 +78,7 @@ static bool choose_program(struct ssh_job *job, const char *given, char *why, si
         return false;
     }
     if (strncmp(given, "~/", 2) == 0) /* ssh runs its command in the home directory */
-        job->program[0] = '.';
+        job->given_program[0] = '.';
     return true;
 }
 
@@ -197,12 +195,13 @@ bool ssh_nodes_next_warning(struct ssh_nodes *nodes, const struct lifecycle *lif
     struct ssh_report report;
 
     while (recv(nodes->fd, &report, sizeof report, MSG_DONTWAIT) == sizeof report) {
-        const bool has_ended = report.state == SSH_ENDED;
+        const bool has_ended = report.state == SSH_ENDED || report.state == SSH_PAUSING;
 
         if (!has_ended && report.state != nodes->states[report.idx])
             nodes->progress_ns = life->members.now;
         nodes->states[report.idx] = report.state;
-        if (report.text[0] && (has_ended || is_new_warning(nodes, report.text))) {
+        if (report.text[0] &&
+            (has_ended || report.is_specific || is_new_warning(nodes, report.text))) {
             event_format(out, EVENT_WARNING_TEXT, "host %s%s: %s",
                          nodes->list.hosts[report.idx].destination, has_ended ? " has failed" : "",
                          report.text);

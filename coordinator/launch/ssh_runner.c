@@ -4,6 +4,8 @@
 #include <cluster/runtime/interfaces.h>
 #include <cluster/util/machine.h>
 #include <cluster/util/text.h>
+#include <coordinator/launch/ssh_retry.h>
+#include <coordinator/launch/ssh_streams.h>
 #include <rdt/key.h>
 
 #include <errno.h>
@@ -24,20 +26,24 @@ enum {
     LOGINS_MAX = 8,       /* at once; by default, a jump host drops some from the tenth on */
     LOGIN_TURN_MS = 3000, /* a login that takes longer no longer holds up the others */
     END_WAIT_MS = 3000,
-    READ_LEN = 4096,
-    LAST_READS_MAX = 64,
+    RETRY_LOGIN_MS = 60000,
+    TUNNEL_SILENCE_MS = 20000, /* a node sends something at least every few seconds */
+    READS_MAX = 1024,          /* of one stream in a row */
+    SPARE_FDS = 16,
+    POLLED_MAX = 1 + HOST_LIST_MAX * SSH_STREAMS_POLLED,
     EXIT_NOT_RUN = 127,
 };
 
 struct session {
     enum ssh_state state;
     pid_t pid; /* 0: none */
-    int fd;    /* leads to its stdin, and comes from its stderr; -1: none */
     bool has_asked;
-    int64_t begun_ms;
+    const char *abandoned; /* why we have killed its ssh; NULL: we have not */
+    int64_t begun_ms;      /* the login, or the pause */
+    int64_t heard_ms;      /* when its ssh last had output */
+    struct ssh_streams streams;
     struct ssh_dialogue dialogue;
-    char line[SSH_TEXT_MAX]; /* the rest of a longer one is dropped */
-    size_t line_len;
+    struct ssh_retry retry; /* it lasts from one login to the next */
 };
 
 struct runner {
@@ -47,6 +53,8 @@ struct runner {
     sigset_t signal_mask; /* while it waits, and for its children */
     const struct host_list *list;
     const struct ssh_job *job;
+    struct rdt_addr local; /* of the coordinator */
+    rlim_t fds_max;
     struct session sessions[HOST_LIST_MAX];
 };
 
@@ -58,28 +66,48 @@ static int64_t now_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-static void report(struct runner *runner, uint32_t idx, enum ssh_state state, const char *text)
+static void send_report(const struct runner *runner, struct ssh_report message, const char *text)
 {
-    struct ssh_report message = {.idx = idx, .state = state};
-
-    runner->sessions[idx].state = state;
     text_format(message.text, sizeof message.text, "%s", text);
     if (runner->fd >= 0)
         send(runner->fd, &message, sizeof message, MSG_NOSIGNAL);
 }
 
+static void report(struct runner *runner, uint32_t idx, enum ssh_state state, const char *text)
+{
+    runner->sessions[idx].state = state;
+    send_report(runner, (struct ssh_report){.idx = idx, .state = state}, text);
+}
+
+/* The process group, if it has its own, includes its proxies. */
+static void kill_ssh(const struct session *session)
+{
+    if (session->pid > 0 && kill(-session->pid, SIGKILL) < 0)
+        kill(session->pid, SIGKILL);
+}
+
+static void abandon(struct session *session, const char *reason)
+{
+    session->abandoned = reason;
+    kill_ssh(session);
+    ssh_streams_close_data(&session->streams);
+}
+
 /* ---------- starting ---------- */
 
 /* The options undo those settings of ~/.ssh/config that suit only an interactive login. */
-static _Noreturn void exec_ssh(const struct runner *runner, uint32_t idx, int fd)
+static _Noreturn void exec_ssh(const struct runner *runner, uint32_t idx, struct ssh_child_fds fds)
 {
     const struct listed_host *host = &runner->list->hosts[idx];
     const bool may_ask = runner->sessions[idx].has_asked;
+    const char *sharing =
+        runner->sessions[idx].retry.avoids_master ? "ControlPath=none" : "ControlMaster=no";
     char command[SSH_COMMAND_MAX];
 
     sigprocmask(SIG_SETMASK, &runner->signal_mask, NULL);
-    dup2(fd, STDIN_FILENO);
-    dup2(fd, STDERR_FILENO);
+    dup2(fds.data, STDIN_FILENO);
+    dup2(fds.data, STDOUT_FILENO);
+    dup2(fds.log, STDERR_FILENO);
     /* BatchMode does not reach the ssh for a jump host, so the terminal is taken away too. */
     if (!may_ask)
         setsid();
@@ -95,11 +123,22 @@ static _Noreturn void exec_ssh(const struct runner *runner, uint32_t idx, int fd
     } else {
         execlp("ssh", "ssh", "-T", "-x", "-o", may_ask ? "BatchMode=no" : "BatchMode=yes", "-o",
                "LogLevel=INFO", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o",
-               "ControlMaster=no", "-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=10",
-               "--", host->destination, command, (char *)NULL);
+               sharing, "-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=10", "--",
+               host->destination, command, (char *)NULL);
     }
     dprintf(STDERR_FILENO, "cannot run ssh: %s\n", strerror(errno));
     _exit(EXIT_NOT_RUN);
+}
+
+/* Each session must be able to open its tunnel later.  false: with errno. */
+static bool has_fds_for_session(const struct runner *runner)
+{
+    rlim_t sessions = 1;
+
+    for (uint32_t i = 0; i < runner->list->count; i++)
+        sessions += runner->sessions[i].pid != 0;
+    errno = EMFILE;
+    return SPARE_FDS + sessions * SSH_STREAMS_POLLED <= runner->fds_max;
 }
 
 static void start(struct runner *runner, uint32_t idx, enum ssh_state state)
@@ -107,30 +146,33 @@ static void start(struct runner *runner, uint32_t idx, enum ssh_state state)
     struct session *session = &runner->sessions[idx];
     const pid_t parent = getpid();
     char text[SSH_TEXT_MAX];
-    int fds[2];
+    struct ssh_child_fds fds = {.log = -1, .data = -1};
 
-    *session = (struct session){.fd = -1, .has_asked = state == SSH_ASKING, .begun_ms = now_ms()};
-    const bool has_socket = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds) == 0;
-    const pid_t pid = has_socket ? fork() : -1;
+    *session = (struct session){
+        .has_asked = state == SSH_ASKING, .begun_ms = now_ms(), .retry = session->retry};
+    const bool has_streams =
+        has_fds_for_session(runner) && ssh_streams_open(&session->streams, &fds);
+    const pid_t pid = has_streams ? fork() : -1;
+    const int error = errno;
 
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (getppid() != parent)
             _exit(EXIT_NOT_RUN);
-        exec_ssh(runner, idx, fds[1]);
+        exec_ssh(runner, idx, fds);
+    }
+    if (has_streams) {
+        close(fds.data);
+        close(fds.log);
     }
     if (pid > 0) {
-        close(fds[1]);
         session->pid = pid;
-        session->fd = fds[0];
         report(runner, idx, state, "");
         return;
     }
-    text_format(text, sizeof text, "cannot start ssh: %s (see ulimit -n and -u)", strerror(errno));
-    if (has_socket) {
-        close(fds[0]);
-        close(fds[1]);
-    }
+    text_format(text, sizeof text, "cannot start ssh: %s (see ulimit -n and -u)", strerror(error));
+    if (has_streams)
+        ssh_streams_close(&session->streams);
     report(runner, idx, SSH_ENDED, text);
 }
 
@@ -142,8 +184,11 @@ static void start_next(struct runner *runner)
     bool is_asking = false;
 
     for (uint32_t i = 0; i < runner->list->count; i++) {
-        const struct session *session = &runner->sessions[i];
+        struct session *session = &runner->sessions[i];
+        const int64_t pause_ms = 1000 * (int64_t)session->retry.pause_s;
 
+        if (session->state == SSH_PAUSING && now - session->begun_ms >= pause_ms)
+            session->state = SSH_QUEUED;
         logins += session->state == SSH_STARTING && now - session->begun_ms < LOGIN_TURN_MS;
         is_asking = is_asking || session->state == SSH_ASKING;
     }
@@ -161,74 +206,141 @@ static void start_next(struct runner *runner)
 
 /* ---------- output and exits ---------- */
 
-static void on_line(struct runner *runner, uint32_t idx)
+/* If a write fails, the exit of ssh explains it. */
+static void on_line(struct runner *runner, uint32_t idx, const char *line)
 {
     struct session *session = &runner->sessions[idx];
     struct ssh_reaction reaction;
 
-    session->line[session->line_len] = '\0';
-    session->line_len = 0;
-    ssh_dialogue_on_line(&session->dialogue, runner->job, session->line, &reaction);
-    if (reaction.warning[0])
-        report(runner, idx, session->state, reaction.warning);
+    ssh_dialogue_on_line(&session->dialogue, runner->job, line, &reaction);
+    if (reaction.warning[0]) {
+        const struct ssh_report message = {
+            .idx = idx, .state = session->state, .is_specific = reaction.is_specific};
+
+        send_report(runner, message, reaction.warning);
+    }
     if (!reaction.answer[0])
         return;
-    dprintf(session->fd, "%s\n", reaction.answer); /* if this fails, the exit of ssh explains it */
+    const bool is_running = session->dialogue.phase == SSH_RUNNING;
+
+    dprintf(session->streams.data.fd, "%s\n", reaction.answer);
     rdt_wipe(&reaction, sizeof reaction);
-    report(runner, idx, session->dialogue.phase == SSH_RUNNING ? SSH_STARTED : SSH_STARTING, "");
+    if (is_running && !listed_host_is_local(&runner->list->hosts[idx]))
+        dprintf(session->streams.data.fd, TUNNEL_GREETING "\n");
+    report(runner, idx, is_running ? SSH_STARTED : SSH_STARTING, "");
 }
 
-static void close_socket(struct session *session)
+static void read_log(struct runner *runner, uint32_t idx)
 {
-    if (session->fd >= 0)
-        close(session->fd);
-    session->fd = -1;
+    struct ssh_stream *log = &runner->sessions[idx].streams.log;
+    const char *line;
+
+    for (int i = 0; i < READS_MAX && ssh_stream_read(log, &line); i++)
+        if (line)
+            on_line(runner, idx, line);
 }
 
-/* Returns whether there may be more. */
-static bool read_output(struct runner *runner, uint32_t idx)
+/* Before the node runs, only the user's profile can have written there. */
+static void read_data_as_text(struct runner *runner, uint32_t idx)
 {
     struct session *session = &runner->sessions[idx];
-    char bytes[READ_LEN];
+    struct ssh_streams *streams = &session->streams;
+    const char *line;
 
-    if (session->fd < 0)
-        return false;
-    const ssize_t len = recv(session->fd, bytes, sizeof bytes, MSG_DONTWAIT);
-
-    if (len == 0 || (len < 0 && errno != EAGAIN))
-        close_socket(session);
-    for (ssize_t i = 0; i < len; i++) {
-        if (bytes[i] == '\n')
-            on_line(runner, idx);
-        else if (bytes[i] != '\r' && session->line_len < sizeof session->line - 1)
-            session->line[session->line_len++] = bytes[i];
+    for (int i = 0; i < READS_MAX && !streams->tunnel && ssh_stream_read(&streams->data, &line);
+         i++) {
+        if (!line || session->dialogue.phase != SSH_RUNNING)
+            continue;
+        if (strcmp(line, TUNNEL_GREETING) != 0)
+            on_line(runner, idx, line);
+        else if (!ssh_streams_open_tunnel(streams, idx, &runner->local))
+            abandon(session, "cannot open a UDP socket on loopback for its tunnel");
     }
-    return len > 0;
+}
+
+static void on_polled(struct runner *runner, uint32_t idx,
+                      const struct pollfd polled[SSH_STREAMS_POLLED])
+{
+    struct session *session = &runner->sessions[idx];
+    struct tunnel *tunnel = session->streams.tunnel;
+    const enum tunnel_status status = tunnel ? tunnel_on_polled(tunnel, polled + 1) : TUNNEL_OPEN;
+
+    if (polled[0].revents || polled[1].revents)
+        session->heard_ms = now_ms();
+    if (polled[0].revents)
+        read_log(runner, idx);
+    if (polled[1].revents && !tunnel)
+        read_data_as_text(runner, idx);
+    if (status == TUNNEL_ENDED)
+        ssh_streams_close_data(&session->streams);
+    else if (status == TUNNEL_MALFORMED)
+        abandon(session, "a different program writes to the standard output of its node");
+}
+
+/* ssh itself waits for 5 minutes, during which a node with a direct path goes on working.  A host
+ * that has needed the user's answer cannot be logged in to again, so it gets that time too. */
+static void abandon_if_stalled(struct session *session, int64_t now)
+{
+    const bool is_retrying = session->state == SSH_STARTING && session->retry.count > 0;
+    const bool needs_tunnel = session->state == SSH_STARTED && session->dialogue.is_tunnelled;
+
+    if (is_retrying && now - session->begun_ms >= RETRY_LOGIN_MS)
+        abandon(session, "the login has not finished within a minute");
+    else if (needs_tunnel && !session->has_asked && now - session->heard_ms >= TUNNEL_SILENCE_MS)
+        abandon(session, "its tunnel has gone silent");
+}
+
+/* Says why the node is not running, and what happens next. */
+static void report_end(struct runner *runner, uint32_t idx, int status)
+{
+    struct session *session = &runner->sessions[idx];
+    struct ssh_retry *retry = &session->retry;
+    const struct ssh_ending ending = {.dialogue = &session->dialogue,
+                                      .status = status,
+                                      .was_stalled = session->abandoned != NULL,
+                                      .lasted_ms = now_ms() - session->begun_ms};
+    char reason[SSH_TEXT_MAX] = "", sequel[SSH_TEXT_MAX] = "", text[SSH_TEXT_MAX];
+
+    if (session->abandoned)
+        text_format(reason, sizeof reason, "%s", session->abandoned);
+    else if (status != 0 || session->state != SSH_STARTED)
+        ssh_dialogue_explain(&session->dialogue, status, reason);
+    const bool retries = ssh_retry_on_ended(retry, &ending);
+
+    if (retries)
+        text_format(sequel, sizeof sequel, "; logging in again in %u s (attempt %u of %d)",
+                    retry->pause_s, retry->count, SSH_RETRIES_MAX);
+    else if (session->dialogue.needs_terminal && retry->count > 0)
+        text_format(sequel, sizeof sequel, " A second login must work without any question");
+    else if (session->dialogue.needs_terminal && !session->has_asked)
+        text_format(sequel, sizeof sequel,
+                    " Without a terminal, ssh must log in without any question");
+    else if (reason[0] && retry->count == SSH_RETRIES_MAX)
+        text_format(sequel, sizeof sequel, "; giving up after %d attempts", SSH_RETRIES_MAX);
+    text_format(text, sizeof text, "%.*s%s", (int)(sizeof text - 1 - strlen(sequel)), reason,
+                sequel);
+    session->begun_ms = now_ms();
+    report(runner, idx, retries ? SSH_PAUSING : SSH_ENDED, text);
 }
 
 static void on_ended(struct runner *runner, uint32_t idx, int status)
 {
     struct session *session = &runner->sessions[idx];
     const bool is_foreground = runner->terminal >= 0 && tcgetpgrp(runner->terminal) == getpgrp();
-    char text[SSH_TEXT_MAX] = "";
+    const bool may_ask = is_foreground && !session->has_asked && session->retry.count == 0;
 
     session->pid = 0;
-    /* A proxy of ssh may keep the socket open, so its end is not awaited. */
-    for (int i = 0; i < LAST_READS_MAX && read_output(runner, idx); i++)
-        continue;
-    close_socket(session);
+    /* A proxy of ssh may keep the sockets open, so their end is not awaited. */
+    read_log(runner, idx);
+    read_data_as_text(runner, idx);
+    ssh_streams_close(&session->streams);
     /* An ssh that is killed at its prompt leaves the echo off. */
     if (session->state == SSH_ASKING && is_foreground)
         tcsetattr(runner->terminal, TCSANOW, &runner->modes);
-    if (session->dialogue.needs_terminal && !session->has_asked && is_foreground) {
+    if (session->dialogue.needs_terminal && may_ask)
         report(runner, idx, SSH_WILL_ASK, "");
-        return;
-    }
-    if (status != 0 || session->state != SSH_STARTED)
-        ssh_dialogue_explain(&session->dialogue, status, text);
-    if (session->dialogue.needs_terminal && !session->has_asked)
-        text_append(text, sizeof text, " Without a terminal, ssh must log in without any question");
-    report(runner, idx, SSH_ENDED, text);
+    else
+        report_end(runner, idx, status);
 }
 
 /* Returns whether any child is left. */
@@ -248,32 +360,30 @@ static bool reap(struct runner *runner, int options)
 static void wait_for_news(struct runner *runner)
 {
     const struct timespec timeout = {.tv_sec = 1};
-    struct pollfd polled[1 + HOST_LIST_MAX] = {{.fd = runner->fd, .events = POLLIN}};
-    uint32_t owners[1 + HOST_LIST_MAX], count = 1;
+    const int64_t before_ms = now_ms(); /* a pause of this process is no silence of a host */
+    struct pollfd polled[POLLED_MAX];
+    uint32_t owners[HOST_LIST_MAX];
+    size_t count = 0;
 
+    polled[0] = (struct pollfd){.fd = runner->fd, .events = POLLIN};
     for (uint32_t i = 0; i < runner->list->count; i++) {
-        if (runner->sessions[i].fd < 0)
+        if (runner->sessions[i].pid == 0)
             continue;
-        owners[count] = i;
-        polled[count++] = (struct pollfd){.fd = runner->sessions[i].fd, .events = POLLIN};
+        ssh_streams_prepare_poll(&runner->sessions[i].streams,
+                                 polled + 1 + count * SSH_STREAMS_POLLED);
+        owners[count++] = i;
     }
-    if (ppoll(polled, count, &timeout, &runner->signal_mask) <= 0)
+    if (ppoll(polled, 1 + count * SSH_STREAMS_POLLED, &timeout, &runner->signal_mask) < 0)
         return;
     if (polled[0].revents)
         runner->fd = -1;
-    for (uint32_t i = 1; i < count; i++)
-        if (polled[i].revents)
-            read_output(runner, owners[i]);
+    for (size_t i = 0; i < count; i++) {
+        on_polled(runner, owners[i], polled + 1 + i * SSH_STREAMS_POLLED);
+        abandon_if_stalled(&runner->sessions[owners[i]], before_ms);
+    }
 }
 
 /* ---------- the process ---------- */
-
-/* The process group, if it has its own, includes its proxies. */
-static void kill_ssh(const struct session *session)
-{
-    if (session->pid > 0 && kill(-session->pid, SIGKILL) < 0)
-        kill(session->pid, SIGKILL);
-}
 
 /* An ssh exits after its node, so that normally no node is left when the command returns. */
 static void end_all(struct runner *runner)
@@ -281,10 +391,10 @@ static void end_all(struct runner *runner)
     const int64_t until_ms = now_ms() + END_WAIT_MS;
 
     for (uint32_t i = 0; i < runner->list->count; i++) {
-        const struct session *session = &runner->sessions[i];
+        struct session *session = &runner->sessions[i];
 
-        if (session->state == SSH_STARTED && session->fd >= 0)
-            shutdown(session->fd, SHUT_WR);
+        if (session->state == SSH_STARTED)
+            ssh_streams_close_data(&session->streams);
         else
             kill_ssh(session);
     }
@@ -305,12 +415,13 @@ static void on_child(int number)
 static void set_up_process(struct runner *runner)
 {
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
-    struct rlimit files;
+    struct rlimit files = {.rlim_cur = RLIM_INFINITY};
     sigset_t child;
 
     signal(SIGINT, SIG_IGN);
     signal(SIGTERM, SIG_IGN);
     signal(SIGHUP, SIG_IGN);
+    signal(SIGUSR2, SIG_IGN);
     sigaction(SIGCHLD, &(struct sigaction){.sa_handler = on_child}, NULL);
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
@@ -322,26 +433,24 @@ static void set_up_process(struct runner *runner)
         files.rlim_cur = files.rlim_max;
         setrlimit(RLIMIT_NOFILE, &files);
     }
+    runner->fds_max = files.rlim_cur;
     runner->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
 }
 
 void ssh_runner_run(int fd, const struct host_list *list, struct ssh_job *job)
 {
     struct runner *runner = calloc(1, sizeof *runner);
-    struct rdt_addr local;
 
     if (!runner)
         _exit(EXIT_FAILURE);
     runner->fd = fd;
     runner->list = list;
     runner->job = job;
-    for (uint32_t i = 0; i < list->count; i++)
-        runner->sessions[i].fd = -1;
     set_up_process(runner);
-    if (recv(fd, &local, sizeof local, 0) != sizeof local)
+    if (recv(fd, &runner->local, sizeof runner->local, 0) != sizeof runner->local)
         _exit(EXIT_SUCCESS);
-    job->port = local.port;
-    job->addresses = interfaces_list(&local, NULL);
+    job->port = runner->local.port;
+    job->addresses = interfaces_list(&runner->local, NULL);
     while (runner->fd >= 0) {
         reap(runner, WNOHANG);
         start_next(runner);

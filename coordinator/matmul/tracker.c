@@ -45,7 +45,12 @@ static bool fill_this_machine(const struct members *members, uint32_t cpus)
 
         if (!member_is_able(member))
             continue;
-        if (!rdt_addr_is_loopback(&member->peer))
+        /* The other loopback addresses lead through the tunnels of --hosts. */
+        const struct rdt_addr local = rdt_addr_v4(127, 0, 0, 1, member->peer.port);
+        const bool is_tunnelled =
+            rdt_addr_is_v4(&member->peer) && !rdt_addr_equal(&member->peer, &local);
+
+        if (!rdt_addr_is_loopback(&member->peer) || is_tunnelled)
             return false;
         threads += member->threads;
     }

@@ -3,11 +3,15 @@
 
 #include <coordinator/launch/ssh_dialogue.h>
 
+#include <cluster/proto/tunnel_record.h>
 #include <cluster/util/text.h>
+#include <coordinator/launch/ssh_retry.h>
 
 #include <check.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 
 static struct host_list list;
 
@@ -83,7 +87,7 @@ static const char *const logins[][2] = {
 START_TEST(ssh_dialogue__sends_the_key_last_and_the_proven_address_first)
 {
     const struct ssh_job job = {
-        .program = "/a path",
+        .usual_program = "/a path",
         .key = {0xab, 1},
         .port = 7,
         .addresses = {2, {rdt_addr_v4(10, 0, 0, 1, 7), rdt_addr_v4(10, 0, 0, 2, 7)}}};
@@ -100,6 +104,80 @@ START_TEST(ssh_dialogue__sends_the_key_last_and_the_proven_address_first)
     ssh_dialogue_on_line(&dialogue, &job, "gradwire-node 1.2.3", &reaction);
     text_format(expected, sizeof expected, "ab01%060d%s", 0, logins[_i][1]);
     ck_assert_str_eq(reaction.answer, expected);
+}
+END_TEST
+
+static const struct ssh_dialogue joined = {.phase = SSH_RUNNING, .has_joined = true};
+static const struct ssh_dialogue unanswered = {.phase = SSH_CONNECTING};
+static const struct ssh_dialogue denied = {.phase = SSH_CONNECTING, .needs_terminal = true};
+
+static bool retries_after(struct ssh_retry *retry, const struct ssh_dialogue *dialogue, int code)
+{
+    const struct ssh_ending ending = {.dialogue = dialogue, .status = W_EXITCODE(code, 0)};
+
+    return ssh_retry_on_ended(retry, &ending);
+}
+
+/* The host stays away, or its node is killed each time. */
+START_TEST(ssh_retry__pauses_longer_and_gives_up)
+{
+    const uint32_t pauses_s[] = {1, 2, 4, 8, 16, 32, 60, 60, 60, 60};
+    const struct ssh_dialogue *later = _i == 0 ? &unanswered : &joined;
+    struct ssh_retry retry = {.count = 0};
+
+    for (size_t i = 0; i < sizeof pauses_s / sizeof *pauses_s; i++) {
+        ck_assert(retries_after(&retry, i == 0 ? &joined : later, 255));
+        ck_assert_uint_eq(retry.pause_s, pauses_s[i]);
+    }
+    ck_assert(!retries_after(&retry, later, 255));
+}
+END_TEST
+
+START_TEST(ssh_retry__starts_over_after_a_long_run)
+{
+    const struct ssh_ending ending = {.dialogue = &joined, .status = SIGKILL, .lasted_ms = 600000};
+    struct ssh_retry retry = {.count = SSH_RETRIES_MAX};
+
+    ck_assert(ssh_retry_on_ended(&retry, &ending));
+    ck_assert_uint_eq(retry.pause_s, 1);
+}
+END_TEST
+
+START_TEST(ssh_retry__accepts_decisions)
+{
+    ck_assert(!retries_after(&(struct ssh_retry){.count = 0}, &unanswered, 255));
+    ck_assert(!retries_after(&(struct ssh_retry){.count = 0}, &joined, 0));
+    ck_assert(!retries_after(&(struct ssh_retry){.count = 0}, &joined, 4));
+    ck_assert(!retries_after(&(struct ssh_retry){.count = 1}, &denied, 255));
+}
+END_TEST
+
+START_TEST(ssh_retry__bypasses_a_hanging_master_and_returns_to_it)
+{
+    const struct ssh_ending stall = {.dialogue = &joined, .status = SIGKILL, .was_stalled = true};
+    struct ssh_retry retry = {.count = 0};
+
+    ck_assert(ssh_retry_on_ended(&retry, &stall));
+    ck_assert(retry.avoids_master);
+    ck_assert(retries_after(&retry, &denied, 255));
+    ck_assert(!retry.avoids_master);
+}
+END_TEST
+
+START_TEST(tunnel_record__has_a_length_within_limits)
+{
+    uint8_t bytes[2 + 0x102] = {0};
+    size_t len = 0;
+
+    ck_assert_int_eq(tunnel_record_read(bytes, 2, &len), TUNNEL_RECORD_MALFORMED);
+    tunnel_record_write_header(bytes, 0x102);
+    ck_assert_mem_eq(bytes, "\x02\x01", 2);
+    for (size_t part = 0; part < sizeof bytes; part++)
+        ck_assert_int_eq(tunnel_record_read(bytes, part, &len), TUNNEL_RECORD_INCOMPLETE);
+    ck_assert_int_eq(tunnel_record_read(bytes, sizeof bytes, &len), TUNNEL_RECORD_COMPLETE);
+    ck_assert_uint_eq(len, 0x102);
+    bytes[1] = 0x20;
+    ck_assert_int_eq(tunnel_record_read(bytes, 2, &len), TUNNEL_RECORD_MALFORMED);
 }
 END_TEST
 
@@ -122,6 +200,11 @@ int main(void)
     tcase_add_test(tcase, host_list__has_a_limit);
     tcase_add_loop_test(tcase, ssh_dialogue__sends_the_key_last_and_the_proven_address_first, 0,
                         sizeof logins / sizeof *logins);
+    tcase_add_loop_test(tcase, ssh_retry__pauses_longer_and_gives_up, 0, 2);
+    tcase_add_test(tcase, ssh_retry__starts_over_after_a_long_run);
+    tcase_add_test(tcase, ssh_retry__accepts_decisions);
+    tcase_add_test(tcase, ssh_retry__bypasses_a_hanging_master_and_returns_to_it);
+    tcase_add_test(tcase, tunnel_record__has_a_length_within_limits);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

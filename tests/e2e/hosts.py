@@ -124,11 +124,13 @@ def set_up_lab():
         cp key locked; ssh-keygen -q -p -a 1 -N sesame -f locked >/dev/null
         ip link set lo up; ip link add lan up type bridge; ip address add 192.0.2.1/24 dev lan""")
     for number in (2, 3, 4):
+        forwarding = "yes" if number == 2 else "no"  # Only that one is a jump host.
         shell(f"""ip netns add host{number}
             ip link add to{number} up master lan type veth peer name eth0 netns host{number}
             ip netns exec host{number} sh -ec 'ip link set lo up; ip link set eth0 up
                 ip address add 192.0.2.{number}/24 dev eth0; mount -t tmpfs none "$0"
-                {sshd} -f {LAB}/server -E {LAB}/log{number}' {shlex.quote(str(BIN))}""")
+                {sshd} -f {LAB}/server -o AllowTcpForwarding={forwarding} -E {LAB}/log{number}' \\
+                {shlex.quote(str(BIN))}""")
         wait_until(lambda log=LAB / f"log{number}": "listening" in log.read_text(), "sshd listens")
     shell("ip neighbour add 192.0.2.99 lladdr 02:00:00:00:00:99 dev lan")  # Its packets vanish.
 
@@ -184,6 +186,14 @@ def shells_and_paths():
         check_product(place)
         assert not [*LAB.glob("*/made"), *place.path.glob("made")]
 
+        install_node(LAB / "bare/conda/gradwire-node")
+        hosts = ("--hosts", "localhost,bare@a,b,zsh@b", "--nodes", 4)
+        _, error = finish(start(place, *PRODUCT, *hosts, "--remote-node", "~/conda/gradwire-node"))
+        check_product(place)
+        assert error.count("lacks the path of --remote-node") == 1, error
+        _, error = finish(start(place, *PRODUCT, "--hosts", "bare@a", "--remote-node", "elsewhere"), 3)
+        assert "bare@a has failed: gradwire-node not found" in error, error
+
 
 def failing_hosts():
     with Place() as place:
@@ -202,7 +212,9 @@ def failing_hosts():
         one_line(finish(start(place, "serve", "--hosts", "refusing"), 3)[1], "1 of 1 hosts have failed")
         one_line(finish(start(place, *SEARCH, "--hosts", "refusing,a", "--nodes", 2), 3)[1], "needs at least 2")
 
-        unreachable = start(place, *SEARCH, "--hosts", "a", "--listen", "127.0.0.1:0")
+        script = write(LAB / "plain/mixing", f'#!/bin/sh\nexec {LAB}/gradwire-node "$@" 2>&1')  # It spoils the tunnel.
+        script.chmod(0o755)
+        unreachable = start(place, *SEARCH, "--hosts", "a", "--listen", "127.0.0.1:0", "--remote-node", script)
         wait_for(unreachable, "host a: its node gets no response from .* --listen")
         unreachable.kill()
         wait_for_no_processes()

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: MIT */
-/* One text as --hosts, as a host file, as an invitation and as the output of ssh. */
+/* One text as --hosts, as a host file, as an invitation, as the output of ssh and as the records
+ * of a tunnel. */
 #define _GNU_SOURCE /* fmemopen */
 
 #include "fuzz.h"
 
+#include <cluster/proto/tunnel_record.h>
 #include <coordinator/launch/ssh_dialogue.h>
 
 #include <assert.h>
@@ -11,7 +13,7 @@
 #include <string.h>
 
 static const struct ssh_job job = {
-    .program = "node", .may_search = true, .tcp = true, .key = {1}, .port = 7};
+    .given_program = "node", .usual_program = "usual", .tcp = true, .key = {1}, .port = 7};
 
 /* The command must stay one quoted word in every shell. */
 static void check_and_empty(struct host_list *list)
@@ -52,6 +54,20 @@ static void converse(char *text)
     assert(why[0] && !strpbrk(why, "\r\n\033"));
 }
 
+static void read_records(const uint8_t *bytes, size_t len)
+{
+    uint8_t header[TUNNEL_HEADER];
+    size_t datagram_len;
+
+    while (tunnel_record_read(bytes, len, &datagram_len) == TUNNEL_RECORD_COMPLETE) {
+        assert(TUNNEL_HEADER + datagram_len <= len);
+        tunnel_record_write_header(header, datagram_len);
+        assert(memcmp(header, bytes, sizeof header) == 0);
+        bytes += TUNNEL_HEADER + datagram_len;
+        len -= TUNNEL_HEADER + datagram_len;
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     static struct host_list list;
@@ -71,6 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     host_list_add_names(&list, text, why);
     check_and_empty(&list);
     converse(text);
+    read_records(bytes, len);
     free(text);
     return 0;
 }

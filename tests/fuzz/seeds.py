@@ -619,6 +619,7 @@ def command_lines():
              "runs": "report" + " d" * 16, "sets": "plan r" + " --set a" * 64, "help": "top -h"}
     put("command", {name: line.replace(" ", "\n") for name, line in lines.items()})
     put("hosts", {"names": "a,me@a,ssh://b:22,fd00::1," + "c" * 255, "file": "# x\na slots=2 max_slots=3\nb:4\nb\n",
+                  "records": b"\x03\x00abc\x01\x00d\x00\x20e",
                   "invitation": "0f" * 32 + " 192.0.2.1:7 [fd00::1]:7",
                   "output": "hello\ngradwire-login fd00::1 5\ngradwire-node 0.6.0\nwarning: w\ngradwire-node: --join"})
 
