@@ -177,9 +177,14 @@ static bool names_job(const struct command *launch, char *const *words)
     if (stat(words[0], &status) < 0 || !S_ISREG(status.st_mode))
         return true;
     for (words++; *words; words++) {
-        if (!command_shares(launch, *words))
+        char option[OPTIONS_NAME_MAX];
+        const char *attached = options_split(*words, option);
+
+        if (!command_shares(launch, option))
             return true;
-        words += strcmp(*words, "--json") != 0 && words[1]; /* the others have a value */
+        const bool takes_next_word = !attached && strcmp(option, "--json") != 0;
+
+        words += takes_next_word && words[1];
     }
     return false;
 }
@@ -188,7 +193,7 @@ enum command_request command_read(struct args *args, const struct command *const
                                   char *const *argv, char why[COMMAND_WHY_MAX])
 {
     const char *name = argv[0] ? argv[1] : NULL, *unknown;
-    char text[OPTIONS_WHY_MAX];
+    char text[OPTIONS_WHY_MAX], option[OPTIONS_NAME_MAX];
 
     *args = (struct args){.program = argv[0]};
     if (name && config_choice("--help -h help", name) >= 0)
@@ -208,11 +213,13 @@ enum command_request command_read(struct args *args, const struct command *const
         command_misused(args->first, ": must directly follow launch, before any option", why);
         return COMMAND_INVALID;
     }
-    if (unknown && is_known(list, unknown)) {
+    if (unknown)
+        options_split(unknown, option);
+    if (unknown && is_known(list, option)) {
         text_format(text, sizeof text, ": not an option of %s", name);
         if (has_job)
             text_append_word(text, sizeof text, argv[2]);
-        command_misused(unknown, text, why);
+        command_misused(option, text, why);
     }
     return request == COMMAND_RUN && check(args, why) != 0 ? COMMAND_INVALID : request;
 }

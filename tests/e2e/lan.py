@@ -23,7 +23,7 @@ class Machine:
         holder = place.start("unshare", "-nmu", "sh", "-ec", script, stdin=subprocess.PIPE)
         assert holder.stdout.readline(), holder.log.read_text()
         self.pid = holder.pid
-        self.enter = ("nsenter", "-t", str(holder.pid), "-n", "-m", "-u", f"--wd={place.path}")
+        self.enter = ("nsenter", "-t", str(holder.pid), "-n", "-m", "-u", "env", "-C", str(place.path))
         self.variables = {"RESOLV_HOST_CONF": place.path / "host.conf"}
 
     def shell(self, script):
