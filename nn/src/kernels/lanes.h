@@ -12,8 +12,10 @@
 #include <stdint.h>
 #include <string.h>
 
-#if defined(__SSE2__)
+#if defined(__AVX__)
 #include <immintrin.h>
+#elif defined(__SSE2__)
+#include <emmintrin.h> /* it is parsed in a small part of the time */
 #elif defined(__aarch64__)
 #include <arm_neon.h>
 #endif
