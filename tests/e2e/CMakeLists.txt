@@ -329,8 +329,9 @@ foreach(case same_weights_on_nodes servers_and_federated resumes_without_the_fil
   gradwire_script_test(NAME e2e_tuning_${case} TIMEOUT 180 LABELS e2e
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tuning.py ${case})
 endforeach()
+# PyTorch would look for the installed backend in this folder's gradwire.py.
 gradwire_script_test(NAME e2e_tuning_pytorch TIMEOUT 300 LABELS e2e
-  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/tuning_pytorch.py)
+  COMMAND env TORCH_DEVICE_BACKEND_AUTOLOAD=0 tests/python/with-torch -B tests/e2e/tuning_pytorch.py)
 # It adds no code paths for a sanitizer.
 set_property(TEST e2e_tuning_same_weights_on_nodes APPEND PROPERTY LABELS slow)
 gradwire_script_test(NAME e2e_resnet LABELS integration TIMEOUT 600
