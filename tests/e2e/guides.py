@@ -39,12 +39,16 @@ def checkout(epochs=1):
     return place
 
 
+def start(place, words):
+    return place.start(*manual.from_source(words, BIN))
+
+
 def run(place, words):
-    return finish(place.start(*words))[0]
+    return finish(start(place, words))[0]
 
 
 def start_service(place, words):
-    service = place.start(*words)
+    service = start(place, words)
     check(select.select([service.stdout], [], [], PATIENCE)[0] and b"ready" in service.stdout.readline(),
           f"not ready:\n{service.log.read_text()}")
     return service
@@ -132,6 +136,7 @@ def clusters_and_troubleshooting():
 
 def run_on_terminal(place, words, expected):
     """Presses q once the screen has the expected text."""
+    words = manual.from_source(words, BIN)
     ours, theirs = pty.openpty()
     process = subprocess.Popen(words, cwd=place.path, stdin=theirs, stdout=theirs, env=os.environ | {"TERM": "xterm"})
     place.running.append(process)
@@ -148,7 +153,7 @@ def run_on_terminal(place, words, expected):
 def dashboard_and_monitoring():
     (train,), (status, top, drain, stop) = manual.commands("dashboard"), manual.commands("monitoring")
     with checkout(ENDLESS) as place:
-        coordinator = place.start(*train)
+        coordinator = start(place, train)
         steps_done(place, "runs/a", 1)
         check("<html" in run(place, ["curl", "localhost:8000"]), "no dashboard")
         wait_until(lambda: "n2" in run(place, status), "status lists n2")

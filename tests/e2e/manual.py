@@ -6,6 +6,7 @@ their `page` and `start` must be literals.
 """
 import re
 import shlex
+import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -56,6 +57,14 @@ def commands(page, start="", changes=None):
 def command(page, start="", changes=None):
     (words,) = commands(page, start, changes)
     return words
+
+
+def from_source(words, programs):
+    """Runs the source tree's `gradwire` or `gradwire-node`, with the programs in that folder, as if it were installed."""
+    if words[0] == "gradwire":
+        variables = [f"PYTHONPATH={ROOT / 'python'}", f"GRADWIRE_BIN={programs}"]
+        return ["env", *variables, sys.executable, "-B", "-m", *words]
+    return [str(Path(programs, words[0])), *words[1:]] if words[0] == "gradwire-node" else words
 
 
 def elastic_script():

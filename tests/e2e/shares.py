@@ -15,7 +15,7 @@ from matrix_files import Files, assert_equal, integers
 from monitoring import command, status, watch
 from unfinished_work import Job, imitate_share, mismatches
 
-from gradwire import ENDLESS, Place, finish, main, more_steps, one_line, stop_and_compare, wait_until
+from gradwire import BIN, ENDLESS, Place, finish, main, more_steps, one_line, stop_and_compare, wait_until
 
 MOUNT = {"/mnt/smb": "smb", "/mnt/nfs": "nfs"}.get(tempfile.gettempdir())
 
@@ -24,7 +24,8 @@ def guide() -> None:
     with Files() as place:
         a, b = integers(30, 40), integers(40, 20).astype("f4")
         place.save(a=a, b=b)
-        command(place, *manual.command("shares", changes={"/mnt/share": str(place.path)})[1:])
+        words = manual.command("shares", changes={"/mnt/share": str(place.path)})
+        finish(place.start(*manual.from_source(words, BIN)))
         assert_equal(np.load(place.path / "c.npy"), a @ b)
 
 

@@ -166,14 +166,13 @@ def init_from():
 def guide():
     with Place(train=1, test=1) as place:
         (place.path / "run.json").unlink()
-        (place.path / "build").mkdir()
-        (place.path / "build/bin").symlink_to(BIN)
         save(place.path / "model.safetensors", state_of(narrow_resnet((2, 2, 2, 2), None)))
         for folder, count in (("photos/red", 5), ("photos/blue", 5), ("new-photos/red", 1)):
             (place.path / folder).mkdir(parents=True)
             for idx in range(count):
                 Image.new("RGB", (32 + idx, 32), folder.split("/")[1]).save(place.path / folder / f"{idx}.png")
-        *_, predictions = [finish(place.start(*words))[0] for words in manual.commands("pretrained-resnets")]
+        commands = [manual.from_source(words, BIN) for words in manual.commands("pretrained-resnets")]
+        *_, predictions = [finish(place.start(*words))[0] for words in commands]
         check(predictions.startswith("prediction,") and "red/0.png" in predictions, predictions)
 
 

@@ -4,6 +4,7 @@ import contextlib
 import gc
 import os
 import subprocess
+import sys
 import tempfile
 import time
 import types
@@ -96,9 +97,7 @@ class GroupCase(unittest.TestCase):
 
     def run_by_hand(self, coordinator, member):
         """Runs a guide's commands for a coordinator and for each of its two members."""
-        os.mkdir("build")
-        os.symlink(Path(program("coordinator")).parent, "build/bin")
-        process = self.start(coordinator)
+        process = self.start([sys.executable, "-m", *coordinator])
         for child in [start_script(self, member) for _ in range(2)]:
             child.result()
         self.assertEqual(process.wait(LIMIT_S), 0)

@@ -53,7 +53,8 @@ assert torch.equal(torch.load("model.pt")["weight"], model.weight)
     def test_elastic_by_hand(self):
         Path("train.py").write_text(manual.elastic_script())
         local = local_address()
-        self.run_by_hand(manual.command("elastic", "build/", local), manual.command("elastic", "GRADWIRE_JOIN", local))
+        coordinator = manual.command("elastic", "gradwire group", local)
+        self.run_by_hand(coordinator, manual.command("elastic", "GRADWIRE_JOIN", local))
         self.assertEqual(list(torch.load("model.pt")), ["weight", "bias"])
 
     @forked
