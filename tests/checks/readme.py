@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""The commands in README.md, docs/guide and the results page work as written after a build, without installing.
+"""The commands in README.md, docs/guide and the results page work as written.
 
 readme.py BUILD.  Programs, their options and the files of the tree are there; nothing is trained.
 Each command in README.md and in the opening of a guide is also taken by a test; see tests/e2e/manual.py.
@@ -37,8 +37,8 @@ def help_of(build, *command):
 
 
 def faults_of(words, build):
-    if words[0].startswith("gradwire-"):
-        yield "is not in the path: build/bin/ is missing"
+    if words[0] == "gradwire-coordinator":
+        yield "needs build/bin/ in a guide about working without Python, and is called gradwire in the others"
     if "..." in words:
         yield "is not a whole command"
     for word in words:
@@ -46,9 +46,11 @@ def faults_of(words, build):
             yield f"{word} does not exist"
     if words[0] == "gradwire":  # the options after a script are its own
         text = help_of(build, PYTHON, "-B", "-m", "gradwire", words[1])
+        if words[1] == "eval":  # for a built-in model, it takes the coordinator's options
+            text += help_of(build, build / "bin/gradwire-coordinator")
         words = list(itertools.takewhile(lambda word: not word.endswith(".py"), words))
-    elif words[0].startswith("build/bin/"):
-        text = help_of(build, build / words[0].removeprefix("build/"))
+    elif words[0].startswith(("build/bin/", "gradwire-node")):
+        text = help_of(build, build / "bin" / words[0].removeprefix("build/bin/"))
     else:
         return
     for word in words[1:]:
