@@ -60,7 +60,7 @@ def command(page, start="", changes=None):
 
 
 def from_source(words, programs):
-    """Runs the source tree's `gradwire` or `gradwire-node`, with the programs in that folder, as if it were installed."""
+    """Makes an installed `gradwire` or `gradwire-node` run from the source, with the programs in that folder."""
     if words[0] == "gradwire":
         variables = [f"PYTHONPATH={ROOT / 'python'}", f"GRADWIRE_BIN={programs}"]
         return ["env", *variables, sys.executable, "-B", "-m", *words]

@@ -2,7 +2,6 @@
 """What the tests of Elastic share."""
 import contextlib
 import gc
-import os
 import subprocess
 import sys
 import tempfile
