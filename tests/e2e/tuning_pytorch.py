@@ -9,7 +9,7 @@ import manual
 import numpy as np
 import torch
 from gradwire import BIN, ROOT, Place, check, finish, main, one_line
-from PIL import Image
+from image_files import png
 from torch import nn
 from torch.nn import functional
 from tuning import load, save
@@ -135,7 +135,7 @@ def init_from():
         for idx, image in enumerate(pixels):
             folder = place.path / "photos" / ("grey", "red")[idx // 2]
             folder.mkdir(parents=True, exist_ok=True)
-            Image.fromarray(image).save(folder / f"{idx}.png", compress_level=0)
+            (folder / f"{idx}.png").write_bytes(png(image))
         (place.path / "run.json").unlink()
         for depth, counts, groups, head in ((34, (3, 4, 6, 3), None, True), (152, (3, 8, 36, 3), 2, False)):
             net = narrow_resnet(counts, groups)
@@ -170,7 +170,8 @@ def guide():
         for folder, count in (("photos/red", 5), ("photos/blue", 5), ("new-photos/red", 1)):
             (place.path / folder).mkdir(parents=True)
             for idx in range(count):
-                Image.new("RGB", (32 + idx, 32), folder.split("/")[1]).save(place.path / folder / f"{idx}.png")
+                colour = (0, 0, 255) if folder.endswith("blue") else (255, 0, 0)
+                (place.path / folder / f"{idx}.png").write_bytes(png(np.full((32, 32 + idx, 3), colour, "u1")))
         commands = [manual.from_source(words, BIN) for words in manual.commands("pretrained-resnets")]
         *_, predictions = [finish(place.start(*words))[0] for words in commands]
         check(predictions.startswith("prediction,") and "red/0.png" in predictions, predictions)
