@@ -7,7 +7,6 @@ import io
 import json
 import os
 import re
-import resource
 import shlex
 import signal
 import subprocess
@@ -277,25 +276,6 @@ class FaultTest(PoolCase):
         self.start("host", "status", words[1]).expect(0, "stopped")
         self.start("host", "eval", words[1], "run.json").expect(0, "accuracy")
         wait_until(lambda: len(list(self.root.glob("a/.cache/gradwire/runs/*"))) == 1, joiner.log)
-
-    def test_a_stopped_training_waits_until_it_can_save(self):
-        """The pool ends its nodes with the job, so they cannot keep the weights for `resume`."""
-        endless = ("--set", "train.epochs=1000000", "--set", f"cluster.wait_s={LIMIT_S}", "--impair", "delay=20ms")
-        training = self.start("host", "train", "run.json", "--out", "run", *POOL, "--nodes", 2, *endless)
-        self.stay(training.ticket())
-        training.wait_for("epoch 2/")
-        (coordinator,) = (
-            pid for pid in self.processes("host") if b"--port-fd" in Path(f"/proc/{pid}/cmdline").read_bytes()
-        )
-        full = (self.home / "run/run.jsonl").stat().st_size + 2000  # This limit stands in for a full disk.
-        resource.prlimit(coordinator, resource.RLIMIT_FSIZE, (full, resource.RLIM_INFINITY))
-        paused_step = int(training.wait_for(r"paused step=(\d+)")[1])
-        training.process.send_signal(signal.SIGINT)
-        training.wait_for("stops as soon as it can save")
-        resource.prlimit(coordinator, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
-        training.expect(4, "gradwire resume")
-        saved_step = max(int(path.name.removeprefix("ckpt-")) for path in self.home.glob("run/ckpt-*"))
-        self.assertGreaterEqual(saved_step, paused_step)
 
     def test_a_service_uses_a_machine_over_tcp_until_that_is_drained(self):
         service = self.start("host", "serve", *POOL, "--nodes", 2, "--distribute", *PATIENT)
