@@ -209,6 +209,11 @@ bool dialer_absorbs(struct dialer *dialer, const struct input *input)
     return false;
 }
 
+bool dialer_doubts_refusal(const struct dialer *dialer)
+{
+    return dialer->config->tunnel.port != 0 && !dialer->is_via_tunnel && !dialer->has_tunnel_failed;
+}
+
 bool dialer_owns(const struct dialer *dialer, const struct input *input)
 {
     if (dialer->state != DIALER_CONNECTING)
@@ -220,6 +225,7 @@ void dialer_on_connected(struct dialer *dialer, const struct input *input)
 {
     assert(dialer->state == DIALER_CONNECTING);
     dialer->state = DIALER_CONNECTED;
+    dialer->has_tunnel_failed = dialer->has_tunnel_failed && !dialer->is_via_tunnel;
     dialer->conn = input->conn;
     dialer->connected_ns = dialer->uplink->now;
     dialer->tried = 0;
@@ -237,7 +243,9 @@ void dialer_on_closed(struct dialer *dialer, bool was_refused)
             connect_next(dialer);
             return;
         }
-        if (!dialer->is_via_tunnel)
+        if (dialer->is_via_tunnel)
+            dialer->has_tunnel_failed = true;
+        else
             select_address(dialer, dialer->idx + 1);
         dialer->tried = 0;
         dialer->has_logged = true;

@@ -38,10 +38,11 @@ struct dialer {
     uint64_t retry_ns; /* the next growing pause */
 
     /* These matter only with a tunnel. */
-    bool is_via_tunnel;   /* the latest attempt or its connection, instead of the address `idx` */
-    bool is_tunnelled;    /* the connection that the worker took last */
-    uint32_t overlapping; /* a bit for each earlier attempt that has not closed */
-    uint64_t overlap_at;  /* CONNECTING: when the next attempt begins at the latest */
+    bool is_via_tunnel;     /* the latest attempt or its connection, instead of the address `idx` */
+    bool is_tunnelled;      /* the connection that the worker took last */
+    bool has_tunnel_failed; /* at its latest attempt */
+    uint32_t overlapping;   /* a bit for each earlier attempt that has not closed */
+    uint64_t overlap_at;    /* CONNECTING: when the next attempt begins at the latest */
     uint64_t recheck_at;
     uint64_t recheck_ns; /* the next growing pause */
 };
@@ -60,6 +61,10 @@ bool dialer_seeks_direct_path(const struct dialer *dialer);
 /* Call it before dialer_owns.  Returns whether the input has been dealt with, since it is about an
  * overlapping attempt that is of no use. */
 bool dialer_absorbs(struct dialer *dialer, const struct input *input);
+
+/* Whether to ignore a refusal of the latest attempt.  An address such as that of docker0 may lead
+ * to a different job, whereas the tunnel cannot. */
+bool dialer_doubts_refusal(const struct dialer *dialer);
 
 bool dialer_owns(const struct dialer *dialer, const struct input *input);
 void dialer_on_connected(struct dialer *dialer, const struct input *input);

@@ -358,6 +358,10 @@ static void on_dial_closed(struct worker *worker, const struct input *input)
     const bool is_refused = input->reason == RDT_CLOSED_REFUSED || token_problem(input->reason);
     char text[ACTION_TEXT_MAX];
 
+    if (dialer_doubts_refusal(&worker->dialer)) {
+        dialer_on_closed(&worker->dialer, false);
+        return;
+    }
     if (input->reason == RDT_CLOSED_VERSION) {
         text_format(text, sizeof text,
                     "the coordinator at %s uses rdt version %u; this node uses version %d",

@@ -10,6 +10,7 @@ gradwire_script_test(NAME secagg_reference
 gradwire_test(NAME test_config SOURCES test_config.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_token SOURCES test_token.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_wire SOURCES test_wire.c LIBS cluster LABELS cluster)
+gradwire_test(NAME test_dialer SOURCES test_dialer.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_impair SOURCES test_impair.c LIBS cluster LABELS cluster)
 gradwire_test(NAME test_budget SOURCES test_budget.c LIBS cluster m LABELS cluster)
 gradwire_test(NAME test_cgroup SOURCES test_cgroup.c LIBS cluster LABELS cluster)

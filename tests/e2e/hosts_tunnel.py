@@ -135,6 +135,26 @@ def changing_paths():
         error = stop_and_compare(place, run, "out")
         assert tunnelled(error) == {"a", "b"} and "has failed" not in error and "refused" not in error, error
 
+    with Place(epochs=ENDLESS) as place:  # The only node keeps its steps.
+        run = start(place, *TRAINING, "--hosts", "b")
+        more_steps(place, "out", 500)
+        firewall("accept", None)
+        wait_for_joins(place, "b", 2)
+        assert "rewound" not in stop_and_compare(place, run, "out")
+
+
+def different_job_at_the_address():
+    """The coordinator's only address leads, on the host, to a job with a different key."""
+    with Place() as place:
+        write_inputs(place)
+        finish(place.coordinator("keygen", "key"))
+        words = ("--listen", "127.0.0.1:7171", "--token-file", "key")
+        other = place.start("ip", "netns", "exec", A, COORDINATOR, *SERVICE, *words)
+        wait_for(other, "listening at")
+        _, error = finish(start(place, *SEARCH, "--hosts", "a", *words[:2]))
+        check_search(place)
+        assert tunnelled(error) == {"a"}, error
+
 
 def second_login():
     """The server of b does not notice the loss, so its first node would go on."""
@@ -204,5 +224,6 @@ def no_second_question():
 if __name__ == "__main__":
     isolate()
     set_up_lab()
-    cases = (every_job, shells_and_master, changing_paths, second_login, silent_loss, no_second_question)
+    cases = (every_job, shells_and_master, changing_paths, different_job_at_the_address)
+    cases += (second_login, silent_loss, no_second_question)
     main({case.__name__: case for case in cases})
