@@ -33,6 +33,11 @@ class Coverage(unittest.TestCase):
         self.assertLessEqual(NAMES["core"] - core, NAMES["asan-unit"])
         self.assertLessEqual({"test_rdt_ack", "test_gemm", "sim", "e2e_quickstart", "netem_training"}, NAMES["core"])
 
+    def test_core_needs_no_pytorch(self):
+        with_torch = {test.name for test in ALL if "tests/python/with-torch" in test.command}
+        self.assertIn("test_pytorch_nets", with_torch)
+        self.assertEqual(with_torch & NAMES["core"], set())
+
     def test_no_selection_is_empty(self):
         self.assertEqual([selection for selection, names in NAMES.items() if not names], [])
 
