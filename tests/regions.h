@@ -52,11 +52,33 @@ static inline void region_give(void *ctx, void *memory)
     }
 }
 
-static inline struct rdt_allocator regions_allocator(void)
+static inline struct region *all_regions(void)
 {
     static struct region regions[REGIONS];
 
-    return (struct rdt_allocator){.alloc = region_take, .free = region_give, .ctx = regions};
+    return regions;
+}
+
+/* Otherwise the leak check at exit reads all their bytes, which takes longer than most tests. */
+static inline void free_unused_regions(void)
+{
+    struct region *regions = all_regions();
+
+    for (int i = 0; i < REGIONS; i++) {
+        if (regions[i].is_used)
+            continue;
+        free(regions[i].memory);
+        regions[i] = (struct region){0};
+    }
+}
+
+static inline struct rdt_allocator regions_allocator(void)
+{
+    static bool will_free;
+
+    if (!will_free)
+        will_free = atexit(free_unused_regions) == 0;
+    return (struct rdt_allocator){.alloc = region_take, .free = region_give, .ctx = all_regions()};
 }
 
 #endif
