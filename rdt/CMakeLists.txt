@@ -98,7 +98,7 @@ set(core
   conn/conn_run conn/conn_tx conn/lender conn/liveness conn/mtu conn/path
   endpoint/config endpoint/endpoint endpoint/endpoint_calls endpoint/endpoint_handshake
   endpoint/endpoint_lend endpoint/endpoint_open endpoint/endpoint_peers endpoint/endpoint_train
-  endpoint/endpoint_trim endpoint/endpoint_unreached
+  endpoint/endpoint_grow endpoint/endpoint_trim endpoint/endpoint_unreached
   endpoint/rejections endpoint/replies
   sim/bottleneck sim/codel sim/link sim/link_model sim/link_parse sim/link_profile sim/timeline
   sim/trace_cell sim/trace_clock sim/trace_file)

@@ -20,7 +20,7 @@ sanitizer='__(asan|ubsan|tsan|sanitizer)_.*'
 mathematics='(sqrt|cbrt|exp|exp2|log|log2|pow|floor|ceil|round|fmin|fmax|fabs|fmod|ldexp|frexp)f?|l?l?round|qsort'
 crypto='XXH.*|crypto_.*|sodium_.*'
 loader='dlopen|dlsym|getauxval' # tools/layers.py allows their headers only in crypto/ipsec_mb.c
-pages='mmap(64)?|munmap|madvise|sysconf' # and these only in util/reservation.c
+pages='mmap(64)?|munmap|mprotect|madvise|sysconf|getrlimit(64)?' # and these only in util/reservation.c
 
 network='socket|connect|bind|listen|accept4?|shutdown|[gs]etsockopt|getsockname|getpeername|send(to|msg|mmsg)?|recv(from|msg|mmsg)?|p?poll|p?select|epoll_.*|eventfd|io_uring_.*|getaddrinfo|gethostbyname'
 clock='time|clock|clock_.*|gettimeofday|nanosleep|usleep|sleep|timerfd_.*'

@@ -72,8 +72,9 @@ messages unacknowledged. A peer older than 0.4.0 does not report that.
 # RETURN VALUE
 
 0, or *RDT_ECONN* for a handle that is invalid or already closing.
-*rdt_connect*() fails with *RDT_ELIMIT* at _connections_max_ and *RDT_EINVAL*
-for port 0.
+*rdt_connect*() fails with *RDT_ELIMIT* at _connections_max_, *RDT_EINVAL* for
+port 0, and *RDT_ENOMEM* if the system refuses the memory for a further
+connection.
 
 *rdt_close_status*() returns *RDT_EAGAIN* until closing is complete, then 0, or
 *RDT_ABORTED* if messages were left unacknowledged.

@@ -139,21 +139,26 @@ START_TEST(growth__memory_follows_the_connections)
 }
 END_TEST
 
+enum statm_field { STATM_ALL = 0, STATM_WRITABLE = 5 };
+
 /* With a sanitizer, these are terabytes. */
-static rlim_t mapped_bytes(void)
+static rlim_t mapped_bytes(enum statm_field field)
 {
     FILE *file = fopen("/proc/self/statm", "r");
-    char line[128];
+    char line[128], *at = line;
+    rlim_t pages = 0;
 
     ck_assert_ptr_nonnull(file);
     ck_assert_ptr_nonnull(fgets(line, sizeof line, file));
     fclose(file);
-    return (rlim_t)strtoull(line, NULL, 10) * (rlim_t)sysconf(_SC_PAGESIZE);
+    for (unsigned i = 0; i <= field; i++)
+        pages = (rlim_t)strtoull(at, &at, 10);
+    return pages * (rlim_t)sysconf(_SC_PAGESIZE);
 }
 
 START_TEST(growth__few_addresses_give_smaller_windows)
 {
-    const rlim_t limit = mapped_bytes() + 2000 * (rlim_t)MB;
+    const rlim_t limit = mapped_bytes(STATM_ALL) + 2000 * (rlim_t)MB;
     const struct rdt_config config = {.size = sizeof config};
     struct rdt_endpoint *ep;
     struct rlimit before;
@@ -162,8 +167,54 @@ START_TEST(growth__few_addresses_give_smaller_windows)
     ck_assert_int_eq(setrlimit(RLIMIT_AS, &(struct rlimit){limit, before.rlim_max}), 0);
     ck_assert_int_eq(rdt_open(&ep, &config), 0);
     ck_assert_int_eq(setrlimit(RLIMIT_AS, &before), 0);
-    ck_assert_uint_eq(ep->env.pool.free_bytes, 16 << 20);
+    ck_assert_uint_eq(ep->env.pool.blocks_max * POOL_BLOCK_MIN, 16 << 20);
     rdt_free(ep);
+}
+END_TEST
+
+/* `ulimit -d` counts what vm.overcommit_memory=2 does. */
+START_TEST(growth__only_new_connections_are_refused_memory)
+{
+    enum { FITTING = 3 };
+    const rlim_t closed_bytes = mapped_bytes(STATM_WRITABLE);
+    const struct rdt_message request = {.body = "?", .body_len = 1};
+    unsigned replies = 0;
+    struct sim_config config = {.uses_default_allocator = true,
+                                .app = {.on_event = echo_and_count, .ctx = &replies}};
+    struct rdt_stats stats = {.size = sizeof stats};
+    struct rdt_conn conns[FITTING + 1], refused;
+    struct rlimit before;
+    struct sim_pair sim;
+
+    for (int side = 0; side < 2; side++) {
+        config.endpoint[side].connections_max = 1000;
+        config.endpoint[side].pool_bytes = 140 * (uint64_t)MB;
+        config.endpoint[side].messages_max = 256;
+    }
+    sim_open(&sim, &config);
+    ck_assert_uint_lt(mapped_bytes(STATM_WRITABLE) - closed_bytes, 300 * (rlim_t)MB);
+    for (int i = 0; i < FITTING; i++)
+        ck_assert_int_eq(rdt_connect(sim.ep[0], &sim.addr[1], sim.now_ns, &conns[i]), 0);
+    sim_run(&sim, sim.now_ns + SIM_MS(100));
+    ck_assert_int_eq(rdt_connect(sim.ep[0], &sim.addr[1], sim.now_ns, &conns[FITTING]), 0);
+
+    const rlim_t limit = mapped_bytes(STATM_WRITABLE) + MB;
+    ck_assert_int_eq(getrlimit(RLIMIT_DATA, &before), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_DATA, &(struct rlimit){limit, before.rlim_max}), 0);
+    ck_assert_int_eq(rdt_connect(sim.ep[0], &sim.addr[1], sim.now_ns, &refused), RDT_ENOMEM);
+    for (int i = 0; i < FITTING; i++)
+        ck_assert_int_eq(rdt_send(sim.ep[0], conns[i], &request, sim.now_ns), 0);
+    sim_run(&sim, sim.now_ns + SIM_MS(100));
+    ck_assert_int_eq(setrlimit(RLIMIT_DATA, &before), 0);
+
+    ck_assert_uint_eq(replies, FITTING);
+    rdt_endpoint_stats(sim.ep[1], &stats);
+    ck_assert_uint_eq(stats.connections, FITTING);
+    ck_assert_int_eq(rdt_connect(sim.ep[0], &sim.addr[1], sim.now_ns, &refused), 0);
+    sim_run(&sim, sim.now_ns + SIM_MS(100));
+    rdt_endpoint_stats(sim.ep[1], &stats);
+    ck_assert_uint_eq(stats.connections, FITTING + 1);
+    sim_close(&sim);
 }
 END_TEST
 
@@ -172,7 +223,7 @@ END_TEST
 START_TEST(growth__locked_memory_is_not_plentiful)
 {
     ck_assert_int_eq(syscall(SYS_mlockall, MCL_FUTURE | MCL_ONFAULT), 0);
-    const bool is_plentiful = reservation_is_plentiful();
+    const bool is_plentiful = reservation_is_plentiful(0);
 
     ck_assert_int_eq(syscall(SYS_munlockall), 0);
     ck_assert(!is_plentiful);
@@ -187,6 +238,7 @@ int main(int argc, char **argv)
         growth__a_large_server_fills_a_path_with_small_messages,
         growth__memory_follows_the_connections,
         growth__few_addresses_give_smaller_windows,
+        growth__only_new_connections_are_refused_memory,
         growth__locked_memory_is_not_plentiful,
     };
 

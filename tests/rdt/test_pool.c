@@ -125,12 +125,33 @@ START_TEST(pool__random_use_merges_back)
 }
 END_TEST
 
+START_TEST(pool__extensions_merge_with_what_is_free)
+{
+    const struct pool_owner owner = {.connection = 1};
+    void *zeros = calloc(1, pool_bytes(REGION));
+
+    pool_init_empty(&pool, zeros, REGION);
+    ck_assert_ptr_null(pool_take(&pool, 1, owner));
+    pool_extend(&pool, 768);
+    void *held = pool_take(&pool, 512, owner);
+    ck_assert_ptr_eq(held, zeros);
+    ck_assert_ptr_null(pool_take(&pool, 512, owner));
+    pool_extend(&pool, 100000);
+    pool_extend(&pool, 131072);
+    ck_assert_uint_eq(pool_used(&pool), 512);
+    ck_assert_ptr_null(pool_take(&pool, 131072, owner));
+    pool_give(&pool, held);
+    ck_assert_ptr_eq(pool_take(&pool, 131072, owner), zeros);
+    free(zeros);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     const TTest *const tests[] = {
         pool__cost_is_the_power_of_two,  pool__takes_exactly_what_there_is,
         pool__holds_what_was_taken_only, pool__has_room_for_what_it_would_give,
-        pool__random_use_merges_back,
+        pool__random_use_merges_back,    pool__extensions_merge_with_what_is_free,
     };
 
     return SUITE_MAIN(argc, argv, "pool", tests);

@@ -122,8 +122,8 @@ bool config_is_sound(const struct rdt_config *c)
         {"max_ack_delay_ns", c->max_ack_delay_ns, 0, HANDSHAKE_ACK_DELAY_MAX_US * 1000ull},
         {"pool_message_max", c->pool_message_max, CHUNK_ALIGN, UINT32_MAX},
         {"pool_bytes", c->pool_bytes, pool_cost(c->pool_message_max), pool_limit},
-        {"event count from connections_max, messages_max and incoming_max", config_events(c), 0,
-         UINT32_MAX},
+        {"event count from connections_max, messages_max and incoming_max",
+         config_events(c, c->connections_max), 0, UINT32_MAX},
     };
     const bool can_free = !c->allocator.alloc || c->allocator.free;
     struct complaint line;
@@ -139,10 +139,9 @@ bool config_is_sound(const struct rdt_config *c)
     return false;
 }
 
-uint64_t config_events(const struct rdt_config *c)
+uint64_t config_events(const struct rdt_config *c, uint32_t connections)
 {
-    return (uint64_t)c->connections_max *
-               (EVENTS_PER_CONN + (uint64_t)c->monitor_peers + c->messages_max +
-                2 * (uint64_t)c->incoming_max + 3 * c->small_messages_max) +
+    return (uint64_t)connections * (EVENTS_PER_CONN + (uint64_t)c->monitor_peers + c->messages_max +
+                                    2 * (uint64_t)c->incoming_max + 3 * c->small_messages_max) +
            SEGMENTS_MAX;
 }

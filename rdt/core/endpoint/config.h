@@ -14,7 +14,7 @@ struct rdt_config config_complete(const struct rdt_config *given);
 /* false: rdt_config.why says which field is wrong, and what it may be. */
 bool config_is_sound(const struct rdt_config *config);
 
-/* Places that the queue of events needs. */
-uint64_t config_events(const struct rdt_config *config);
+/* Places that the queue of events needs for this many connections. */
+uint64_t config_events(const struct rdt_config *config, uint32_t connections);
 
 #endif

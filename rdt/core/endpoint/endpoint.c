@@ -24,6 +24,8 @@ struct conn *endpoint_take_slot(struct rdt_endpoint *ep)
     }
     if (ep->touched == ep->env.config.connections_max)
         return NULL;
+    if (ep->touched == ep->growth.slots && !endpoint_grow(ep))
+        return NULL;
     slot = ep->touched++;
     c = &ep->conns[slot];
     *c = (struct conn){.env = &ep->env,

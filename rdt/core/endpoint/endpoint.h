@@ -17,6 +17,7 @@
  *     endpoint_peers.c  which connections a peer has
  *     endpoint_calls.c  the application
  *     endpoint_lend.c   working memory for the busy ones
+ *     endpoint_grow.c   memory for further connections
  *     endpoint_trim.c   memory that goes back to the system
  */
 
@@ -48,6 +49,11 @@ struct uncookied {
     uint64_t until_ns;
 };
 
+struct growth {
+    uint32_t slots;           /* that have their memory */
+    uint64_t pool_bytes_each; /* what a slot adds to the pool */
+};
+
 struct trim {
     uint64_t due_ns;     /* RDT_FOREVER: nothing is planned */
     uint32_t slot_count; /* so many at the start of free_slots have no pages */
@@ -69,6 +75,7 @@ struct rdt_endpoint {
     size_t conn_stride;
     uint64_t now_ns;   /* of the last call that named it */
     size_t region_len; /* this struct is the start of the region */
+    struct growth growth;
     struct trim trim;
     struct busy_rtt busy_rtt;
     uint32_t free_count;
@@ -91,8 +98,8 @@ struct rdt_endpoint {
 
 /* ---------- endpoint.c; for endpoint_calls.c ---------- */
 
-/* A free connection, NULL when there is none; whether there is one; and what makes it one that is
- * like no other. */
+/* A free connection, NULL when there is none or its memory is refused; whether there is one; and
+ * what makes it one that is like no other. */
 struct conn *endpoint_take_slot(struct rdt_endpoint *ep);
 bool endpoint_has_slot(const struct rdt_endpoint *ep);
 struct conn_seed endpoint_draw_seed(struct rdt_endpoint *ep, uint32_t slot,
@@ -112,6 +119,11 @@ void endpoint_enqueue(struct rdt_endpoint *ep, struct conn *c);
 
 /* Its deadline may be another one. */
 void endpoint_retime(struct rdt_endpoint *ep, const struct conn *c);
+
+/* ---------- endpoint_grow.c ---------- */
+
+/* Gives at least one further slot its memory.  false: the system refuses. */
+bool endpoint_grow(struct rdt_endpoint *ep);
 
 /* ---------- endpoint_lend.c ---------- */
 

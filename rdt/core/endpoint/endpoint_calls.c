@@ -20,7 +20,7 @@ int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer, uint64_t n
         return RDT_EINVAL;
     c = endpoint_take_slot(ep);
     if (!c)
-        return RDT_ELIMIT;
+        return endpoint_has_slot(ep) ? RDT_ENOMEM : RDT_ELIMIT;
     seed = endpoint_draw_seed(ep, c->slot, peer, &any);
     conn_connect(c, &seed, now_ns);
     *out = (struct rdt_conn){.slot = c->slot, .generation = c->generation};

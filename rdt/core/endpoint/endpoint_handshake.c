@@ -143,6 +143,10 @@ static void accept_init(struct rdt_endpoint *ep, const struct rdt_arrival *arriv
     if (wants_cookies(ep) && !has_cookie(ep, arrival, init))
         return;
     c = endpoint_take_slot(ep);
+    if (!c) {
+        make_room(ep, arrival, init);
+        return;
+    }
     seed = endpoint_draw_seed(ep, c->slot, &arrival->from, &arrival->local);
     ep->stats.key_exchanges += init->is_encrypted;
     conn_accept(c, &seed, init, arrival->len, ep->now_ns);

@@ -17,6 +17,7 @@
 enum {
     POOL_SHARE_NUM = 3, /* of the pool, what is promised to peers: the rest is room to breathe */
     POOL_SHARE_DEN = 4,
+    SPARE_PER_HEADROOM = 4, /* the larger pool may take a quarter of what can be committed */
     USUAL_BASE = 65536 + CREDIT_SMALL, /* a connection's own credit, by default */
     SERVER_SLOTS_EACH = 4096,     /* the least default of small_messages_max, given headroom, */
     SERVER_SLOTS_TOTAL = 1 << 26, /* up to this many over all connections */
@@ -104,10 +105,10 @@ static struct parts carve_all(struct carver *carver, const struct rdt_config *c,
     p.cids = carve(carver, chain_buckets(c->connections_max) * sizeof *p.cids);
     p.conns = carve(carver, c->connections_max * sizeof *p.conns);
     p.grantees = carve(carver, c->connections_max * sizeof *p.grantees);
-    p.events = carve(carver, (size_t)config_events(c) * sizeof(struct event_note));
     p.segments = carve(carver, SEGMENTS_MAX * sizeof(struct segment));
     p.replies = carve(carver, replies_bytes(c->connections_max));
     p.ipsec_mb = carve(carver, c->key ? IPSEC_MB_BYTES : 0);
+    p.events = carve(carver, config_events(c, c->connections_max) * sizeof(struct event_note));
     p.pool = carve(carver, pool_bytes(c->pool_bytes + headroom.pool_bytes));
     carver->at = page_rounded(carver->at);
     p.lender = carve(carver, page_rounded(lender_bytes(&lender)));
@@ -130,15 +131,36 @@ static struct parts allocate(const struct rdt_config *c, struct headroom headroo
 static struct parts allocate_with_headroom(struct rdt_config *c, const struct rdt_config *given)
 {
     const uint64_t slots = cc_least(SERVER_SLOTS_EACH, SERVER_SLOTS_TOTAL / c->connections_max);
+    const struct headroom headroom = full_headroom(c, given->pool_bytes == 0);
     struct rdt_config larger = *c;
-    struct parts parts;
+    struct parts parts = {.ep = NULL};
 
+    /* Under a tight limit, the program needs its last memory more than we do. */
+    if (!reservation_is_plentiful(SPARE_PER_HEADROOM * headroom.pool_bytes))
+        return parts;
     if (given->messages_max == 0 && given->incoming_max == 0 && given->small_messages_max == 0)
         larger.small_messages_max = cc_most(c->small_messages_max, slots);
-    parts = allocate(&larger, full_headroom(c, given->pool_bytes == 0));
+    parts = allocate(&larger, headroom);
     if (parts.ep)
         *c = larger;
     return parts;
+}
+
+static bool commit_between(void *start, const void *end)
+{
+    return reservation_commit(start, (size_t)((const uint8_t *)end - (uint8_t *)start));
+}
+
+/* Commits what does not grow with the connections: the tables, and the bookkeeping that follows the
+ * pool's region and the lender's blocks. */
+static bool commit_tables(const struct rdt_config *c, const struct parts *parts)
+{
+    const struct lender_config lender = lender_config_of(c, parts->headroom);
+    uint8_t *region_end = (uint8_t *)parts->pool + c->pool_bytes + parts->headroom.pool_bytes;
+    uint8_t *blocks_end = (uint8_t *)parts->lender + lender.blocks * lender.block_bytes;
+
+    return commit_between(parts->ep, parts->events) && commit_between(region_end, parts->lender) &&
+           commit_between(blocks_end, parts->conn_memory);
 }
 
 static void init_env(struct conn_env *env, const struct parts *parts)
@@ -151,12 +173,12 @@ static void init_env(struct conn_env *env, const struct parts *parts)
     const uint64_t each = promised / c->connections_max;
 
     frame_key_init_public(&env->public_key);
-    events_init(&env->events, parts->events, (uint32_t)config_events(c));
+    events_init(&env->events, parts->events, 0);
     segments_init(&env->segments, parts->segments);
     if (c->allocator.alloc)
         pool_init(&env->pool, parts->pool, pool_len);
     else
-        pool_init_untouched(&env->pool, parts->pool, pool_len);
+        pool_init_empty(&env->pool, parts->pool, pool_len);
     env->sent_records = parts->headroom.sent_records;
     granter_init(&env->granter, parts->grantees, c->connections_max, c->receive_buffer_bytes);
     lender_init(&env->lender, parts->lender, &lender);
@@ -190,6 +212,8 @@ static void init_slots(struct rdt_endpoint *ep, const struct parts *parts)
     ep->queue_tail = NIL;
     ep->conn_memory = parts->conn_memory;
     ep->conn_stride = parts->conn_stride;
+    if (!ep->env.bank.is_short)
+        ep->growth.pool_bytes_each = ep->env.credit_base / POOL_SHARE_NUM * POOL_SHARE_DEN;
 }
 
 /* A key for each purpose, so that what is shown of one says nothing about another. */
@@ -249,6 +273,15 @@ static int explain_no_memory(const struct rdt_config *config, size_t bytes)
     return RDT_ENOMEM;
 }
 
+static int explain_no_commit(const struct rdt_config *config)
+{
+    struct complaint line = complaint_begin(config->why, config->why_cap);
+
+    complaint_say(&line, "cannot open the endpoint: out of memory under ulimit -d or "
+                         "vm.overcommit_memory=2; lower pool_bytes or the queues");
+    return RDT_ENOMEM;
+}
+
 int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
 {
     struct rdt_config config;
@@ -264,14 +297,17 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     config = config_complete(&config);
     if (!config_is_sound(&config) || (config.key && !has_secrets(&config, given->entropy)))
         return RDT_EINVAL;
-    /* The program's own allocator may pay for every byte.  Under `ulimit -v`, the program needs its
-     * last addresses more than we do. */
-    if (!config.allocator.alloc && reservation_is_plentiful())
+    /* The program's own allocator may pay for every byte. */
+    if (!config.allocator.alloc)
         parts = allocate_with_headroom(&config, &incomplete);
     if (!parts.ep)
         parts = allocate(&config, no_headroom);
     if (!parts.ep)
         return explain_no_memory(&config, parts.len);
+    if (!config.allocator.alloc && !commit_tables(&config, &parts)) {
+        reservation_close(parts.ep, parts.len);
+        return explain_no_commit(&config);
+    }
     memset(parts.ep, 0, sizeof *parts.ep);
     parts.ep->env.config = config;
     parts.ep->env.now_ns = &parts.ep->now_ns;
@@ -282,6 +318,10 @@ int rdt_open(struct rdt_endpoint **out, const struct rdt_config *given)
     replies_init(&parts.ep->replies, parts.replies, config.connections_max);
     init_env(&parts.ep->env, &parts);
     init_slots(parts.ep, &parts);
+    if (!endpoint_grow(parts.ep)) {
+        rdt_free(parts.ep);
+        return explain_no_commit(&config);
+    }
     *out = parts.ep;
     return 0;
 }

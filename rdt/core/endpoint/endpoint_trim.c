@@ -46,13 +46,15 @@ static void trim_pool(struct rdt_endpoint *ep)
 {
     struct pool *pool = &ep->env.pool;
     const uint64_t region_bytes = pool->free_bytes;
+    const uint64_t region_bytes_max = (uint64_t)pool->blocks_max * POOL_BLOCK_MIN;
 
     ep->trim.was_pool_busy = pool->peak_bytes > POOL_KEPT_BYTES;
     pool->peak_bytes = 0;
     if (ep->trim.was_pool_busy)
         return;
-    reservation_discard(pool->region, pool_bytes(region_bytes));
-    pool_init_untouched(pool, pool->region, region_bytes);
+    reservation_discard(pool->region, pool_bytes(region_bytes_max));
+    pool_init_empty(pool, pool->region, region_bytes_max);
+    pool_extend(pool, region_bytes);
 }
 
 uint64_t rdt_trim(struct rdt_endpoint *ep, uint64_t now_ns)

@@ -5,10 +5,24 @@
 #include "events.h"
 
 #include <assert.h>
+#include <string.h>
 
 void events_init(struct events *events, struct event_note *ring, uint32_t capacity)
 {
     *events = (struct events){.ring = ring, .capacity = capacity};
+}
+
+void events_extend(struct events *events, uint32_t capacity)
+{
+    const uint32_t until_end = events->capacity - events->head;
+
+    assert(capacity >= events->capacity);
+    if (events->count > until_end) { /* The notes wrap around, so the oldest move to the new end. */
+        memmove(events->ring + capacity - until_end, events->ring + events->head,
+                until_end * sizeof *events->ring);
+        events->head = capacity - until_end;
+    }
+    events->capacity = capacity;
 }
 
 void events_push(struct events *events, struct event_note note)

@@ -25,6 +25,10 @@ struct events {
 };
 
 void events_init(struct events *events, struct event_note *ring, uint32_t capacity);
+
+/* The ring's memory now has space for this many. */
+void events_extend(struct events *events, uint32_t capacity);
+
 void events_push(struct events *events, struct event_note note);
 bool events_pop(struct events *events, struct event_note *out);
 

@@ -93,32 +93,20 @@ void pool_init(struct pool *pool, void *memory, uint64_t region_bytes)
     uint8_t *orders = (uint8_t *)memory + pool_bytes(region_bytes) - blocks;
 
     memset(orders, 0, blocks);
-    pool_init_untouched(pool, memory, region_bytes);
+    pool_init_empty(pool, memory, region_bytes);
+    pool_extend(pool, region_bytes);
 }
 
-void pool_init_untouched(struct pool *pool, void *memory, uint64_t region_bytes)
+void pool_init_empty(struct pool *pool, void *memory, uint64_t region_bytes_max)
 {
-    uint64_t region = region_rounded(region_bytes);
-    uint32_t at = 0;
+    const uint64_t region = region_rounded(region_bytes_max);
 
     assert(region / POOL_BLOCK_MIN < NIL);
-    pool->region = memory;
-    pool->blocks = (uint32_t)(region / POOL_BLOCK_MIN);
+    *pool = (struct pool){.region = memory, .blocks_max = (uint32_t)(region / POOL_BLOCK_MIN)};
     pool->owners = (struct pool_owner *)(void *)(pool->region + region);
-    pool->orders = (uint8_t *)(pool->owners + pool->blocks);
-    pool->free_bytes = region;
-    pool->peak_bytes = 0;
+    pool->orders = (uint8_t *)(pool->owners + pool->blocks_max);
     for (unsigned order = 0; order < POOL_ORDERS; order++)
         pool->heads[order] = pool->kept[order] = NIL;
-    while (at < pool->blocks) {
-        unsigned order = POOL_ORDERS - 1;
-
-        /* The largest aligned block that still fits. */
-        while ((at & ((1u << order) - 1)) != 0 || (1u << order) > pool->blocks - at)
-            order--;
-        push_free(pool, at, order);
-        at += 1u << order;
-    }
 }
 
 /* Gives a block, merged with its buddies, to those that are free. */
@@ -134,6 +122,24 @@ static void merge(struct pool *pool, uint32_t block, unsigned order)
         order++;
     }
     push_free(pool, block, order);
+}
+
+void pool_extend(struct pool *pool, uint64_t region_bytes)
+{
+    const uint64_t end = region_rounded(region_bytes) / POOL_BLOCK_MIN;
+
+    assert(end <= pool->blocks_max);
+    while (pool->blocks < end) {
+        const uint32_t at = pool->blocks;
+        unsigned order = POOL_ORDERS - 1;
+
+        /* The largest aligned block that still fits. */
+        while ((at & ((1u << order) - 1)) != 0 || (1u << order) > end - at)
+            order--;
+        pool->blocks += 1u << order;
+        pool->free_bytes += (uint64_t)POOL_BLOCK_MIN << order;
+        merge(pool, at, order);
+    }
 }
 
 static void merge_kept(struct pool *pool)

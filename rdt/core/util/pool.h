@@ -36,8 +36,9 @@ struct pool_owner {
 struct pool {
     uint8_t *region;
     struct pool_owner *owners; /* one per smallest block; valid at the first of an allocated one */
-    uint8_t *orders; /* likewise: order + 1 of the block that begins here, top bit: free */
-    uint32_t blocks; /* smallest blocks in the region */
+    uint8_t *orders;     /* likewise: order + 1 of the block that begins here, top bit: free */
+    uint32_t blocks;     /* smallest blocks in the region */
+    uint32_t blocks_max; /* to which pool_extend may raise that */
     uint32_t heads[POOL_ORDERS];
     uint32_t kept[POOL_ORDERS]; /* a block that is not merged yet */
     uint64_t free_bytes;
@@ -53,8 +54,12 @@ size_t pool_bytes(uint64_t region_bytes);
 /* `memory` (64-byte aligned, pool_bytes long) is borrowed for the pool's life. */
 void pool_init(struct pool *pool, void *memory, uint64_t region_bytes);
 
-/* The same, but it writes only a few pages.  The memory is zeros, or that of an empty pool. */
-void pool_init_untouched(struct pool *pool, void *memory, uint64_t region_bytes);
+/* The same for a pool whose region is empty until it is extended.  The memory is zeros, or that of
+ * a pool without messages.  This call does not access it. */
+void pool_init_empty(struct pool *pool, void *memory, uint64_t region_bytes_max);
+
+/* Grows the region to this length, writing only a few pages. */
+void pool_extend(struct pool *pool, uint64_t region_bytes);
 
 static inline uint64_t pool_used(const struct pool *pool)
 {

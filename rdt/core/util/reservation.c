@@ -3,12 +3,12 @@
 
 #include <stdint.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 void *reservation_open(size_t len)
 {
-    void *memory =
-        mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    void *memory = mmap(NULL, len, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
     if (memory == MAP_FAILED)
         return NULL;
@@ -21,6 +21,13 @@ void *reservation_open(size_t len)
 void reservation_close(void *memory, size_t len)
 {
     munmap(memory, len);
+}
+
+bool reservation_commit(void *part, size_t len)
+{
+    const size_t offset = (uintptr_t)part % (size_t)sysconf(_SC_PAGESIZE);
+
+    return mprotect((uint8_t *)part - offset, offset + len, PROT_READ | PROT_WRITE) == 0;
 }
 
 /* After mlockall(MCL_FUTURE), a mapping takes all of its memory at once and cannot return any. */
@@ -36,14 +43,22 @@ static bool can_discard(void)
     return is_discarded;
 }
 
-bool reservation_is_plentiful(void)
+/* The commit limit is the whole machine's, so even a brief probe could fail a different process. */
+bool reservation_is_plentiful(size_t len)
 {
+    struct rlimit data = {.rlim_cur = RLIM_INFINITY};
+
+    getrlimit(RLIMIT_DATA, &data);
+    const size_t committed_len =
+        data.rlim_cur == RLIM_INFINITY && len < UINT32_MAX ? len : UINT32_MAX;
     void *probe = can_discard() ? reservation_open(UINT32_MAX) : NULL;
 
     if (!probe)
         return false;
+    const bool is_committed = reservation_commit(probe, committed_len);
+
     reservation_close(probe, UINT32_MAX);
-    return true;
+    return is_committed;
 }
 
 void reservation_discard(void *part, size_t len)
