@@ -3,6 +3,7 @@
 
 #include <blocks/fingerprint.h>
 #include <blocks/tile_compute.h>
+#include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
 
 #include <semaphore.h>
@@ -10,12 +11,21 @@
 static sem_t free_callers;
 static bool has_budget;
 
+int kernel_open(const char *name, struct nn_error *error)
+{
+    process_watch_mapping();
+    const int err = nn_blas_switch(name, error);
+
+    process_unwatch_mapping();
+    return err;
+}
+
 static bool has_fingerprint(const char *name, uint64_t fingerprint, bool only_gemm)
 {
     struct nn_error error;
     uint64_t found;
 
-    if (nn_blas_switch(name, &error) < 0)
+    if (kernel_open(name, &error) < 0)
         return false;
     const int err = only_gemm ? nn_product_fingerprint(&found) : tile_fingerprint(&found);
     return err == 0 && found == fingerprint;
@@ -32,7 +42,7 @@ bool kernel_restore(const char *name, uint64_t fingerprint, bool only_gemm)
     for (size_t i = 0; nn_blas_known_kernel(i); i++)
         if (has_fingerprint(nn_blas_known_kernel(i), fingerprint, only_gemm))
             return true;
-    nn_blas_switch(before, &error);
+    kernel_open(before, &error);
     return false;
 }
 
@@ -63,7 +73,9 @@ struct budget kernel_budget(struct machine_limits machine, struct demand demand)
     const struct budget hoped = budget_for(&machine, &demand);
     if (hoped.threads == 0)
         return hoped;
+    process_watch_mapping();
     machine.blas_callers = nn_blas_reserve(hoped.blas_callers, is_limited);
+    process_unwatch_mapping();
     if (has_budget)
         sem_destroy(&free_callers);
     sem_init(&free_callers, 0, machine.blas_callers);

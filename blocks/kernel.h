@@ -3,14 +3,19 @@
 #define BLOCKS_KERNEL_H
 
 /*
- * The BLAS of this process: its kernel, and how many threads may be inside it.  nn_blas_open comes
+ * The BLAS of this process: its kernel, and how many threads may be inside it.  kernel_open comes
  * first.  Only the last two functions may be called while other threads compute.
  */
 
 #include <cluster/util/budget.h>
+#include <nn/nn.h>
 
 /* From this nn_blas_slowdown on, a kernel is worth a warning. */
 enum { KERNEL_SLOWDOWN_WARNED = 2 };
+
+/* Loads the BLAS with this kernel, or changes to it.  NULL: the machine's own.  Fails as
+ * nn_blas_switch does. */
+int kernel_open(const char *name, struct nn_error *error);
 
 /* Changes to a kernel with this tile_fingerprint, or nn_product_fingerprint if `only_gemm`.  It
  * tries `name`, unless that is empty, and then all others.  false: this CPU and this OpenBLAS have

@@ -8,8 +8,10 @@
 #include <cluster/runtime/impair.h>
 #include <cluster/runtime/process.h>
 #include <cluster/runtime/wire.h>
+#include <cluster/util/budget.h>
 #include <cluster/util/cpu_wait.h>
-#include <cluster/util/machine.h>
+#include <cluster/util/text.h>
+#include <cluster/util/usage.h>
 
 #include <rdt/key.h>
 #include <rdt/sharing.h>
@@ -18,14 +20,13 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <math.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -44,6 +45,13 @@ enum {
     POOL_BYTES_EACH = 112 << 10,
     PAUSE_CREDIT_MS = 10, /* of a CPU limit: time lost to other processes shortens later pauses */
     DATAGRAM_IMPAIRED = 1452, /* through a simulated link: those of a real one */
+};
+
+/* What rdt reserves with host_transport_config, in bytes.  The budget needs it before rdt_open. */
+enum {
+    CONNECTION_LEN = 2550 << 10, /* a connection's queues and events */
+    WINDOW_LEN = 2052 << 10,     /* a busy one's records of its packets */
+    TABLES_LEN_EACH = 8 << 10
 };
 
 /* Jobs on their way to the compute thread and back.  Under the mutex but for `wake`. */
@@ -65,7 +73,6 @@ struct host {
     struct host_client client;
     struct rdt_uring *uring;
     struct rdt_endpoint *ep;
-    size_t ep_len; /* of its one allocation */
     struct wire *wire;
     struct impair *impair; /* NULL: datagrams pass */
     struct mailbox mailbox;
@@ -242,51 +249,28 @@ struct rdt_config host_transport_config(uint32_t connections_max)
         .pool_bytes = POOL_BYTES + (uint64_t)connections_max * POOL_BYTES_EACH};
 }
 
-/* An endpoint touches little of its memory, which is gigabytes for a coordinator.  Without
- * MAP_NORESERVE, Linux refuses a block that is larger than the machine's RAM and swap.  `ulimit -d`
- * counts all of a private mapping, touched or not, but no shared one, whose pages cost more to
- * fault in. */
-static void *map_endpoint(void *context, size_t len)
+/* Unless the ulimits leave 4 GiB, rdt allows half as many packets in flight. */
+double host_connections_len(const struct machine_limits *machine, uint32_t count)
 {
-    struct host *host = context;
-    struct rlimit data = {.rlim_cur = RLIM_INFINITY};
+    const double spare_len = machine->is_commit_limit ? machine->spare_addresses : 0;
+    const bool has_large_windows =
+        machine->address_space - machine->mapped_len + spare_len > UINT32_MAX;
+    const double window_len = has_large_windows ? 2 * WINDOW_LEN : WINDOW_LEN;
 
-    getrlimit(RLIMIT_DATA, &data);
-    const int sharing = data.rlim_cur == RLIM_INFINITY ? MAP_PRIVATE : MAP_SHARED;
-    void *memory =
-        mmap(NULL, len, PROT_READ | PROT_WRITE, sharing | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-
-    assert(host->ep_len == 0);
-    host->ep_len = len;
-    return memory == MAP_FAILED ? NULL : memory;
+    return (double)count * (CONNECTION_LEN + POOL_BYTES_EACH) + fmin(count, BUSY_MAX) * window_len;
 }
 
-static void unmap_endpoint(void *context, void *memory)
-{
-    const struct host *host = context;
-
-    munmap(memory, host->ep_len);
-}
-
-static void *record_len(void *context, size_t len)
-{
-    *(size_t *)context = len;
-    return NULL;
-}
-
-/* An endpoint is one allocation, so an allocator that fails learns its size. */
+/* Under the commit limit, Linux also holds back a part of all that a process has mapped. */
 size_t host_limited_len(uint32_t connections_max)
 {
-    struct rdt_config config = host_transport_config(connections_max);
-    struct rlimit space = {.rlim_cur = RLIM_INFINITY};
-    struct rdt_endpoint *ep;
-    size_t len = 0;
+    const struct machine_limits machine = machine_here();
+    const double fixed_len = POOL_BYTES + (double)connections_max * TABLES_LEN_EACH;
+    const double reserved_len = fixed_len + host_connections_len(&machine, connections_max);
+    const double held_len = machine.is_commit_limit ? reserved_len / USAGE_MAPPED_PER_RESERVED : 0;
 
-    getrlimit(RLIMIT_AS, &space);
-    config.allocator = (struct rdt_allocator){record_len, unmap_endpoint, &len};
-    if (space.rlim_cur == RLIM_INFINITY || rdt_uring_entropy(config.entropy) < 0)
+    if (machine.address_space <= 0)
         return 0;
-    return rdt_open(&ep, &config) == RDT_ENOMEM ? len : 0;
+    return (size_t)fmax(fixed_len + held_len, reserved_len - machine.spare_addresses);
 }
 
 static int open_endpoint(struct host *host)
@@ -294,7 +278,6 @@ static int open_endpoint(struct host *host)
     struct rdt_config config = host_transport_config(host->config.connections_max);
     int err = RDT_ESYS;
 
-    config.allocator = (struct rdt_allocator){map_endpoint, unmap_endpoint, host};
     config.listen = host->config.listen;
     config.datagram_max = datagram_max(&host->config);
     config.dead_ns = host->config.dead_ns;
@@ -349,6 +332,26 @@ static void wake(void *uring)
     rdt_uring_wake(uring);
 }
 
+static void explain_failure(const struct host *host, int err, int system_error)
+{
+    const struct machine_limits machine = machine_here();
+    char *why = host->config.why;
+    const size_t cap = host->config.why_cap;
+    const bool lacks_memory = err == RDT_ENOMEM || (err == RDT_ESYS && system_error == ENOMEM);
+
+    if (lacks_memory && host->uring && !host->ep && machine.address_space > 0) {
+        text_format(why, cap, "out of memory: the transport needs %zu MiB of address space%s",
+                    (host_limited_len(host->config.connections_max) >> 20) + 1,
+                    budget_hint(&machine));
+    } else if (lacks_memory) {
+        text_format(why, cap, "out of memory for the transport%s", budget_hint(&machine));
+    } else if (host->uring && err == RDT_ESYS && system_error == EAGAIN) {
+        text_format(why, cap, "cannot start a thread " MACHINE_THREADS_HINT);
+    } else if (host->uring) { /* Otherwise the driver has given the reason. */
+        text_format(why, cap, "%s", err == RDT_ESYS ? strerror(system_error) : rdt_strerror(err));
+    }
+}
+
 int host_open(struct host **out, const struct host_config *config, const struct host_client *client)
 {
     struct host *host = calloc(1, sizeof *host);
@@ -366,16 +369,8 @@ int host_open(struct host **out, const struct host_config *config, const struct 
     if (err) {
         int saved = errno;
 
-        if (config->why && err == RDT_ENOMEM && !host->ep && host->ep_len > 0) {
-            snprintf(config->why, config->why_cap,
-                     "out of memory: the transport needs %zu MiB of address space (see ulimit -v)",
-                     (host->ep_len >> 20) + 1);
-        } else if (config->why && host->uring && err == RDT_ESYS && saved == EAGAIN) {
-            snprintf(config->why, config->why_cap, "cannot start a thread " MACHINE_THREADS_HINT);
-        } else if (config->why && host->uring) { /* else the driver has said it */
-            snprintf(config->why, config->why_cap, "%s",
-                     err == RDT_ESYS ? strerror(saved) : rdt_strerror(err));
-        }
+        if (config->why)
+            explain_failure(host, err, saved);
         host_free(host);
         errno = saved;
         return err;
@@ -471,11 +466,12 @@ static void step(struct host *host, struct input *input, uint64_t now)
     for (size_t i = 0; i < host->actions.count; i++)
         perform(host, &host->actions.items[i], now);
     if (host->actions.failed || wire_stats(host->wire).out_of_memory) {
-        perform(host,
-                &(struct action){.kind = ACT_EXIT,
-                                 .code = HOST_EXIT_FAILED,
-                                 .text = "not enough memory for messages"},
-                now);
+        const struct machine_limits machine = machine_here();
+        struct action exit = {.kind = ACT_EXIT, .code = HOST_EXIT_FAILED};
+
+        text_format(exit.text, sizeof exit.text, "not enough memory for messages%s",
+                    budget_hint(&machine));
+        perform(host, &exit, now);
     }
 }
 
@@ -720,6 +716,7 @@ static int turn(struct host *host, uint64_t until)
         /* The kernel gives buffers back within the wait; it need not be asked more often. */
         until = earlier(until, now + NS_PER_MS);
     }
+    until = earlier(until, rdt_trim(host->ep, now));
     if (more || (host->exiting && is_silent(host)))
         until = 0;
     rdt_uring_adapt(host->uring, host->ep);

@@ -15,6 +15,7 @@
 #include <cluster/runtime/caution.h>
 #include <cluster/runtime/recorder.h>
 #include <cluster/runtime/step.h>
+#include <cluster/util/machine.h>
 #include <rdt/link.h>
 
 /* The step function with its state, and how to run one of its jobs.  */
@@ -65,8 +66,11 @@ struct host; /* opaque */
 /* The transport's limits for a process with this many connections; 0: rdt's default. */
 struct rdt_config host_transport_config(uint32_t connections_max);
 
-/* How much of `ulimit -v` the transport takes with that many; 0 if there is no such limit. */
+/* How much of this machine's address_space the transport takes when it opens; 0 without a limit. */
 size_t host_limited_len(uint32_t connections_max);
+
+/* What it commits for the first `count` connections, as they are made. */
+double host_connections_len(const struct machine_limits *machine, uint32_t count);
 
 enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256, HOST_TURN_NS = 250000000 /* of on_turn */ };
 

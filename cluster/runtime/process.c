@@ -18,7 +18,9 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -190,6 +192,57 @@ static void catch_lost_data(void)
     sigemptyset(&action.sa_mask);
     sigaction(SIGBUS, &action, NULL);
 }
+
+/* ---------- a library that retries a mapping for ever ---------- */
+
+enum { MAPPING_PATIENCE_S = 1, EXIT_NO_MEMORY = 1 };
+
+static char refused_buffer[256]; /* for the handler to write */
+
+/* The time alone proves nothing on a slow machine, so the handler repeats the library's request. */
+static void on_long_mapping(int number)
+{
+    const int saved = errno;
+    void *buffer = mmap(NULL, BUDGET_BLAS_BUFFER_LEN, PROT_READ | PROT_WRITE,
+                        MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+    (void)number;
+    if (buffer != MAP_FAILED) {
+        munmap(buffer, BUDGET_BLAS_BUFFER_LEN);
+        errno = saved;
+        return;
+    }
+    process_unwatch_mapping(); /* the timer would survive a restart */
+    wait_unless_first();
+    if (write(STDERR_FILENO, refused_buffer, strlen(refused_buffer)) < 0)
+        errno = 0;
+    process_restart();
+    _exit(EXIT_NO_MEMORY);
+}
+
+void process_watch_mapping(void)
+{
+    const struct machine_limits machine = machine_here();
+    const struct timeval patience = {.tv_sec = MAPPING_PATIENCE_S};
+    struct sigaction action = {.sa_handler = on_long_mapping, .sa_flags = SA_RESTART};
+
+    if (machine.address_space <= 0)
+        return;
+    text_format(refused_buffer, sizeof refused_buffer,
+                "%s: not enough memory: OpenBLAS cannot map its buffer%s\n",
+                program_invocation_short_name, budget_hint(&machine));
+    sigemptyset(&action.sa_mask);
+    sigaction(SIGPROF, &action, NULL);
+    setitimer(ITIMER_PROF, &(struct itimerval){.it_interval = patience, .it_value = patience},
+              NULL);
+}
+
+void process_unwatch_mapping(void)
+{
+    setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {0}}, NULL);
+}
+
+/* ---------- the start and the end ---------- */
 
 static void limit_heap_arenas(void)
 {

@@ -57,4 +57,10 @@ void process_watch_stop(void (*wake)(void *arg), void *arg);
  * does not interrupt the final output. */
 void process_unwatch_stop(void);
 
+/* These enclose a call in which OpenBLAS maps its buffers.  libnn checks first that they fit, but a
+ * different process can take that memory in between, and OpenBLAS then retries for ever.  After a
+ * second of CPU time in that state, the process ends with the reason, or restarts if it may. */
+void process_watch_mapping(void);
+void process_unwatch_mapping(void);
+
 #endif

@@ -14,6 +14,7 @@ enum {
     SPARE_CALLERS = 16,         /* so that short requests and checks do not wait for long ones */
     THREADS_PER_SPARE_TILE = 8, /* files take about an eighth of a tile's time */
     SERVICE_SCRATCH_USERS = 3,  /* short requests, long ones and checks each have threads */
+    HUGE_PAGES_PER_THREAD = 3,  /* partly used: in its stack, its heap and its BLAS buffer */
 
     SCRATCH_LEN_PER_THREAD = 32 * MIB, /* enough for a search with a small K */
     WORKING_LEN = 768 * MIB,
@@ -72,6 +73,16 @@ static double blas_touched_len(const struct demand *demand, uint32_t threads)
     return demand->calls_blas ? (double)BLAS_TOUCHED_LEN * threads : 0;
 }
 
+/* A huge page that is larger than a stack fits few of a thread's mappings. */
+static double threads_touched_len(const struct machine_limits *machine, const struct demand *demand,
+                                  uint32_t threads)
+{
+    const double page_len =
+        machine->huge_page_len <= machine->stack_len ? machine->huge_page_len : 0;
+
+    return blas_touched_len(demand, threads) + threads * HUGE_PAGES_PER_THREAD * page_len;
+}
+
 static double heap_needed(const struct demand *demand, uint32_t threads)
 {
     const double len =
@@ -83,7 +94,8 @@ static double heap_needed(const struct demand *demand, uint32_t threads)
 static double memory_needed(const struct machine_limits *machine, const struct demand *demand,
                             uint32_t threads)
 {
-    const double own_len = heap_needed(demand, threads) + blas_touched_len(demand, threads);
+    const double own_len =
+        heap_needed(demand, threads) + threads_touched_len(machine, demand, threads);
 
     return memory_taken(machine, demand) + own_len / heap_share / share_of(machine, demand);
 }
@@ -104,9 +116,22 @@ static double heap_allowed(const struct machine_limits *machine, const struct de
     const double spare_space =
         machine->address_space * (1 - arenas_share) - space_taken(machine, demand, threads);
     const double own_memory = spare_memory * share_of(machine, demand);
-    const double len = own_memory * heap_share - blas_touched_len(demand, threads);
+    const double len = own_memory * heap_share - threads_touched_len(machine, demand, threads);
 
     return fmax(0, machine->address_space > 0 ? fmin(len, spare_space * heap_share) : len);
+}
+
+/* A coordinator and its local nodes draw on one commit limit.  Each needs about the same for its
+ * first thread, and they divide the rest as they do the memory. */
+static double own_address_space(const struct machine_limits *machine, const struct demand *demand)
+{
+    if (!machine->is_commit_limit || machine->local_nodes == 0)
+        return machine->address_space;
+    const double first_len = space_needed(machine, demand, 1);
+    const double others = machine->local_nodes - (demand->is_coordinator ? 0 : 1);
+    const double spare_len = machine->address_space - (1 + others) * first_len;
+
+    return fmin(machine->address_space, first_len + fmax(0, spare_len) * share_of(machine, demand));
 }
 
 /* ---------- threads ---------- */
@@ -260,6 +285,31 @@ static uint32_t count_spare_stacks(const struct machine_limits *machine,
     return (uint32_t)fmin(threads, fmax(0, spare_len * buffers_share / machine->stack_len));
 }
 
+/* Fills in the budget of a job that is not refused. */
+static void divide(struct budget *budget, const struct machine_limits *machine,
+                   const struct demand *demand)
+{
+    budget->threads = budget->wanted;
+    if (demand->calls_blas && exceeds(budget, BUDGET_BLAS, budget->wanted, machine->blas_callers))
+        budget->threads = machine->blas_callers;
+    lower_threads(budget, machine, demand, BUDGET_MEMORY);
+    lower_threads(budget, machine, demand, BUDGET_ADDRESS_SPACE);
+    budget->spare_threads = count_spare_stacks(machine, demand, budget->threads);
+    lower_to_count(budget, machine, demand, BUDGET_USER_THREADS);
+    lower_to_count(budget, machine, demand, BUDGET_CGROUP_THREADS);
+    if (!demand->calls_blas)
+        return;
+
+    budget->blas_callers = count_callers(machine, demand, budget->threads);
+    struct demand all = *demand;
+    all.unused_len += (double)(budget->blas_callers - budget->threads) * BUDGET_BLAS_BUFFER_LEN;
+    const double heap_len = heap_allowed(machine, &all, budget->threads);
+    if (demand->is_coordinator)
+        divide_for_coordinator(budget, demand, fmax(heap_len, MATRIX_LEN_MIN));
+    else
+        divide_for_node(budget, machine, demand, heap_len);
+}
+
 struct budget budget_for(const struct machine_limits *machine, const struct demand *demand)
 {
     const double cpus =
@@ -276,27 +326,16 @@ struct budget budget_for(const struct machine_limits *machine, const struct dema
         .heap_arenas = (uint32_t)fmin(ceil(machine->address_space * arenas_share / ARENA_LEN),
                                       BUDGET_THREADS_MAX)};
 
-    if (is_refused(&budget, machine, demand))
-        return budget;
-    budget.threads = budget.wanted;
-    if (demand->calls_blas && exceeds(&budget, BUDGET_BLAS, budget.wanted, machine->blas_callers))
-        budget.threads = machine->blas_callers;
-    lower_threads(&budget, machine, demand, BUDGET_MEMORY);
-    lower_threads(&budget, machine, demand, BUDGET_ADDRESS_SPACE);
-    budget.spare_threads = count_spare_stacks(machine, demand, budget.threads);
-    lower_to_count(&budget, machine, demand, BUDGET_USER_THREADS);
-    lower_to_count(&budget, machine, demand, BUDGET_CGROUP_THREADS);
-    if (!demand->calls_blas)
-        return budget;
+    if (!is_refused(&budget, machine, demand)) {
+        struct machine_limits own = *machine;
 
-    budget.blas_callers = count_callers(machine, demand, budget.threads);
-    struct demand all = *demand;
-    all.unused_len += (double)(budget.blas_callers - budget.threads) * BUDGET_BLAS_BUFFER_LEN;
-    const double heap_len = heap_allowed(machine, &all, budget.threads);
-    if (demand->is_coordinator)
-        divide_for_coordinator(&budget, demand, fmax(heap_len, MATRIX_LEN_MIN));
-    else
-        divide_for_node(&budget, machine, demand, heap_len);
+        own.address_space = own_address_space(machine, demand);
+        divide(&budget, &own, demand);
+    }
+    if (budget.limit == BUDGET_MEMORY && machine->is_memory_high)
+        budget.limit = BUDGET_MEMORY_HIGH;
+    if (budget.limit == BUDGET_ADDRESS_SPACE && machine->is_commit_limit)
+        budget.limit = BUDGET_COMMIT;
     return budget;
 }
 
@@ -311,7 +350,9 @@ bool budget_explain(const struct budget *budget, char *text, size_t cap)
 {
     static const char *const limits[] = {
         [BUDGET_MEMORY] = ", and this machine or its cgroup allows",
+        [BUDGET_MEMORY_HIGH] = ", and the cgroup's memory.high allows",
         [BUDGET_ADDRESS_SPACE] = " of address space, and ulimit -v or -d allows",
+        [BUDGET_COMMIT] = " of address space, and vm.overcommit_memory=2 leaves this process",
         [BUDGET_MEMORY_OPTION] = ", and --memory allows",
         [BUDGET_USER_THREADS] = "ulimit -u",
         [BUDGET_CGROUP_THREADS] = "the cgroup's pids.max"};
@@ -339,4 +380,13 @@ bool budget_explain(const struct budget *budget, char *text, size_t cap)
                     allowed_mib);
     }
     return true;
+}
+
+const char *budget_hint(const struct machine_limits *machine)
+{
+    if (machine->is_commit_limit)
+        return " (vm.overcommit_memory is 2; see CommitLimit in /proc/meminfo)";
+    if (machine->address_space > 0)
+        return " (see ulimit -v and -d)";
+    return machine->is_memory_high ? " (see the cgroup's memory.high)" : "";
 }

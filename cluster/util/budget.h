@@ -42,7 +42,9 @@ struct demand {
 enum budget_limit {
     BUDGET_CPUS,
     BUDGET_MEMORY,
+    BUDGET_MEMORY_HIGH,
     BUDGET_ADDRESS_SPACE,
+    BUDGET_COMMIT,
     BUDGET_BLAS,
     BUDGET_MEMORY_OPTION,
     BUDGET_USER_THREADS, /* for this and the next, allowed_len is a number of threads */
@@ -79,5 +81,9 @@ uint32_t budget_threads_within(uint64_t scratch_len, uint32_t threads, size_t th
 
 /* One line on why the job is refused, or has fewer threads than wanted.  false: neither is so. */
 bool budget_explain(const struct budget *budget, char *text, size_t cap);
+
+/* The end of a message about memory that was refused, which names the limit: a space and words in
+ * parentheses.  It is empty if the machine has no limit that would explain a refusal. */
+const char *budget_hint(const struct machine_limits *machine);
 
 #endif

@@ -8,8 +8,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-enum { PATH_BYTES = 4096 };
+enum { PATH_BYTES = 4096, DEFAULT_WEIGHT = 100, DEFAULT_SHARES = 1024 };
 
 /* The limit set in one group's directory; zero or negative if there is none. */
 typedef double limit_fn(const char *dir, bool is_v2);
@@ -28,6 +29,24 @@ static double read_number(const char *dir, const char *name, int idx)
     if (fgets(line, sizeof line, file))
         for (int i = 0; i <= idx; i++)
             number = strtod(at, &at);
+    fclose(file);
+    return number;
+}
+
+/* The number after `key` in a file such as cpu.stat; 0 without it. */
+static double read_statistic(const char *dir, const char *name, const char *key)
+{
+    char path[PATH_BYTES], line[64];
+    double number = 0;
+
+    text_format(path, sizeof path, "%s/%s", dir, name);
+    FILE *file = fopen(path, "r");
+
+    if (!file)
+        return 0;
+    while (fgets(line, sizeof line, file))
+        if (strncmp(line, key, strlen(key)) == 0)
+            number = strtod(line + strlen(key), NULL);
     fclose(file);
     return number;
 }
@@ -84,21 +103,52 @@ static struct limit tightest_limit(const char *root, const char *controller, lim
     return tightest;
 }
 
-static double memory_limit(const char *dir, bool is_v2)
+/* Version 1 also reports the limits of ancestors that a container cannot see. */
+static double memory_max(const char *dir, bool is_v2)
 {
-    return read_number(dir, is_v2 ? "memory.max" : "memory.limit_in_bytes", 0);
+    if (is_v2)
+        return read_number(dir, "memory.max", 0);
+    const double inherited = read_statistic(dir, "memory.stat", "hierarchical_memory_limit ");
+
+    return inherited > 0 ? inherited : read_number(dir, "memory.limit_in_bytes", 0);
+}
+
+/* Some vendors' kernels have it in version 1 too.  That version's memory.soft_limit_in_bytes is no
+ * limit: it only orders the reclaim when the whole machine is short of memory. */
+static double memory_high(const char *dir, bool is_v2)
+{
+    (void)is_v2;
+    return read_number(dir, "memory.high", 0);
+}
+
+double cgroup_memory_high_bytes(const char *root)
+{
+    return tightest_limit(root, "memory", memory_high).value;
 }
 
 double cgroup_memory_bytes(const char *root)
 {
-    return tightest_limit(root, "memory", memory_limit).value;
+    return fmin(tightest_limit(root, "memory", memory_max).value, cgroup_memory_high_bytes(root));
+}
+
+/* The root has a file cpu.shares too, but no other group to compete with. */
+static bool is_v1_root(const char *dir)
+{
+    char path[PATH_BYTES];
+
+    text_format(path, sizeof path, "%s/release_agent", dir);
+    return access(path, F_OK) == 0;
 }
 
 static double cpu_weight(const char *dir, bool is_v2)
 {
-    if (!is_v2)
-        return 0;
-    return read_number(dir, "cpu.idle", 0) > 0 ? 1 : read_number(dir, "cpu.weight", 0);
+    if (read_number(dir, "cpu.idle", 0) > 0)
+        return 1;
+    if (is_v2)
+        return read_number(dir, "cpu.weight", 0);
+    const double shares = is_v1_root(dir) ? 0 : read_number(dir, "cpu.shares", 0);
+
+    return ceil(shares * DEFAULT_WEIGHT / DEFAULT_SHARES);
 }
 
 double cgroup_cpu_weight(const char *root)
@@ -140,30 +190,12 @@ double cgroup_cpus(const char *root)
     return tightest_limit(root, "cpu", cpu_limit).value;
 }
 
-static double read_usage_us(const char *dir)
-{
-    static const char key[] = "usage_usec ";
-    char path[PATH_BYTES], line[64];
-    double usage_us = 0;
-
-    text_format(path, sizeof path, "%s/cpu.stat", dir);
-    FILE *file = fopen(path, "r");
-
-    if (!file)
-        return 0;
-    while (fgets(line, sizeof line, file))
-        if (strncmp(line, key, strlen(key)) == 0)
-            usage_us = strtod(line + strlen(key), NULL);
-    fclose(file);
-    return usage_us;
-}
-
 double cgroup_cpu_seconds(const char *root)
 {
     const struct limit quota = tightest_limit(root, "cpu", cpu_limit);
 
     if (isinf(quota.value))
         return 0;
-    return quota.is_v2 ? read_usage_us(quota.dir) / 1e6
+    return quota.is_v2 ? read_statistic(quota.dir, "cpu.stat", "usage_usec ") / 1e6
                        : read_number(quota.dir, "cpuacct.usage", 0) / 1e9;
 }

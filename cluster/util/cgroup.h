@@ -8,7 +8,10 @@
  * every path that is read: "" for the running system.
  */
 
+/* The lower of memory.max, above which Linux kills, and memory.high, above which it stalls every
+ * allocation.  The second function gives only the latter. */
 double cgroup_memory_bytes(const char *root);
+double cgroup_memory_high_bytes(const char *root);
 
 /* The quota divided by its period, which may be a fraction. */
 double cgroup_cpus(const char *root);
@@ -16,7 +19,8 @@ double cgroup_cpus(const char *root);
 /* The CPU time of all processes under that quota.  0: there is none, or the time is not counted. */
 double cgroup_cpu_seconds(const char *root);
 
-/* The lowest cpu.weight of cgroup v2, where the default is 100.  An idle group counts as 1. */
+/* The lowest cpu.weight, whose default is 100.  An idle group counts as 1, and cpu.shares of
+ * version 1 is converted. */
 double cgroup_cpu_weight(const char *root);
 
 /* The pids.max that leaves the fewest new threads, and in `used` the threads that it counts. */

@@ -51,17 +51,29 @@ static double status_len(const char *key)
     return kib * 1024;
 }
 
-static void limit_address_space(struct machine_limits *machine, rlim_t limit, const char *usage_key)
+static double rlimit_left(int resource, double used_len)
 {
-    if (limit == RLIM_INFINITY)
-        return;
-    const double mapped_len = status_len(usage_key);
-    const double left_so_far = machine->address_space - machine->mapped_len;
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
 
-    if (machine->address_space > 0 && left_so_far <= (double)limit - mapped_len)
+    getrlimit(resource, &limit);
+    return limit.rlim_cur == RLIM_INFINITY ? HUGE_VAL : (double)limit.rlim_cur - used_len;
+}
+
+/* `ulimit -v` counts all mappings, and the other two limits count the writable ones. */
+static void limit_address_space(struct machine_limits *machine)
+{
+    const double all_len = status_len("VmSize:"), writable_len = status_len("VmData:");
+    const double addresses_left = rlimit_left(RLIMIT_AS, all_len);
+    const double commit_left = usage_commit_left("");
+    const double writable_left = fmin(rlimit_left(RLIMIT_DATA, writable_len), commit_left);
+    const double left = fmin(addresses_left, writable_left);
+
+    if (isinf(left))
         return;
-    machine->address_space = (double)limit;
-    machine->mapped_len = mapped_len;
+    machine->mapped_len = addresses_left <= writable_left ? all_len : writable_len;
+    machine->address_space = machine->mapped_len + left;
+    machine->is_commit_limit = commit_left <= left;
+    machine->spare_addresses = addresses_left - left;
 }
 
 /* A process's directory `task` has two links, and one more for each thread. */
@@ -125,10 +137,8 @@ static uint32_t count_in_variable(const char *name)
 struct machine_limits machine_here(void)
 {
     const double quota = cgroup_cpus("");
-    struct rlimit space = {.rlim_cur = RLIM_INFINITY}, data = space, stack = space;
+    struct rlimit stack = {.rlim_cur = RLIM_INFINITY};
 
-    getrlimit(RLIMIT_AS, &space);
-    getrlimit(RLIMIT_DATA, &data);
     getrlimit(RLIMIT_STACK, &stack);
     struct machine_limits machine = {
         .cpus = count_cpus(),
@@ -138,11 +148,12 @@ struct machine_limits machine_here(void)
         .free_len = free_len(),
         .resident_len = status_len("RssAnon:"),
         .stack_len = stack.rlim_cur == RLIM_INFINITY ? DEFAULT_STACK_LEN : (double)stack.rlim_cur,
+        .huge_page_len = usage_huge_page_len(""),
         .user_threads = user_threads(),
         .cgroup_threads = cgroup_threads(),
         .local_nodes = count_in_variable(MACHINE_LOCAL_NODES)};
 
-    limit_address_space(&machine, space.rlim_cur, "VmSize:");
-    limit_address_space(&machine, data.rlim_cur, "VmData:");
+    machine.is_memory_high = cgroup_memory_high_bytes("") <= machine.memory;
+    limit_address_space(&machine);
     return machine;
 }

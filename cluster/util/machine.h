@@ -4,6 +4,7 @@
 
 /* What a machine offers to one process.  It is plain data, so that a test can invent a machine. */
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* A coordinator sets this to N for the nodes of --standalone N. */
@@ -14,7 +15,8 @@
 #define MACHINE_CPU_SHARE "GRADWIRE_CPU_SHARE"
 
 /* For a message about a thread that did not start.  Linux does not say which limit was reached. */
-#define MACHINE_THREADS_HINT "(see ulimit -u, ulimit -v and the cgroup's pids.max)"
+#define MACHINE_THREADS_HINT                                                                       \
+    "(see ulimit -u, ulimit -v, vm.overcommit_memory and the cgroup's pids.max)"
 
 /* A limit on processes, which counts each of their threads. */
 struct thread_limit {
@@ -29,11 +31,17 @@ struct machine_limits {
     double memory;         /* the RAM, or the cgroup's limit if that is lower */
     double free_len;       /* of that, what no process uses at present; 0: unknown */
     double resident_len;   /* of that, what the process already holds */
-    double address_space;  /* `ulimit -v` or `ulimit -d`, whichever leaves less */
+    double address_space;  /* `ulimit -v`, `ulimit -d` or the commit limit: what leaves least */
     double mapped_len;     /* of that, what the process has already mapped */
     double stack_len;      /* of a new thread */
     uint32_t blas_callers; /* the limit on threads inside the BLAS at one time */
     uint32_t local_nodes;  /* that share the machine with their coordinator */
+
+    bool is_memory_high;  /* `memory` is the cgroup's memory.high */
+    bool is_commit_limit; /* `address_space` is what vm.overcommit_memory=2 leaves all processes */
+    double
+        spare_addresses;  /* how much more `ulimit -v` leaves for mappings that are not writable */
+    double huge_page_len; /* if transparent huge pages are always on */
 
     struct thread_limit user_threads;   /* `ulimit -u` */
     struct thread_limit cgroup_threads; /* pids.max */

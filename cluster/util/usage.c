@@ -10,6 +10,7 @@
 #include <string.h>
 
 enum { PATH_BYTES = 4096, HEAD_BYTES = 4096, TICKS_PER_S = 100, UTIME_FIELD = 14 };
+enum { OVERCOMMIT_NEVER = 2 };
 
 /* The start of a file; "" if it cannot be read. */
 static char *read_head(const char *root, const char *name, char out[HEAD_BYTES])
@@ -97,6 +98,44 @@ void usage_read(struct usage *usage, const char *root)
     if (usage->limit_bytes - usage->resident_bytes < usage->free_bytes)
         usage->free_bytes = fmax(usage->limit_bytes - usage->resident_bytes, 0);
     read_energy(usage, root);
+}
+
+static double vm_setting(const char *root, const char *name)
+{
+    char path[64], text[HEAD_BYTES];
+
+    text_format(path, sizeof path, "/proc/sys/vm/%s", name);
+    return number_after(read_head(root, path, text), "");
+}
+
+/* Linux keeps some for the administrator, and some so that a user can still end a large process. */
+double usage_commit_left(const char *root)
+{
+    char text[HEAD_BYTES];
+
+    if (vm_setting(root, "overcommit_memory") != OVERCOMMIT_NEVER)
+        return HUGE_VAL;
+    const double mapped_kib = number_after(read_head(root, "/proc/self/status", text), "\nVmSize:");
+    const double user_kib =
+        fmin(mapped_kib / USAGE_MAPPED_PER_RESERVED, vm_setting(root, "user_reserve_kbytes"));
+    const double reserved_kib =
+        fmax(0, user_kib) + fmax(0, vm_setting(root, "admin_reserve_kbytes"));
+
+    read_head(root, "/proc/meminfo", text);
+    const double left_kib =
+        number_after(text, "CommitLimit:") - number_after(text, "Committed_AS:");
+
+    return isnan(left_kib) ? HUGE_VAL : 1024 * fmax(0, left_kib - reserved_kib);
+}
+
+double usage_huge_page_len(const char *root)
+{
+    char text[HEAD_BYTES];
+
+    if (!strstr(read_head(root, "/sys/kernel/mm/transparent_hugepage/enabled", text), "[always]"))
+        return 0;
+    read_head(root, "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size", text);
+    return fmax(0, number_after(text, ""));
 }
 
 double usage_oom_kills(const char *root)

@@ -2,6 +2,7 @@
 /* `serve`: the matrix service and the inference server, until a signal drains them. */
 #include <coordinator/cmd/command.h>
 
+#include <blocks/kernel.h>
 #include <cluster/util/json_writer.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
@@ -174,7 +175,7 @@ static int serve(const struct args *args, struct standalone *nodes, char why[SET
                                           .on_turn = on_turn};
     struct nn_error error;
 
-    if (nn_blas_open(NULL, &error) < 0) {
+    if (kernel_open(NULL, &error) < 0) {
         text_format(why, SETUP_WHY_MAX, "%s", error.text);
         return EXIT_NOT_STARTED;
     }

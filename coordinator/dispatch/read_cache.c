@@ -38,11 +38,13 @@ static struct read_cache_entry *add(struct read_cache *cache, const struct read_
     const size_t len = (panel_len(&name->panel) + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
     const size_t tail_len = cache->len - cache->next_offset;
     const bool wraps = len > tail_len;
+    const size_t offset = wraps ? 0 : cache->next_offset;
 
-    if (len > cache->len || !evict(cache, wraps ? tail_len + len : len))
+    if (len > cache->len || (cache->commit && !cache->commit(cache, offset + len)))
+        return NULL;
+    if (!evict(cache, wraps ? tail_len + len : len))
         return NULL;
     struct read_cache_entry *entry = &cache->entries[cache->end++ % READ_CACHE_ENTRIES];
-    const size_t offset = wraps ? 0 : cache->next_offset;
     entry->name = *name;
     entry->bytes = cache->memory + offset;
     entry->is_filled = false;

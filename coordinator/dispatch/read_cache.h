@@ -32,6 +32,9 @@ struct read_cache {
     size_t len;
     void (*set_locked)(void *mutex, bool is_locked);
     void *mutex;
+    /* Unless NULL, it is asked to make the first `len` bytes writable before they are used. */
+    bool (*commit)(struct read_cache *cache, size_t len);
+    size_t committed_len; /* for that function */
 
     uint64_t oldest, end; /* they count entries, and wrap around `entries` */
     size_t next_offset;

@@ -33,7 +33,7 @@ struct earlier_work {
     const char *obstacle; /* NULL, or why the directory's work is not for this run */
 };
 
-/* After nn_blas_open.  Without tiles to resume, it plans a fresh run.  It may be repeated for a
+/* After kernel_open.  Without tiles to resume, it plans a fresh run.  It may be repeated for a
  * different directory.  false: the failure is set. */
 bool earlier_work_find(struct earlier_work *work, const struct product_dir *dir);
 

@@ -186,7 +186,7 @@ bool matmul_open(struct matmul *matmul, const struct matmul_options *given)
         warn_of_default_metric(matmul);
     if (matmul->request.dtype == DTYPE_DEFAULT)
         warn_of_precision(matmul);
-    if (nn_blas_open(NULL, &error) < 0)
+    if (kernel_open(NULL, &error) < 0)
         return failure_set(&matmul->failure, EXIT_NOT_STARTED, "%s", error.text);
     return fits_one_thread(matmul);
 }

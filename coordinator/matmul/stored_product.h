@@ -40,7 +40,7 @@ struct stored_product {
     bool owns_journal;        /* it describes this product, and not an earlier one */
 };
 
-/* After nn_blas_open.  Makes the operation ready to submit.  Close it even after a failure. */
+/* After kernel_open.  Makes the operation ready to submit.  Close it even after a failure. */
 bool stored_product_open(struct stored_product *product);
 
 /* If the operation has succeeded: verifies the work on the disk, and replaces the output. */

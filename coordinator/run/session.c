@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/run/session.h>
 
+#include <cluster/util/budget.h>
 #include <cluster/util/memory.h>
 #include <cluster/util/text.h>
 #include <coordinator/federated/federation.h>
@@ -137,15 +138,20 @@ static double memory_of(const struct session *session)
 
 void session_no_memory(const struct session *session, char *why, size_t cap)
 {
+    const struct machine_limits machine = machine_here();
     const double need = memory_of(session), have = memory_here();
-    char machine[64] = "";
+    char limit[BUDGET_TEXT_MAX];
 
-    if (need > have)
-        text_format(machine, sizeof machine, " (limit: %.0f)", have);
+    if (need > have) {
+        text_format(limit, sizeof limit, " (%s: %.0f)",
+                    machine.is_memory_high ? "the cgroup's memory.high" : "limit", have);
+    } else {
+        text_format(limit, sizeof limit, "%s", budget_hint(&machine));
+    }
     text_format(why, cap,
                 "not enough memory: %zu parameters, with gradients, optimizer state and "
                 "activations, need at least %.0f bytes%s",
-                nn_model_parameters(session->setup.model), need, machine);
+                nn_model_parameters(session->setup.model), need, limit);
 }
 
 /* In process, a checkpoint adds two copies of the state beyond the weights. */

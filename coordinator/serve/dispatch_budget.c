@@ -3,6 +3,7 @@
 
 #include <blocks/kernel.h>
 #include <blocks/tile_compute.h>
+#include <cluster/runtime/host.h>
 #include <coordinator/dispatch/block_plan.h>
 #include <coordinator/dispatch/operation.h>
 #include <coordinator/launch/remote.h>
@@ -26,6 +27,8 @@ static struct budget budget_with(const struct args *args, struct demand demand)
     demand.is_coordinator = true;
     demand.threads = args->threads;
     demand.unused_len = is_in_process(args) ? 0 : remote_mapped_len();
+    if (machine.spare_addresses > 0) /* Otherwise all possible connections are counted already. */
+        demand.unused_len += host_connections_len(&machine, args_nodes(args));
     demand.more_memory_len += (double)machine.local_nodes * IDLE_NODE_LEN;
     return kernel_budget(machine, demand);
 }

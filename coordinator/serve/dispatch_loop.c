@@ -18,6 +18,7 @@
 enum {
     THREADS_MAX = BUDGET_THREADS_MAX * LOCAL_KINDS,
     LOGS_MAX = 1024,
+    READ_CACHE_STEP_LEN = 8 << 20,
     READ_CACHE_IDLE_LEN =
         32 << 20,     /* stays between operations, so that small ones need no new pages */
     SPARE_STRIPS = 6, /* beside one for each thread: for second operands, and for nodes */
@@ -198,14 +199,31 @@ static void set_locked(void *mutex, bool is_locked)
         pthread_mutex_unlock(mutex);
 }
 
-/* Only the pages that are used take memory.  Without any, panels are read for each tile. */
+/* Steps end on the boundaries of huge pages, because Linux gives none to a part of one. */
+static bool commit_cache(struct read_cache *cache, size_t len)
+{
+    if (len <= cache->committed_len)
+        return true;
+    const size_t step_end =
+        len + READ_CACHE_STEP_LEN - ((uintptr_t)cache->memory + len) % READ_CACHE_STEP_LEN;
+    const size_t end = step_end < cache->len ? step_end : cache->len;
+
+    if (mprotect(cache->memory, end, PROT_READ | PROT_WRITE) < 0)
+        return false;
+    cache->committed_len = end;
+    return true;
+}
+
+/* Only the pages that are used count against a limit.  Without any, panels are read for each tile.
+ */
 static void open_cache(struct dispatch_loop *loop)
 {
     const size_t len = loop->config.budget.read_cache_len;
-    void *memory = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *memory = mmap(NULL, len, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     loop->cache.set_locked = set_locked;
     loop->cache.mutex = &loop->mutex;
+    loop->cache.commit = commit_cache;
     if (memory == MAP_FAILED)
         return;
     madvise(memory, len, MADV_HUGEPAGE);

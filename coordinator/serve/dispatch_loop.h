@@ -26,7 +26,7 @@ struct dispatch_loop_config {
 
 struct dispatch_loop;
 
-/* After nn_blas_open.  0, or an exit code with one line in `why`; close it either way. */
+/* After kernel_open.  0, or an exit code with one line in `why`; close it either way. */
 int dispatch_loop_open(struct dispatch_loop **out, const struct dispatch_loop_config *config,
                        char *why, size_t cap);
 

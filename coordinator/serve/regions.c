@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/serve/regions.h>
 
-#include <cluster/util/machine.h>
+#include <cluster/util/budget.h>
 #include <coordinator/serve/guarded_map.h>
 #include <coordinator/serve/kept_corpus.h>
 #include <coordinator/serve/operand_origin.h>
@@ -51,13 +51,14 @@ static void fail_to_map(struct service_reply *reply, const char *action, size_t 
 {
     const struct machine_limits machine = machine_here();
 
-    if (err == ENOMEM && machine.address_space > 0) {
+    if (err == ENOMEM && machine.address_space > 0 && !machine.is_commit_limit) {
         reply_fail(reply, SERVICE_FULL,
                    "cannot %s %zu more bytes; the service's ulimit -v or -d allows %.0f, and %.0f "
                    "are in use",
                    action, len, machine.address_space, machine.mapped_len);
     } else {
-        reply_fail(reply, SERVICE_FULL, "cannot %s %zu more bytes: %s", action, len, strerror(err));
+        reply_fail(reply, SERVICE_FULL, "cannot %s %zu more bytes: %s%s", action, len,
+                   strerror(err), err == ENOMEM ? budget_hint(&machine) : "");
     }
 }
 

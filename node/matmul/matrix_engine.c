@@ -60,11 +60,11 @@ static uint64_t now_ns(void)
 static int choose_kernel(struct matrix_engine *engine, const char *kernel, bool has_device,
                          struct nn_error *error)
 {
-    const int err = kernel[0] && !has_device ? nn_blas_switch(kernel, error) : NN_EINVAL;
+    const int err = kernel[0] && !has_device ? kernel_open(kernel, error) : NN_EINVAL;
 
     if (err == 0)
         engine->slowdown = (uint32_t)nn_blas_slowdown();
-    return err == NN_EINVAL ? nn_blas_switch(NULL, error) : err;
+    return err == NN_EINVAL ? kernel_open(NULL, error) : err;
 }
 
 /* A thread's scratch memory is about as large as its panels and its tile. */

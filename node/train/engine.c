@@ -226,11 +226,13 @@ static struct demand demand_of(const struct engine *engine)
 
 static int no_memory(const struct engine *engine, double needed_len, struct nn_error *error)
 {
+    const struct machine_limits machine = machine_here();
+
     text_format(
         error->text, sizeof error->text,
         "not enough memory: %zu parameters and leaves of %u samples need at least %.0f bytes%s",
         engine->parameters, leaf_max(engine), needed_len,
-        engine->budget.limit == BUDGET_ADDRESS_SPACE ? " (see ulimit -v and -d)" : "");
+        engine->budget.limit == BUDGET_MEMORY ? "" : budget_hint(&machine));
     return NN_ENOMEM;
 }
 

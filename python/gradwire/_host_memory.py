@@ -18,6 +18,8 @@ _CGROUP_V2 = (("memory.max", "memory.high"), "memory.current", "", "file_mapped"
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # of glibc's mallopt
 _MAPPED_MIN, _MAPPED_MAX = 128 << 10, 32 << 20  # the range over which glibc moves that threshold by itself
 _INT_MAX = 2**31 - 1
+_OVERCOMMIT_NEVER = 2
+_MAPPED_PER_RESERVED = 32
 _ROOMY = 2  # times the planned memory
 
 
@@ -67,6 +69,17 @@ def _cgroup_limits(root: Path, machine: str) -> Iterator[Limit]:
                     yield Limit(free, "cgroup limit", f"{machine}/{directory.stat().st_ino}/{limit}")
 
 
+def _commit_limit(root: Path, machine: str) -> Iterator[Limit]:
+    """In overcommit mode 2, all writable mappings of the machine share one limit. Linux holds back two reserves."""
+    settings = root / "proc/sys/vm"
+    if int((settings / "overcommit_memory").read_text()) != _OVERCOMMIT_NEVER:
+        return
+    admin, user = (1024 * int((settings / f"{name}_reserve_kbytes").read_text()) for name in ("admin", "user"))
+    reserved = admin + min(user, _numbers(root / "proc/self/status")["VmSize"] // _MAPPED_PER_RESERVED)
+    ram = _numbers(root / "proc/meminfo")
+    yield Limit(ram["CommitLimit"] - ram["Committed_AS"] - reserved, "vm.overcommit_memory=2", f"{machine}/commit")
+
+
 def machine_id(root: Path = Path("/")) -> str:
     return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
 
@@ -81,13 +94,15 @@ def peak_resident_bytes() -> int:
 
 
 def host_limits(root: Path = Path("/")) -> list[Limit]:
-    """Returns what is left of the RAM, and under each cgroup limit and ulimit."""
+    """Returns what is left of the RAM, and under each cgroup limit, the commit limit and each ulimit."""
     machine = machine_id(root)
     used = _numbers(root / "proc/self/status")
     ram = _numbers(root / "proc/meminfo")
     limits = [Limit(ram["MemAvailable" if "MemAvailable" in ram else "MemFree"], "RAM", machine)]
     with contextlib.suppress(FileNotFoundError):
         limits += _cgroup_limits(root, machine)
+    with contextlib.suppress(OSError):  # A sandbox may hide the kernel's settings.
+        limits += _commit_limit(root, machine)
     for kind, key, name in ((resource.RLIMIT_AS, "VmSize", "ulimit -v"), (resource.RLIMIT_DATA, "VmData", "ulimit -d")):
         if (limit := resource.getrlimit(kind)[0]) != resource.RLIM_INFINITY:
             limits.append(Limit(limit - used[key], name))

@@ -36,6 +36,18 @@ static const struct {
      BUDGET_BLAS,
      3 * GIB},
     {"256 cores under 1 GiB", {.cpus = 256, .memory = GIB}, 32, 51, BUDGET_MEMORY, 256 * MIB},
+    {"the same with huge pages",
+     {.cpus = 256, .memory = GIB, .stack_len = 8 * MIB, .huge_page_len = 2 * MIB},
+     24,
+     33,
+     BUDGET_MEMORY,
+     256 * MIB},
+    {"the same as memory.high",
+     {.cpus = 256, .memory = GIB, .is_memory_high = true},
+     32,
+     51,
+     BUDGET_MEMORY_HIGH,
+     256 * MIB},
     {"login node",
      {.cpus = 64, .memory = 256 * GIB, .address_space = 4 * GIB, .stack_len = 8 * MIB},
      20,
@@ -105,6 +117,35 @@ START_TEST(budget__all_processes_of_any_machine_fit_it_together)
                             machine.address_space);
         ck_assert_double_le(200 * MIB + own_len + own.blas_callers * 136 * MIB,
                             machine.address_space);
+    }
+}
+END_TEST
+
+/* The nodes plan at the same moment, so none sees what the others will take. */
+START_TEST(budget__local_processes_fit_the_commit_limit_together)
+{
+    uint64_t state = random_seed();
+
+    for (int run = 0; run < 2000; run++) {
+        struct machine_limits machine = {
+            .cpus = 256, .memory = 1024 * GIB, .stack_len = 8 * MIB, .is_commit_limit = true};
+        struct demand demand = product;
+
+        machine.local_nodes = 1 + (uint32_t)random_below(&state, 8);
+        machine.address_space = draw_len(&state, (1 + machine.local_nodes) * 300 * MIB);
+        demand.is_coordinator = true;
+        const struct budget own = budget_for(&machine, &demand);
+        const double own_len = own.blas_callers * 136 * MIB +
+                               (double)(own.read_cache_len + own.results_len + own.scratch_len);
+
+        machine.address_space -= own.blas_callers * 129 * MIB;
+        const struct budget node = budget_for(&machine, &product);
+        const double node_len = node.blas_callers * 136 * MIB + (double)node.matrix_len;
+
+        ck_assert_uint_gt(node.threads, 0);
+        ck_assert(node.threads == node.wanted || node.limit == BUDGET_COMMIT);
+        ck_assert_double_le(own_len + machine.local_nodes * node_len,
+                            machine.address_space + own.blas_callers * 129 * MIB);
     }
 }
 END_TEST
@@ -236,6 +277,7 @@ int main(void)
     tcase_add_loop_test(tcase, budget__named_machines_are_used_but_not_exceeded, 0,
                         sizeof machines / sizeof *machines);
     tcase_add_test(tcase, budget__all_processes_of_any_machine_fit_it_together);
+    tcase_add_test(tcase, budget__local_processes_fit_the_commit_limit_together);
     tcase_add_test(tcase, budget__a_large_job_may_take_half_of_the_free_memory);
     tcase_add_loop_test(tcase, budget__the_amount_in_a_message_is_enough, 0, 2);
     tcase_add_test(tcase, budget__the_memory_option_is_kept_or_named_in_the_refusal);

@@ -73,6 +73,31 @@ START_TEST(cgroup__the_lowest_weight_counts)
 }
 END_TEST
 
+START_TEST(cgroup__v1_shares_become_a_weight_except_at_the_root)
+{
+    put("proc/self/cgroup", "4:cpu,cpuacct:/a");
+    put("sys/fs/cgroup/cpu/cpu.shares", "1024");
+    ck_assert_double_eq(cgroup_cpu_weight(root), 100); /* a container's own group */
+    put("sys/fs/cgroup/cpu/release_agent", "");
+    ck_assert_double_infinite(cgroup_cpu_weight(root));
+    put("sys/fs/cgroup/cpu/a/cpu.shares", "2");
+    ck_assert_double_eq(cgroup_cpu_weight(root), 1);
+}
+END_TEST
+
+START_TEST(cgroup__memory_high_of_any_ancestor_is_a_limit)
+{
+    put("proc/self/cgroup", "0::/a/b");
+    put("sys/fs/cgroup/a/b/memory.high", "max");
+    put("sys/fs/cgroup/a/b/memory.max", "8192");
+    ck_assert_double_infinite(cgroup_memory_high_bytes(root));
+    put("sys/fs/cgroup/a/memory.high", "4096");
+    ck_assert_double_eq(cgroup_memory_bytes(root), 4096);
+    put("sys/fs/cgroup/a/memory.high", "16384");
+    ck_assert_double_eq(cgroup_memory_bytes(root), 8192);
+}
+END_TEST
+
 START_TEST(cgroup__v2_takes_the_tightest_ancestor)
 {
     put("proc/self/cgroup", "0::/a/b");
@@ -112,7 +137,10 @@ START_TEST(cgroup__a_container_sees_its_group_at_the_mount_point)
 {
     put("proc/self/cgroup", "3:memory:/docker/abc");
     put("sys/fs/cgroup/memory/memory.limit_in_bytes", "8192");
+    put("sys/fs/cgroup/memory/memory.soft_limit_in_bytes", "1024");
     ck_assert_double_eq(cgroup_memory_bytes(root), 8192);
+    put("sys/fs/cgroup/memory/memory.stat", "rss 7\nhierarchical_memory_limit 4096");
+    ck_assert_double_eq(cgroup_memory_bytes(root), 4096);
 }
 END_TEST
 
@@ -160,6 +188,31 @@ START_TEST(usage__respects_the_limit_and_follows_a_wrapping_energy_counter)
 }
 END_TEST
 
+START_TEST(usage__the_commit_limit_counts_only_in_mode_2)
+{
+    put("proc/meminfo", "CommitLimit: 9000 kB\nCommitted_AS: 2000 kB");
+    put("proc/self/status", "Name: a\nVmSize:\t 3200 kB");
+    put("proc/sys/vm/admin_reserve_kbytes", "500");
+    put("proc/sys/vm/user_reserve_kbytes", "1000");
+    put("proc/sys/vm/overcommit_memory", "0");
+    ck_assert_double_infinite(usage_commit_left(root));
+    put("proc/sys/vm/overcommit_memory", "2");
+    ck_assert_double_eq(usage_commit_left(root), (7000 - 500 - 100) * 1024);
+    put("proc/meminfo", "CommitLimit: 9000 kB\nCommitted_AS: 9500 kB");
+    ck_assert_double_eq(usage_commit_left(root), 0);
+}
+END_TEST
+
+START_TEST(usage__huge_pages_count_only_if_always_on)
+{
+    put("sys/kernel/mm/transparent_hugepage/hpage_pmd_size", "2097152");
+    put("sys/kernel/mm/transparent_hugepage/enabled", "always [madvise] never");
+    ck_assert_double_eq(usage_huge_page_len(root), 0);
+    put("sys/kernel/mm/transparent_hugepage/enabled", "[always] madvise never");
+    ck_assert_double_eq(usage_huge_page_len(root), 2097152);
+}
+END_TEST
+
 START_TEST(cpu_wait__returns_the_time_on_the_run_queue_once)
 {
     const uint64_t ms = 1000000;
@@ -194,6 +247,10 @@ int main(void)
     tcase_add_test(tcase, cgroup__a_container_sees_its_group_at_the_mount_point);
     tcase_add_test(tcase, cgroup__the_pids_limit_is_the_one_that_leaves_least);
     tcase_add_test(tcase, usage__respects_the_limit_and_follows_a_wrapping_energy_counter);
+    tcase_add_test(tcase, cgroup__v1_shares_become_a_weight_except_at_the_root);
+    tcase_add_test(tcase, cgroup__memory_high_of_any_ancestor_is_a_limit);
+    tcase_add_test(tcase, usage__the_commit_limit_counts_only_in_mode_2);
+    tcase_add_test(tcase, usage__huge_pages_count_only_if_always_on);
     tcase_add_test(tcase, cpu_wait__returns_the_time_on_the_run_queue_once);
     suite_add_tcase(suite, tcase);
     SRunner *runner = srunner_create(suite);

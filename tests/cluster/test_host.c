@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -487,6 +488,25 @@ START_TEST(host__B23_exit_without_a_connection_is_at_once)
 }
 END_TEST
 
+#ifndef GRADWIRE_SANITIZED /* a sanitizer's own memory does not fit under a limit */
+/* The budget relies on the estimate.  The loop's cases are limits of 3 and 64 GiB. */
+START_TEST(host__the_estimate_of_the_transport_is_close)
+{
+    const rlim_t limit = (rlim_t)(_i == 0 ? 3 : 64) << 30;
+    struct rdt_config config = host_transport_config(288);
+    struct rdt_endpoint *ep;
+
+    ck_assert_int_eq(setrlimit(RLIMIT_AS, &(struct rlimit){limit, limit}), 0);
+    const double before_len = machine_here().mapped_len;
+    const double estimate = (double)host_limited_len(config.connections_max);
+
+    ck_assert_int_eq(rdt_open(&ep, &config), 0);
+    ck_assert_double_eq_tol(machine_here().mapped_len - before_len, estimate, estimate / 50);
+    rdt_free(ep);
+}
+END_TEST
+#endif
+
 int main(void)
 {
     Suite *suite = suite_create("host");
@@ -505,6 +525,9 @@ int main(void)
     tcase_add_test(tcase, host__B06_a_port_in_use_is_an_error_with_errno);
     tcase_add_test(tcase, host__resolve_takes_numbers_and_names);
     tcase_add_test(tcase, host__B06_resolve_names_what_it_cannot_take);
+#ifndef GRADWIRE_SANITIZED
+    tcase_add_loop_test(tcase, host__the_estimate_of_the_transport_is_close, 0, 2);
+#endif
     suite_add_tcase(suite, tcase);
     runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);

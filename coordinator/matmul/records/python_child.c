@@ -94,10 +94,21 @@ static _Noreturn void become_python(char *const *words, int input, int output, p
     _exit(EXIT_NOT_FOUND);
 }
 
+/* Under vm.overcommit_memory=2, fork() would need all of this process's memory a second time.  The
+ * child makes only system calls before it runs Python. */
+static pid_t start_python(char *const *words, int input, int output)
+{
+    const pid_t parent = getpid();
+    const pid_t pid = vfork(); // NOLINT(clang-analyzer-security.insecureAPI.vfork)
+
+    if (pid == 0)
+        become_python(words, input, output, parent); // NOLINT(clang-analyzer-unix.Vfork)
+    return pid;
+}
+
 /* Returns 0 or an errno.  The paths go into a file, since a pipe might not hold them all. */
 static int spawn(struct python_child *child, char *const *words, const struct shard_list *list)
 {
-    const pid_t parent = getpid();
     const int input = memfd_create("shards", MFD_CLOEXEC);
     int ends[2] = {-1, -1}, err = 0;
 
@@ -113,9 +124,7 @@ static int spawn(struct python_child *child, char *const *words, const struct sh
         err = errno;
     if (!err) {
         child->stream.fd = ends[0];
-        child->pid = fork();
-        if (child->pid == 0)
-            become_python(words, input, ends[1], parent);
+        child->pid = start_python(words, input, ends[1]);
         err = child->pid < 0 ? errno : 0;
         close(ends[1]);
     }

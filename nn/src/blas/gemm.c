@@ -25,9 +25,10 @@
 
 #include <dlfcn.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
-enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ROOM = 512 << 20 };
+enum { KERNEL_NAME_MAX = 32, NOTE_MAX = 256, BLAS_ADDRESSES = 512 << 20 };
 
 enum {
     BUFFER_LEN = 128 << 20,
@@ -97,14 +98,32 @@ bool gemm_resolve(void *handle, const char *name, void *function, size_t size)
 }
 
 /* OpenBLAS asks for memory by the 128 MiB, and again for ever when it does not get them. */
-static bool has_room(size_t len)
+static bool can_map(size_t len, int protection)
 {
-    void *room = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *room = mmap(NULL, len, protection, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     if (room == MAP_FAILED)
         return false;
     munmap(room, len);
     return true;
+}
+
+static bool can_map_buffer(void)
+{
+    return can_map(BUFFER_ROOM, PROT_READ | PROT_WRITE);
+}
+
+static int fail_for_buffer(struct nn_error *error)
+{
+    struct rlimit data = {.rlim_cur = RLIM_INFINITY};
+
+    getrlimit(RLIMIT_DATA, &data);
+    nn_fail(error, NN_ENOMEM, NULL,
+            "not enough memory: OpenBLAS needs %d MiB for its buffer (see %s)", BUFFER_ROOM >> 20,
+            data.rlim_cur == RLIM_INFINITY
+                ? "vm.overcommit_memory, and CommitLimit in /proc/meminfo"
+                : "ulimit -d");
+    return NN_ENOMEM;
 }
 
 static const char *config_of(void *handle)
@@ -146,7 +165,7 @@ static uint32_t map_buffers(struct library *lib, uint32_t wanted)
     if (!gemm_resolve(lib->handle, "blas_memory_alloc", &take, sizeof take) ||
         !gemm_resolve(lib->handle, "blas_memory_free", &release, sizeof release))
         return wanted;
-    while (count < wanted && (count < lib->buffers || has_room(BUFFER_ROOM)))
+    while (count < wanted && (count < lib->buffers || can_map_buffer()))
         buffers[count++] = take(0);
     for (uint32_t i = 0; i < count; i++)
         release(buffers[i]);
@@ -168,11 +187,13 @@ static int load(struct library *out, struct nn_error *error)
     get_corename_fn *get_corename;
     set_num_threads_fn *set_num_threads;
 
-    if (!has_room(BLAS_ROOM)) {
-        nn_fail(error, NN_ENOMEM, NULL,
-                "OpenBLAS needs %d MiB of memory, which could not be allocated", BLAS_ROOM >> 20);
+    if (!can_map(BLAS_ADDRESSES, PROT_NONE)) {
+        nn_fail(error, NN_ENOMEM, NULL, "OpenBLAS needs %d MiB of address space (see ulimit -v)",
+                BLAS_ADDRESSES >> 20);
         return NN_ENOMEM;
     }
+    if (!can_map_buffer()) /* Some versions take one as they are loaded. */
+        return fail_for_buffer(error);
     if (copies_count > 0) {
         lib.handle = library_copy_open(blas->handle, "openblas_get_corename", &lib.fd);
         if (lib.handle == NULL)
@@ -237,7 +258,7 @@ const char *gemm_better(const struct cpu *cpu, const char *chosen)
     /* OpenBLAS goes by model number, but a virtual CPU may lack that model's instructions. */
     if (!cpu_can_run(cpu, chosen))
         return cpu_fallback_kernel(cpu);
-    if (best == NULL || cpu_kernel_class(chosen) >= cpu_kernel_class(best))
+    if (best == NULL || cpu_kernel_speed(chosen) >= cpu_kernel_speed(best))
         return NULL;
     return best;
 }
@@ -254,7 +275,7 @@ bool gemm_is_faulty(const struct cpu *cpu, const char *config, const char *kerne
 }
 
 /* Makes it the library of this process, or closes it. */
-static int adopt(const struct cpu *cpu, const struct library *lib, struct nn_error *error)
+static int adopt(const struct cpu *cpu, struct library *lib, struct nn_error *error)
 {
     if (gemm_is_faulty(cpu, config_of(lib->handle), lib->kernel)) {
         dlclose(lib->handle);
@@ -263,9 +284,13 @@ static int adopt(const struct cpu *cpu, const struct library *lib, struct nn_err
                        "kernel SkylakeX, or a different version such as 0.3.33",
                        lib->kernel);
     }
+    lib->callers = map_buffers(lib, 1);
+    if (lib->callers == 0) {
+        dlclose(lib->handle);
+        return fail_for_buffer(error);
+    }
     *blas = *lib;
     copies_count = 1;
-    blas->callers = map_buffers(blas, 1);
     return 0;
 }
 

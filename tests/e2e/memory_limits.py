@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: MIT
+"""Limits on committed memory, memory.high and huge pages, without a guest kernel.
+
+`ulimit -d` counts the same pages as vm.overcommit_memory=2, but for one process. The other settings are imitated by
+files in a mount namespace, and nothing enforces them.
+"""
+
+import platform
+import re
+import subprocess
+from pathlib import Path
+
+import numpy as np
+from machines import MIB, RANDOM, build_library, skip
+from matrix_files import Files
+
+from gradwire import COORDINATOR, NODE, Place, finish, free_port, main, one_line, wait_for, wait_until
+
+SEARCH = ("nearest", "a.npy", "--top", 3)
+
+
+def data_limit(mib: int) -> tuple[str, ...]:
+    """Returns the words before a command that limit it. The limit on CPU time ends a program that spins."""
+    return "prlimit", f"--data={mib * MIB}", f"--stack={8 * MIB}", "--cpu=30"
+
+
+def mounted(place: Place, sources: dict[str, str]) -> tuple[str, ...]:
+    """Returns the words before a command that show it these files of the place at other paths."""
+    mounts = "".join(f"mount --bind {source} {target} && " for target, source in sources.items())
+    words = ("unshare", "-rm", "sh", "-c", mounts + 'exec "$@"', "sh")
+    if subprocess.run([*words, "true"], cwd=place.path, check=False).returncode != 0:
+        skip("nothing may be mounted over /proc and /sys here")
+    return words
+
+
+def commit_limit(place: Place, mib: int) -> tuple[str, ...]:
+    meminfo = re.sub(r"(?m)^Commit.*\n", "", Path("/proc/meminfo").read_text())
+    (place.path / "meminfo").write_text(
+        f"{meminfo}CommitLimit: {(1000 + mib) << 10} kB\nCommitted_AS: {1000 << 10} kB\n"
+    )
+    (place.path / "mode").write_text("2\n")
+    return mounted(place, {"/proc/meminfo": "meminfo", "/proc/sys/vm/overcommit_memory": "mode"})
+
+
+def small_jobs() -> None:
+    """The coordinator and each node commit less than 400 MiB."""
+    with Files() as place:
+        place.save(a=RANDOM.random((500, 64), "f4"))
+        finish(place.coordinator(*SEARCH, "-o", "free", "--standalone", 0))
+        finish(place.start(*data_limit(400), COORDINATOR, *SEARCH, "-o", "limited", "--standalone", 2, "--threads", 1))
+        assert place.bytes("limited") == place.bytes("free")
+    with Place(train=64, test=8, epochs=1) as place:
+        place.train("free", "--standalone", 0)
+        words = ("train", "run.json", "--out", "limited", "--standalone", 2, "--threads", 1)
+        finish(place.start(*data_limit(200), COORDINATOR, *words))
+        assert place.hash("limited") == place.hash("free")
+
+
+def named_limits() -> None:
+    """A job gets fewer threads or is refused, and the message names the limit."""
+    with Files() as place:
+        place.save(a=RANDOM.random((900, 900), "f4"))
+        words = (COORDINATOR, "matmul", "a.npy", "a.npy", "--standalone", 0, "--threads", 64, "-o")
+        log = finish(place.start(*commit_limit(place, 1024), *words, "fewer"))[1]
+        assert re.search(r"using [1-7] of 64 threads.* vm.overcommit_memory=2 leaves", log), log
+        assert np.allclose(np.load(place.path / "fewer"), np.linalg.matrix_power(np.load(place.path / "a.npy"), 2))
+        one_line(finish(place.start(*commit_limit(place, 1), *words, "none"), 3)[1], "vm.overcommit_memory=2")
+        one_line(finish(place.start(*data_limit(100), *words, "none"), 3)[1], "OpenBLAS", "ulimit -d")
+
+        (place.path / "cgroup/memory").mkdir(parents=True)
+        for name in ("memory.high", "memory/memory.high"):
+            (place.path / "cgroup" / name).write_text(f"{128 * MIB}\n")
+        log = finish(place.start(*mounted(place, {"/sys/fs/cgroup": "cgroup"}), *words, "high"))[1]
+        assert re.search(r"using \d+ of 64 threads.* memory.high allows 128 MiB", log), log
+        assert place.bytes("high") == place.bytes("fewer")
+
+
+def stolen_buffer() -> None:
+    """OpenBLAS would retry for ever."""
+    if platform.machine() != "x86_64":
+        skip("OpenBLAS has a different size of buffer here")
+    with Files() as place:
+        place.save(a=RANDOM.random((500, 64), "f4"))
+        thief = ("env", f"LD_PRELOAD={build_library(place, 'memory_thief.c', 'thief.so')}")
+        process = place.start(*data_limit(400), *thief, COORDINATOR, *SEARCH, "-o", "none", "--standalone", 0)
+        one_line(finish(process, 1)[1], "OpenBLAS cannot map its buffer", "ulimit")
+
+
+def status_mib(process: subprocess.Popen[bytes], key: str) -> float:
+    return int(re.search(rf"{key}:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) / 1024
+
+
+def start_service(place: Place, *before: str) -> tuple[subprocess.Popen[bytes], tuple[object, ...]]:
+    """Returns it, and the command of a node for it."""
+    address = f"127.0.0.1:{free_port()}"
+    service = place.start(*before, COORDINATOR, "serve", "--socket", "socket", "--listen", address, "--threads", 1)
+    wait_for(service, "listening")
+    return service, (NODE, "--join", address, "--threads", 1)
+
+
+def idle_nodes() -> None:
+    """They take no huge page of the coordinator, which returns their memory when they have left."""
+    count = 8
+    with Files() as place:
+        library = build_library(place, "huge_pages.c", "huge_pages.so")
+        service, node = start_service(place, "env", f"LD_PRELOAD={library}")
+        place.start(*node)
+        wait_for(service, "joined")
+        before_mib = status_mib(service, "RssAnon")
+        nodes = [place.start(*node) for _ in range(count)]
+        wait_until(lambda: service.log.read_text().count("joined") == 1 + count, "all have joined")
+        joined_mib = status_mib(service, "RssAnon")
+        assert joined_mib - before_mib < 0.3 * count, (before_mib, joined_mib)
+        for process in nodes:
+            process.terminate()
+        wait_until(lambda: status_mib(service, "RssAnon") < joined_mib - 0.008 * count, "memory was returned")
+
+
+if __name__ == "__main__":
+    main({case.__name__: case for case in (small_jobs, named_limits, stolen_buffer, idle_nodes)})
