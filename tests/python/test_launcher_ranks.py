@@ -111,7 +111,7 @@ class LostRankTest(unittest.TestCase):
 
 class EarlyRankTest(unittest.TestCase):
     def test_a_problem_while_the_port_opens_is_reported(self):
-        first, server = _ranks._FirstRank(mock.Mock(size=1), "command"), mock.Mock()
+        first, server = _ranks._FirstRank(mock.MagicMock(size=1), "command"), mock.Mock()
 
         def open_server(*_):
             first._give_up("rank 1 has different arguments")

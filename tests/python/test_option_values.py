@@ -17,7 +17,7 @@ from unittest import mock
 from gradwire import cli
 from gradwire._native import program
 from gradwire._option_words import SWITCHES, separate_values
-from gradwire.cli import _coordinator, _pool_job
+from gradwire.cli import _coordinator
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = program("coordinator").resolve().parents[1]
@@ -107,11 +107,11 @@ class PassedOn(unittest.TestCase):
         with (
             mock.patch.dict("os.environ"),
             mock.patch.object(cli, "_in_session", lambda _, action: action()),
+            mock.patch.object(cli, "_run_lasting_job", return_value=0) as lasting,
             mock.patch.object(_coordinator, "become_coordinator") as become,
-            mock.patch.object(_pool_job, "main", return_value=0) as in_pool,
         ):
             run_words(words)
-        return become.call_args, in_pool.call_args
+        return become.call_args, lasting.call_args
 
     def test_every_option(self):
         for option in [*coordinator_options()[0], "--address"]:
