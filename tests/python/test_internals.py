@@ -102,7 +102,7 @@ class VersionTest(unittest.TestCase):
             require()
             self.assertRaisesRegex(InputError, "Split needs peft 0.18 or later, but 0.17.1 is", require, peft=True)
         with installed(transformers="5.2.0"):
-            self.assertRaisesRegex(InputError, "5.2.0 is installed; run: pip install 'transformers>=5.3'", require)
+            self.assertRaisesRegex(InputError, "5.2.0 is installed; run: .*pip install 'transformers>=5.3'", require)
         with mock.patch.dict(sys.modules, transformers=None):
             self.assertRaisesRegex(InputError, "needs transformers 5.3 or later, but none is installed", require)
 

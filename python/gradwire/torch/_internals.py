@@ -21,6 +21,7 @@ from torch import Tensor, nn
 from torch import distributed as dist
 from torch.optim.lr_scheduler import ChainedScheduler, SequentialLR
 
+from .._installation import install_command
 from ..errors import InputError
 
 # Before PyTorch 2.10, `torch.load` can execute code in spite of `weights_only` (CVE-2026-24747).
@@ -65,7 +66,7 @@ def _require(feature: str, package: str, oldest: str) -> None:
     version = _installed(package)
     if version is None or _is_older(version, oldest):
         raise InputError(f"{feature} needs {package} {oldest} or later, but {version or 'none'} is installed; "
-                         f"run: pip install '{package}>={oldest}'")
+                         f"run: {install_command(f'{package}>={oldest}')}")
 
 
 def require_torch(feature: str) -> None:

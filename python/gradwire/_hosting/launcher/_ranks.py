@@ -24,7 +24,7 @@ from ..local._gpus import visible_gpus
 from ..local._processes import POLL_S
 from ..local._session import SESSION
 from ..net._dialling import NotReached, reach
-from ..net._inspection import temporary_key_file
+from ..net._key_file import key_in_memory
 from ..net._link import Link, Server
 from ..net._messages import Disconnected, Message, declare_messages
 from ..net._ticket import ANY_RUN, Address, Ticket
@@ -274,7 +274,7 @@ def run_rank(placement: Placement, command: str, kind: JobKind, options: HostOpt
             f"there are {placement.size} ranks; the maximum is {MACHINES_MAX}, so start one on each machine"
         )
     meeting = Ticket(shared_key(placement), ANY_RUN, placement.addresses)
-    with temporary_key_file(meeting) as key_file:
+    with key_in_memory(meeting.key) as key_file:
         if placement.rank == 0:
             return _FirstRank(placement, command).run(options, run_host, key_file)
         return _run_other_rank(placement, command, kind, meeting, key_file)

@@ -2,31 +2,10 @@
 """Asks a host about its run, without joining it."""
 import contextlib
 import re
-import tempfile
-from collections.abc import Iterator
-from pathlib import Path
 
-from ..._shares import posix_path
-from ...errors import Error, InputError
-from ..local._processes import write_private
+from ...errors import InputError
 from ._link import Link
 from ._messages import Disconnected, Identity, Message
-from ._ticket import Ticket
-
-
-@contextlib.contextmanager
-def temporary_key_file(ticket: Ticket) -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="gradwire-") as directory:
-        path = posix_path(Path(directory, "key"))
-        try:
-            write_private(path, ticket.key.hex())
-        except OSError as error:
-            raise Error(f"cannot write to {tempfile.gettempdir()}: {error.strerror}; TMPDIR chooses a different "
-                        "directory") from None
-        try:
-            yield path
-        finally:
-            path.unlink(missing_ok=True)
 
 
 def checked_description(message: Message) -> Message:
