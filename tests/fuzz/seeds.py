@@ -618,6 +618,8 @@ def command_lines():
              "launch": "launch nearest a b --top 1 -o c", "hosts": "resume d --hosts a,b --remote-node n",
              "runs": "report" + " d" * 16, "sets": "plan r" + " --set a" * 64, "help": "top -h"}
     put("command", {name: line.replace(" ", "\n") for name, line in lines.items()})
+    put("address_list", {"node": "192.0.2.1:7,[2001:db8::1]:7,desk:7",
+                         "mpirun": "5.0;tcp://192.0.2.1,127.0.0.1:80;tcp6://[2001:db8::1]:81"})
     put("hosts", {"names": "a,me@a,ssh://b:22,fd00::1," + "c" * 255, "file": "# x\na slots=2 max_slots=3\nb:4\nb\n",
                   "records": b"\x03\x00abc\x01\x00d\x00\x20e",
                   "invitation": "0f" * 32 + " 192.0.2.1:7 [fd00::1]:7",
