@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* "name:port" or "[name]:port" into its parts. */
 static bool split(const char *text, char *name, size_t cap, uint16_t *port)
@@ -35,9 +36,20 @@ static bool split(const char *text, char *name, size_t cap, uint16_t *port)
     return true;
 }
 
+/* A kernel that was started with ipv6.disable=1 can use none of a name's IPv6 addresses. */
+static bool has_ipv6(void)
+{
+    const int fd = socket(AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return errno != EAFNOSUPPORT;
+    close(fd);
+    return true;
+}
+
 int rdt_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, size_t why_cap)
 {
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_DGRAM};
+    struct addrinfo hints = {.ai_socktype = SOCK_DGRAM};
     struct addrinfo *found;
     char name[256];
     uint16_t port;
@@ -57,6 +69,7 @@ int rdt_resolve(struct rdt_addr *out, size_t cap, const char *text, char *why, s
         *out = (struct rdt_addr){.port = port};
         return 1;
     }
+    hints.ai_family = has_ipv6() ? AF_UNSPEC : AF_INET;
     err = getaddrinfo(name, NULL, &hints, &found);
     if (err) {
         snprintf(why, why_cap, "%s: cannot resolve %s: %s", text, name,
