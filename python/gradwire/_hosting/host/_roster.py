@@ -167,7 +167,9 @@ class Roster:
         if answer["type"] == "ready":
             self._admit(link, answer)
         else:
-            _log_quoting(f"the machine at {link.present_host()} cannot take part. It says:", [answer["reason"]])
+            _log_quoting(
+                f"the machine at {link.present_host()} cannot take part. It says:", answer["reason"].splitlines()
+            )
 
     def _add(self, joiner: Joiner) -> bool:
         name = joiner.machine.name
@@ -260,7 +262,7 @@ class Roster:
         name = joiner.machine.name
         match message["type"]:
             case "declined" if joiner.can_help:
-                _log_quoting(f"{name} cannot take part. It says:", [message["reason"]])
+                _log_quoting(f"{name} cannot take part. It says:", message["reason"].splitlines())
             case "failed":
                 ending = ". The last output there:" if message["output"] else ", and printed nothing"
                 _log_quoting(f"a member on {name} {ending_text(message['code'])}{ending}", message["output"])
