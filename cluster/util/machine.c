@@ -51,21 +51,22 @@ static double status_len(const char *key)
     return kib * 1024;
 }
 
-static double rlimit_left(int resource, double used_len)
+static double rlimit_left(rlim_t limit, double used_len)
 {
-    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
-
-    getrlimit(resource, &limit);
-    return limit.rlim_cur == RLIM_INFINITY ? HUGE_VAL : (double)limit.rlim_cur - used_len;
+    return limit == RLIM_INFINITY ? HUGE_VAL : (double)limit - used_len;
 }
 
 /* `ulimit -v` counts all mappings, and the other two limits count the writable ones. */
 static void limit_address_space(struct machine_limits *machine)
 {
+    struct rlimit space = {.rlim_cur = RLIM_INFINITY}, data = space;
+
+    getrlimit(RLIMIT_AS, &space);
+    getrlimit(RLIMIT_DATA, &data);
     const double all_len = status_len("VmSize:"), writable_len = status_len("VmData:");
-    const double addresses_left = rlimit_left(RLIMIT_AS, all_len);
+    const double addresses_left = rlimit_left(space.rlim_cur, all_len);
     const double commit_left = usage_commit_left("");
-    const double writable_left = fmin(rlimit_left(RLIMIT_DATA, writable_len), commit_left);
+    const double writable_left = fmin(rlimit_left(data.rlim_cur, writable_len), commit_left);
     const double left = fmin(addresses_left, writable_left);
 
     if (isinf(left))
