@@ -90,7 +90,7 @@ static void watch_hosts(const struct driver *driver)
 static void on_turn(void *state, uint64_t now_ns)
 {
     const struct driver *driver = state;
-    char name[STANDALONE_NAME_MAX], why[128], text[ACTION_TEXT_MAX];
+    char name[STANDALONE_NAME_MAX], why[ACTION_TEXT_MAX], text[ACTION_TEXT_MAX];
     struct event event;
 
     driver->on_turn(driver->context, now_ns);
@@ -102,6 +102,7 @@ static void on_turn(void *state, uint64_t now_ns)
         members_ended(&driver->life->members, name);
         if (driver->life->phase > LIFECYCLE_GATHER)
             continue;
+        standalone_read_error(driver->logs, name, why, sizeof why);
         text_format(text, sizeof text, "node %s ended before the run began: %s", name, why);
         lifecycle_fail(driver->life, EXIT_NOT_STARTED, text);
     }

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 enum { ORDER_PATH_MAX = 1200, END_WAIT_MS = 4000, END_ASK_MS = 1000, END_POLL_MS = 10 };
+enum { LOG_LINE_MAX = 2048 };
 
 /* What a child is told through its pipe. */
 struct order {
@@ -237,4 +238,21 @@ bool standalone_lost(struct standalone *nodes, char name[STANDALONE_NAME_MAX], c
         return true;
     }
     return false;
+}
+
+void standalone_read_error(const char *dir, const char *name, char *why, size_t why_cap)
+{
+    static const char prefix[] = "gradwire-node: ";
+    char path[ORDER_PATH_MAX], line[LOG_LINE_MAX], last[LOG_LINE_MAX] = "";
+
+    text_format(path, sizeof path, "%s/%s.log", dir, name);
+    FILE *log = fopen(path, "re");
+
+    if (!log)
+        return;
+    while (fgets(line, sizeof line, log))
+        text_format(last, sizeof last, "%.*s", (int)strcspn(line, "\n"), line);
+    fclose(log);
+    if (strncmp(last, prefix, strlen(prefix)) == 0)
+        text_format(why, why_cap, "%s", last + strlen(prefix));
 }

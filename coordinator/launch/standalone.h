@@ -38,4 +38,8 @@ void standalone_end(struct standalone *nodes);
 bool standalone_lost(struct standalone *nodes, char name[STANDALONE_NAME_MAX], char *why,
                      size_t why_cap);
 
+/* Copies the error message with which the log of that node in `dir` ends.  If there is none, `why`
+ * is untouched. */
+void standalone_read_error(const char *dir, const char *name, char *why, size_t why_cap);
+
 #endif

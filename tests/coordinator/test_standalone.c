@@ -2,6 +2,7 @@
 #include <coordinator/launch/standalone.h>
 
 #include <check.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -35,6 +36,34 @@ START_TEST(standalone__only_who_ends_by_a_fault_is_lost)
 }
 END_TEST
 
+static void append_line(const char *path, const char *line)
+{
+    FILE *log = fopen(path, "a");
+
+    ck_assert_ptr_nonnull(log);
+    fprintf(log, "%s\n", line);
+    ck_assert_int_eq(fclose(log), 0);
+}
+
+START_TEST(standalone__the_cause_is_the_error_that_ends_the_log)
+{
+    char dir[] = "/tmp/standalone-XXXXXX", path[64], why[64] = "unknown";
+
+    ck_assert_ptr_nonnull(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/n1.log", dir);
+    standalone_read_error(dir, "n1", why, sizeof why);
+    append_line(path, "connecting");
+    standalone_read_error(dir, "n1", why, sizeof why);
+    ck_assert_str_eq(why, "unknown");
+
+    append_line(path, "gradwire-node: not enough memory");
+    standalone_read_error(dir, "n1", why, sizeof why);
+    ck_assert_str_eq(why, "not enough memory");
+    unlink(path);
+    rmdir(dir);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("standalone");
@@ -43,6 +72,7 @@ int main(void)
     int failed;
 
     tcase_add_test(tcase, standalone__only_who_ends_by_a_fault_is_lost);
+    tcase_add_test(tcase, standalone__the_cause_is_the_error_that_ends_the_log);
     suite_add_tcase(suite, tcase);
     srunner_run_all(runner, CK_NORMAL);
     failed = srunner_ntests_failed(runner);
