@@ -47,7 +47,7 @@ def add_host_arguments(parser: argparse.ArgumentParser) -> None:
         default="",
         metavar="ADDR:PORT",
         help=f"listen at this port, for UDP and TCP (default: all addresses, and the first free port "
-        f"from {FIRST_PORT})",
+        f"from {FIRST_PORT}, or the pool's)",
     )
     parser.add_argument(
         "--address",
