@@ -396,7 +396,16 @@ if(NOT GRADWIRE_SANITIZE)
     gradwire_script_test(NAME e2e_shares_${mount}_federated TIMEOUT 400 LABELS e2e integration
       COMMAND ${on_mount} /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/federated.py approval)
   endforeach()
+  foreach(setting no_ipv6 strict_overcommit memory_high huge_pages hygon service new_owner)
+    gradwire_script_test(NAME e2e_site_${setting} TIMEOUT 400 LABELS e2e integration
+      COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/site_settings.py ${setting})
+  endforeach()
 endif()
+set(permissions /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/permissions.py)
+foreach(case during_a_run between_runs edits)
+  gradwire_script_test(NAME e2e_permissions_${case} LABELS e2e COMMAND ${permissions} ${case})
+endforeach()
+gradwire_script_test(NAME e2e_permissions_during_a_long_run LABELS e2e long COMMAND ${permissions} during_a_long_run)
 
 gradwire_script_test(NAME e2e_guides LABELS e2e netns slow TIMEOUT 180
   COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/guides.py)
