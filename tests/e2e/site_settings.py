@@ -232,6 +232,11 @@ def service() -> None:
 def new_owner() -> None:
     """Each job is stopped on a slow link and resumed. Its files get a new owner and mode before and after the stop."""
     results = run_jobs("""
+        # A single node finishes one tile after the other.
+        NODES=1
+        start_node() {
+            [ $1 = second ] || gradwire-node --join $ADDRESS --token-file /etc/gradwire/token --stay 2>out/$1.log &
+        }
         touch_all() { chown 10001:$1 ./*.npy run.json; chmod $2 ./*.npy run.json; }
         # has_begun NAME: has it finished a step or a tile?
         has_begun() {
