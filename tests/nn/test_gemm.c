@@ -23,6 +23,7 @@ static const struct cpu new_amd = {
     .vendor = "AuthenticAMD", .family = 27, .model = 1, .avx2_fma = true, .avx512 = true};
 static const struct cpu plain_amd = {
     .vendor = "AuthenticAMD", .family = 26, .model = 1, .avx2_fma = true};
+static const struct cpu only_avx = {.extensions = CPU_SSSE3 | CPU_SSE41 | CPU_AVX | CPU_FMA4};
 static const struct cpu old = {.vendor = "GenuineIntel", .family = 6, .model = 15};
 
 START_TEST(cpu__best_kernel_by_what_it_offers)
@@ -72,6 +73,8 @@ START_TEST(gemm__overrules_a_choice_below_the_processor)
     ck_assert_ptr_null(gemm_better(&new_intel, "Cooperlake"));
     ck_assert_ptr_null(gemm_better(&plain_amd, "Haswell"));
     ck_assert_ptr_null(gemm_better(&old, "Prescott"));
+    ck_assert_str_eq(gemm_better(&only_avx, "Nehalem"), "Sandybridge");
+    ck_assert_ptr_null(gemm_better(&only_avx, "Bulldozer"));
     ck_assert_str_eq(gemm_better(&old, "Opteron_SSE3"), "Prescott");
     ck_assert_str_eq(gemm_better(&old, "Sandybridge"), "Prescott");
     ck_assert_str_eq(gemm_better(&plain_amd, "Excavator"), "Zen");
