@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import socket
@@ -38,6 +39,7 @@ import standin_cards  # noqa: E402
 
 UNSHARE = ("unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child")
 LAUNCH = ("gradwire-coordinator", "launch", "run.json", *ALL_NODES)
+SOURCE = {r"\bgradwire ": shlex.join(manual.from_source(["gradwire"], BIN)) + " "}
 SLURM_CONF = """ClusterName=test
 SlurmctldHost=localhost(127.0.0.1)
 SlurmUser=root
@@ -131,7 +133,7 @@ def slurm():
     require("slurmctld")
     with Place() as place:
         start_slurm(place)
-        run(place, *manual.command("launchers", "srun", {"--nodes 4": "--nodes 2 --ntasks 3"}), *ALL_NODES)
+        run(place, *manual.command("launchers", "srun", {"--nodes 4": "--nodes 2 --ntasks 3", **SOURCE}), *ALL_NODES)
         check_steps(place, "runs/run-1", 3)
 
         (place.path / "examples").symlink_to(ROOT / "examples")
@@ -156,7 +158,7 @@ def set_up_open_mpi(place):
 
 
 def mpirun():
-    command = (*manual.command("launchers", "mpirun"), *ALL_NODES)
+    command = (*manual.command("launchers", "mpirun", SOURCE), *ALL_NODES)
     with Place() as place:
         set_up_open_mpi(place)
         run(place, *command)
@@ -185,7 +187,7 @@ def set_up_pytorch():
 def torchrun():
     set_up_pytorch()
     with Place(epochs=ENDLESS, checkpoint_every=200) as place:
-        agent = place.start(*manual.command("launchers", "torchrun"), *ALL_NODES)
+        agent = place.start(*manual.command("launchers", "torchrun", SOURCE), *ALL_NODES)
         out = "runs/run"  # without the ID that torchrun invents, so that the next launch finds it
         wait_for_checkpoint(place, out)
         for restarts, victim in enumerate(("rank2", "launch"), 1):  # a node, then the coordinator

@@ -22,7 +22,6 @@ from gradwire.cli import _coordinator
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = program("coordinator").resolve().parents[1]
 VALUE = "a=b c"
-run_words = cli._run  # The import of the subcommand's module replaces this name.
 
 
 def run(*words):
@@ -110,7 +109,7 @@ class PassedOn(unittest.TestCase):
             mock.patch.object(cli, "_run_lasting_job", return_value=0) as lasting,
             mock.patch.object(_coordinator, "become_coordinator") as become,
         ):
-            run_words(words)
+            cli._parse_and_dispatch(words)
         return become.call_args, lasting.call_args
 
     def test_every_option(self):

@@ -125,7 +125,7 @@ def _run_lasting_job(words: Sequence[str]) -> int:
     return run_on_hosts([_coordinator.own_name(), *words])
 
 
-def _run(words: Sequence[str]) -> int:
+def _parse_and_dispatch(words: Sequence[str]) -> int:
     name = words[0] if words else ""
     is_passed_on = name in _COMMANDS and _COMMANDS[name][0] == _PASSED_ON
     if is_passed_on:
@@ -143,4 +143,4 @@ def _run(words: Sequence[str]) -> int:
 
 def main(words: Sequence[str] | None = None) -> int:
     hide_tickets()
-    return _exit_code(lambda: _run(sys.argv[1:] if words is None else words))
+    return _exit_code(lambda: _parse_and_dispatch(sys.argv[1:] if words is None else words))
