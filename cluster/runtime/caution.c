@@ -68,6 +68,13 @@ bool caution_next(struct caution *caution, const struct caution_facts *facts, st
         say_epoll(facts, event);
         return true;
     }
+    if (facts->memory_refusals > 0 && !caution->memory_said) {
+        caution->memory_said = true;
+        event_format(event, EVENT_WARNING_TEXT,
+                     "refusing further connections, because ulimit -d or vm.overcommit_memory=2 "
+                     "leaves no memory for them; raise that limit or lower --threads");
+        return true;
+    }
     return false;
 }
 

@@ -15,8 +15,9 @@ struct caution_facts {
     uint64_t asked_bytes; /* for each of the socket's buffers */
     uint64_t receive_bytes;
     uint64_t send_bytes;
-    int send_error;       /* errno of the newest refusal to send; 0: none */
-    int io_uring_refused; /* errno; 0: it is in use */
+    uint64_t memory_refusals; /* connections for which the system had no memory */
+    int send_error;           /* errno of the newest refusal to send; 0: none */
+    int io_uring_refused;     /* errno; 0: it is in use */
     bool has_gso;
 };
 
@@ -24,6 +25,7 @@ struct caution {
     bool clamped_said;
     bool refusals_said;
     bool epoll_said;
+    bool memory_said;
     uint64_t rejections_paid_ns; /* when the rate limit has recovered fully */
 };
 

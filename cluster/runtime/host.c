@@ -616,9 +616,12 @@ static bool is_silent(const struct host *host)
 struct caution_facts host_facts(const struct host *host)
 {
     struct rdt_uring_stats stats = {.size = sizeof stats};
+    struct rdt_stats endpoint = {.size = sizeof endpoint};
 
     rdt_uring_stats(host->uring, &stats);
+    rdt_endpoint_stats(host->ep, &endpoint);
     return (struct caution_facts){
+        .memory_refusals = endpoint.memory_refusals,
         .asked_bytes = stats.buffer_asked,
         .receive_bytes = stats.receive_buffer_granted,
         .send_bytes = stats.send_buffer_granted,

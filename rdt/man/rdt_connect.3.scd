@@ -74,7 +74,8 @@ messages unacknowledged. A peer older than 0.4.0 does not report that.
 0, or *RDT_ECONN* for a handle that is invalid or already closing.
 *rdt_connect*() fails with *RDT_ELIMIT* at _connections_max_, *RDT_EINVAL* for
 port 0, and *RDT_ENOMEM* if the system refuses the memory for a further
-connection.
+connection. The endpoint's statistic _memory_refusals_ counts those failures,
+and the handshakes of peers that it refused for the same reason.
 
 *rdt_close_status*() returns *RDT_EAGAIN* until closing is complete, then 0, or
 *RDT_ABORTED* if messages were left unacknowledged.

@@ -116,5 +116,19 @@ def idle_nodes() -> None:
         wait_until(lambda: status_mib(service, "RssAnon") < joined_mib - 0.008 * count, "memory was returned")
 
 
+def refused_node() -> None:
+    """A coordinator without memory for a connection says so, and goes on."""
+    with Files() as place:
+        service, node = start_service(place)
+        place.start(*node)
+        wait_for(service, "joined")
+        limit = int((status_mib(service, "VmData") + 1) * MIB)
+        finish(place.start("prlimit", "--pid", service.pid, f"--data={limit}"))
+        place.start(*node)
+        wait_for(service, "refusing further connections, because ulimit -d")
+        service.terminate()
+        finish(service)
+
+
 if __name__ == "__main__":
-    main({case.__name__: case for case in (small_jobs, named_limits, stolen_buffer, idle_nodes)})
+    main({case.__name__: case for case in (small_jobs, named_limits, stolen_buffer, idle_nodes, refused_node)})

@@ -210,6 +210,7 @@ START_TEST(growth__only_new_connections_are_refused_memory)
     ck_assert_uint_eq(replies, FITTING);
     rdt_endpoint_stats(sim.ep[1], &stats);
     ck_assert_uint_eq(stats.connections, FITTING);
+    ck_assert_uint_gt(stats.memory_refusals, 0);
     ck_assert_int_eq(rdt_connect(sim.ep[0], &sim.addr[1], sim.now_ns, &refused), 0);
     sim_run(&sim, sim.now_ns + SIM_MS(100));
     rdt_endpoint_stats(sim.ep[1], &stats);

@@ -24,8 +24,10 @@ struct conn *endpoint_take_slot(struct rdt_endpoint *ep)
     }
     if (ep->touched == ep->env.config.connections_max)
         return NULL;
-    if (ep->touched == ep->growth.slots && !endpoint_grow(ep))
+    if (ep->touched == ep->growth.slots && !endpoint_grow(ep)) {
+        ep->stats.memory_refusals++;
         return NULL;
+    }
     slot = ep->touched++;
     c = &ep->conns[slot];
     *c = (struct conn){.env = &ep->env,

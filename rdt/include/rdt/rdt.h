@@ -354,7 +354,8 @@ RDT_API void rdt_on_timeout(struct rdt_endpoint *ep, uint64_t now_ns);
 
 /* ---------- connections ---------- */
 
-/* Starts a handshake.  RDT_EV_CONNECTED or RDT_EV_CLOSED follows.  RDT_ELIMIT, RDT_EINVAL. */
+/* Starts a handshake.  RDT_EV_CONNECTED or RDT_EV_CLOSED follows.  RDT_ELIMIT, RDT_EINVAL, and
+ * RDT_ENOMEM if the system refuses the memory for a further connection. */
 RDT_API int rdt_connect(struct rdt_endpoint *ep, const struct rdt_addr *peer, uint64_t now_ns,
                         struct rdt_conn *out);
 
@@ -714,6 +715,8 @@ struct rdt_stats {
     uint64_t payload_delivered; /* message bytes that were acknowledged, each counted once */
     uint64_t delivery_ns; /* time with unacknowledged messages, up to the latest of those bytes */
     uint64_t delivery_bytes_per_s; /* of recent bulk data, and kept while idle; 0: none yet */
+
+    uint64_t memory_refusals; /* endpoint only: connections for which the system had no memory */
 };
 
 RDT_API void rdt_endpoint_stats(const struct rdt_endpoint *ep, struct rdt_stats *out);
