@@ -261,6 +261,10 @@ if(NOT GRADWIRE_SANITIZE)
   machine_test(predictions)
   machine_test(few_threads long)
   machine_test(little_memory long)
+  foreach(case small_jobs named_limits stolen_buffer idle_nodes refused_node)
+    gradwire_script_test(NAME e2e_memory_${case} TIMEOUT 180 LABELS e2e
+      COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/memory_limits.py ${case})
+  endforeach()
   machine_test(busy_cores serial)
   set_property(TEST e2e_machine_busy_cores PROPERTY RUN_SERIAL ON)
   gradwire_script_test(NAME e2e_matmul_larger_than_memory TIMEOUT 180 LABELS e2e long
