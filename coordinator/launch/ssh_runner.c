@@ -38,6 +38,7 @@ struct session {
     enum ssh_state state;
     pid_t pid; /* 0: none */
     bool has_asked;
+    bool is_garbled;       /* foreign output has ended its tunnel */
     const char *abandoned; /* why we have killed its ssh; NULL: we have not */
     int64_t begun_ms;      /* the login, or the pause */
     int64_t heard_ms;      /* when its ssh last had output */
@@ -249,13 +250,26 @@ static void read_data_as_text(struct runner *runner, uint32_t idx)
 
     for (int i = 0; i < READS_MAX && !streams->tunnel && ssh_stream_read(&streams->data, &line);
          i++) {
-        if (!line || session->dialogue.phase != SSH_RUNNING)
+        if (!line || session->dialogue.phase != SSH_RUNNING || session->is_garbled)
             continue;
         if (strcmp(line, TUNNEL_GREETING) != 0)
             on_line(runner, idx, line);
         else if (!ssh_streams_open_tunnel(streams, idx, &runner->local))
             abandon(session, "cannot open a UDP socket on loopback for its tunnel");
     }
+}
+
+/* The login stays, because its node may have a direct path, or may just have exited. */
+static void on_garbled(struct runner *runner, uint32_t idx)
+{
+    struct session *session = &runner->sessions[idx];
+    const struct ssh_report message = {.idx = idx, .state = session->state};
+
+    session->is_garbled = true;
+    ssh_streams_close_tunnel(&session->streams);
+    send_report(runner, message,
+                "a different program writes to the standard output of its node, so this login "
+                "cannot carry a tunnel");
 }
 
 static void on_polled(struct runner *runner, uint32_t idx,
@@ -265,7 +279,7 @@ static void on_polled(struct runner *runner, uint32_t idx,
     struct tunnel *tunnel = session->streams.tunnel;
     const enum tunnel_status status = tunnel ? tunnel_on_polled(tunnel, polled + 1) : TUNNEL_OPEN;
 
-    if (polled[0].revents || polled[1].revents)
+    if ((polled[0].revents || polled[1].revents) && !session->is_garbled)
         session->heard_ms = now_ms();
     if (polled[0].revents)
         read_log(runner, idx);
@@ -274,7 +288,7 @@ static void on_polled(struct runner *runner, uint32_t idx,
     if (status == TUNNEL_ENDED)
         ssh_streams_close_data(&session->streams);
     else if (status == TUNNEL_MALFORMED)
-        abandon(session, "a different program writes to the standard output of its node");
+        on_garbled(runner, idx);
 }
 
 /* ssh itself waits for 5 minutes, during which a node with a direct path goes on working.  A host

@@ -91,10 +91,15 @@ bool ssh_streams_open_tunnel(struct ssh_streams *streams, uint32_t idx,
            fcntl(streams->data.fd, F_SETFL, O_NONBLOCK) == 0;
 }
 
-void ssh_streams_close_data(struct ssh_streams *streams)
+void ssh_streams_close_tunnel(struct ssh_streams *streams)
 {
     tunnel_close(streams->tunnel);
     streams->tunnel = NULL;
+}
+
+void ssh_streams_close_data(struct ssh_streams *streams)
+{
+    ssh_streams_close_tunnel(streams);
     close_stream(&streams->data);
 }
 

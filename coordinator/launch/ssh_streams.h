@@ -46,6 +46,9 @@ bool ssh_streams_open_tunnel(struct ssh_streams *streams, uint32_t idx,
 /* Closes the tunnel, and the standard input and output with it. */
 void ssh_streams_close_data(struct ssh_streams *streams);
 
+/* The data stream stays open, and can be read as text again. */
+void ssh_streams_close_tunnel(struct ssh_streams *streams);
+
 /* The first entry is for the log, and the second for the standard output. */
 void ssh_streams_prepare_poll(const struct ssh_streams *streams,
                               struct pollfd polled[SSH_STREAMS_POLLED]);

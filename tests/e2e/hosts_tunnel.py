@@ -119,6 +119,29 @@ def shells_and_master():
         assert master.poll() is None
 
 
+def noisy_script():
+    """A script prints while its node runs, or after that has exited. Neither is the loss of a login."""
+    firewall("ip saddr 192.0.2.3 meta l4proto udp drop", None)
+    script = f"""#!/bin/sh
+        [ "$3 $4" = "--name a" ] && (until [ -e {LAB}/speak ]; do sleep 0.1; done; echo a report) &
+        {LAB}/gradwire-node "$@"; code=$?
+        [ "$1" = --version ] || {{ echo finished; sleep 1; }}; exit $code"""
+    wrapper = write(LAB / "noisy", script)
+    wrapper.chmod(0o755)
+    with Place(epochs=ENDLESS) as place:
+        run = start(place, *TRAINING, "--hosts", "a,b", "--nodes", 2, "--remote-node", wrapper)
+        more_steps(place, "out")
+        (first,) = nodes_of("a")
+        (LAB / "speak").touch()
+        wait_for(run, "host a.* a different program writes")
+        os.kill(int(nodes_of("b")[0].name), signal.SIGTERM)
+        wait_for(run, "host b has failed")
+        assert nodes_of("a") == [first]
+        error = stop_and_compare(place, run, "out")
+        assert tunnelled(error) == {"b"} and "logging in again" not in error, error
+        wait_for_no_processes()
+
+
 def changing_paths():
     """A host takes the direct path whenever it has one, also if that is not the first address."""
     shell("ip address add 192.0.2.101/24 dev lan")
@@ -225,5 +248,5 @@ if __name__ == "__main__":
     isolate()
     set_up_lab()
     cases = (every_job, shells_and_master, changing_paths, different_job_at_the_address)
-    cases += (second_login, silent_loss, no_second_question)
+    cases += (noisy_script, second_login, silent_loss, no_second_question)
     main({case.__name__: case for case in cases})
