@@ -107,12 +107,8 @@ static bool plan(struct earlier_work *work, const struct block *block, struct ti
     *head = (struct tile_journal_head){.options = hash_options(work, asked, work->is_reduced),
                                        .tiling = hash_tiling(work, block, tiling),
                                        .tiles = tiling_count(block, tiling)};
-    for (size_t i = 0; i < 2; i++) {
-        const struct input_file *file = work->operands->views[i].file;
-
-        head->inputs[i] = input_file_identity(file);
-        work->digests.inputs[i] = (struct input_digest){.file_len = file->source.list.len};
-    }
+    for (size_t i = 0; i < 2; i++)
+        head->inputs[i] = input_file_identity(work->operands->views[i].file);
     if (tile_op_of(block)->depends_on_kernel) {
         err =
             block->only_gemm ? nn_product_fingerprint(&head->blas) : tile_fingerprint(&head->blas);
@@ -373,6 +369,11 @@ bool earlier_work_find(struct earlier_work *work, const struct product_dir *dir)
     work->recorded = 0;
     work->is_tidy = work->has_damaged_journal = false;
     work->obstacle = NULL;
+    for (size_t i = 0; i < 2; i++) {
+        const struct input_file *file = work->operands->views[i].file;
+
+        work->digests.inputs[i] = (struct input_digest){.file_len = file->source.list.len};
+    }
     const int err = read_journal(work, dir);
     if (err)
         failure_set(work->failure, EXIT_OTHER, "%.400s: cannot be read: %s", dir->path,

@@ -285,22 +285,46 @@ static uint64_t hash_samples(const struct input_file *file, const struct shard *
     return len < 0 ? 0 : nn_hash64(facts, sizeof facts);
 }
 
-/* Without inotify, or beyond its limits, the samples have to do. */
-bool input_file_watch(struct input_file *file, bool hears_writes)
+bool input_file_sample(struct input_file *file)
 {
     const struct shard_list *list = &file->source.list;
 
     file->samples = calloc(list->count, sizeof *file->samples);
     if (!file->samples)
         return failure_set(file->failure, EXIT_OTHER, "%.400s: not enough memory", file->path);
-    file->watch_fd = hears_writes ? inotify_init1(IN_CLOEXEC) : -1;
-    for (size_t i = 0; i < list->count; i++) {
-        /* A write through a mapping causes only the second event. */
-        if (file->watch_fd >= 0 && i < WATCHED_SHARDS_MAX)
-            inotify_add_watch(file->watch_fd, list->shards[i].path, IN_MODIFY | IN_CLOSE_WRITE);
+    for (size_t i = 0; i < list->count; i++)
         file->samples[i] = hash_samples(file, &list->shards[i]);
-    }
     return true;
+}
+
+static uint64_t permissions_of(const struct stat *info)
+{
+    const uint64_t facts[] = {info->st_mode, info->st_uid, info->st_gid};
+
+    return nn_hash64(facts, sizeof facts);
+}
+
+/* A watch says nothing about the time before it, so the shard must be as it was when opened. */
+static bool watch_shard(int watch_fd, const struct shard *shard)
+{
+    struct stat now;
+
+    /* A write through a mapping causes only the second event. */
+    return inotify_add_watch(watch_fd, shard->path, IN_MODIFY | IN_CLOSE_WRITE) >= 0 &&
+           stat(shard->path, &now) == 0 && identity_of(&now) == identity_of(&shard->opened);
+}
+
+void input_file_watch(struct input_file *file)
+{
+    const struct shard_list *list = &file->source.list;
+    const size_t count = list->count < WATCHED_SHARDS_MAX ? list->count : WATCHED_SHARDS_MAX;
+
+    if (file->watch_fd >= 0)
+        return;
+    file->watch_fd = inotify_init1(IN_CLOEXEC);
+    while (file->watch_fd >= 0 && file->watched < count &&
+           watch_shard(file->watch_fd, &list->shards[file->watched]))
+        file->watched++;
 }
 
 /* The events are never taken from the queue. */
@@ -313,18 +337,22 @@ static bool has_heard_writes(const struct input_file *file)
 }
 
 /* 0 or an errno.  A new status change time alone may come from chown or chmod, which Kubernetes
- * runs whenever a pod starts, or from a write after which the modification time was restored. */
+ * runs whenever a pod starts, or from a write after which the modification time was restored.
+ * Samples miss most small edits, so a new owner or mode, or a silent watch, must explain it. */
 static int check_unwritten(const struct input_file *file, const struct shard *shard, int fd,
                            struct stat *now)
 {
-    const uint64_t first_samples = file->samples[shard - file->source.list.shards];
+    const size_t idx = (size_t)(shard - file->source.list.shards);
 
     if (read_status(fd, shard, now) < 0)
         return errno;
     if (identity_of(now) == identity_of(&shard->opened))
         return 0;
-    const bool is_unwritten = is_same_version(now, &shard->opened) && !has_heard_writes(file) &&
-                              hash_samples(file, shard) == first_samples;
+    const bool is_explained =
+        idx < file->watched || permissions_of(now) != permissions_of(&shard->opened);
+    const bool is_unwritten = is_explained && is_same_version(now, &shard->opened) &&
+                              !has_heard_writes(file) &&
+                              hash_samples(file, shard) == file->samples[idx];
     return is_unwritten ? 0 : ESTALE;
 }
 
@@ -385,13 +413,10 @@ struct input_stamp input_file_stamp(const struct input_file *file, struct input_
         close(fd);
         if (err || file->samples[i] == 0)
             return (struct input_stamp){0, 0};
-        const uint64_t permissions[] = {now.st_mode, now.st_uid, now.st_gid};
-
         stamp.hash = i == 0 ? file->samples[i] : chain(stamp.hash, file->samples[i]);
         stamp.status_change_ns += nanoseconds(now.st_ctim);
         access->inodes = chain(access->inodes, now.st_ino);
-        access->permissions =
-            chain(access->permissions, nn_hash64(permissions, sizeof permissions));
+        access->permissions = chain(access->permissions, permissions_of(&now));
     }
     return stamp;
 }

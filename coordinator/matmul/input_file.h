@@ -21,8 +21,9 @@ struct input_file {
     int fd, converted_fd;        /* negative: none; a folder has no fd */
     struct nn_npy_layout layout; /* of the converted file, if there is one */
     struct row_ids *ids;         /* after the conversion; NULL: it has none */
-    uint64_t *samples;           /* (shards) hashes from input_file_watch; 0: unreadable */
+    uint64_t *samples;           /* (shards) hashes from input_file_sample; 0: unreadable */
     int watch_fd;                /* of inotify; negative: none */
+    size_t watched;              /* so many shards, from the first, have had no unwatched change */
     bool is_table;
     bool is_integer; /* the dtype is, or every value of a converted table */
 };
@@ -54,9 +55,12 @@ uint64_t input_file_identity(const struct input_file *file);
 bool input_file_check_unchanged(const struct input_file *file);
 
 /* Call it before the functions below, and before the elements are used.  It reads a few dozen
- * pages, or one of each shard, by which they tell a write from a change of the owner or mode.  With
- * `hears_writes`, they also know of every write on this machine, but closing takes some 15 ms. */
-bool input_file_watch(struct input_file *file, bool hears_writes);
+ * pages, or one of each shard, which help them to tell a write from a new owner or mode. */
+bool input_file_sample(struct input_file *file);
+
+/* From now on, the functions below know of writes on this machine, but closing takes some 15 ms.
+ * It may be called again, but not while they run. */
+void input_file_watch(struct input_file *file);
 
 /* Adds the next few MB of the file, if there are any.  Returns 0 or an errno, and sets no failure.
  * ESTALE: it was written since it was opened.  For any thread. */

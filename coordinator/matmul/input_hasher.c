@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include <coordinator/matmul/input_hasher.h>
 
+#include <cluster/runtime/process.h>
+
 #include <errno.h>
 #include <fcntl.h>
 #include <math.h>
@@ -16,6 +18,11 @@ static const double delay_s = 0.5;      /* a shorter run hashes nothing */
 static const double long_run_s = 10;    /* on one thread; such a run hashes without the delay */
 static const double save_interval_s = 10;
 static const double closing_s = 3;
+
+/* The time for hashing before the first tile, which is meant to be small even on many threads. */
+static const double head_start_s = 0.004, long_head_start_s = 0.015;
+static const double head_start_share = 2e-4; /* of the arithmetic on one thread */
+static const double head_start_grace_s = 1;  /* for a disk that is slower than predicted */
 
 struct input_hasher {
     struct input_hasher_config config;
@@ -40,37 +47,53 @@ static double predicted_arithmetic_s(const struct operands *operands)
     return block_cost(&operands->block) / cost_per_s;
 }
 
+static double predicted_reading_s(const struct operands *operands)
+{
+    double len = 0;
+
+    for (size_t i = 0; i < operands->files_count; i++)
+        len += (double)operands->files[i].source.list.len;
+    return len / bytes_per_s;
+}
+
 /* Is it long enough, even on many threads, not to notice a few more milliseconds? */
 static bool is_long_run(const struct operands *operands)
 {
-    double predicted_s = predicted_arithmetic_s(operands);
-
-    for (size_t i = 0; i < operands->files_count; i++)
-        predicted_s += (double)operands->files[i].source.list.len / bytes_per_s;
-    return predicted_s >= long_run_s;
+    return predicted_arithmetic_s(operands) + predicted_reading_s(operands) >= long_run_s;
 }
 
-static bool is_complete(const struct input_hasher *hasher)
+static bool are_complete(const struct input_digest digests[2])
 {
-    const struct input_digest *digests = hasher->config.digests.inputs;
-
     return input_digest_is_complete(&digests[BLOCK_A]) &&
            input_digest_is_complete(&digests[BLOCK_B]);
 }
 
-/* Hashes the next part of each file.  false: one of them has changed, or cannot be read. */
-static bool advance(struct input_hasher *hasher)
+static bool is_complete(const struct input_hasher *hasher)
 {
-    const struct operands *operands = hasher->config.operands;
-    struct input_digest *digests = hasher->config.digests.inputs;
+    return are_complete(hasher->config.digests.inputs);
+}
 
-    hasher->is_saved = false;
+/* Hashes the next part of each file.  false: one of them has changed, or cannot be read. */
+static bool extend(const struct operands *operands, struct input_digest digests[2])
+{
     for (size_t i = 0; i < operands->files_count; i++)
         if (input_file_extend_digest(&operands->files[i], &digests[i]) != 0)
             return false;
     if (operands->files_count == 1)
         digests[BLOCK_B] = digests[BLOCK_A];
     return true;
+}
+
+static bool advance(struct input_hasher *hasher)
+{
+    hasher->is_saved = false;
+    return extend(hasher->config.operands, hasher->config.digests.inputs);
+}
+
+static void watch(struct operands *operands)
+{
+    for (size_t i = 0; i < operands->files_count; i++)
+        input_file_watch(&operands->files[i]);
 }
 
 /* A failure does not end the run, which can still resume by the inputs' metadata. */
@@ -117,19 +140,20 @@ static void *run(void *arg)
     const double start_s = seconds_on(CLOCK_MONOTONIC);
     double spent_s = 0, next_save_s = start_s;
 
-    while (!is_complete(hasher) &&
-           sleep_until(hasher, start_s + fmax(first_s, spent_s / time_share - predicted_s))) {
+    while (sleep_until(hasher, start_s + fmax(first_s, spent_s / time_share - predicted_s))) {
+        if (!is_complete(hasher))
+            watch(hasher->config.operands);
         const double before_s = seconds_on(CLOCK_MONOTONIC);
         const double cpu_before_s = seconds_on(CLOCK_THREAD_CPUTIME_ID);
 
-        if (!advance(hasher)) {
-            save(hasher); /* a stamp must not vouch for an input that was written */
+        if (!advance(hasher) || is_complete(hasher)) {
+            save(hasher); /* also because a stamp must not vouch for an input that was written */
             break;
         }
         const double now_s = seconds_on(CLOCK_MONOTONIC);
         const double cpu_s = seconds_on(CLOCK_THREAD_CPUTIME_ID) - cpu_before_s;
         spent_s += *hasher->config.readers > 0 ? now_s - before_s : cpu_s;
-        if (is_complete(hasher) || now_s >= next_save_s) {
+        if (now_s >= next_save_s) {
             save(hasher);
             next_save_s = now_s + save_interval_s;
         }
@@ -147,9 +171,24 @@ static void destroy(struct input_hasher *hasher)
 bool input_hasher_prepare(struct operands *operands)
 {
     for (size_t i = 0; i < operands->files_count; i++)
-        if (!input_file_watch(&operands->files[i], is_long_run(operands)))
+        if (!input_file_sample(&operands->files[i]))
             return false;
+    if (is_long_run(operands))
+        watch(operands);
     return true;
+}
+
+void input_hasher_hash_ahead(const struct operands *operands, struct input_digests *digests)
+{
+    const double fixed_s = is_long_run(operands) ? long_head_start_s : head_start_s;
+    const double allowed_s = fixed_s + head_start_share * predicted_arithmetic_s(operands);
+    const double end_s = seconds_on(CLOCK_MONOTONIC) + allowed_s + head_start_grace_s;
+
+    if (predicted_reading_s(operands) > allowed_s)
+        return;
+    while (!are_complete(digests->inputs) && seconds_on(CLOCK_MONOTONIC) < end_s)
+        if (process_stop_requested() || !extend(operands, digests->inputs))
+            return;
 }
 
 int input_hasher_open(struct input_hasher **out, const struct input_hasher_config *config)

@@ -14,7 +14,7 @@
 
 /* The pointers are borrowed. */
 struct input_hasher_config {
-    const struct operands *operands;
+    struct operands *operands;
     const struct product_dir *dir;
     const struct tile_journal_head *head;
     struct input_digests digests;    /* as far as an earlier process came */
@@ -25,6 +25,10 @@ struct input_hasher;
 
 /* Call it before the inputs are compared with earlier work, or used.  false: the failure is set. */
 bool input_hasher_prepare(struct operands *operands);
+
+/* Completes the digests at once if that costs little.  Call it before the elements are used: the
+ * digests then reveal every later edit, whatever happens to the timestamps. */
+void input_hasher_hash_ahead(const struct operands *operands, struct input_digests *digests);
 
 /* 0 or an errno. */
 int input_hasher_open(struct input_hasher **out, const struct input_hasher_config *config);

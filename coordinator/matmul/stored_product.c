@@ -312,6 +312,7 @@ bool stored_product_open(struct stored_product *product)
     product->saved = product->earlier.recorded;
     if (!resumes && !stored_product_check(product, product_dir_clear(product->dir) ? 0 : errno))
         return false;
+    input_hasher_hash_ahead(product->operands, &product->earlier.digests);
     for (size_t i = 0; i < product->operands->files_count; i++) {
         if (!input_file_convert(&product->operands->files[i], product->dir, (enum block_side)i))
             return false;

@@ -4,6 +4,7 @@
 
 import os
 import shutil
+import signal
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import Popen
@@ -46,6 +47,25 @@ def during_a_run() -> None:
         repeat_mode(place.path / "a.npy")
         assert_equal(place.compute(), expected)
         assert place.report["blocks_resumed"] == recorded, place.log
+
+
+def early_edits() -> None:
+    """The edits miss the samples, and as a rule precede the background's hashing. The smaller input is hashed ahead."""
+    for rows, mode in ((24576, 0o600), (49152, None)):
+        with Files() as place:
+            place.save(a=np.ones((rows, 512), "i1"), b=np.ones((512, 4), "f4"))
+            path, run = place.path / "a.npy", place.start_slowly()
+            wait_until((place.partial / "matmul.plan").exists, "the plan")
+            run.send_signal(signal.SIGSTOP)  # It must not see the modification time of the edit.
+            edit(path, 100)
+            if mode:
+                path.chmod(mode)
+            run.send_signal(signal.SIGCONT)
+            wait_until(lambda place=place: place.recorded() > 0, "a tile")
+            run.terminate()
+            finish(run, 4)
+            assert_equal(place.compute(), np.load(path) @ np.load(place.path / "b.npy"))
+            assert place.report["blocks_resumed"] == 0, place.log
 
 
 class Endless(Files):
@@ -124,4 +144,5 @@ def during_a_long_run() -> None:
 
 
 if __name__ == "__main__":
-    main({function.__name__: function for function in (during_a_run, between_runs, edits, during_a_long_run)})
+    cases = (during_a_run, early_edits, between_runs, edits, during_a_long_run)
+    main({function.__name__: function for function in cases})
