@@ -144,9 +144,9 @@ class Cluster:
         """Starts a service for this Cluster alone. It ends at `close()`, with the last reference, or with the process.
 
         Without `pool` it computes on this machine and opens no port. With the name of a pool, it waits for its turn,
-        prints the ticket, and also uses the machines that ran `gradwire join --stay`. It then returns once `nodes`
-        machines are there, including this one. They have five minutes, and others can join later. `listen` is
-        the ADDR[:PORT] for them, which the pool remembers.
+        prints the ticket or how to show it, and also uses the machines that ran `gradwire join --stay`. It then returns
+        once `nodes` machines are there, including this one. They have five minutes, and others can join later. `listen`
+        is the ADDR[:PORT] for them, which the pool remembers.
 
         `threads` limits the threads on this machine. The default is the limit of OMP_NUM_THREADS or threadpoolctl, or
         else all CPUs. Long calls show their progress on standard error, unless `progress` is False, or is None and

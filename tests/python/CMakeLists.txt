@@ -32,9 +32,10 @@ gradwire_script_test(NAME python_pool LABELS python e2e TIMEOUT 180
 gradwire_script_test(NAME python_pool_restarts LABELS python e2e long TIMEOUT 400
   COMMAND ${with_package} python3 tests/python/test_pool.py RestartTest)
 gradwire_script_test(NAME python_pool_site_rules LABELS python TIMEOUT 180
-  COMMAND ${with_package} python3 tests/python/test_pool_sites.py AdviceTest AttendanceTest PortTest ReadinessTest)
+  COMMAND ${with_package} python3 tests/python/test_pool_sites.py
+          AdviceTest AttendanceTest PathTest PortTest ReadinessTest)
 gradwire_script_test(NAME python_pool_sites LABELS python e2e long TIMEOUT 400
-  COMMAND ${with_package} python3 tests/python/test_pool_sites.py SecretTest WaitingTest)
+  COMMAND ${with_package} python3 tests/python/test_pool_sites.py KeeperTest SecretTest WaitingTest)
 gradwire_script_test(NAME python_builtin_jobs LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_builtin_jobs.py LocalTest QueueTest)
 gradwire_script_test(NAME python_builtin_job_faults LABELS python e2e long TIMEOUT 400

@@ -172,9 +172,12 @@ class QueueTest(PoolCase):
             error, ticket = Unreachable(), Ticket.fresh([Address("127.0.0.1", 1)])
             error.udp_errno, error.tcp_errno = errno.ECONNREFUSED, tcp_errno
             answers = [NotReached(ticket, {ticket.addresses[0]: error}), {"attempt": "new"}]
-            with mock.patch.object(_stay, "_describe", side_effect=answers), mock.patch.object(_stay, "time") as clock:
-                clock.monotonic.side_effect = lambda: waited_s * _stay._describe.call_count
-                _stay._next_attempt(ticket, Path(), "old", mock.Mock(), mock.Mock())
+            with (
+                mock.patch.object(_stay, "present_run", side_effect=answers),
+                mock.patch.object(_stay, "time") as clock,
+            ):
+                clock.monotonic.side_effect = lambda: waited_s * _stay.present_run.call_count
+                _stay._next_attempt(ticket, "old", mock.Mock(), mock.Mock())
             return clock.sleep.call_args.args[0]
 
         self.enterContext(contextlib.redirect_stderr(io.StringIO()))
@@ -186,7 +189,7 @@ class QueueTest(PoolCase):
         self.enterContext(mock.patch.dict(os.environ, GRADWIRE_CACHE=str(self.root / "cache")))
         answers = [InputError("invalid"), *({"attempt": run, "run": run, "version": "1"} for run in "12")]
         join_run = mock.Mock(side_effect=[KeyError("settings"), KeyboardInterrupt])
-        with mock.patch.object(_stay, "_describe", side_effect=answers), contextlib.redirect_stderr(io.StringIO()):
+        with mock.patch.object(_stay, "present_run", side_effect=answers), contextlib.redirect_stderr(io.StringIO()):
             self.assertRaises(KeyboardInterrupt, _stay.stay, Ticket.fresh([]), join_run)
         self.assertEqual(join_run.call_count, 2)
 

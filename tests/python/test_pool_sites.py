@@ -2,11 +2,14 @@
 """Pools on machines that have other users, cleaners of temporary files, and different ways of installation."""
 
 import contextlib
+import errno
 import io
 import itertools
 import json
 import os
 import shlex
+import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -15,21 +18,33 @@ from pathlib import Path
 from unittest import mock
 
 from builtin_case import MATMUL, BuiltinCase
-from gradwire import InputError, _installation
+from gradwire import Cluster, InputError, _installation
 from gradwire._hosting import _operations
 from gradwire._hosting.host import _attendance, _known_machines, _ports
-from gradwire._hosting.host._ticket_output import is_private
 from gradwire._hosting.joiner import _readiness
 from gradwire._hosting.local._machine import own_version
 from gradwire._hosting.local._session import Session
+from gradwire._hosting.net._dialling import NotReached
+from gradwire._hosting.net._key_file import key_in_memory
 from gradwire._hosting.net._messages import Identity
 from gradwire._hosting.net._ticket import ANY_RUN, Address, Ticket
+from gradwire._ticket_output import is_private
+from gradwire.rdt import Unreachable
 from join_case import LIMIT_S, LISTEN, LOOPBACK, JoinCase, wait_until
 
 POOL = ("--pool", "lab", *LOOPBACK, "--threads", 1)
 WAITS = "waiting for the pool's next run"
 IDLE_POOL = Ticket(bytes(range(32)), ANY_RUN, [Address.parse(LISTEN, 0)._replace(port=7171)])
 DAY_S = 86400
+# It gets the signal of its argument when its child exists, but the keeper has not learnt the child's ID.
+SIGNALLED_PARENT = """
+import contextlib, signal, sys
+from gradwire._hosting.local._processes import Processes
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with contextlib.closing(Processes()) as processes:
+    processes.adopt = lambda *_, **__: signal.raise_signal(int(sys.argv[1]))
+    processes.start(["sh", "-c", "sleep 400 & wait"], signal.SIGTERM)
+"""
 
 
 def in_shell(script):
@@ -89,19 +104,36 @@ class SecretTest(SiteCase):
             os.close(own_end)
 
     def test_a_script_that_captures_the_output_gets_the_ticket_and_a_service_manager_does_not(self):
-        script = "import sys, gradwire._hosting.host._ticket_output as output; print(output.is_private(sys.stdout))"
+        script = "import sys, gradwire._ticket_output as output; print(output.is_private(sys.stdout))"
         for is_service in (False, True):
             answer = subprocess.check_output([sys.executable, "-c", script], text=True, start_new_session=is_service)
             self.assertEqual(answer, f"{not is_service}\n")
 
-    def test_status_does_not_repeat_the_ticket(self):
+    def test_status_repeats_the_ticket_only_in_private_output(self):
         command = {"command": "run", "pid": 1, "run": None, "directory": None, "phase": "preparing", "pool": "lab"}
         command |= {"output": [f"gradwire join {IDLE_POOL.word()}"], "has_coordinator": False}
         self.enterContext(mock.patch.object(_operations._control, "running", return_value={Path(): command}))
-        for as_json in (False, True):
-            with contextlib.redirect_stdout(io.StringIO()) as printed:
+        for as_json, (mode, shown) in itertools.product((False, True), {0o644: "TICKET", 0o600: "gw1"}.items()):
+            with (self.root / "log").open("w") as log, contextlib.redirect_stdout(log):
+                os.fchmod(log.fileno(), mode)
                 _operations.status(None, as_json=as_json)
-            self.assertIn("gradwire join TICKET", printed.getvalue())
+            self.assertIn(f"gradwire join {shown}", (self.root / "log").read_text())
+
+    def test_a_cluster_prints_an_existing_ticket_only_in_private_output(self):
+        self.enterContext(mock.patch.dict(os.environ, XDG_STATE_HOME=str(self.root), GRADWIRE_CACHE=str(self.root)))
+        for mode, is_shown in ((0o644, True), (0o600, True), (0o644, False)):
+            with (self.root / "log").open("w") as log, contextlib.redirect_stderr(log):
+                os.fchmod(log.fileno(), mode)
+                Cluster.start(pool="lab", listen=LISTEN, threads=1).close()
+            self.assertEqual("gradwire join gw1" in (self.root / "log").read_text(), is_shown)
+
+    def test_a_notebook_is_not_private_although_it_names_a_terminal(self):
+        ends = [self.enterContext(open(end, "wb")) for end in os.openpty()]  # noqa: SIM115
+        self.assertFalse(is_private(mock.Mock(io.TextIOBase, fileno=ends[1].fileno)))
+
+    def test_the_path_of_a_key_never_leads_to_a_later_file(self):
+        paths = {key: key_in_memory(key) for key in (b"a" * 32, b"b" * 32)}
+        self.assertEqual([bytes.fromhex(path.read_text()) for path in paths.values()], list(paths))
 
 
 class WaitingTest(SiteCase):
@@ -141,6 +173,15 @@ class WaitingTest(SiteCase):
         service.expect(0)
         self.assertEqual(json.loads(self.printed("a", "status", "--json"))["phase"], "cannot join")
 
+    def test_status_and_stop_find_a_machine_whose_cache_was_emptied(self):
+        joiner = self.start("a", "join", "--stay", IDLE_POOL.word())
+        joiner.wait_for("keeps trying")
+        shutil.rmtree(self.root / "a/.cache/gradwire/commands")
+        wait_until(lambda: list(self.root.glob("a/.cache/gradwire/commands/*.sock")), joiner.log)
+        self.wait_for_status("a", ": waiting for the next run")
+        self.printed("a", "stop")
+        joiner.expect(4)
+
     def test_a_closed_tunnel_is_reported(self):
         self.start("a", "join", "--stay", "--address", IDLE_POOL.addresses[0], IDLE_POOL.word()).wait_for(WAITS)
         self.wait_for_status("a", ": cannot join (nothing listens at its --address")
@@ -178,6 +219,27 @@ class ReadinessTest(JoinCase):
         self.assertRegex(status(), "^cannot join: .* 99.0 on the host")
         readiness.note_answer({"version": own_version()})
         self.assertEqual(status(), "waiting for the next run: ")
+
+
+class PathTest(unittest.TestCase):
+    def obstacle(self, udp_errno, tcp_errno):
+        error = Unreachable("no answer")
+        error.udp_errno, error.tcp_errno = udp_errno, tcp_errno
+        return NotReached(IDLE_POOL, {IDLE_POOL.addresses[0]: error}).broken_path
+
+    def test_a_rejected_path_is_an_obstacle_unless_udp_passes(self):
+        for code in (errno.EHOSTUNREACH, errno.EACCES):
+            self.assertIn(os.strerror(code).lower(), self.obstacle(errno.ETIMEDOUT, code))
+            self.assertEqual(self.obstacle(errno.ECONNREFUSED, code), "")
+        self.assertEqual(self.obstacle(errno.ETIMEDOUT, errno.ETIMEDOUT), "")
+
+
+class KeeperTest(JoinCase):
+    def test_a_child_ends_with_a_parent_that_was_still_starting_it(self):
+        for number in (signal.SIGKILL, signal.SIGINT):
+            command = [sys.executable, "-c", SIGNALLED_PARENT, f"{number:d}"]
+            self.assertEqual(subprocess.call(command, cwd=self.root, stderr=subprocess.DEVNULL), -number)
+            self.check_no_strays()
 
 
 class AttendanceTest(JoinCase):

@@ -11,12 +11,12 @@ from pathlib import Path
 from .._coordinator_process import CoordinatorDirectory
 from .._entry_points import coordinator
 from .._terminal import log, plain
+from .._ticket_output import is_private, without_tickets
 from ..errors import STOPPED, Error, InputError
 from ._phase import Phase
 from .host._known_machines import KnownMachine, absence_text, changing_machines, missing, read_machines
 from .host._pool import pool_directory, stored_pools
 from .host._stored_run import StoredRun
-from .host._ticket_output import without_tickets
 from .local import _control
 from .local._control import Description
 from .local._session import OUTPUT_FILE
@@ -107,7 +107,8 @@ def _group(command: Description) -> CoordinatorDirectory:
 
 def _output_lines(command: Description) -> list[str]:
     """They may have been printed on a terminal, and now go to a log."""
-    return [without_tickets(line) if command.get("pool") else line for line in command["output"]]
+    is_withheld = command.get("pool") and not is_private(sys.stdout)
+    return [without_tickets(line) if is_withheld else line for line in command["output"]]
 
 
 def _show(command: Description) -> None:

@@ -30,6 +30,7 @@ from .._owned import cpu_group
 from .._scratch import above_standard_streams
 from .._terminal import plain, write
 from .._thread_limit import THREADS_MAX, thread_limit
+from .._ticket_output import is_private
 from .._warnings import warn_caller, warning_in
 from ..errors import Error, InputError, PeerError
 from ._memory import Handle
@@ -128,6 +129,8 @@ class OwnService:
             with other:
                 self._log = above_standard_streams(os.memfd_create("gradwire-log"))
                 weakref.finalize(self, os.close, self._log).atexit = False
+                # A pool's host prints an existing ticket only to a private file, and this one is copied to stderr.
+                os.fchmod(self._log, 0o600 if pool and is_private(sys.stderr) else 0o644)
                 fcntl.fcntl(self._log, fcntl.F_SETFL, os.O_APPEND)
                 self._process = subprocess.Popen(
                     [*command, "--client-fd", str(other.fileno())],

@@ -13,8 +13,10 @@ from pathlib import Path
 from ..._native import library
 from ..._shares import is_on_smb, posix_path
 from ..._terminal import log
+from ..._ticket_output import is_private
 from ...errors import Error, PeerError
 from ..local._processes import POLL_S, write_private
+from ..local._session import SESSION
 from ..net._forwarding import forwarding_advice, public_addresses
 from ..net._link import Link, Server
 from ..net._ticket import ADDRESSES_MAX, ANY_RUN, Address, Ticket
@@ -23,7 +25,6 @@ from ._options import HostOptions
 from ._pool import Pool, pool_turn, ports_of_pools, state_directory
 from ._ports import ports_for_pool, ports_for_run
 from ._stored_run import StoredRun
-from ._ticket_output import is_private
 
 _PORTS_TRIED = 64
 _RELEASE_S = 10  # The kernel may close the port of a killed command later than it releases its lock.
@@ -131,7 +132,7 @@ class Listener:
     def print_ticket(self) -> None:
         """A pool's ticket lasts, so only the command that creates the pool prints it where others may read it."""
         stream = sys.stderr if self._options.reserves_stdout else sys.stdout
-        is_withheld = bool(self._pool and self._pool.port) and not is_private(stream)
+        is_withheld = bool(self._pool and self._pool.port) and not is_private(stream, SESSION.target_of)
         if self._pool:
             log(self._pool.keep(self._options, self.ticket, self.address.port))
         own = host_addresses(self.address, [])

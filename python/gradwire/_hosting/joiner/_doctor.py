@@ -72,21 +72,21 @@ def _check_other_addresses(checklist: _Checklist, others: list[Address], key_fil
 
 def _check_network(checklist: _Checklist, ticket: Ticket, wait_s: float) -> Message | None:
     """Returns the host's description of its run, if it gives one."""
-    with key_in_memory(ticket.key) as key_file:
-        try:
-            address, link = reach(ticket, key_file, wait_s)
-            transport = "TCP, since UDP gets no answer" if link.is_tcp else "UDP"
-            description = inspect(link)
-        except Disconnected:
-            checklist.add(_FAIL, "network", "the host accepts the key, but does not describe its run. On the host, "
-                                            "check that its command still runs, and compare `gradwire --version`")
-            return None
-        except Error as error:
-            checklist.add(_FAIL, "network", str(error))
-            return None
-        checklist.add(_OK, "network", f"{address} accepts the key over {transport}")
-        _check_other_addresses(checklist, [other for other in ticket.addresses if other != address], key_file)
-        return description
+    key_file = key_in_memory(ticket.key)
+    try:
+        address, link = reach(ticket, key_file, wait_s)
+        transport = "TCP, since UDP gets no answer" if link.is_tcp else "UDP"
+        description = inspect(link)
+    except Disconnected:
+        checklist.add(_FAIL, "network", "the host accepts the key, but does not describe its run. On the host, "
+                                        "check that its command still runs, and compare `gradwire --version`")
+        return None
+    except Error as error:
+        checklist.add(_FAIL, "network", str(error))
+        return None
+    checklist.add(_OK, "network", f"{address} accepts the key over {transport}")
+    _check_other_addresses(checklist, [other for other in ticket.addresses if other != address], key_file)
+    return description
 
 
 def _check_run(checklist: _Checklist, ticket: Ticket, description: Message, kind: JobKind) -> None:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Decides what `gradwire status` says of a machine between a pool's runs: that it waits, or why it cannot join."""
 
+import contextlib
 import math
 import shutil
 import time
@@ -19,6 +20,8 @@ _CHECK_S = 3
 
 
 def _local_obstacle() -> str:
+    with contextlib.suppress(OSError):  # Without its socket, the machine can still join.
+        SESSION.keep_reachable()
     try:
         program("node")
         check_cache()

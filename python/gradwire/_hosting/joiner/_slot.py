@@ -71,13 +71,12 @@ class Slot:
 
     @contextlib.contextmanager
     def in_use(self, key: bytes) -> Iterator[None]:
-        """`key_file` exists only in the block."""
+        self.key_file = key_in_memory(key)
         shutil.rmtree(self.offered, ignore_errors=True)
         self.offered.mkdir()
         posix_path(self.directory / "key").unlink(missing_ok=True)  # A killed command of an earlier release left it.
         try:
-            with key_in_memory(key) as self.key_file:
-                yield
+            yield
         finally:
             remove_stand_ins(self.directory)
 

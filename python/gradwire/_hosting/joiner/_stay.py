@@ -6,7 +6,6 @@ import termios
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import NoReturn
 
 from ..._eviction import cache_limit
@@ -32,19 +31,12 @@ _EAGER_S, _LOGGED_PAUSE_S = 900, 5  # After the first of these times, attempts t
 _FAULTS_MIN = 3  # in a row before a message, since a host that is just closing also refuses
 
 
-def _describe(pool: Ticket, key_file: Path, wait_s: float, identity: Identity | None = None) -> Message:
-    _, link = reach(pool, key_file, wait_s)
+def present_run(pool: Ticket, wait_s: float, identity: Identity | None = None) -> Message:
+    _, link = reach(pool, key_in_memory(pool.key), wait_s)
     return inspect(link, identity)
 
 
-def present_run(pool: Ticket, wait_s: float) -> Message:
-    with key_in_memory(pool.key) as key_file:
-        return _describe(pool, key_file, wait_s)
-
-
-def _next_attempt(
-    pool: Ticket, key_file: Path, last_attempt: str | None, identity: Identity, readiness: Readiness
-) -> Message:
+def _next_attempt(pool: Ticket, last_attempt: str | None, identity: Identity, readiness: Readiness) -> Message:
     """Waits for a command on the host other than the one that this machine has dealt with."""
     SESSION.note_waiting()
     log("waiting for the pool's next run. Press Ctrl-C to leave")
@@ -55,9 +47,10 @@ def _next_attempt(
         readiness.publish()
         next_time = time.monotonic() + _QUESTION_S
         try:
-            description = _describe(pool, key_file, 0, identity)
+            description = present_run(pool, 0, identity)
             readiness.note_answer(description)
             if description["attempt"] != last_attempt:
+                readiness.skip_reason = ""
                 readiness.publish()
                 return description
             faults = 0
@@ -110,9 +103,7 @@ def stay(
     last_attempt, given = None, pool.addresses
     identity, readiness = own_identity(), Readiness(is_redirected=is_redirected)
     while True:
-        with key_in_memory(pool.key) as key_file:
-            description = _next_attempt(pool, key_file, last_attempt, identity, readiness)
-        readiness.skip_reason = ""
+        description = _next_attempt(pool, last_attempt, identity, readiness)
         last_attempt = description["attempt"]
         _discard_typed_input()
         try:

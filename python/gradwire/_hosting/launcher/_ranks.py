@@ -274,7 +274,7 @@ def run_rank(placement: Placement, command: str, kind: JobKind, options: HostOpt
             f"there are {placement.size} ranks; the maximum is {MACHINES_MAX}, so start one on each machine"
         )
     meeting = Ticket(shared_key(placement), ANY_RUN, placement.addresses)
-    with key_in_memory(meeting.key) as key_file:
-        if placement.rank == 0:
-            return _FirstRank(placement, command).run(options, run_host, key_file)
-        return _run_other_rank(placement, command, kind, meeting, key_file)
+    key_file = key_in_memory(meeting.key)
+    if placement.rank == 0:
+        return _FirstRank(placement, command).run(options, run_host, key_file)
+    return _run_other_rank(placement, command, kind, meeting, key_file)

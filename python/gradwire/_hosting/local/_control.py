@@ -53,11 +53,15 @@ class Listener:
         with contextlib.ExitStack() as stack, _address(self._path) as address:
             self._socket = stack.enter_context(socket.socket(socket.AF_UNIX))
             self._socket.bind(address)
-            stack.callback(self._path.unlink, missing_ok=True)
+            stack.callback(self._remove_socket)
             self._socket.listen()
             self._stack = stack.pop_all()
         self._thread = threading.Thread(target=self._accept, daemon=True)
         self._thread.start()
+
+    def _remove_socket(self) -> None:
+        with contextlib.suppress(OSError):  # The cache may have become unusable.
+            self._path.unlink()
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):  # which `close` causes
@@ -72,6 +76,10 @@ class Listener:
                 self._stop()
             else:
                 connection.sendall(json.dumps(self._describe()).encode())
+
+    def is_reachable(self) -> bool:
+        """A user or a cleaner of old files may have removed the socket."""
+        return os.path.exists(self._path)
 
     def close(self) -> None:
         self._socket.shutdown(socket.SHUT_RDWR)

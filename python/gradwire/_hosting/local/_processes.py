@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import os
+import secrets
 import signal
 import subprocess
 import sys
@@ -98,22 +99,30 @@ class Processes:
                                         pass_fds=[lock.fileno()] if lock else [], start_new_session=True)
         self._running: dict[Process, int] = {}  # Each has its target for kill(2).
 
-    def _tell_keeper(self, process: Process, number: int) -> None:
+    def _tell_keeper(self, target: int | str, number: int) -> None:
         assert self._keeper.stdin
         with contextlib.suppress(BrokenPipeError):
-            self._keeper.stdin.write(f"{self._running[process]} {number:d}\n".encode())
+            self._keeper.stdin.write(f"{target} {number:d}\n".encode())
 
     def start(self, command: Sequence[str | Path], if_orphaned: int, *, uses_terminal: bool = False,
               **options: Any) -> Process:
         """A child that `uses_terminal` stays in this process group, and must itself end whatever it starts."""
         options.setdefault("stdin", subprocess.DEVNULL)
-        process = subprocess.Popen(command, start_new_session=not uses_terminal, **options)
-        return self.adopt(process, if_orphaned, has_session=not uses_terminal)
+        # This process may be killed or interrupted before it knows the child's ID. The keeper then finds the child by
+        # an empty file, which it has had open since the fork.
+        mark = f"gradwire-child-{secrets.token_hex(8)}"
+        with open(os.memfd_create(mark), "rb") as marker:
+            self._tell_keeper(mark, if_orphaned)
+            options["pass_fds"] = [*options.get("pass_fds", ()), marker.fileno()]
+            process = subprocess.Popen(command, start_new_session=not uses_terminal, **options)
+        self.adopt(process, if_orphaned, has_session=not uses_terminal)
+        self._tell_keeper(mark, 0)
+        return process
 
     def adopt(self, process: Process, if_orphaned: int, *, has_session: bool = True) -> Process:
         """The process must be a child."""
         self._running[process] = -process.pid if has_session else process.pid
-        self._tell_keeper(process, if_orphaned)
+        self._tell_keeper(self._running[process], if_orphaned)
         return process
 
     def poll(self, process: Process) -> int | None:
@@ -131,8 +140,7 @@ class Processes:
         if process in self._running:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._running[process], signal.SIGKILL)
-            self._tell_keeper(process, 0)
-            del self._running[process]
+            self._tell_keeper(self._running.pop(process), 0)
             process.wait()
 
     def stop(self, processes: Sequence[Process]) -> None:

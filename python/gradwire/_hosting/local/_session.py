@@ -21,6 +21,7 @@ class Session:
 
     def __init__(self) -> None:
         self._output: Output | None = None
+        self._listener: _control.Listener | None = None
         self._facts: _control.Description = {}
         self._phase: Callable[[], str] = str
         self._is_stopping = False
@@ -42,9 +43,9 @@ class Session:
             stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, self._interrupt))
             if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
                 stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, self._interrupt))
+            stack.callback(self._close_listener)
             try:
-                listener = stack.enter_context(contextlib.closing(_control.Listener(self._describe, self.stop)))
-                self.directory = listener.directory
+                self.keep_reachable()
             except OSError as error:
                 log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
                     f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
@@ -57,6 +58,18 @@ class Session:
             if self._is_job:
                 _control.note_last({**self._describe(), "exit_code": code})
             return code
+
+    def keep_reachable(self) -> None:
+        """Makes the socket for `status` and `stop`, unless it still exists. Raises OSError if the cache is unusable."""
+        if self._output and not (self._listener and self._listener.is_reachable()):
+            self._close_listener()
+            self._listener = _control.Listener(self._describe, self.stop)
+            self.directory = self._listener.directory
+
+    def _close_listener(self) -> None:
+        listener, self._listener = self._listener, None
+        if listener:
+            listener.close()
 
     def _interrupt(self, *_: object) -> None:
         self.note_stopping()

@@ -14,11 +14,22 @@ from ._ticket import Address, Ticket, given_addresses
 
 _ATTEMPT_S, _ATTEMPT_MAX_S, _PAUSE_S = 2, 8, 0.3
 _BUSY = "refused by the peer"  # librdt describes a host that is closing or full like this.
+_REJECTIONS = (errno.EHOSTUNREACH, errno.EACCES, errno.EPERM, errno.EINVAL)  # The last is a blackhole route.
 REFUSALS_MAX = 3  # in a row; a host that is just closing or has too many connections also refuses
 
 
 def _tcp_errno(error: Error) -> int | None:
     return error.tcp_errno if isinstance(error, Unreachable) else None
+
+
+def _is_rejected(error: Error) -> bool:
+    """A route or a firewall rejects TCP. UDP does not pass either, or the host would report its closed port."""
+    return isinstance(error, Unreachable) and error.tcp_errno in _REJECTIONS and error.udp_errno != errno.ECONNREFUSED
+
+
+def _is_broken(error: Error) -> bool:
+    """A host without a run never looks like this, unlike a closed port or silence."""
+    return _tcp_errno(error) in (None, errno.ENETUNREACH, errno.EPROTO)
 
 
 class NotReached(PeerError):
@@ -31,12 +42,12 @@ class NotReached(PeerError):
         self.is_key_refused = any(isinstance(error, _Refused) and _BUSY not in str(error) for error in errors.values())
         self.lacks_tunnel = all(address.is_loopback() and _tcp_errno(error) == errno.ECONNREFUSED
                                 for address, error in errors.items())
-        # A host without a run never looks like this, unlike a closed port or silence.
-        is_broken = all(_tcp_errno(error) in (None, errno.ENETUNREACH, errno.EPROTO) for error in errors.values())
-        self.broken_path = attempt_text(*next(iter(errors.items()))) if is_broken else ""
+        has_no_path = all(_is_broken(error) or _is_rejected(error) for error in errors.values())
+        self.broken_path = attempt_text(*next(iter(errors.items()))) if has_no_path else ""
         # A different run records each attempt, and so does a tunnel that leads to a closed port.
         self.is_logged = is_refused or any(_tcp_errno(error) == errno.ECONNRESET for error in errors.values())
-        self.may_need_user = is_refused or self.lacks_tunnel or is_broken
+        # Rejections come and go while the host is switched off, and would fill the log.
+        self.may_need_user = is_refused or self.lacks_tunnel or all(map(_is_broken, errors.values()))
 
 
 def redirected(ticket: Ticket, texts: list[str]) -> Ticket:

@@ -1,17 +1,19 @@
 # SPDX-License-Identifier: MIT
 """Gives a key to the C libraries and to child processes, which take a path, without storing it anywhere."""
 
-import contextlib
+import functools
 import os
-from collections.abc import Iterator
 from pathlib import Path
 
 
-@contextlib.contextmanager
-def key_in_memory(key: bytes) -> Iterator[Path]:
-    """Only this user's processes can open the path. The file ends with the block, or with a killed process."""
-    with open(os.memfd_create("gradwire-key"), "wb", buffering=0) as file:
-        os.fchmod(file.fileno(), 0o600)
-        file.write(key.hex().encode())
-        process = Path("/proc/self").resolve()  # /proc may number the processes of an outer namespace.
-        yield process / "fd" / str(file.fileno())
+@functools.cache
+def key_in_memory(key: bytes) -> Path:
+    """Only this user's processes can open the path. The file ends with this process.
+
+    It is never closed, because a thread that still waits for a name server would then read whatever gets its number.
+    """
+    descriptor = os.memfd_create("gradwire-key")
+    os.fchmod(descriptor, 0o600)
+    os.write(descriptor, key.hex().encode())
+    process = Path("/proc/self").resolve()  # /proc may number the processes of an outer namespace.
+    return process / "fd" / str(descriptor)

@@ -6,11 +6,11 @@ import io
 import os
 import re
 import stat
+from collections.abc import Callable
 from pathlib import Path
 from typing import TextIO
 
-from ..._shares import is_on_smb
-from ..local._session import SESSION
+from ._shares import is_on_smb
 
 _TICKET = re.compile(r"gw1[a-z2-7]{40,}")
 
@@ -29,14 +29,19 @@ def _is_read_by_caller(pipe: os.stat_result) -> bool:
     return False
 
 
-def is_private(stream: TextIO | None) -> bool:
-    """Whether it leads to a terminal, the calling program or a file of this user alone, unlike a pipe to tee."""
+def is_private(stream: TextIO | None, target_of: Callable[[int], int] = lambda descriptor: descriptor) -> bool:
+    """Whether it leads to a terminal, the calling program or a file of this user alone, unlike a pipe to tee.
+
+    `target_of` returns the descriptor at which output to a different one arrives in the end.
+    """
     if stream is None or isinstance(stream, io.StringIO):
         return True
+    if not isinstance(stream, io.TextIOWrapper):  # A notebook stores its output, whatever descriptor it names.
+        return False
     try:
-        target = SESSION.target_of(stream.fileno())
+        target = target_of(stream.fileno())
         status = os.fstat(target)
-    except (OSError, ValueError, AttributeError):
+    except (OSError, ValueError):
         return False
     if stat.S_ISFIFO(status.st_mode):
         return _is_read_by_caller(status)
