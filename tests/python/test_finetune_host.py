@@ -362,7 +362,7 @@ class Preparing(Case):
         with mock.patch.object(Host, "_print_ticket"), Host(options, FINETUNE, Path("out")) as host:
             host._roster.offer = Offer(Settings(8, 8, 1, 0.01, 8, precision="nf4")._asdict(), {})
             joiner = self.start("a", "join", host.ticket.word(), environment=self.customized("bare", WITHOUT_QUANTIZER))
-            joiner.expect(2, "pip install bitsandbytes")
+            joiner.expect(2, "pip install --upgrade bitsandbytes")
         self.assertNotIn("the job has", joiner.log())
 
     def test_a_joiner_stops_receiving_the_originals_when_the_run_takes_4_bits(self):
