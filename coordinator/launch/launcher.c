@@ -70,6 +70,16 @@ static int place_torchrun(struct placement *place, uint32_t size, char *why)
     return read_number("LOCAL_WORLD_SIZE", 1, size, &place->local_ranks, why);
 }
 
+/* With oob_tcp_if_exclude, mpirun lists loopback too.  Rank 0 would then listen only there, so it
+ * counts only if there is no other address. */
+static void add_mpirun_address(struct placement *place, const struct rdt_addr *addr)
+{
+    if (rdt_addr_is_loopback(addr))
+        text_format(place->host, sizeof place->host, "127.0.0.1");
+    else
+        place->addrs[place->addrs_count++] = *addr;
+}
+
 /* The addresses of mpirun itself: "JOB;tcp://10.0.0.1,10.1.0.1:PORT;tcp6://[fd00::1]:PORT". */
 static void read_mpirun_addresses(struct placement *place, const char *scheme)
 {
@@ -82,10 +92,11 @@ static void read_mpirun_addresses(struct placement *place, const char *scheme)
         const size_t bracketed_len = at[0] == '[' ? strcspn(at, "]") : 0;
         const size_t len = bracketed_len + strcspn(at + bracketed_len, ",:;");
         char text[LOOKUP_TEXT_MAX];
+        struct rdt_addr addr;
 
         text_format(text, sizeof text, "%.*s:0", (int)len, at);
-        if (rdt_addr_parse(&place->addrs[place->addrs_count], text) == 0)
-            place->addrs_count++;
+        if (rdt_addr_parse(&addr, text) == 0)
+            add_mpirun_address(place, &addr);
         if (at[len] != ',')
             return;
         at += len + 1;
@@ -94,9 +105,9 @@ static void read_mpirun_addresses(struct placement *place, const char *scheme)
 
 static int place_mpirun(struct placement *place, uint32_t size, char *why)
 {
+    first_host(variable("SLURM_JOB_NODELIST"), place->host);
     read_mpirun_addresses(place, "tcp://");
     read_mpirun_addresses(place, "tcp6://");
-    first_host(variable("SLURM_JOB_NODELIST"), place->host);
     /* The affinity mask of a bound rank is not shared by all local ranks. */
     if (variable("OMPI_MCA_orte_bound_at_launch")[0])
         place->local_cpus = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);

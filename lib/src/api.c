@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { TIMEOUT_MS_DEFAULT = 30 * 60 * 1000, DEAD_MS_MIN = 100, DEAD_MS_MAX = 24 * 3600 * 1000 };
 
@@ -55,12 +56,24 @@ static int take_settings(struct group_config *config, const struct gradwire_opti
     return check_timeout(options->timeout_ms);
 }
 
+/* Only the text of a rank may list several addresses. */
+static int check_one_host(const char *field, const char *text)
+{
+    if (text && strchr(text, ','))
+        return error_set(GRADWIRE_EINVAL, "%s is %s; it needs one host, not a list", field, text);
+    return 0;
+}
+
 static int take_addresses(struct group_config *config, const struct gradwire_options *options)
 {
     const bool listens = options->rendezvous && config->rank == 0;
     const struct rdt_addr *rendezvous = &config->rendezvous.addr;
     struct rank_address bind = {.instance = 0};
 
+    if (check_one_host("bind", options->bind) < 0 ||
+        check_one_host("route_to", options->route_to) < 0 ||
+        check_one_host("advertise", options->advertise) < 0)
+        return GRADWIRE_EINVAL;
     if (options->bind && address_resolve(&bind, "bind", options->bind) < 0)
         return GRADWIRE_EINVAL;
     if (listens && address_resolve(&config->rendezvous, "rendezvous", options->rendezvous) < 0)

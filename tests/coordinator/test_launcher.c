@@ -28,6 +28,7 @@ static const char *const cases[][2] = {
     {MPIRUN URI "tcp://198.51.100.1:80;tcp6://[2001:db8::7],[2001:db8::8]:81",
      "1/3 [2001:db8::7],[2001:db8::8],198.51.100.1 "},
     {MPIRUN URI "tcp://127.0.0.1,,x,198.51.100.7", "1/3 198.51.100.7 "},
+    {MPIRUN URI "tcp://127.0.0.1:80 SLURM_JOB_NODELIST=n1", "1/3 127.0.0.1 "},
     {MPIRUN URI "tcp://198.51.100.7:80 MASTER_ADDR=b", "1/3 b "},
     {MPIRUN URI "tcp6://[2001:db8:",
      "MASTER_ADDR is not set: expected the host name or address of rank 0"},

@@ -25,6 +25,20 @@ with gradwire.Group(rank, 2, "head:700", timeout=60) as group:
     group.all_reduce(x)
     print(int(x[0]))
 """
+EXCHANGE = """
+import pathlib, sys, time
+from gradwire._communicator import Communicator
+rank, files = int(sys.argv[1]), [pathlib.Path(f"addresses{number}") for number in range(2)]
+member = Communicator(rank, 2, timeout=60)
+files[rank].with_suffix(".new").write_text(member.all_addresses)
+files[rank].with_suffix(".new").rename(files[rank])
+while not files[1 - rank].exists():
+    time.sleep(0.01)
+member.connect([file.read_text() for file in files])
+member.start("barrier").wait()
+member.close()
+print(member.address)
+"""
 BACKEND = """
 import datetime, sys, torch, torch.distributed as dist, gradwire.torch
 dist.init_process_group("gradwire", sys.argv[1], datetime.timedelta(seconds=60), 2, int(sys.argv[2]))
@@ -87,12 +101,12 @@ def search_beside_a_different_job(lan, machines, variables):
 
 
 def listed_addresses():
-    """Rank 0's machine has more bridges than a node keeps addresses."""
+    """Rank 0's machine has more bridges than a node keeps addresses. With oob_tcp_if_exclude, loopback comes first."""
     with Lan() as lan:
         head, other = two_machines(lan)
         bridges = [f"172.{number}.0.1" for number in range(18, 28)]
         head.shell("; ".join(f"ip address add {address}/16 dev docker0" for address in bridges))
-        search_beside_a_different_job(lan, (head, other), mpirun_variables(DOCKER, *bridges, HEAD))
+        search_beside_a_different_job(lan, (head, other), mpirun_variables("127.0.0.1", DOCKER, *bridges, HEAD))
 
 
 def named_addresses():
@@ -124,6 +138,10 @@ def library():
         ranks = head.start(sys.executable, "-Pc", GROUP, 0, 1), other.start(sys.executable, "-Pc", GROUP, 1, 2)
         sums = [finish(rank)[0] for rank in reversed(ranks)]
         check(sums == ["3\n", "3\n"], sums)
+        # Without a rendezvous, the ranks connect although they advertise the dead network.
+        ranks = head.start(sys.executable, "-Pc", EXCHANGE, 0), other.start(sys.executable, "-Pc", EXCHANGE, 1)
+        advertised = [finish(rank)[0] for rank in ranks]
+        check(all(address.startswith("10.8.0.") for address in advertised), advertised)
 
 
 def backend():

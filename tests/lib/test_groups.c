@@ -326,6 +326,15 @@ START_TEST(addresses__follow_the_options)
     }
     expect_error(gradwire_connect(groups[0], (const char *[]){"127.0.0.1:7#12"}, NULL),
                  GRADWIRE_EINVAL, "not the whole text");
+
+    const char **const single_hosts[] = {&options.bind, &options.route_to, &options.advertise};
+    struct gradwire_group *refused;
+
+    for (size_t i = 0; i < sizeof single_hosts / sizeof *single_hosts; i++) {
+        options = ranks_options(0, 1);
+        *single_hosts[i] = "127.0.0.1:0,127.0.0.2:0";
+        expect_error(gradwire_open(&refused, &options), GRADWIRE_EINVAL, "it needs one host");
+    }
 }
 END_TEST
 
