@@ -260,6 +260,25 @@ double host_connections_len(const struct machine_limits *machine, uint32_t count
     return (double)count * (CONNECTION_LEN + POOL_BYTES_EACH) + fmin(count, BUSY_MAX) * window_len;
 }
 
+/* rdt_open has committed the first one.  If `ulimit -v` is the tightest limit, it has counted all.
+ */
+bool host_connections_fit(uint32_t count, char *why, size_t cap)
+{
+    const struct machine_limits machine = machine_here();
+
+    if (count < 2 || machine.spare_addresses <= 0)
+        return true;
+    const double needed_len = host_connections_len(&machine, count - 1);
+    const double left_len = machine.address_space - machine.mapped_len;
+
+    if (needed_len <= left_len)
+        return true;
+    text_format(why, cap,
+                "out of memory: the connections to %u nodes need at least %.0f MiB more%s", count,
+                ceil((needed_len - left_len) / (1 << 20)), budget_hint(&machine));
+    return false;
+}
+
 /* Under the commit limit, Linux also holds back a part of all that a process has mapped. */
 size_t host_limited_len(uint32_t connections_max)
 {

@@ -72,6 +72,10 @@ size_t host_limited_len(uint32_t connections_max);
 /* What it commits for the first `count` connections, as they are made. */
 double host_connections_len(const struct machine_limits *machine, uint32_t count);
 
+/* After host_open: can the transport commit the memory for this many connections?  If not, `why`
+ * names the limit. */
+bool host_connections_fit(uint32_t count, char *why, size_t cap);
+
 enum { HOST_EXIT_FAILED = 1, HOST_WHY_MAX = 256, HOST_TURN_NS = 250000000 /* of on_turn */ };
 
 /* Opens ring, socket, endpoint and compute thread.  Negative rdt_err, errno for RDT_ESYS. on_event,

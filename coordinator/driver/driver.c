@@ -153,6 +153,9 @@ int driver_open(struct driver *driver, char *why, size_t cap)
     if (remote_listen(&driver->host, driver->config, &client,
                       driver->life->config.members.silence_ns, why, cap) < 0)
         return EXIT_NOT_STARTED;
+    if (!driver->life->config.needs_no_nodes &&
+        !host_connections_fit(driver->life->config.nodes, why, cap))
+        return EXIT_NOT_STARTED;
     local = host_local(driver->host);
     rdt_addr_format(&local, addr);
     event_format(&event, EVENT_LISTENING, "address=%s", addr);
