@@ -31,10 +31,10 @@ static uint32_t tag_of(enum message_kind kind)
 static uint8_t *new_message(void *context, const struct peers_message *message)
 {
     struct uplink *uplink = context;
-    struct action *action =
-        uplink_send(uplink, (struct message){.kind = kinds[message->tag],
-                                             .first = message->to ? message->to->id : 0,
-                                             .count = message->is_relayed ? uplink->id : 0});
+    struct action *action = uplink_send(
+        uplink, (struct message){.kind = kinds[message->tag],
+                                 .chunk = {.receiver_id = message->to ? message->to->id : 0,
+                                           .sender_id = message->is_relayed ? uplink->id : 0}});
 
     action->conn = message->conn;
     action->user = message->to;
@@ -304,7 +304,8 @@ bool peering_on_input(struct peering *peering, const struct input *input)
 
         if (closed.is_lost && closed.peer && !closed.peer->is_partner)
             uplink_send(peering->uplink,
-                        (struct message){.kind = MSG_FAULT, .first = FAULT_LINK, .aux = closed.id});
+                        (struct message){.kind = MSG_FAULT,
+                                         .fault = {.cause = FAULT_LINK, .peer_id = closed.id}});
     } else if (input->kind == IN_CLOSED) {
         peers_on_dial_failed(peers, &input->peer);
     } else if (link && input->kind == IN_MOVED) {
@@ -318,7 +319,7 @@ bool peering_on_input(struct peering *peering, const struct input *input)
 
 static bool is_relayed_chunk(const struct message *head)
 {
-    return head->kind == MSG_CHUNK && head->count != 0;
+    return head->kind == MSG_CHUNK && head->chunk.sender_id != 0;
 }
 
 bool peering_on_hub_message(struct peering *peering, const struct input *input)
@@ -326,21 +327,21 @@ bool peering_on_hub_message(struct peering *peering, const struct input *input)
     const struct message *head = &input->head;
 
     if (is_relayed_chunk(head)) {
-        const struct message receipt = {.kind = MSG_RECEIPT,
-                                        .run_id = head->run_id,
-                                        .view = head->view,
-                                        .first = head->count,
-                                        .aux = input->body_len};
+        const struct message receipt = {
+            .kind = MSG_RECEIPT,
+            .run_id = head->run_id,
+            .view = head->view,
+            .receipt = {.sender_id = head->chunk.sender_id, .body_bytes = input->body_len}};
 
         actions_send(peering->uplink->out, input->conn, receipt);
     }
     if (head->kind != MSG_RECEIPT)
         return true;
     struct peers *peers = current(peering);
-    struct peer *receiver = peers_by_id(peers, head->count);
+    struct peer *receiver = peers_by_id(peers, head->receipt.receiver_id);
 
-    if (receiver && head->view == peering->uplink->view && head->aux <= UINT32_MAX)
-        peers_on_delivered(peers, receiver, head->aux);
+    if (receiver && head->view == peering->uplink->view && head->receipt.body_bytes <= UINT32_MAX)
+        peers_on_delivered(peers, receiver, head->receipt.body_bytes);
     return false;
 }
 

@@ -205,9 +205,9 @@ static bool must_report_memory(const struct worker *worker, const char *text)
     return worker->uplink.ep && strstr(text, "not enough memory");
 }
 
-static void send_leave(struct worker *worker, enum message_leave why, const char *text)
+static void send_leave(struct worker *worker, enum leave_reason why, const char *text)
 {
-    send_message(worker, (struct message){.kind = MSG_LEAVE, .aux = why},
+    send_message(worker, (struct message){.kind = MSG_LEAVE, .leave.reason = why},
                  text ? body_refuse_encode(text, worker->body) : 0);
 }
 
@@ -251,7 +251,7 @@ static void on_stop(struct worker *worker)
     }
     worker->stop_at = worker->uplink.now + second_ns +
                       2 * step_conn_stats(worker->uplink.ep, worker->uplink.conn).rtt_smoothed_ns;
-    send_message(worker, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, 0);
+    send_message(worker, (struct message){.kind = MSG_FAULT, .fault.cause = FAULT_LEAVING}, 0);
 }
 
 /* Drops the connection and joins again, unless `why` is NULL. */
@@ -326,9 +326,9 @@ static void join(struct worker *worker)
     memcpy(body.name, worker->config->name, sizeof body.name);
     send_message(worker,
                  (struct message){.kind = MSG_JOIN,
-                                  .first = MESSAGE_PROTOCOL,
-                                  .aux = release_here().number,
-                                  .hash = worker->ended_run_id},
+                                  .join = {.protocol = MESSAGE_PROTOCOL,
+                                           .release = release_here().number,
+                                           .ended_run_id = worker->ended_run_id}},
                  body_join_encode(&body, worker->body));
 }
 
@@ -547,20 +547,20 @@ static void on_welcome(struct worker *worker, const struct input *input)
     if (worker->state != WORKER_JOINING || input->body_len == 0 || input->body_len > BODY_MAX)
         return;
     worker->uplink.run_id = input->head.run_id;
-    if (input->head.first != MESSAGE_PROTOCOL) {
-        release_mismatch(release_here(), (struct release){.protocol = input->head.first}, mismatch,
-                         sizeof mismatch);
+    if (input->head.welcome.protocol != MESSAGE_PROTOCOL) {
+        release_mismatch(release_here(), (struct release){.protocol = input->head.welcome.protocol},
+                         mismatch, sizeof mismatch);
         decline(worker, (struct node_job_error){.text = mismatch});
         return;
     }
-    worker->uplink.id = input->head.count;
+    worker->uplink.id = input->head.welcome.node_id;
     allow_absence(worker);
     worker->refusal[0] = '\0';
     worker->welcome = input->head;
     worker->welcome.body_len = (uint32_t)input->body_len;
     memcpy(worker->body, input->body, input->body_len);
     const struct node_job_type *type =
-        worker->program->select(worker->config, input->head.aux, &objection);
+        worker->program->select(worker->config, input->head.welcome.purpose, &objection);
 
     if (!type)
         decline(worker, (struct node_job_error){.text = objection, .refusal = objection});
@@ -585,7 +585,7 @@ static void report_addresses(struct worker *worker, const struct input *input)
 static void on_refuse(struct worker *worker, const struct input *input)
 {
     const struct node_job_type *type = worker->job_type;
-    const bool for_good = input->head.aux != 0;
+    const bool for_good = input->head.refuse.reason != 0;
     const bool holds_work = is_alone(worker) && type && type->holds_other_run &&
                             type->holds_other_run(worker->job_state, input->head.run_id);
     char reason[BODY_TEXT_MAX];
@@ -595,7 +595,7 @@ static void on_refuse(struct worker *worker, const struct input *input)
     release_complete_refusal(reason, sizeof reason);
     text_format(worker->refusal, sizeof worker->refusal, "refused by the coordinator at %s: %s",
                 worker->dialer.addr_text, reason);
-    worker->has_bad_launch = input->head.aux == REFUSAL_BAD_LAUNCH;
+    worker->has_bad_launch = input->head.refuse.reason == REFUSAL_BAD_LAUNCH;
     worker->is_refused = for_good && !holds_work;
     if (worker->is_refused)
         end_run(worker, input->head.run_id, WORKER_NOT_STARTED, worker->refusal);
@@ -607,12 +607,13 @@ static void on_refuse(struct worker *worker, const struct input *input)
 static void on_timeout(struct worker *worker, const struct message *head)
 {
     struct uplink *uplink = &worker->uplink;
-    const bool fits_silence = head->first <= head->count / MESSAGE_SILENCE_MS;
+    const bool fits_silence =
+        head->timeout.keepalive_factor <= head->timeout.silence_ms / MESSAGE_SILENCE_MS;
 
-    if (head->count * millisecond_ns > uplink->silence_ns)
-        uplink->silence_ns = head->count * millisecond_ns;
-    if (fits_silence && head->first > uplink->keepalive_factor)
-        uplink->keepalive_factor = head->first;
+    if (head->timeout.silence_ms * millisecond_ns > uplink->silence_ns)
+        uplink->silence_ns = head->timeout.silence_ms * millisecond_ns;
+    if (fits_silence && head->timeout.keepalive_factor > uplink->keepalive_factor)
+        uplink->keepalive_factor = head->timeout.keepalive_factor;
     if (worker->state != WORKER_JOINING)
         allow_absence(worker);
 }

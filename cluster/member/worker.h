@@ -24,7 +24,7 @@ struct worker; /* opaque */
 /* What differs between the programs that join runs: gradwire-node and libgradwire. */
 struct worker_program {
     size_t config_len; /* of the struct that begins with the struct worker_config */
-    /* The job for `aux` of WELCOME.  NULL: it must not take part, and `objection` says why. */
+    /* The job for `purpose` of WELCOME.  NULL: it must not take part, and `objection` says why. */
     const struct node_job_type *(*select)(const struct worker_config *config, uint64_t purpose,
                                           const char **objection);
     void (*before_job)(void); /* optional; on the compute thread */

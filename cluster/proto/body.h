@@ -142,7 +142,7 @@ struct body_ready {
 size_t body_ready_encode(const struct body_ready *ready, uint8_t out[BODY_MAX]);
 bool body_ready_decode(struct body_ready *out, const uint8_t *body, size_t len);
 
-/* `first` of WANT and SAMPLES. */
+/* `set` of WANT and SAMPLES. */
 enum body_which { BODY_TRAIN = 0, BODY_TEST = 1 };
 
 /* ---------- EVALUATED: one result for each of the head's leaves ---------- */

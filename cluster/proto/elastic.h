@@ -303,17 +303,17 @@ bool elastic_is_quotable(char character);
 
 void wire_elastic_report(struct wire_cursor *c, struct elastic_report *report);
 
-/* `aux` of GROUP_HALT. */
+/* `mode` of GROUP_HALT. */
 enum elastic_halt {
     HALT_AFTER_EXCHANGE,
     HALT_NOW,
     HALT_ALL /* and end a follower's transfer too */
 };
 
-/* `aux` of GROUP_START. */
+/* `phase` of GROUP_START. */
 enum elastic_start { START_VIEW, START_AFTER_TRIAL };
 
-/* `aux` of GROUP_END. */
+/* `action` of GROUP_END. */
 enum elastic_end {
     END_SAVE,   /* save the result */
     END_MAIN,   /* confirm, and end as the main member */
@@ -332,7 +332,7 @@ struct elastic_result {
 
 void wire_elastic_result(struct wire_cursor *c, struct elastic_result *result);
 
-/* `first` of FAULT, besides FAULT_LINK.  `aux` is the id of the follower. */
+/* `cause` of FAULT, besides FAULT_LINK.  `peer_id` is the id of the follower. */
 enum { ELASTIC_FAULT_BEHIND = 16 /* its donor no longer has the exchanges that it needs */ };
 
 /* GROUP_VIEW.  Ranks below `size` are active.  The others only follow or serve a transfer. */

@@ -19,10 +19,10 @@ enum {
     FEDERATED_GROUP_MAX = SECAGG_CLIENTS_MAX * BODY_NAME_MAX /* bytes of its names, with a NUL */
 };
 
-/* `step` of WELCOME: the type of the run's samples, or 0 until the first node decides it. */
+/* `sample_type` of WELCOME.  It is 0 until the first node decides it. */
 enum { FEDERATED_BYTES = 1, FEDERATED_FLOATS = 2 };
 
-/* `first` of FED_TASK. */
+/* `type` of FED_TASK. */
 enum federated_task { TASK_STATISTICS, TASK_TRAIN, TASK_EVALUATE };
 
 struct federated_settings {

@@ -12,6 +12,84 @@
 
 static_assert(MSG_KIND_END <= UINT8_MAX + 1, "a kind is one byte");
 
+/* The codec copies the six numbers by position, so each kind's fields must lie exactly on them. */
+#define ASSERT_FIELD(name, field, position)                                                        \
+    static_assert(offsetof(struct message, name) + offsetof(struct message_##name, field) ==       \
+                          offsetof(struct message, position) &&                                    \
+                      sizeof((struct message *)0)->name.field ==                                   \
+                          sizeof((struct message *)0)->position,                                   \
+                  #name "." #field " lies on " #position)
+
+#define ASSERT_FIELDS(name, at_24, at_32, at_36, at_40, at_48, at_56)                              \
+    ASSERT_FIELD(name, at_24, step);                                                               \
+    ASSERT_FIELD(name, at_32, first);                                                              \
+    ASSERT_FIELD(name, at_36, count);                                                              \
+    ASSERT_FIELD(name, at_40, aux);                                                                \
+    ASSERT_FIELD(name, at_48, hash);                                                               \
+    ASSERT_FIELD(name, at_56, total_len)
+
+static_assert(offsetof(struct message, body_len) - offsetof(struct message, step) == 40,
+              "the union has six numbers and no padding");
+
+ASSERT_FIELDS(join, unused_24, protocol, unused_36, release, ended_run_id, unused_56);
+ASSERT_FIELDS(welcome, sample_type, protocol, node_id, purpose, fingerprint, unused_56);
+ASSERT_FIELDS(refuse, unused_24, unused_32, unused_36, reason, unused_48, unused_56);
+ASSERT_FIELDS(leave, unused_24, unused_32, unused_36, reason, unused_48, unused_56);
+ASSERT_FIELDS(bye, unused_24, unused_32, unused_36, exit_code, unused_48, unused_56);
+ASSERT_FIELDS(timeout, unused_24, keepalive_factor, silence_ms, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(inspect, unused_24, protocol, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(inspected, unused_24, protocol, allowed_probes, is_full, unused_48, unused_56);
+ASSERT_FIELDS(probe, unused_24, unused_32, answer_bytes, is_last, unused_48, unused_56);
+ASSERT_FIELDS(probed, datagrams_sent, datagram_bytes, mtu_attempts, datagrams_received,
+              delivered_bytes, delivery_ns);
+ASSERT_FIELDS(time_link, relayed_rtt_ns, partner_id, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(link_timed, rtt_ns, partner_id, unused_36, rate_bytes_per_s, unused_48, unused_56);
+ASSERT_FIELDS(introduce, unused_24, timed_peer_id, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(chunk, unused_24, receiver_id, sender_id, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(receipt, unused_24, sender_id, receiver_id, body_bytes, unused_48, unused_56);
+ASSERT_FIELDS(samples, unused_24, set, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(want, unused_24, set, sample_count, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(halt, step, first_worker, worker_count, tasks, unused_48, unused_56);
+ASSERT_FIELDS(run, step, unused_32, step_count, unused_40, weights_hash, unused_56);
+ASSERT_FIELDS(report, first_step, unused_32, step_count, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(history, first_step, unused_32, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(status, unused_24, unused_32, unused_36, sample_wait_ns, unused_48, unused_56);
+ASSERT_FIELDS(eval, step, first_leaf, leaf_count, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(fault, step, cause, unused_36, peer_id, unused_48, unused_56);
+ASSERT_FIELDS(activity, unused_24, is_computing, messages_received, peer_wait_ns, unused_48,
+              jobs_done);
+ASSERT_FIELDS(fetch, step, unused_32, unused_36, first_float, weights_hash, end_float);
+ASSERT_FIELDS(state, unused_24, first_worker, worker_count, first_float, unused_48, total_workers);
+ASSERT_FIELDS(position, step, unused_32, unused_36, unused_40, weights_hash, unused_56);
+ASSERT_FIELDS(load, step, donor_id, unused_36, unused_40, weights_hash, float_count);
+ASSERT_FIELDS(feed, step, unused_32, unused_36, allowed_pieces, unused_48, feed_id);
+ASSERT_FIELDS(piece, step, record, worker, remaining_bytes, weights_hash, feed_id);
+ASSERT_FIELDS(sent, piece_count, record, worker, remaining_bytes, weights_hash, feed_id);
+ASSERT_FIELDS(taken, step, unused_32, piece_count, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(capacity, kernel_slowdown, has_device, threads, memory_bytes, working_bytes,
+              probe_ns);
+ASSERT_FIELDS(block, tile_serial, a_slot, b_slot, slice, operation, slice_count);
+ASSERT_FIELDS(progress, tile_serial, unused_32, unused_36, done_slices, unused_48, busy_ns);
+ASSERT_FIELDS(result, tile_serial, unused_32, unused_36, offset_bytes, unused_48, busy_ns);
+ASSERT_FIELDS(cancel, tile_serial, unused_32, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(bounds, unused_24, slot, row_count, first_row, unused_48, unused_56);
+ASSERT_FIELDS(operand, serial, slot, encoding, offset_bytes, unused_48, panel_bytes);
+ASSERT_FIELDS(peers, serial, unused_32, unused_36, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(links, peers_serial, unused_32, unused_36, linked_ranks, failed_ranks, unused_56);
+ASSERT_FIELDS(pull, serial, slot, source_id, source_slot, source_serial, panel_bytes);
+ASSERT_FIELDS(pulled, serial, slot, source_id, attempt, hash, received_bytes);
+ASSERT_FIELDS(find, serial, side, operand, unused_40, unused_48, unused_56);
+ASSERT_FIELDS(found, serial, place, operand, finding, unused_48, unused_56);
+ASSERT_FIELDS(read, serial, slot, operand, place, hash, panel_bytes);
+ASSERT_FIELDS(keep, serial, slot, operand, other_operand, unused_48, panel_bytes);
+ASSERT_FIELDS(panel, serial, slot, operand, unused_40, unused_48, panel_bytes);
+ASSERT_FIELDS(in_pieces, unused_24, unused_32, unused_36, offset_bytes, unused_48, total_bytes);
+ASSERT_FIELDS(fed_task, task_number, type, round, reshuffles, unused_48, unused_56);
+ASSERT_FIELDS(of_task, task_number, unused_32, unused_36, offset_bytes, unused_48, total_bytes);
+ASSERT_FIELDS(group_halt, unused_24, unused_32, unused_36, mode, unused_48, unused_56);
+ASSERT_FIELDS(group_start, unused_24, unused_32, unused_36, phase, unused_48, unused_56);
+ASSERT_FIELDS(group_end, unused_24, unused_32, unused_36, action, unused_48, unused_56);
+
 static void wire_header(struct wire_cursor *c, struct message *message)
 {
     uint8_t version = MESSAGE_VERSION;

@@ -14,7 +14,7 @@ enum {
     PANEL_PEERS_BODY_MAX = 1 + PANEL_GROUP_MAX * VIEW_PEER_LEN_MAX
 };
 
-/* `count` of OPERAND. */
+/* `encoding` of OPERAND. */
 enum panel_encoding { PANEL_IS_PLAIN, PANEL_IS_PACKED };
 
 /* The length of the part that starts at `offset`, which is below `len`. */

@@ -22,9 +22,10 @@ void wire_scores(struct wire_cursor *c, struct scores *scores)
 
 bool piece_is_needed(const struct message *head, struct span workers)
 {
-    const bool is_of_worker = head->first == PIECE_WORKER || head->first == PIECE_SLICE;
+    const bool is_of_worker =
+        head->piece.record == PIECE_WORKER || head->piece.record == PIECE_SLICE;
 
-    return !is_of_worker || span_contains(workers, (struct span){head->count, 1});
+    return !is_of_worker || span_contains(workers, (struct span){head->piece.worker, 1});
 }
 
 static void wire_followers(struct wire_cursor *c, struct feed_followers *followers)

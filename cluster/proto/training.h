@@ -26,13 +26,13 @@ enum {
     TRAINING_BODY_MAX = 12288      /* of VIEW, RUN, LOADED and STATUS */
 };
 
-/* Bits of `aux` in HALT: what the node does before it answers. */
+/* Bits of `tasks` in HALT: what the node does before it answers. */
 enum halt_task { HALT_MEASURE = 1, HALT_FETCH_SAMPLES = 2, HALT_CATCH_UP = 4 };
 
-/* `first` of FAULT. */
+/* `cause` of FAULT. */
 enum training_fault {
-    FAULT_LINK,     /* a peer connection ended, so chunks may be lost; aux: the peer's id */
-    FAULT_GRADIENT, /* not finite; aux: leaves_sum.bad */
+    FAULT_LINK,     /* the connection to `peer_id` ended, so chunks may be lost */
+    FAULT_GRADIENT, /* not finite at `location` */
     FAULT_WEIGHTS,  /* not finite; body: a text that names the tensor and the loss */
     FAULT_LEAVING   /* the node was told to stop, and waits in case its state is needed */
 };
@@ -79,16 +79,16 @@ bool view_has_layout(const struct route_group *group, const struct layout *layou
 void wire_view(struct wire_cursor *c, struct view *view);
 bool view_decode(struct view *out, const uint8_t *body, size_t len);
 
-/* `first` of PIECE: the record that it is part of.  `aux` counts the record's bytes after it. */
+/* `record` of PIECE: what it is part of. */
 enum piece_kind {
-    PIECE_WORKER, /* the state of virtual worker `count` */
-    PIECE_VECTOR, /* vector `count` of the replicated state */
-    PIECE_RUN,    /* the body of a RUN, with its `step`, `count` and `hash` */
+    PIECE_WORKER, /* the state of a virtual worker */
+    PIECE_VECTOR, /* a vector of the replicated state */
+    PIECE_RUN,    /* the body of a RUN, with its `step`, `step_count` and `weights_hash` */
     PIECE_TOTAL,  /* the next total of that RUN, in its codec */
-    PIECE_SLICE   /* the residual of the totals that worker `count` owns */
+    PIECE_SLICE   /* the residual of the totals that a worker owns */
 };
 
-/* `aux` of an empty PIECE, which ends a feed. */
+/* `failure` of an empty PIECE, which ends a feed. */
 enum feed_failure { FEED_QUEUE_FULL, FEED_LINK_LOST };
 
 struct feed_followers {

@@ -65,7 +65,7 @@ static void end_round(struct echo *echo, const struct echo_path *path)
 
 void echo_on_answer(struct echo *echo, const struct echo_path *path, const struct message *head)
 {
-    const bool is_last = head->aux != 0;
+    const bool is_last = head->probed.is_last != 0;
 
     if (echo->state == ECHO_ASKED) {
         echo->peer_before = echo_answer_deliveries(head);
@@ -84,9 +84,10 @@ bool echo_next_probe(struct echo *echo, struct message *head)
     if (echo->unsent_count == 0)
         return false;
     echo->unsent_count--;
-    *head = (struct message){.kind = MSG_PROBE,
-                             .count = echo->state == ECHO_CLOSING ? 0 : probe_len(echo->len),
-                             .aux = echo->unsent_count == 0};
+    *head = (struct message){
+        .kind = MSG_PROBE,
+        .probe = {.answer_bytes = echo->state == ECHO_CLOSING ? 0 : probe_len(echo->len),
+                  .is_last = echo->unsent_count == 0}};
     return true;
 }
 
@@ -108,10 +109,11 @@ double echo_bytes_per_s(const struct echo *echo, uint64_t rtt_ns)
 struct message echo_answer(const struct rdt_stats *stats)
 {
     return (struct message){
-        .kind = MSG_PROBED, .hash = stats->payload_delivered, .delivery_ns = stats->delivery_ns};
+        .kind = MSG_PROBED,
+        .probed = {.delivered_bytes = stats->payload_delivered, .delivery_ns = stats->delivery_ns}};
 }
 
 struct deliveries echo_answer_deliveries(const struct message *head)
 {
-    return (struct deliveries){head->hash, head->delivery_ns};
+    return (struct deliveries){head->probed.delivered_bytes, head->probed.delivery_ns};
 }

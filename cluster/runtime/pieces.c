@@ -12,8 +12,8 @@ static void cut(struct actions *out, struct action *send, const void *bytes, siz
     for (size_t at = 0; at < len; at += BODY_MAX) {
         if (at > 0)
             send = actions_send(out, send->conn, send->head);
-        send->head.aux = at;
-        send->head.total_len = len;
+        send->head.in_pieces.offset_bytes = at;
+        send->head.in_pieces.total_bytes = len;
         send->body = (const uint8_t *)bytes + at;
         send->body_len = len - at < BODY_MAX ? len - at : BODY_MAX;
         if (user)
@@ -39,18 +39,20 @@ enum pieces_status pieces_add(struct pieces *pieces, const struct input *input, 
 {
     const struct message *head = &input->head;
 
-    if (input->body_len == 0 || head->total_len == 0 || head->total_len > len_max)
+    if (input->body_len == 0 || head->in_pieces.total_bytes == 0 ||
+        head->in_pieces.total_bytes > len_max)
         return PIECES_MALFORMED;
     if (pieces->received == pieces->len) {
         pieces_close(pieces);
-        pieces->bytes = malloc(head->total_len);
+        pieces->bytes = malloc(head->in_pieces.total_bytes);
         if (!pieces->bytes)
             return PIECES_NO_MEMORY;
         pieces->kind = head->kind;
-        pieces->len = head->total_len;
+        pieces->len = head->in_pieces.total_bytes;
     }
-    if (head->kind != pieces->kind || head->total_len != pieces->len ||
-        head->aux != pieces->received || input->body_len > pieces->len - pieces->received)
+    if (head->kind != pieces->kind || head->in_pieces.total_bytes != pieces->len ||
+        head->in_pieces.offset_bytes != pieces->received ||
+        input->body_len > pieces->len - pieces->received)
         return PIECES_MALFORMED;
     memcpy((uint8_t *)pieces->bytes + pieces->received, input->body, input->body_len);
     pieces->received += input->body_len;

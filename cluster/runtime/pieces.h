@@ -2,8 +2,8 @@
 #ifndef CLUSTER_RUNTIME_PIECES_H
 #define CLUSTER_RUNTIME_PIECES_H
 
-/* A body of any length as consecutive messages on an ordered channel.  Each has its offset in `aux`
- * and the whole length in `total_len`. */
+/* A body of any length as consecutive messages on an ordered channel.  Each has its offset and
+ * the whole length in `in_pieces` of its header. */
 
 #include <cluster/runtime/step.h>
 

@@ -634,32 +634,36 @@ static void warn_of_kernel(struct dispatcher *d, const struct member *member, ui
 
 static bool on_capacity(struct dispatcher *d, struct node_queue *node, const struct input *input)
 {
-    const struct message *head = &input->head;
+    const struct message_capacity *capacity = &input->head.capacity;
     uint64_t working_max = 0;
     const struct rdt_addr loopback = rdt_addr_v4(127, 0, 0, 1, node->member->peer.port);
     const bool is_here = rdt_addr_equal(&node->member->peer, &loopback);
 
-    if (node->threads > 0 || head->count == 0 || head->count > THREADS_MAX ||
-        head->aux < d->config.welcome.needed ||
+    if (node->threads > 0 || capacity->threads == 0 || capacity->threads > THREADS_MAX ||
+        capacity->memory_bytes < d->config.welcome.needed ||
         (input->body_len != 0 && input->body_len != sizeof working_max))
         return false;
     if (input->body_len > 0)
         memcpy(&working_max, input->body, sizeof working_max);
-    warn_of_kernel(d, node->member, head->step);
-    node->threads = head->count;
-    node->memory = head->aux;
+    warn_of_kernel(d, node->member, capacity->kernel_slowdown);
+    node->threads = capacity->threads;
+    node->memory = capacity->memory_bytes;
     node->due_len_max = within_budget(d, DUE_LEN_MAX);
-    node->usual_memory = head->hash > 0 && head->hash < head->aux ? head->hash : head->aux;
-    node->working_memory_max = working_max < head->aux ? working_max : head->aux;
+    node->usual_memory =
+        capacity->working_bytes > 0 && capacity->working_bytes < capacity->memory_bytes
+            ? capacity->working_bytes
+            : capacity->memory_bytes;
+    node->working_memory_max =
+        working_max < capacity->memory_bytes ? working_max : capacity->memory_bytes;
     queue_set_working_memory(node, node->usual_memory, node->usual_memory);
-    node->speed = speed_from_probe(head->busy_ns);
-    node->shares_cpu = is_here && head->first == 0;
+    node->speed = speed_from_probe(capacity->probe_ns);
+    node->shares_cpu = is_here && capacity->has_device == 0;
     if (!is_here && d->scheduler.network.link.peak <= 0)
         d->scheduler.network.link.rate = (struct rate){ethernet_rate, ethernet_rate};
     if (d->config.is_service) {
         actions_event(d->life.members.out, EVENT_MEASURED,
                       "node=%s device=%s gflops=%.1f memory_mib=%" PRIu64, node->member->name,
-                      head->first ? "opencl" : "cpu", node->speed.blas.now * node->threads,
+                      capacity->has_device ? "opencl" : "cpu", node->speed.blas.now * node->threads,
                       node->memory >> 20);
     }
     return true;
@@ -718,8 +722,8 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
     uint8_t body[BLOCK_BODY_MAX];
 
     (void)member;
-    welcome->head.aux = PURPOSE_PRODUCT;
-    welcome->head.hash = d->config.fingerprint;
+    welcome->head.welcome.purpose = PURPOSE_PRODUCT;
+    welcome->head.welcome.fingerprint = d->config.fingerprint;
     actions_copy_body(d->life.members.out, welcome, body,
                       block_welcome_encode(&d->config.welcome, body));
 }

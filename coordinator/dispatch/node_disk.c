@@ -52,12 +52,13 @@ static void send_find(struct node_disk *disk, const struct disk_operand *operand
     struct members *members = disk->index->members;
     struct disk_holding *holding = &disk->holdings[operand->number];
     const struct message head = {
-        .kind = MSG_FIND, .step = ++disk->finds, .first = operand->side, .count = operand->number};
+        .kind = MSG_FIND,
+        .find = {.serial = ++disk->finds, .side = operand->side, .operand = operand->number}};
     uint8_t body[OPERAND_FILE_BODY_MAX];
 
     actions_copy_body(members->out, member_send(members, disk->member, head), body,
                       operand_file_encode(&operand->file, body));
-    holding->serial = head.step;
+    holding->serial = head.find.serial;
     holding->asked_ns = members->now;
     holding->is_due[DISK_FILE] = holding->is_due[DISK_CACHE] = true;
     holding->is_outdated = false;
@@ -284,12 +285,12 @@ static bool take_cached(struct node_disk *disk, struct disk_operand *operand,
 
 bool node_disk_on_found(struct node_disk *disk, const struct input *input)
 {
-    const struct message *head = &input->head;
-    const uint32_t number = head->count, place = head->first;
-    const bool was_asked = disk->due > 0 && head->step > 0 && head->step <= disk->finds;
+    const struct message_found *found = &input->head.found;
+    const uint32_t number = found->operand, place = found->place;
+    const bool was_asked = disk->due > 0 && found->serial > 0 && found->serial <= disk->finds;
 
     if (!was_asked || number >= DISK_OPERANDS_MAX || place >= DISK_PLACES ||
-        head->aux > DISK_SHARED || input->body_len % PANEL_ENCODED_LEN != 0 ||
+        found->finding > DISK_SHARED || input->body_len % PANEL_ENCODED_LEN != 0 ||
         (place == DISK_FILE && input->body_len > 0))
         return false;
     struct disk_holding *holding = &disk->holdings[number];
@@ -297,12 +298,12 @@ bool node_disk_on_found(struct node_disk *disk, const struct input *input)
     disk->due--;
     disk->due_ns = now_of(disk);
     node_disk_catch_up(disk);
-    if (head->step != holding->serial) /* that operand has ended */
+    if (found->serial != holding->serial) /* that operand has ended */
         return true;
     if (!holding->is_due[place])
         return false;
     holding->is_due[place] = false;
-    holding->findings[place] = (enum disk_finding)head->aux;
+    holding->findings[place] = (enum disk_finding)found->finding;
     return place == DISK_FILE || take_cached(disk, &disk->index->operands[number], input);
 }
 

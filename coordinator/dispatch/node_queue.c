@@ -428,14 +428,14 @@ static size_t encode_pieces(const struct reserved_slice *reserved, const struct 
 static void send_slice(struct node_queue *queue, struct assignment *assignment)
 {
     const struct tile slice = tile_slice(&assignment->tile, assignment->tiling, assignment->sent);
-    const struct message head = {.kind = MSG_BLOCK,
-                                 .step = assignment->serial,
-                                 .first = assignment->unsent->operands[BLOCK_A]->place.slot,
-                                 .count = assignment->unsent->operands[BLOCK_B]->place.slot,
-                                 .aux = assignment->sent,
-                                 .hash =
-                                     assignment->load->is_quick ? 0 : assignment->operation->serial,
-                                 .slices = assignment->slices};
+    const struct message head = {
+        .kind = MSG_BLOCK,
+        .block = {.tile_serial = assignment->serial,
+                  .a_slot = assignment->unsent->operands[BLOCK_A]->place.slot,
+                  .b_slot = assignment->unsent->operands[BLOCK_B]->place.slot,
+                  .slice = assignment->sent,
+                  .operation = assignment->load->is_quick ? 0 : assignment->operation->serial,
+                  .slice_count = assignment->slices}};
     uint8_t body[BLOCK_BODY_MAX + PANEL_PIECES_BODY_MAX];
     size_t len = block_encode(&slice.block, body);
 
@@ -533,14 +533,15 @@ static void finish_slice(struct node_queue *queue, struct assignment *assignment
 
 bool queue_on_progress(struct node_queue *queue, const struct message *head)
 {
-    struct assignment *assignment = find_assignment(queue, head->step);
+    struct assignment *assignment = find_assignment(queue, head->progress.tile_serial);
 
     if (!assignment) /* the result uses a different channel, and may have arrived first */
-        return head->step < queue->serial;
-    if (head->aux != assignment->done + 1 || head->aux > assignment->sent ||
-        head->aux == assignment->slices)
+        return head->progress.tile_serial < queue->serial;
+    if (head->progress.done_slices != assignment->done + 1 ||
+        head->progress.done_slices > assignment->sent ||
+        head->progress.done_slices == assignment->slices)
         return false;
-    finish_slice(queue, assignment, head->busy_ns);
+    finish_slice(queue, assignment, head->progress.busy_ns);
     return true;
 }
 
@@ -556,9 +557,9 @@ static void keep_part(struct assignment *assignment, const struct input *input)
 
 bool queue_on_result(struct node_queue *queue, const struct input *input, struct assignment **ended)
 {
-    struct assignment *assignment = find_assignment(queue, input->head.step);
+    struct assignment *assignment = find_assignment(queue, input->head.result.tile_serial);
 
-    if (!assignment || input->head.aux != assignment->received)
+    if (!assignment || input->head.result.offset_bytes != assignment->received)
         return false;
     queue->progress_ns = queue->members->now;
     if (input->body_len == 0 && !assignment->operation) {
@@ -577,7 +578,7 @@ bool queue_on_result(struct node_queue *queue, const struct input *input, struct
     assignment->received += input->body_len;
     if (input->body_len < left)
         return true;
-    finish_slice(queue, assignment, input->head.busy_ns);
+    finish_slice(queue, assignment, input->head.result.busy_ns);
     queue->finished++;
     *ended = assignment;
     return true;
@@ -639,7 +640,7 @@ static void cancel(struct node_queue *queue, struct assignment *assignment)
         assignment->reserved--;
     }
     member_send(queue->members, queue->member,
-                (struct message){.kind = MSG_CANCEL, .step = assignment->serial});
+                (struct message){.kind = MSG_CANCEL, .cancel.tile_serial = assignment->serial});
 }
 
 /* Gives the transfer an operation that still needs its panel.  false: there is none. */

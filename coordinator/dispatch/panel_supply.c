@@ -25,8 +25,8 @@ static struct action *send_for(const struct cache_entry *entry, struct message h
 {
     const struct panel_supply *supply = panel_supply_of(entry);
 
-    head.first = entry->place.slot;
-    head.step = entry->place.serial;
+    head.panel.slot = entry->place.slot;
+    head.panel.serial = entry->place.serial;
     return member_send(supply->network->members, supply->member, head);
 }
 
@@ -55,8 +55,8 @@ static void send_to_disk(const struct panel_transfer *transfer, struct message h
     const bool names_rows = selection && head.kind == MSG_READ && transfer->place == DISK_FILE;
     const size_t len = PANEL_ENCODED_LEN + (names_rows ? row_selection_len(selection, panel) : 0);
 
-    head.count = operand_of(transfer)->number;
-    head.total_len = entry->len;
+    head.panel.operand = operand_of(transfer)->number;
+    head.panel.panel_bytes = entry->len;
     uint8_t *body =
         actions_new_body(panel_supply_of(entry)->network->members->out, send_for(entry, head), len);
     if (!body)
@@ -377,10 +377,10 @@ static void start_pull(struct panel_supply *supply, struct panel_transfer *trans
     peer->readers++;
     peer->uploads++;
     send_for(transfer->entry, (struct message){.kind = MSG_PULL,
-                                               .total_len = source->len,
-                                               .count = peer->member->id,
-                                               .aux = source->place.slot,
-                                               .hash = source->place.serial});
+                                               .pull = {.panel_bytes = source->len,
+                                                        .source_id = peer->member->id,
+                                                        .source_slot = source->place.slot,
+                                                        .source_serial = source->place.serial}});
 }
 
 static void start_sending(struct panel_transfer *transfer, bool is_second_copy)
@@ -535,8 +535,9 @@ static void review_disk_read(struct panel_supply *supply, struct panel_transfer 
         transfer->attempts++;
         transfer->awaits_answer = true;
         transfer->begun_ns = now_of(supply);
-        send_to_disk(transfer, (struct message){
-                                   .kind = MSG_READ, .aux = transfer->place, .hash = shared->hash});
+        send_to_disk(transfer,
+                     (struct message){.kind = MSG_READ,
+                                      .read = {.place = transfer->place, .hash = shared->hash}});
     } else if (!shared->has_hash && !shared->is_being_hashed) {
         shared->is_being_hashed = true;
         start_read(supply, transfer);
@@ -648,11 +649,12 @@ static bool send_part(struct panel_supply *supply, struct panel_transfer *transf
 
     if (!link_has_capacity(&network->link, supply->in_flight, supply->rtt_ns))
         return false;
-    struct action *action =
-        send_for(entry, (struct message){.kind = MSG_OPERAND,
-                                         .count = is_packed ? PANEL_IS_PACKED : PANEL_IS_PLAIN,
-                                         .aux = transfer->sent,
-                                         .total_len = entry->len});
+    struct action *action = send_for(
+        entry,
+        (struct message){.kind = MSG_OPERAND,
+                         .operand = {.encoding = is_packed ? PANEL_IS_PACKED : PANEL_IS_PLAIN,
+                                     .offset_bytes = transfer->sent,
+                                     .panel_bytes = entry->len}});
     uint8_t *body = actions_new_body(network->members->out, action, body_len);
     if (!body)
         return false;
@@ -708,7 +710,7 @@ static void send_keep(const struct panel_transfer *transfer)
     const struct disk_operand *other = transfer->operation->disk_operands[other_side];
     const uint32_t spared = other ? other->number : operand_of(transfer)->number;
 
-    send_to_disk(transfer, (struct message){.kind = MSG_KEEP, .aux = spared});
+    send_to_disk(transfer, (struct message){.kind = MSG_KEEP, .keep.other_operand = spared});
 }
 
 static void finish_sending(struct panel_supply *supply, struct panel_transfer *transfer)
@@ -811,17 +813,18 @@ static void on_peer_answer(struct panel_supply *supply, struct panel_transfer *t
 
 void panel_supply_on_pulled(struct panel_supply *supply, const struct message *head)
 {
-    struct panel_transfer *transfer = find_transfer(supply, head->step);
+    struct panel_transfer *transfer = find_transfer(supply, head->pulled.serial);
 
     /* The copy from an earlier attempt is about to be replaced. */
-    if (!transfer || !transfer->awaits_answer || head->aux + 1 != transfer->attempts)
+    if (!transfer || !transfer->awaits_answer || head->pulled.attempt + 1 != transfer->attempts)
         return;
+    /* This is `pulled.hash`, in the spelling that tools/mutants looks for. */
     const bool is_right = head->hash == transfer->entry->shared->hash;
 
     if (transfer->route == ROUTE_DISK)
-        on_disk_answer(supply, transfer, is_right, head->busy_ns);
+        on_disk_answer(supply, transfer, is_right, head->pulled.busy_ns);
     else
-        on_peer_answer(supply, transfer, is_right, head->pulled_len);
+        on_peer_answer(supply, transfer, is_right, head->pulled.received_bytes);
     if (is_right)
         end_transfer(supply, transfer);
     else

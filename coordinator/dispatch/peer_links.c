@@ -42,7 +42,7 @@ static void announce(struct peer_links *links)
     if (!links->has_changed || !member_is_ready(links->member))
         return;
     struct members *members = links->graph->members;
-    const struct message head = {.kind = MSG_PEERS, .step = ++links->view};
+    const struct message head = {.kind = MSG_PEERS, .peers.serial = ++links->view};
     struct panel_peers peers = {.count = 0};
     uint8_t body[PANEL_PEERS_BODY_MAX];
 
@@ -293,10 +293,11 @@ void peer_links_on_report(struct peer_links *links, const struct message *head)
 
     for (uint32_t rank = 0; rank < PAIRS_MAX; rank++) {
         struct pair_end *end = &links->ends[rank];
-        const enum pair_report unlinked = head->hash >> rank & 1 ? PAIR_FAILED : PAIR_PENDING;
+        const enum pair_report unlinked =
+            head->links.failed_ranks >> rank & 1 ? PAIR_FAILED : PAIR_PENDING;
 
-        if (end->peer && end->view <= head->step)
-            take_report(links, end, head->aux >> rank & 1 ? PAIR_LINKED : unlinked);
+        if (end->peer && end->view <= head->links.peers_serial)
+            take_report(links, end, head->links.linked_ranks >> rank & 1 ? PAIR_LINKED : unlinked);
         is_pending |= end->peer && end->report == PAIR_PENDING;
     }
     if (!is_pending)

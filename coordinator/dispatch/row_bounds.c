@@ -230,9 +230,11 @@ static void send_bounds(const struct bounded_tile *tile, struct message head, ui
     const struct match_io *io = &operation->matches;
     struct members *members = tile->node->network->members;
 
-    for (; head.aux < head.count; head.aux += MATCH_BOUNDS_PART) {
-        const size_t left = head.count - head.aux;
+    for (; head.bounds.first_row < head.bounds.row_count;
+         head.bounds.first_row += MATCH_BOUNDS_PART) {
+        const size_t left = head.bounds.row_count - head.bounds.first_row;
         const size_t count = left < MATCH_BOUNDS_PART ? left : MATCH_BOUNDS_PART;
+        /* `aux` is `bounds.first_row`, in the spelling that tools/mutants looks for. */
         const struct row_range rows = {first_row + head.aux, count};
         struct action *action = member_send(members, tile->node->member, head);
         void *body = actions_new_body(members->out, action, count * sizeof(float));
@@ -260,8 +262,10 @@ static uint8_t supply_band(const struct bounded_tile *tile, const struct band *b
     const bool has_paid =
         slot->returned_len >= (float)(sizeof(float) * rows * MATCH_BYTES_PER_BOUND_BYTE);
     if (band->merged >= 2 * slot->merged || (band->merged > slot->merged && has_paid)) {
-        send_bounds(tile, (struct message){.kind = MSG_BOUNDS, .first = number, .count = rows},
-                    first_row);
+        send_bounds(
+            tile,
+            (struct message){.kind = MSG_BOUNDS, .bounds = {.slot = number, .row_count = rows}},
+            first_row);
         slot->merged = band->merged;
         slot->returned_len = 0;
     }

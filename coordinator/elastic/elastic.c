@@ -105,7 +105,7 @@ static void welcome(void *state, struct member *member, struct action *action)
 {
     (void)state;
     (void)member;
-    action->head.aux = PURPOSE_GROUP;
+    action->head.welcome.purpose = PURPOSE_GROUP;
     actions_copy_body(members_of(state)->out, action, &(uint8_t){ELASTIC_MEMBERS_MAX}, 1);
 }
 
@@ -196,7 +196,8 @@ static void member_returned(void *state, struct member *member, char *details)
     if (!who)
         return;
     who->return_halt = ++members_of(job)->view;
-    member_send(members_of(job), member, (struct message){.kind = MSG_GROUP_HALT, .aux = HALT_ALL});
+    member_send(members_of(job), member,
+                (struct message){.kind = MSG_GROUP_HALT, .group_halt.mode = HALT_ALL});
 }
 
 /* false: it has been refused. */
@@ -346,7 +347,7 @@ static void on_report(struct elastic *job, struct group_member *who,
 
 static void relay(struct elastic *job, const struct input *input)
 {
-    const struct member *to = members_by_id(members_of(job), input->head.first);
+    const struct member *to = members_by_id(members_of(job), input->head.chunk.receiver_id);
     struct actions *out = members_of(job)->out;
 
     if (to)

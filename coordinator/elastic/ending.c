@@ -28,7 +28,8 @@ static void send_end(struct members *members, const struct group_member *who, en
     wire_elastic_result(&w, &result);
     actions_copy_body(
         members->out,
-        member_send(members, who->member, (struct message){.kind = MSG_GROUP_END, .aux = what}),
+        member_send(members, who->member,
+                    (struct message){.kind = MSG_GROUP_END, .group_end.action = what}),
         body, w.len);
 }
 

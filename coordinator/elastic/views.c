@@ -178,13 +178,13 @@ void views_judge_report(struct elastic *job, const struct group_member *who,
 
 void views_on_fault(struct elastic *job, struct group_member *sender, const struct message *head)
 {
-    struct group_member *other = table_by_id(&job->table, (uint32_t)head->aux);
+    struct group_member *other = table_by_id(&job->table, (uint32_t)head->fault.peer_id);
 
     if (!other)
         return;
-    if (head->first == ELASTIC_FAULT_BEHIND && other->role == ROLE_FOLLOWER) {
+    if (head->fault.cause == ELASTIC_FAULT_BEHIND && other->role == ROLE_FOLLOWER) {
         on_behind(job, other);
-    } else if (head->first != FAULT_LINK) {
+    } else if (head->fault.cause != FAULT_LINK) {
         return;
     } else if (sender->role >= ROLE_DONOR && other->role >= ROLE_DONOR) {
         views_want(job, CHANGE_NOW);
@@ -215,7 +215,8 @@ static void halt(struct elastic *job)
     for (struct group_member *at = NULL; (at = table_next(&job->table, at));) {
         at->must_halt = at->role == ROLE_ACTIVE || job->halting == CHANGE_ALL;
         if (at->must_halt)
-            member_send(members, at->member, (struct message){.kind = MSG_GROUP_HALT, .aux = how});
+            member_send(members, at->member,
+                        (struct message){.kind = MSG_GROUP_HALT, .group_halt.mode = how});
     }
 }
 
@@ -569,7 +570,7 @@ static void send_start(struct elastic *job, enum elastic_start what)
 {
     for (uint32_t rank = 0; rank < job->running.size; rank++)
         member_send(members_of(job), job->table.all[job->running.ranks[rank].member].member,
-                    (struct message){.kind = MSG_GROUP_START, .aux = what});
+                    (struct message){.kind = MSG_GROUP_START, .group_start.phase = what});
 }
 
 static void start_when_installed(struct elastic *job)

@@ -9,7 +9,8 @@ static void begin_stage(struct aggregation *aggregation)
 {
     const struct aggregation_config *config = &aggregation->config;
     const struct secagg_server *server = aggregation->server;
-    const struct message head = {.kind = MSG_FED_SECURE, .step = config->params.round};
+    const struct message head = {.kind = MSG_FED_SECURE,
+                                 .fed_secure.task_number = config->params.round};
     struct members *members = config->members;
     struct secagg_message request;
 
@@ -144,7 +145,7 @@ enum pieces_status aggregation_on_message(struct aggregation *aggregation,
     const struct aggregation_config *config = &aggregation->config;
     struct participant *participant = find_awaited(aggregation, member);
 
-    if (!participant || input->head.step != config->params.round)
+    if (!participant || input->head.of_task.task_number != config->params.round)
         return PIECES_PARTIAL;
     if (input->head.kind != (config->is_secure ? MSG_FED_SECURE : MSG_FED_RESULT))
         return PIECES_MALFORMED;

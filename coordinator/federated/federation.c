@@ -20,10 +20,10 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
     struct federation *fed = job;
     struct members *members = &fed->life.members;
 
-    welcome->head.aux = PURPOSE_FEDERATED;
-    welcome->head.hash = fed->config.run.fingerprint;
+    welcome->head.welcome.purpose = PURPOSE_FEDERATED;
+    welcome->head.welcome.fingerprint = fed->config.run.fingerprint;
     if (has_element(fed))
-        welcome->head.step =
+        welcome->head.welcome.sample_type =
             nn_schema_has_bytes(fed->config.schema) ? FEDERATED_BYTES : FEDERATED_FLOATS;
     welcome->body = fed->config.run.welcome;
     welcome->body_len = fed->config.run.welcome_len;

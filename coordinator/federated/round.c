@@ -69,10 +69,10 @@ static void send_task(struct federation *fed, const struct member *member,
         fed->roster.exchange_bytes += weights_len;
     }
     const struct message head = {.kind = MSG_FED_TASK,
-                                 .step = fed->tasks,
-                                 .first = fed->task,
-                                 .count = round_of(fed),
-                                 .aux = fed->reshuffles};
+                                 .fed_task = {.task_number = fed->tasks,
+                                              .type = fed->task,
+                                              .round = round_of(fed),
+                                              .reshuffles = fed->reshuffles}};
     struct action *send = member_send(members, member, head);
 
     if (!cohort)

@@ -59,11 +59,12 @@ static void allow_absence(struct lifecycle *life, const struct member *member, u
 
 static void send_timeout(struct lifecycle *life, const struct member *member)
 {
-    const struct message head = {.kind = MSG_TIMEOUT,
-                                 .first = life->members.keepalive_factor,
-                                 .count = (uint32_t)(silence_limit_ns(life) / millisecond_ns)};
+    const struct message head = {
+        .kind = MSG_TIMEOUT,
+        .timeout = {.keepalive_factor = life->members.keepalive_factor,
+                    .silence_ms = (uint32_t)(silence_limit_ns(life) / millisecond_ns)}};
 
-    if (head.count != MESSAGE_SILENCE_MS)
+    if (head.timeout.silence_ms != MESSAGE_SILENCE_MS)
         member_send(&life->members, member, head);
 }
 
@@ -104,8 +105,8 @@ static void on_joined(struct lifecycle *life, struct member *member)
 {
     struct members *members = &life->members;
     const uint32_t preparing = members_in(members, MEMBER_JOINING);
-    const struct message head = {
-        .kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .count = member->id};
+    const struct message head = {.kind = MSG_WELCOME,
+                                 .welcome = {.protocol = MESSAGE_PROTOCOL, .node_id = member->id}};
 
     if (!life->config.in_process)
         actions_event(members->out, EVENT_JOINING,
@@ -234,7 +235,7 @@ static void on_moved(struct lifecycle *life, struct member *member, const struct
 static void on_inspection(struct lifecycle *life, struct member *peer, const struct input *input)
 {
     struct members *members = &life->members;
-    const struct message head = {.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL};
+    const struct message head = {.kind = MSG_WELCOME, .welcome.protocol = MESSAGE_PROTOCOL};
 
     if (peer->state == MEMBER_INSPECTING)
         inspection_on_message(members, peer, input);

@@ -169,7 +169,7 @@ void member_refuse(struct members *members, struct member *member, const char *r
 void member_refuse_as(struct members *members, struct member *member, const char *reason,
                       enum message_refusal kind)
 {
-    const struct message head = {.kind = MSG_REFUSE, .aux = kind};
+    const struct message head = {.kind = MSG_REFUSE, .refuse.reason = kind};
     uint8_t body[BODY_REFUSE_MAX];
 
     actions_event(members->out, EVENT_REFUSED, "node=%s reason=\"%s\"", member->name, reason);
@@ -278,18 +278,19 @@ static enum member_news heard_join(struct members *members, struct member *membe
     if (member->state != MEMBER_CONNECTED || !body_join_decode(&join, input->body, input->body_len))
         return MEMBER_NEWS_NONE;
     /* A node that stays for the next run has declined this one, or was refused. */
-    if (input->head.hash != 0 && input->head.hash == members->config.run_id) {
+    if (input->head.join.ended_run_id != 0 &&
+        input->head.join.ended_run_id == members->config.run_id) {
         member_dismiss(members, member);
         return MEMBER_NEWS_NONE;
     }
     member->instance = join.instance;
     member->threads = join.threads;
     text_format(member->name, sizeof member->name, "%s", join.name);
-    if (input->head.first != MESSAGE_PROTOCOL) {
+    if (input->head.join.protocol != MESSAGE_PROTOCOL) {
         char text[BODY_TEXT_MAX];
 
-        release_mismatch((struct release){input->head.first, input->head.aux}, release_here(), text,
-                         sizeof text);
+        release_mismatch((struct release){input->head.join.protocol, input->head.join.release},
+                         release_here(), text, sizeof text);
         member_refuse(members, member, text, true);
         return MEMBER_NEWS_NONE;
     }
@@ -314,10 +315,10 @@ static enum member_news heard_ready(struct members *members, struct member *memb
 
 static void heard_leave(struct members *members, struct member *member, const struct input *input)
 {
-    const bool lacks_memory = input->head.aux == LEAVE_NO_MEMORY;
+    const bool lacks_memory = input->head.leave.reason == LEAVE_NO_MEMORY;
     char reason[BODY_TEXT_MAX];
 
-    if ((input->head.aux == LEAVE_DECLINED || lacks_memory) && member->name[0] &&
+    if ((input->head.leave.reason == LEAVE_DECLINED || lacks_memory) && member->name[0] &&
         body_refuse_decode(reason, input->body, input->body_len))
         actions_event(members->out, lacks_memory ? EVENT_WARNING : EVENT_REFUSED,
                       "node=%s reason=\"%s\"", member->name, reason);
@@ -354,13 +355,13 @@ static enum member_news heard_addresses(struct members *members, struct member *
 }
 
 static enum member_news forward_receipt(struct members *members, const struct member *from,
-                                        struct message receipt)
+                                        struct message head)
 {
-    const struct member *to = members_ready_by_id(members, receipt.first);
+    const struct member *to = members_ready_by_id(members, head.receipt.sender_id);
 
-    receipt.count = from->id;
+    head.receipt.receiver_id = from->id;
     if (to && to->has_peers)
-        actions_send(members->out, to->conn, receipt);
+        actions_send(members->out, to->conn, head);
     return MEMBER_NEWS_NONE;
 }
 
@@ -539,7 +540,8 @@ uint64_t members_goodbye(struct members *members, int code, uint64_t flush_ns)
             continue;
         const uint64_t own_ns = goodbye_flush_ns(member, code == 0, flush_ns);
 
-        member_send(members, member, (struct message){.kind = MSG_BYE, .aux = (uint64_t)code});
+        member_send(members, member,
+                    (struct message){.kind = MSG_BYE, .bye.exit_code = (uint64_t)code});
         close_member(members, member, own_ns);
         longest_ns = own_ns > longest_ns ? own_ns : longest_ns;
     }

@@ -46,7 +46,7 @@ static void request_copy(const struct catch_up *catch_up, const struct roster_no
     struct roster *roster = catch_up->group->roster;
     const struct catch_up_feed *feed = &catch_up->feed;
     const struct message head = {
-        .kind = MSG_FEED, .step = catch_up->journal->position.step, .feed = feed->id};
+        .kind = MSG_FEED, .feed = {.step = catch_up->journal->position.step, .feed_id = feed->id}};
     struct feed_request request = {feed->piece_len, rank->fed_workers, feed->sends_slices, vectors,
                                    feed->direct};
     uint8_t body[sizeof request];
@@ -65,7 +65,8 @@ static void send_window(const struct catch_up *catch_up)
     const struct catch_up_feed *feed = &catch_up->feed;
     const struct roster_node *source = roster_by_id(roster, feed->source_id);
     const struct message head = {
-        .kind = MSG_FEED, .aux = feed->allowed - feed->before_source, .feed = feed->id};
+        .kind = MSG_FEED,
+        .feed = {.allowed_pieces = feed->allowed - feed->before_source, .feed_id = feed->id}};
 
     if (source)
         roster_send(roster, source, head);
@@ -200,8 +201,8 @@ static uint64_t start_followers(const struct catch_up *catch_up)
         struct action *halt = roster_halt_in_background(
             roster, node, catch_up->journal->position.step, HALT_CATCH_UP);
 
-        halt->head.first = node->following.workers.first;
-        halt->head.count = node->following.workers.count;
+        halt->head.halt.first_worker = node->following.workers.first;
+        halt->head.halt.worker_count = node->following.workers.count;
         node->workers_total = roster->saved_workers;
         node->following.view = id = node->view;
         node->following.pieces = node->following.step = 0;
@@ -289,14 +290,15 @@ bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node
     struct roster *roster = catch_up->group->roster;
     struct catch_up_feed *feed = &catch_up->feed;
     const struct message *head = &input->head;
-    const bool is_of_worker = head->first == PIECE_WORKER || head->first == PIECE_SLICE;
+    const bool is_of_worker =
+        head->piece.record == PIECE_WORKER || head->piece.record == PIECE_SLICE;
     const bool is_direct = head->kind == MSG_SENT;
-    const uint64_t pieces = is_direct ? head->step : 1;
+    const uint64_t pieces = is_direct ? head->sent.piece_count : 1;
 
-    if (feed->id == 0 || head->feed != feed->id)
+    if (feed->id == 0 || head->piece.feed_id != feed->id)
         return true;
     if (!is_direct && input->body_len == 0) {
-        if (head->aux == FEED_LINK_LOST)
+        if (head->piece.failure == FEED_LINK_LOST)
             end(catch_up, true);
         else
             give_up(catch_up);
@@ -313,8 +315,8 @@ bool catch_up_on_piece(struct catch_up *catch_up, const struct roster_node *node
                               input->body_len);
     }
     const bool ends_last_worker =
-        is_of_worker && head->aux == 0 &&
-        head->count + 1 == node->fed_workers.first + node->fed_workers.count;
+        is_of_worker && head->piece.remaining_bytes == 0 &&
+        head->piece.worker + 1 == node->fed_workers.first + node->fed_workers.count;
 
     if (ends_last_worker && !is_lasting_source(feed, node))
         choose_source(catch_up, feed->source_rank + 1);
@@ -325,11 +327,12 @@ bool catch_up_on_taken(const struct catch_up *catch_up, struct roster_node *node
                        const struct message *head)
 {
     /* This may arrive before the SENT of those pieces. */
-    if (!catch_up_follows(node) || node->following.pieces + head->count > catch_up->feed.allowed)
+    if (!catch_up_follows(node) ||
+        node->following.pieces + head->taken.piece_count > catch_up->feed.allowed)
         return false;
     node->following.has_started = true;
-    node->following.pieces += head->count;
-    node->following.step = head->step;
+    node->following.pieces += head->taken.piece_count;
+    node->following.step = head->taken.step;
     member_moved(catch_up->group->roster->members, node->member);
     return true;
 }

@@ -463,7 +463,8 @@ static void decide(struct coord *coord)
         control_interrupt(coord, EXIT_STOPPED, "the replayed run ends here");
     if (ahead) {
         coord->run_until = steps;
-        roster_ask(&coord->roster, ahead, (struct message){.kind = MSG_HISTORY, .step = at->step});
+        roster_ask(&coord->roster, ahead,
+                   (struct message){.kind = MSG_HISTORY, .history.first_step = at->step});
         begin(coord, ACTIVITY_PREPARE);
     } else if (coord->any_leaving) {
         release_leaving(coord);

@@ -18,8 +18,8 @@ static void on_welcome(void *job, struct member *member, struct action *welcome)
     const struct coord *coord = job;
 
     (void)member;
-    welcome->head.aux = coord->config.resumed ? PURPOSE_RESUMED : PURPOSE_TRAINING;
-    welcome->head.hash = coord->config.fingerprint;
+    welcome->head.welcome.purpose = coord->config.resumed ? PURPOSE_RESUMED : PURPOSE_TRAINING;
+    welcome->head.welcome.fingerprint = coord->config.fingerprint;
     welcome->body = coord->config.welcome;
     welcome->body_len = coord->config.welcome_len;
 }
@@ -202,12 +202,13 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
     const bool is_here = coord->config.lifecycle.in_process;
     char text[ACTION_TEXT_MAX], what[BODY_TEXT_MAX] = "";
 
-    if (head->first == FAULT_LEAVING) {
+    if (head->fault.cause == FAULT_LEAVING) {
         on_leaving(coord, node);
         return true;
     }
-    if (head->first == FAULT_LINK) {
-        const struct roster_node *peer = roster_by_id(&coord->roster, (uint32_t)head->aux);
+    if (head->fault.cause == FAULT_LINK) {
+        const struct roster_node *peer =
+            roster_by_id(&coord->roster, (uint32_t)head->fault.peer_id);
 
         if (coord->activity != ACTIVITY_RUN || head->view != coord->group.view)
             return true;
@@ -216,29 +217,31 @@ static bool on_fault(struct coord *coord, struct roster_node *node, const struct
         coord->must_halt = true;
         return true;
     }
-    if (head->first == FAULT_GRADIENT) {
-        if (head->aux >> 32)
-            text_format(what, sizeof what, ", layers[%" PRIu64 "]", (head->aux >> 32) - 1);
+    if (head->fault.cause == FAULT_GRADIENT) {
+        if (head->fault.location >> 32)
+            text_format(what, sizeof what, ", layers[%" PRIu64 "]",
+                        (head->fault.location >> 32) - 1);
         text_format(text, sizeof text,
                     "step %" PRIu64 ": loss or gradient is not finite (%s%s, %s %" PRIu32
                     "%s): lower train.optimizer.lr or check the data",
-                    head->step, is_here ? "this process" : "node ",
+                    head->fault.step, is_here ? "this process" : "node ",
                     is_here ? "" : node->member->name,
                     coord->group.rounds || coord->group.has_workers ? "worker" : "leaf",
-                    (uint32_t)head->aux, what);
-    } else if (head->first == FAULT_WEIGHTS &&
+                    (uint32_t)head->fault.location, what);
+    } else if (head->fault.cause == FAULT_WEIGHTS &&
                body_refuse_decode(what, input->body, input->body_len)) {
         text_format(text, sizeof text,
                     "step %" PRIu64
                     ": the new weights are not finite (%s): lower train.optimizer.lr",
-                    head->step, what);
+                    head->fault.step, what);
     } else {
         return false;
     }
     if (coord->end_code == EXIT_NUMERIC || coord->activity == ACTIVITY_RESULT ||
         head->view < coord->journal.restart_view)
         return true;
-    if (divergence_on_fault(&coord->journal.divergence, head->step, &coord->segments.next.mode))
+    if (divergence_on_fault(&coord->journal.divergence, head->fault.step,
+                            &coord->segments.next.mode))
         coord->must_halt |= coord->activity == ACTIVITY_RUN;
     else
         control_interrupt(coord, EXIT_NUMERIC, text);
@@ -291,14 +294,14 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
     if (head->kind == MSG_STATUS)
         return on_status(coord, node, input);
     if (head->kind == MSG_WANT)
-        return service_samples(&coord->roster, node,
-                               head->first == BODY_TEST ? coord->config.test : coord->config.train,
-                               input);
+        return service_samples(
+            &coord->roster, node,
+            head->want.set == BODY_TEST ? coord->config.test : coord->config.train, input);
     if (head->kind == MSG_FAULT)
         return on_fault(coord, node, input);
     if (head->kind == MSG_PIECE || head->kind == MSG_SENT)
         return catch_up_on_piece(&coord->catch_up, node, input);
-    if (head->kind == MSG_LINK_TIMED && head->first != 0) {
+    if (head->kind == MSG_LINK_TIMED && head->link_timed.partner_id != 0) {
         topology_on_round_trip(&coord->group.topology, node, head);
         return true;
     }
@@ -323,7 +326,7 @@ static bool take_message(struct coord *coord, struct roster_node *node, const st
     if (head->kind == MSG_CHUNK)
         service_relay(&coord->roster, input);
     else if (head->kind == MSG_ACTIVITY)
-        node->activity = *head;
+        node->poll_answer = *head;
     return true;
 }
 

@@ -80,7 +80,8 @@ bool donors_load(struct roster *roster, struct roster_node *node, const struct p
     node->donor_id = donor->member->id;
     node->workers_total = 0;
     roster_ask_at(roster, node,
-                  (struct message){.kind = MSG_LOAD, .first = node->donor_id, .end = floats},
+                  (struct message){.kind = MSG_LOAD,
+                                   .load = {.donor_id = node->donor_id, .float_count = floats}},
                   position);
     return true;
 }

@@ -64,9 +64,9 @@ static void assign_one(struct evaluation *evaluation, struct roster_node *node, 
         member_moved(evaluation->roster->members, node->member);
     roster_send(evaluation->roster, node,
                 (struct message){.kind = MSG_EVAL,
-                                 .step = evaluation->position.step,
-                                 .first = span_of(evaluation, task).first,
-                                 .count = span_of(evaluation, task).count});
+                                 .eval = {.step = evaluation->position.step,
+                                          .first_leaf = span_of(evaluation, task).first,
+                                          .leaf_count = span_of(evaluation, task).count}});
 }
 
 void evaluation_assign(struct evaluation *evaluation)
@@ -86,32 +86,33 @@ void evaluation_assign(struct evaluation *evaluation)
 bool evaluation_on_result(struct evaluation *evaluation, struct roster_node *node,
                           const struct input *input)
 {
-    const struct message *head = &input->head;
+    const struct message_eval *answer = &input->head.evaluated;
     enum task_result result;
 
-    if (node->evals == 0 || head->first >= leaves_of(evaluation) ||
-        head->first % evaluation->task_leaves != 0 ||
-        head->count != span_of(evaluation, head->first / evaluation->task_leaves).count ||
-        !body_evaluated_ok(head->count, input->body_len))
+    if (node->evals == 0 || answer->first_leaf >= leaves_of(evaluation) ||
+        answer->first_leaf % evaluation->task_leaves != 0 ||
+        answer->leaf_count !=
+            span_of(evaluation, answer->first_leaf / evaluation->task_leaves).count ||
+        !body_evaluated_ok(answer->leaf_count, input->body_len))
         return false;
-    for (uint32_t i = 0; i < head->count; i++)
+    for (uint32_t i = 0; i < answer->leaf_count; i++)
         if (body_evaluated_get(input->body, i).correct >
-            schedule_eval_leaf(evaluation->samples, head->first + i).count)
+            schedule_eval_leaf(evaluation->samples, answer->first_leaf + i).count)
             return false;
-    result =
-        tasks_finish(&evaluation->tasks, node->member->id, head->first / evaluation->task_leaves);
+    result = tasks_finish(&evaluation->tasks, node->member->id,
+                          answer->first_leaf / evaluation->task_leaves);
     if (result == TASK_NOT_HELD)
         return false;
-    for (uint32_t i = 0; result == TASK_FIRST && i < head->count; i++) {
+    for (uint32_t i = 0; result == TASK_FIRST && i < answer->leaf_count; i++) {
         const struct body_result leaf = body_evaluated_get(input->body, i);
 
-        evaluation->losses[head->first + i] =
-            (struct partial){.span = {head->first + i, 1}, .loss = leaf.loss};
+        evaluation->losses[answer->first_leaf + i] =
+            (struct partial){.span = {answer->first_leaf + i, 1}, .loss = leaf.loss};
         evaluation->correct += leaf.correct;
     }
-    evaluation->roster->rows[node->row].leaves += head->count;
+    evaluation->roster->rows[node->row].leaves += answer->leaf_count;
     evaluation->progress_ns = evaluation->roster->members->now;
-    member_delivered(evaluation->roster->members, node->member, PATIENCE_EVAL, head->count);
+    member_delivered(evaluation->roster->members, node->member, PATIENCE_EVAL, answer->leaf_count);
     node->evals--;
     assign_one(evaluation, node, false);
     return true;

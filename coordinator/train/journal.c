@@ -42,16 +42,16 @@ static void advance(struct journal *journal, const struct step_report *report)
  * measured, so the steps' times include every pause and add up to the time that has passed. */
 bool journal_on_report(struct journal *journal, const struct input *input, uint64_t until)
 {
-    const struct message *head = &input->head;
+    const struct message_report *fields = &input->head.report;
     const uint64_t now = journal->life->members.now;
     struct wire_cursor r = wire_reader(input->body, input->body_len);
     double total_ns = 1;
 
-    if (head->step != journal->position.step || head->count == 0 ||
-        head->step + head->count > until ||
-        input->body_len != (size_t)head->count * STEP_REPORT_BYTES)
+    if (fields->first_step != journal->position.step || fields->step_count == 0 ||
+        fields->first_step + fields->step_count > until ||
+        input->body_len != (size_t)fields->step_count * STEP_REPORT_BYTES)
         return false;
-    for (uint32_t i = 0; i < head->count; i++) {
+    for (uint32_t i = 0; i < fields->step_count; i++) {
         struct step_report report = {0};
 
         wire_step_report(&r, &report);
@@ -63,7 +63,8 @@ bool journal_on_report(struct journal *journal, const struct input *input, uint6
     /* The steps that a restarted coordinator recovers ran before its clock started. */
     const double elapsed_ns = journal->has_run ? (double)(now - journal->clock_ns) : total_ns;
 
-    for (uint64_t step = head->step; step < head->step + head->count; step++) {
+    for (uint64_t step = fields->first_step; step < fields->first_step + fields->step_count;
+         step++) {
         struct step_report report = {0};
 
         wire_step_report(&r, &report);

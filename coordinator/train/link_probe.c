@@ -29,11 +29,11 @@ static struct echo_path path_to(const struct roster *roster, const struct roster
 static void send_round(struct roster *roster, struct roster_node *node, bool in_background)
 {
     for (struct message head; echo_next_probe(&node->probe.echo, &head);) {
-        struct action *action =
-            head.aux != 0 ? roster_ask(roster, node, head) : roster_send(roster, node, head);
+        struct action *action = head.probe.is_last != 0 ? roster_ask(roster, node, head)
+                                                        : roster_send(roster, node, head);
 
         action->body = probe_padding();
-        action->body_len = head.count;
+        action->body_len = head.probe.answer_bytes;
     }
     if (in_background)
         roster_stop_waiting(roster, node);
@@ -60,7 +60,7 @@ bool link_probe_on_echo(struct roster *roster, struct roster_node *node, const s
     struct echo_path path = path_to(roster, node);
 
     /* Nodes that are probed together may be sharing the coordinator's link. */
-    if (head->aux != 0 && probe->echo.state != ECHO_CLOSING)
+    if (head->probed.is_last != 0 && probe->echo.state != ECHO_CLOSING)
         probe->crowd = (uint32_t)fmax(probe->crowd, probed_nodes(roster));
     path.len_max /= probe->crowd;
     echo_on_answer(&probe->echo, &path, head);

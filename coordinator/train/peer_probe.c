@@ -35,8 +35,9 @@ static void begin(struct roster *roster, struct roster_node *node,
                   const struct roster_node *partner, bool in_background)
 {
     const double relayed_rtt_ns = uplink_rtt_ns(roster, node) + uplink_rtt_ns(roster, partner);
-    const struct message head = {
-        .kind = MSG_TIME_LINK, .first = partner->member->id, .step = (uint64_t)relayed_rtt_ns};
+    const struct message head = {.kind = MSG_TIME_LINK,
+                                 .time_link = {.partner_id = partner->member->id,
+                                               .relayed_rtt_ns = (uint64_t)relayed_rtt_ns}};
 
     roster_introduce(roster, node, partner);
     roster_ask(roster, node, head);
@@ -183,7 +184,8 @@ static struct peer_path path_of(struct roster *roster, const struct roster_node 
 {
     const double own = node->measured.uplink_bps, other = partner->measured.uplink_bps;
     const double uplink_bytes_per_s = own > 0 && other > 0 ? fmin(own, other) : fmax(own, other);
-    struct peer_path path = {.partner_id = partner->member->id, .is_direct = result->aux > 0};
+    struct peer_path path = {.partner_id = partner->member->id,
+                             .is_direct = result->link_timed.rate_bytes_per_s > 0};
 
     if (!path.is_direct) {
         path.rate_bytes_per_s = uplink_bytes_per_s;
@@ -193,11 +195,11 @@ static struct peer_path path_of(struct roster *roster, const struct roster_node 
     /* Probes that run together may share a medium, so a pair alone may be that many times faster.
      * That is believed as far as their links to the coordinator have shown it. */
     const double crowd = crowd_of(roster, &node->peer_probe);
-    const double timed_bytes_per_s = (double)result->aux;
+    const double timed_bytes_per_s = (double)result->link_timed.rate_bytes_per_s;
 
     path.rate_bytes_per_s =
         fmax(timed_bytes_per_s, fmin(crowd * timed_bytes_per_s, uplink_bytes_per_s));
-    path.rtt_ns = (double)result->step;
+    path.rtt_ns = (double)result->link_timed.rtt_ns;
     return path;
 }
 

@@ -178,8 +178,8 @@ void roster_ask_at(struct roster *roster, struct roster_node *node, struct messa
     struct wire_cursor w = wire_writer(body, sizeof body);
     struct scores scores = position->scores;
 
-    head.step = position->step;
-    head.hash = position->hash;
+    head.position.step = position->step;
+    head.position.weights_hash = position->hash;
     wire_scores(&w, &scores);
     actions_copy_body(roster->members->out, roster_ask(roster, node, head), body, w.len);
 }
@@ -188,7 +188,7 @@ static void send_contact(struct roster *roster, const struct roster_node *to,
                          const struct roster_node *of, bool wants_round_trip)
 {
     const struct message head = {.kind = MSG_INTRODUCE,
-                                 .first = wants_round_trip ? of->member->id : 0};
+                                 .introduce.timed_peer_id = wants_round_trip ? of->member->id : 0};
     struct view_peer partner = member_as_peer(of->member, 0);
     uint8_t body[VIEW_PEER_LEN_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
@@ -227,8 +227,8 @@ static struct action *halt(struct roster *roster, struct roster_node *node, uint
     node->view = roster->members->view;
     node->halted_at = step;
     node->fetches_samples = tasks & HALT_FETCH_SAMPLES;
-    struct action *action =
-        roster_ask(roster, node, (struct message){.kind = MSG_HALT, .step = step, .aux = tasks});
+    struct action *action = roster_ask(
+        roster, node, (struct message){.kind = MSG_HALT, .halt = {.step = step, .tasks = tasks}});
 
     node->fetch_at = node->fetch_end = node->evals = 0;
     node->donor_id = 0;
@@ -324,7 +324,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         node->fetch_at != node->fetch_end)
         return false;
     note_threads(roster, node, &status);
-    note_leaf(node, &status, input->head.aux);
+    note_leaf(node, &status, input->head.status.sample_wait_ns);
     if (node->request == MSG_RUN) {
         smooth(&node->measured.apply_ns, status.apply_ns, false);
     }
@@ -334,7 +334,7 @@ bool roster_on_status(struct roster *roster, struct roster_node *node, const str
         node->load_limit_ns = 0;
     node->lent = NULL;
     node->status = status;
-    node->sample_wait_ns = input->head.aux;
+    node->sample_wait_ns = input->head.status.sample_wait_ns;
     roster_clear_request(roster, node);
     return true;
 }

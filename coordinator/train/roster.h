@@ -152,7 +152,7 @@ struct roster_node {
     uint32_t evals;               /* unanswered */
     uint32_t wants;               /* answers to WANT in flight */
     uint64_t jobs_done;           /* in a segment, at the POLL before */
-    struct message activity;      /* its answer to the last POLL; kind 0: none yet */
+    struct message poll_answer;   /* its answer to the last POLL; kind 0: none yet */
 };
 
 struct roster {

@@ -244,31 +244,31 @@ uint32_t segments_start(struct segments *segments, uint64_t steps_max, bool is_r
     struct journal *journal = segments->journal;
     struct mode mode = segments->next.mode;
     const struct message head = {.kind = MSG_RUN,
-                                 .step = journal->position.step,
-                                 .hash = journal->position.hash,
-                                 .count = is_replayed(segments)
-                                              ? replayed_steps(segments, steps_max)
-                                              : planned_steps(segments, steps_max)};
+                                 .run = {.step = journal->position.step,
+                                         .weights_hash = journal->position.hash,
+                                         .step_count = is_replayed(segments)
+                                                           ? replayed_steps(segments, steps_max)
+                                                           : planned_steps(segments, steps_max)}};
     uint8_t body[TRAINING_BODY_MAX];
     struct wire_cursor w = wire_writer(body, sizeof body);
 
     wire_scores(&w, &journal->position.scores);
     mode.reset |= mode.workers > 0 && !is_restored && must_reset(segments);
     wire_mode(&w, &mode);
-    for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.count; i++)
-        write_bytes(&w, &journal->replay.steps[head.step + i].note.worker, sizeof(uint16_t));
+    for (uint32_t i = 0; is_replayed(segments) && mode.workers > 0 && i < head.run.step_count; i++)
+        write_bytes(&w, &journal->replay.steps[head.run.step + i].note.worker, sizeof(uint16_t));
     log_decision(segments);
     segments->workers_before = current_workers(segments);
     segments->workers_after = mode.workers;
     segments->from = journal->position;
-    segments->until = head.step + head.count;
+    segments->until = head.run.step + head.run.step_count;
     journal->loss_sum = 0;
     for (uint32_t rank = 0; rank < group->plan.size; rank++) {
         group_rank(group, rank)->workers_total = mode.workers;
         actions_copy_body(group->roster->members->out,
                           roster_ask(group->roster, group_rank(group, rank), head), body, w.len);
     }
-    return head.count;
+    return head.run.step_count;
 }
 
 void segments_on_done(struct segments *segments, uint32_t steps)

@@ -8,7 +8,8 @@ enum { WANTS_MAX = 2 * 4096 + 64 }; /* what a node's two queues hold, plus late 
 bool service_samples(struct roster *roster, struct roster_node *node, const struct nn_dataset *data,
                      const struct input *input)
 {
-    const size_t count = input->head.count, size = data ? nn_dataset_sample_bytes(data) : 0;
+    const size_t count = input->head.want.sample_count;
+    const size_t size = data ? nn_dataset_sample_bytes(data) : 0;
     const size_t len = count * size;
     struct wire_cursor r = wire_reader(input->body, input->body_len);
     struct actions *out = roster->members->out;
@@ -30,8 +31,9 @@ bool service_samples(struct roster *roster, struct roster_node *node, const stru
         ok = id < nn_dataset_count(data) && nn_dataset_get(data, id, samples + i * size);
     }
     for (size_t at = 0; ok && at < len; at += BODY_MAX) {
-        struct action *action = roster_send(
-            roster, node, (struct message){.kind = MSG_SAMPLES, .first = input->head.first});
+        struct action *action =
+            roster_send(roster, node,
+                        (struct message){.kind = MSG_SAMPLES, .samples.set = input->head.want.set});
 
         action->user = len - at <= BODY_MAX ? node : NULL;
         actions_copy_body(out, action, samples + at, len - at < BODY_MAX ? len - at : BODY_MAX);
@@ -44,7 +46,7 @@ bool service_samples(struct roster *roster, struct roster_node *node, const stru
 
 void service_relay(struct roster *roster, const struct input *input)
 {
-    const struct roster_node *to = roster_by_id(roster, input->head.first);
+    const struct roster_node *to = roster_by_id(roster, input->head.chunk.receiver_id);
 
     if (to && to->view == input->head.view)
         actions_copy_body(roster->members->out, roster_send(roster, to, input->head), input->body,

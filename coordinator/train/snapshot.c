@@ -43,9 +43,10 @@ static void ask(struct roster *roster, struct roster_node *node, const struct po
 {
     node->fetch_at = first;
     node->fetch_end = end;
-    roster_ask(
-        roster, node,
-        (struct message){.kind = MSG_FETCH, .step = position->step, .aux = first, .end = end});
+    roster_ask(roster, node,
+               (struct message){
+                   .kind = MSG_FETCH,
+                   .fetch = {.step = position->step, .first_float = first, .end_float = end}});
 }
 
 /* A node that was set aside may still be receiving an old copy, which is about to be overwritten.
@@ -178,7 +179,8 @@ bool snapshot_on_state(struct snapshot *snapshot, struct roster_node *node,
 {
     const size_t count = input->body_len / sizeof(float);
 
-    if (count == 0 || input->head.aux != node->fetch_at || count > node->fetch_end - node->fetch_at)
+    if (count == 0 || input->head.state.first_float != node->fetch_at ||
+        count > node->fetch_end - node->fetch_at)
         return false;
     memcpy(node->fetch_at < snapshot->floats
                ? snapshot->incoming + node->fetch_at
@@ -252,12 +254,13 @@ static void send_range(const struct snapshot *snapshot, struct roster *roster,
                        size_t count)
 {
     for (size_t at = first; at < first + count; at += TRAINING_STATE_FLOATS) {
-        struct action *action = roster_send(roster, node,
-                                            (struct message){.kind = MSG_STATE,
-                                                             .first = workers.first,
-                                                             .count = workers.count,
-                                                             .workers = snapshot->workers.rows,
-                                                             .aux = at});
+        struct action *action =
+            roster_send(roster, node,
+                        (struct message){.kind = MSG_STATE,
+                                         .state = {.first_worker = workers.first,
+                                                   .worker_count = workers.count,
+                                                   .total_workers = snapshot->workers.rows,
+                                                   .first_float = at}});
         const size_t left = first + count - at;
 
         action->body = at < snapshot->floats ? snapshot->state + at

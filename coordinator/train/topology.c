@@ -222,7 +222,7 @@ static void note_round_trip(struct topology *topology, struct roster_node *node,
 void topology_on_round_trip(struct topology *topology, struct roster_node *node,
                             const struct message *head)
 {
-    note_round_trip(topology, node, head->first, head->step);
+    note_round_trip(topology, node, head->link_timed.partner_id, head->link_timed.rtt_ns);
 }
 
 /* The few packets of a handshake may all have been delayed, so later samples correct them. */

@@ -12,8 +12,8 @@ void watchdog_reset(struct watchdog *watchdog, uint64_t now_ns)
 /* A segment is reported only at its end, so until then finished jobs show progress. */
 static bool is_behind(const struct roster_node *node)
 {
-    return node->activity.kind == 0 ||
-           (node->activity.first != 0 && node->activity.jobs_done == node->jobs_done);
+    return node->poll_answer.kind == 0 || (node->poll_answer.activity.is_computing != 0 &&
+                                           node->poll_answer.activity.jobs_done == node->jobs_done);
 }
 
 static bool judge(struct watchdog *watchdog, struct roster *roster, uint64_t timeout_ns,
@@ -29,8 +29,10 @@ static bool judge(struct watchdog *watchdog, struct roster *roster, uint64_t tim
             continue;
         }
         any_behind |= is_behind(node);
-        any_waiting |= !is_behind(node) && node->activity.aux >= timeout_ns / 2;
-        messages += node->activity.count + (uint32_t)node->activity.jobs_done;
+        any_waiting |=
+            !is_behind(node) && node->poll_answer.activity.peer_wait_ns >= timeout_ns / 2;
+        messages += node->poll_answer.activity.messages_received +
+                    (uint32_t)node->poll_answer.activity.jobs_done;
     }
     any_waiting &= !roster->waits_for_stragglers;
     for (struct roster_node *node = NULL; (node = roster_next(roster, node));) {
@@ -62,8 +64,8 @@ bool watchdog_check(struct watchdog *watchdog, struct roster *roster, uint64_t t
         if (node->member->moved_ns < watchdog->progress_ns)
             node->member->moved_ns = watchdog->progress_ns;
         if (polls) {
-            node->activity.kind = 0;
-            node->jobs_done = node->activity.jobs_done;
+            node->poll_answer.kind = 0;
+            node->jobs_done = node->poll_answer.activity.jobs_done;
             roster_send(roster, node, (struct message){.kind = MSG_POLL});
         }
     }

@@ -56,11 +56,12 @@ static bool on_closed(struct inspector *in, const struct input *input)
 static bool on_inspected(struct inspector *in, const struct input *input)
 {
     in->answer = input->head;
-    if (in->answer.first != MESSAGE_PROTOCOL || in->answer.count > PROBE_BULK_IDLE ||
+    if (in->answer.inspected.protocol != MESSAGE_PROTOCOL ||
+        in->answer.inspected.allowed_probes > PROBE_BULK_IDLE ||
         !body_refuse_decode(in->seen_as, input->body, input->body_len))
         return false;
-    in->link.bulk_max = in->answer.count;
-    in->state = in->answer.count > 0 ? INSPECTOR_TESTING : INSPECTOR_QUEUED;
+    in->link.bulk_max = in->answer.inspected.allowed_probes;
+    in->state = in->answer.inspected.allowed_probes > 0 ? INSPECTOR_TESTING : INSPECTOR_QUEUED;
     return true;
 }
 
@@ -72,11 +73,11 @@ static bool on_message(struct inspector *in, const struct input *input)
     if (kind == MSG_INSPECTED && in->state == INSPECTOR_ASKING)
         return on_inspected(in, input);
     if (kind == MSG_WELCOME && in->state == INSPECTOR_TESTING && input->body_len <= BODY_MAX) {
-        in->welcome = input->head;
+        in->welcome_head = input->head;
         memcpy(in->welcome_body, input->body, input->body_len);
-        in->has_job = in->welcome.aux != PURPOSE_FEDERATED;
+        in->has_job = in->welcome_head.welcome.purpose != PURPOSE_FEDERATED;
     }
-    if (kind == MSG_FED_SETUP && in->welcome.aux == PURPOSE_FEDERATED)
+    if (kind == MSG_FED_SETUP && in->welcome_head.welcome.purpose == PURPOSE_FEDERATED)
         in->has_job = pieces_add(&in->setup, input, FEDERATED_SETUP_MAX) == PIECES_COMPLETE;
     if (kind == MSG_PROBED)
         link_test_on_answer(&in->link, &in->uplink, &input->head);
@@ -93,7 +94,8 @@ static bool dispatch(struct inspector *in, const struct input *input)
         in->state = INSPECTOR_ASKING;
         in->uplink.conn = input->conn;
         in->until_ns = in->uplink.now + answer_ns;
-        uplink_send(&in->uplink, (struct message){.kind = MSG_INSPECT, .first = MESSAGE_PROTOCOL});
+        uplink_send(&in->uplink,
+                    (struct message){.kind = MSG_INSPECT, .inspect.protocol = MESSAGE_PROTOCOL});
         break;
     case IN_CLOSED:
         return on_closed(in, input);

@@ -30,8 +30,8 @@ struct inspector {
     enum rdt_closed closed; /* RDT_CLOSED_LOCAL unless the transport ended the connection */
     uint32_t rdt_version;   /* with RDT_CLOSED_VERSION */
     bool run_ended;
-    struct message answer, welcome; /* kind 0: not received */
-    char seen_as[BODY_TEXT_MAX];    /* this node's address at the coordinator */
+    struct message answer, welcome_head; /* kind 0: not received */
+    char seen_as[BODY_TEXT_MAX];         /* this node's address at the coordinator */
     uint8_t welcome_body[BODY_MAX];
     struct pieces setup; /* of a federated run; the owner closes it */
     bool has_job;        /* its description is complete */

@@ -26,7 +26,7 @@ static bool leaves_kernel_free(const struct inspector *in)
 {
     struct block_welcome welcome;
 
-    return block_welcome_decode(&welcome, in->welcome_body, in->welcome.body_len) &&
+    return block_welcome_decode(&welcome, in->welcome_body, in->welcome_head.body_len) &&
            welcome.needed > 0 && welcome.kernel[0] == '\0';
 }
 
@@ -34,15 +34,15 @@ static void check_matrices(struct finding list[CHECK_COUNT], const struct inspec
 {
     struct matrix_engine engine = {.pool = NULL};
     struct nn_error error = {.text = "not enough memory"};
-    const int err =
-        matrix_engine_open(&engine, in->config, in->welcome_body, in->welcome.body_len, &error);
+    const int err = matrix_engine_open(&engine, in->config, in->welcome_body,
+                                       in->welcome_head.body_len, &error);
 
     finding_set(&list[CHECK_DATA], "no files needed; the coordinator sends the operands");
     finding_set(&list[CHECK_JOB], "matrices or inference, with up to %" PRIu64 " MiB",
                 engine.budget.matrix_len >> 20);
     if (err < 0)
         flag_unprepared(&list[CHECK_JOB], err, &error);
-    else if (engine.fingerprint != in->welcome.hash && !leaves_kernel_free(in))
+    else if (engine.fingerprint != in->welcome_head.welcome.fingerprint && !leaves_kernel_free(in))
         finding_flag(&list[CHECK_JOB], VERDICT_WARN,
                      "products may differ in rounding; for identical bits, use the coordinator's "
                      "type of CPU and version of OpenBLAS");
@@ -107,13 +107,14 @@ static void check_training(struct finding list[CHECK_COUNT], const struct inspec
 {
     struct engine engine = {.config = in->config};
     struct nn_error error = {.text = "not enough memory"};
-    const int err = engine_prepare(&engine, &in->welcome, in->welcome_body, &error);
+    const int err = engine_prepare(&engine, &in->welcome_head, in->welcome_body, &error);
 
     if (err < 0) {
         flag_unprepared(&list[CHECK_JOB], err, &error);
         return;
     }
-    check_model(&list[CHECK_JOB], engine.parameters, engine.fingerprint == in->welcome.hash);
+    check_model(&list[CHECK_JOB], engine.parameters,
+                engine.fingerprint == in->welcome_head.welcome.fingerprint);
     check_samples(&list[CHECK_DATA], &engine);
     engine_close(&engine);
 }
@@ -148,15 +149,15 @@ static void check_federated(struct finding list[CHECK_COUNT], const struct inspe
 {
     struct learner learner = {.schema = NULL};
 
-    if (learner_open(&learner, in->config, &in->welcome, in->welcome_body, &in->setup) < 0) {
+    if (learner_open(&learner, in->config, &in->welcome_head, in->welcome_body, &in->setup) < 0) {
         finding_set(&list[CHECK_DATA], "%s", learner.error.text);
         finding_flag(&list[CHECK_DATA], VERDICT_FAIL,
                      "correct the offered files or this node's options, or ask the run's owner to "
                      "change its configuration");
     } else {
         check_model(&list[CHECK_JOB], learner.engine.parameters,
-                    learner.ready.fingerprint == in->welcome.hash);
-        check_offered_samples(&list[CHECK_DATA], &learner, in->welcome.step);
+                    learner.ready.fingerprint == in->welcome_head.welcome.fingerprint);
+        check_offered_samples(&list[CHECK_DATA], &learner, in->welcome_head.welcome.sample_type);
     }
     if (learner.hash[0])
         description_print(&learner, print_line, stdout);
@@ -167,10 +168,10 @@ void check_job(struct finding list[CHECK_COUNT], const struct inspector *in)
 {
     const char *objection;
     const struct node_job_type *type =
-        node_job_select(&in->config->worker, in->welcome.aux, &objection);
+        node_job_select(&in->config->worker, in->welcome_head.welcome.purpose, &objection);
 
     nn_thread_init();
-    if (in->welcome.aux == PURPOSE_GROUP) {
+    if (in->welcome_head.welcome.purpose == PURPOSE_GROUP) {
         finding_set(&list[CHECK_DATA], "no files needed; each member's script reads its own");
         finding_set(&list[CHECK_JOB], "an elastic group; join it by starting your script with "
                                       "GRADWIRE_JOIN");

@@ -100,18 +100,19 @@ void link_test_on_answer(struct link_test *test, const struct uplink *uplink,
                          const struct message *answer)
 {
     const struct rdt_stats own = step_conn_stats(uplink->ep, uplink->conn);
-    const uint64_t attempts = own.mtu_probes + own.mtu_falls + answer->count;
+    const uint64_t attempts = own.mtu_probes + own.mtu_falls + answer->probed.mtu_attempts;
 
     if (test->answered == test->sent)
         return;
     test->answered++;
     test->rtt_ns = own.rtt_min_ns;
     test->datagram_bytes[LINK_OUT] = (uint32_t)own.datagram_bytes;
-    test->datagram_bytes[LINK_IN] = answer->first % PROBED_DROPS_BATCHES;
+    test->datagram_bytes[LINK_IN] = answer->probed.datagram_bytes % PROBED_DROPS_BATCHES;
     test->drops_batches[LINK_OUT] = own.drops_batches != 0;
-    test->drops_batches[LINK_IN] = answer->first >= PROBED_DROPS_BATCHES;
-    test->latest[LINK_OUT].received = answer->aux;
-    test->latest[LINK_IN] = (struct link_counts){answer->step, own.datagrams_received};
+    test->drops_batches[LINK_IN] = answer->probed.datagram_bytes >= PROBED_DROPS_BATCHES;
+    test->latest[LINK_OUT].received = answer->probed.datagrams_received;
+    test->latest[LINK_IN] =
+        (struct link_counts){answer->probed.datagrams_sent, own.datagrams_received};
     if (test->phase == LINK_LOSS && test->answered == 1)
         memcpy(test->before_loss, test->latest, sizeof test->latest);
     else if (test->phase == LINK_RATE_IN && test->answered == 1)
@@ -129,8 +130,9 @@ uint64_t link_test_advance(struct link_test *test, struct uplink *uplink)
     while (wants_more(test, uplink->now) && test->sent - test->answered < window(test)) {
         if (uplink->now < test->next_ns)
             return test->next_ns;
-        struct action *probe = uplink_send(
-            uplink, (struct message){.kind = MSG_PROBE, .count = padding_len(test, LINK_IN)});
+        struct action *probe =
+            uplink_send(uplink, (struct message){.kind = MSG_PROBE,
+                                                 .probe.answer_bytes = padding_len(test, LINK_IN)});
 
         probe->body = probe_padding();
         probe->body_len = padding_len(test, LINK_OUT);

@@ -167,9 +167,9 @@ static bool check_version(struct finding *version, const struct inspector *in)
     if (in->closed == RDT_CLOSED_VERSION)
         finding_set(version, "the coordinator uses rdt version %" PRIu32 "; this node uses %d",
                     in->rdt_version, RDT_PROTOCOL_VERSION);
-    else if (in->answer.kind == MSG_INSPECTED && in->answer.first != MESSAGE_PROTOCOL)
+    else if (in->answer.kind == MSG_INSPECTED && in->answer.inspected.protocol != MESSAGE_PROTOCOL)
         finding_set(version, "the coordinator uses protocol %" PRIu32 "; this node uses %d",
-                    in->answer.first, MESSAGE_PROTOCOL);
+                    in->answer.inspected.protocol, MESSAGE_PROTOCOL);
     else if (in->state == INSPECTOR_ASKING && !in->run_ended &&
              (in->closed == RDT_CLOSED_LOCAL || in->closed == RDT_CLOSED_PEER))
         finding_set(version, "the peer is an older release, or is not a coordinator");
@@ -184,7 +184,7 @@ static bool check_admission(struct finding *job, const struct inspector *in)
     if (in->run_ended) {
         finding_set(job, "the run ended during the checks");
         finding_flag(job, VERDICT_FAIL, "repeat them when the next run has started");
-    } else if (in->closed == RDT_CLOSED_REFUSED || in->answer.aux != 0) {
+    } else if (in->closed == RDT_CLOSED_REFUSED || in->answer.inspected.is_full != 0) {
         finding_set(job, "the coordinator accepts no more nodes");
         finding_flag(job, VERDICT_FAIL, "remove a node from the run");
     } else if (in->state == INSPECTOR_QUEUED) {

@@ -384,11 +384,11 @@ void learner_train(struct learner *learner, const struct message *task,
 {
     const uint32_t epochs = learner->settings.local_epochs;
     const struct rounds_work work = {.weights = learner->weights,
-                                     .round = (uint64_t)task->count * epochs,
+                                     .round = (uint64_t)task->fed_task.round * epochs,
                                      .span = {0, 1},
                                      .extra_rounds = epochs - 1,
-                                     .epoch_offset =
-                                         (uint32_t)task->aux * learner->engine.schedule.epochs,
+                                     .epoch_offset = (uint32_t)task->fed_task.reshuffles *
+                                                     learner->engine.schedule.epochs,
                                      .proximal = learner->settings.proximal,
                                      .cancelled = cancelled};
     struct leaves_sum sum;

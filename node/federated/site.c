@@ -142,7 +142,7 @@ static struct body_ready start(void *state)
 
 static size_t value_count(const struct site *site)
 {
-    return learner_value_count(&site->learner, (enum federated_task)site->task.first);
+    return learner_value_count(&site->learner, (enum federated_task)site->task.fed_task.type);
 }
 
 static void run_task(struct job *job)
@@ -151,19 +151,19 @@ static void run_task(struct job *job)
     struct learner *learner = &site->learner;
 
     site->err = learner_check_group(learner, site->group);
-    if (site->err == 0 && site->task.first != TASK_STATISTICS) {
-        site->err = learner_check_weights(learner, (uint64_t)site->task.count +
-                                                       (site->task.first == TASK_EVALUATE));
+    if (site->err == 0 && site->task.fed_task.type != TASK_STATISTICS) {
+        site->err = learner_check_weights(learner, (uint64_t)site->task.fed_task.round +
+                                                       (site->task.fed_task.type == TASK_EVALUATE));
     }
     if (site->err < 0)
         return;
-    if (site->task.first == TASK_STATISTICS)
+    if (site->task.fed_task.type == TASK_STATISTICS)
         site->err = learner_measure(learner);
     else if (!learner->leaves)
         site->err = learner_preprocess(learner, site->schema.bytes, site->schema.len);
-    if (site->err == 0 && site->task.first == TASK_TRAIN)
+    if (site->err == 0 && site->task.fed_task.type == TASK_TRAIN)
         learner_train(learner, &site->task, &site->cancelled);
-    else if (site->err == 0 && site->task.first == TASK_EVALUATE)
+    else if (site->err == 0 && site->task.fed_task.type == TASK_EVALUATE)
         learner_evaluate(learner);
 }
 
@@ -176,7 +176,7 @@ static void run_mask(struct job *job)
     struct secagg_input input = {
         .values = result->values,
         .is_void = result->counters[COUNTER_DIVERGED] > 0,
-        .weight = site->task.first == TASK_TRAIN ? result->counters[COUNTER_SAMPLES] : 1};
+        .weight = site->task.fed_task.type == TASK_TRAIN ? result->counters[COUNTER_SAMPLES] : 1};
 
     site->err = learner_keep_group(learner, site->group);
     if (site->err < 0)
@@ -184,7 +184,7 @@ static void run_mask(struct job *job)
     memcpy(input.counters, result->counters, sizeof input.counters);
     for (size_t i = 0; i < count; i++)
         result->values[i] /= (float)input.weight;
-    if (site->task.first == TASK_TRAIN)
+    if (site->task.fed_task.type == TASK_TRAIN)
         nn_running_to_units(learner->engine.model, learner->weights, result->values);
     site->masked = malloc(secagg_masked_len(count));
     site->err =
@@ -207,13 +207,15 @@ static void mask_if_ready(struct site *site)
 
 static struct action *answer(struct site *site, enum message_kind kind)
 {
-    return uplink_send(site->uplink, (struct message){.kind = kind, .step = site->task.step});
+    return uplink_send(
+        site->uplink,
+        (struct message){.kind = kind, .of_task.task_number = site->task.fed_task.task_number});
 }
 
 static void confirm_cancel(struct site *site)
 {
     actions_event(site->uplink->out, EVENT_CANCELLED, "round=%" PRIu32 " reason=late-or-aborted",
-                  site->task.count + 1);
+                  site->task.fed_task.round + 1);
     answer(site, MSG_FED_IDLE);
     end_task(site);
 }
@@ -278,10 +280,12 @@ static bool can_compute(const struct site *site, const struct message *task)
 {
     const struct engine *engine = &site->learner.engine;
 
-    if (task->first == TASK_STATISTICS)
+    if (task->fed_task.type == TASK_STATISTICS)
         return !site->schema.bytes;
-    return site->schema.bytes && site->has_weights && task->count < engine->welcome.epochs &&
-           (task->first == TASK_TRAIN || (task->first == TASK_EVALUATE && engine->test));
+    return site->schema.bytes && site->has_weights &&
+           task->fed_task.round < engine->welcome.epochs &&
+           (task->fed_task.type == TASK_TRAIN ||
+            (task->fed_task.type == TASK_EVALUATE && engine->test));
 }
 
 static const char *open_client(struct site *site, const struct input *input)
@@ -318,10 +322,10 @@ static const char *on_task(struct site *site, const struct input *input)
         return problem;
     site->state = SITE_COMPUTING;
     site->job = (struct job){.run = run_task, .kind = JOB_MEASURE};
-    if (task->first == TASK_TRAIN) {
+    if (task->fed_task.type == TASK_TRAIN) {
         site->job.kind = JOB_GRADIENT;
         site->job.samples = (double)learner->ready.samples * learner->settings.local_epochs;
-    } else if (task->first == TASK_EVALUATE) {
+    } else if (task->fed_task.type == TASK_EVALUATE) {
         site->job.kind = JOB_EVALUATE;
         site->job.samples = (double)learner->engine.welcome.test.count;
     }
@@ -333,7 +337,8 @@ static const char *on_secure(struct site *site, const struct input *input)
 {
     struct secagg_message reply;
 
-    if (!site->client || site->state == SITE_MASKING || input->head.step != site->task.step)
+    if (!site->client || site->state == SITE_MASKING ||
+        input->head.fed_secure.task_number != site->task.fed_task.task_number)
         return bad_request;
     const int err = secagg_client_on_request(site->client, input->body, input->body_len, &reply);
     if (err == SECAGG_ESHARE) { /* a peer's fault, which costs only this task */

@@ -14,22 +14,22 @@ void bounds_store_close(struct bounds_store *store)
 const char *bounds_store_add(struct bounds_store *store, const struct input *input)
 {
     static const char unexpected[] = "received unexpected bounds";
-    const struct message *head = &input->head;
-    const uint64_t left = head->count - head->aux;
+    const struct message_bounds *fields = &input->head.bounds;
+    const uint64_t left = fields->row_count - fields->first_row;
 
-    if (head->first >= MATCH_BOUNDS_SLOTS || head->count > MATCHES_MAX ||
-        head->aux >= head->count ||
+    if (fields->slot >= MATCH_BOUNDS_SLOTS || fields->row_count > MATCHES_MAX ||
+        fields->first_row >= fields->row_count ||
         input->body_len != (left < MATCH_BOUNDS_PART ? left : MATCH_BOUNDS_PART) * sizeof(float))
         return unexpected;
-    struct stored_bounds *slot = &store->slots[head->first];
-    if (head->aux == 0) {
-        float *values = realloc(slot->values, head->count * sizeof *values);
+    struct stored_bounds *slot = &store->slots[fields->slot];
+    if (fields->first_row == 0) {
+        float *values = realloc(slot->values, fields->row_count * sizeof *values);
 
         if (!values)
             return "not enough memory for a tile";
-        *slot = (struct stored_bounds){.values = values, .count = head->count};
+        *slot = (struct stored_bounds){.values = values, .count = fields->row_count};
     }
-    if (head->aux != slot->received || head->count != slot->count)
+    if (fields->first_row != slot->received || fields->row_count != slot->count)
         return unexpected;
     memcpy(slot->values + slot->received, input->body, input->body_len);
     slot->received += input->body_len / sizeof(float);

@@ -150,7 +150,8 @@ static void on_released(void *state, const struct input *input)
 
 static void confirm_cancel(struct matrix *matrix, struct queued_tile *tile)
 {
-    uplink_send(matrix->uplink, (struct message){.kind = MSG_RESULT, .step = tile->serial});
+    uplink_send(matrix->uplink,
+                (struct message){.kind = MSG_RESULT, .result.tile_serial = tile->serial});
     tile_queue_remove(&matrix->queue, tile);
 }
 
@@ -175,7 +176,7 @@ static const char *on_message(void *state, const struct input *input)
         return tile_queue_add(&matrix->queue, &matrix->store, input);
     if (input->head.kind != MSG_CANCEL)
         return panel_exchange_on_message(&matrix->exchange, input);
-    on_cancel(matrix, input->head.step);
+    on_cancel(matrix, input->head.cancel.tile_serial);
     return NULL;
 }
 
@@ -346,20 +347,22 @@ static void on_probed(struct matrix *matrix, uint64_t busy_ns)
     const uint64_t working_max = matrix->engine.budget.working_len_max;
     struct action *capacity = uplink_send(
         matrix->uplink,
-        (struct message){.kind = MSG_CAPACITY,
-                         .step = matrix->engine.slowdown,
-                         .first = matrix->config->device != NULL,
-                         .count = matrix->engine.threads,
-                         .aux = matrix->engine.budget.matrix_len,
-                         .hash = matrix->engine.budget.working_len,
-                         .busy_ns = (uint64_t)((double)median_ns / matrix->engine.device_gain)});
+        (struct message){
+            .kind = MSG_CAPACITY,
+            .capacity = {.kernel_slowdown = matrix->engine.slowdown,
+                         .has_device = matrix->config->device != NULL,
+                         .threads = matrix->engine.threads,
+                         .memory_bytes = matrix->engine.budget.matrix_len,
+                         .working_bytes = matrix->engine.budget.working_len,
+                         .probe_ns = (uint64_t)((double)median_ns / matrix->engine.device_gain)}});
 
     actions_copy_body(matrix->uplink->out, capacity, &working_max, sizeof working_max);
 }
 
 static bool send_result(struct matrix *matrix, struct queued_tile *tile, uint64_t thread_ns)
 {
-    struct message head = {.kind = MSG_RESULT, .step = tile->serial, .busy_ns = thread_ns};
+    struct message head = {.kind = MSG_RESULT,
+                           .result = {.tile_serial = tile->serial, .busy_ns = thread_ns}};
     struct matrix_result *result = malloc(sizeof *result);
     size_t len;
 
@@ -368,11 +371,12 @@ static bool send_result(struct matrix *matrix, struct queued_tile *tile, uint64_
     *result = (struct matrix_result){.next = matrix->results,
                                      .bytes = tile_queue_take_result(&matrix->queue, tile, &len)};
     matrix->results = result;
-    for (; head.aux < len; head.aux += BODY_MAX, result->lent++) {
+    for (; head.result.offset_bytes < len; head.result.offset_bytes += BODY_MAX, result->lent++) {
         struct action *action = uplink_send(matrix->uplink, head);
 
-        action->body = result->bytes + head.aux;
-        action->body_len = len - head.aux < BODY_MAX ? len - head.aux : BODY_MAX;
+        action->body = result->bytes + head.result.offset_bytes;
+        action->body_len =
+            len - head.result.offset_bytes < BODY_MAX ? len - head.result.offset_bytes : BODY_MAX;
         action->user = result;
     }
     return true;
@@ -390,9 +394,9 @@ static bool report_slice(struct matrix *matrix, struct queued_tile *tile, uint64
     if (tile->done == tile->slices)
         return send_result(matrix, tile, thread_ns);
     uplink_send(matrix->uplink, (struct message){.kind = MSG_PROGRESS,
-                                                 .step = tile->serial,
-                                                 .aux = tile->done,
-                                                 .busy_ns = thread_ns});
+                                                 .progress = {.tile_serial = tile->serial,
+                                                              .done_slices = tile->done,
+                                                              .busy_ns = thread_ns}});
     return true;
 }
 

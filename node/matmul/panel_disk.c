@@ -54,10 +54,10 @@ static void answer_find(struct panel_disk *disk, const struct disk_task *task)
     const size_t count =
         task->cached.count < FOUND_PANELS_MAX ? task->cached.count : FOUND_PANELS_MAX;
     const struct message head = {.kind = MSG_FOUND,
-                                 .step = task->serial,
-                                 .first = task->place,
-                                 .count = task->operand,
-                                 .aux = task->finding};
+                                 .found = {.serial = task->serial,
+                                           .place = task->place,
+                                           .operand = task->operand,
+                                           .finding = task->finding}};
     struct action *action = uplink_send(disk->uplink, head);
     uint8_t *body =
         count > 0 ? actions_new_body(disk->uplink->out, action, count * PANEL_ENCODED_LEN) : NULL;
@@ -81,14 +81,14 @@ static uint64_t key_of(const struct operand_file *file)
 
 const char *panel_disk_on_find(struct panel_disk *disk, const struct input *input)
 {
-    const struct message *head = &input->head;
-    struct disk_task task = {.kind = DISK_FIND, .operand = head->count, .serial = head->step};
+    const struct message_find *find = &input->head.find;
+    struct disk_task task = {.kind = DISK_FIND, .operand = find->operand, .serial = find->serial};
 
-    if (head->count >= DISK_OPERANDS_MAX || head->first > BLOCK_B ||
+    if (find->operand >= DISK_OPERANDS_MAX || find->side > BLOCK_B ||
         !operand_file_decode(&task.file, input->body, input->body_len))
         return "received a malformed FIND";
     disk->operands[task.operand] =
-        (struct known_operand){key_of(&task.file), (enum block_side)head->first};
+        (struct known_operand){key_of(&task.file), (enum block_side)find->side};
     for (task.place = DISK_FILE; task.place < DISK_PLACES; task.place++)
         if (!disk->disk || !submit(disk, &task))
             answer_find(disk, &task);
@@ -101,8 +101,8 @@ static bool decode(const struct panel_disk *disk, const struct input *input,
 {
     const bool names_rows = task->place == DISK_FILE && input->body_len > PANEL_ENCODED_LEN;
 
-    task->operand = input->head.count;
-    task->slot = input->head.first;
+    task->operand = input->head.panel.operand;
+    task->slot = input->head.panel.slot;
     return panel && task->operand < DISK_OPERANDS_MAX && disk->operands[task->operand].key != 0 &&
            panel_decode(&task->panel, input->body,
                         names_rows ? PANEL_ENCODED_LEN : input->body_len) &&
@@ -128,10 +128,11 @@ static const char *decode_rows(const struct input *input, struct disk_task *task
 const char *panel_disk_on_read(struct panel_disk *disk, const struct input *input,
                                struct stored_panel *panel)
 {
-    struct disk_task task = {
-        .kind = DISK_READ, .place = (enum disk_place)input->head.aux, .hash = input->head.hash};
+    struct disk_task task = {.kind = DISK_READ,
+                             .place = (enum disk_place)input->head.read.place,
+                             .hash = input->head.read.hash};
 
-    if (!disk->disk || input->head.aux >= DISK_PLACES || !decode(disk, input, panel, &task))
+    if (!disk->disk || input->head.read.place >= DISK_PLACES || !decode(disk, input, panel, &task))
         return "received a malformed READ";
     const char *error = decode_rows(input, &task);
     if (error)
@@ -149,14 +150,14 @@ const char *panel_disk_on_read(struct panel_disk *disk, const struct input *inpu
 
 const char *panel_disk_on_keep(struct panel_disk *disk, const struct input *input)
 {
-    const struct stored_panel *panel =
-        panel_store_find(disk->store, (struct panel_place){input->head.first, input->head.step});
+    const struct stored_panel *panel = panel_store_find(
+        disk->store, (struct panel_place){input->head.keep.slot, input->head.keep.serial});
     struct disk_task task = {.kind = DISK_KEEP, .place = DISK_CACHE};
 
     if (!decode(disk, input, panel, &task) || panel->received < panel->len ||
-        input->head.aux >= DISK_OPERANDS_MAX)
+        input->head.keep.other_operand >= DISK_OPERANDS_MAX)
         return "received a malformed KEEP";
-    task.other_key = disk->operands[input->head.aux].key;
+    task.other_key = disk->operands[input->head.keep.other_operand].key;
     if (!disk->disk || disk->unkept_len > UNKEPT_LEN_MAX ||
         disk->unkept_len > disk->store->limit / UNKEPT_SHARE)
         return NULL;
@@ -196,12 +197,13 @@ static void answer_read(struct panel_disk *disk, struct disk_task *task)
                       task->place == DISK_FILE ? "file" : "cached copy",
                       "AB"[disk->operands[task->operand].side]);
     }
-    uplink_send(disk->uplink, (struct message){.kind = MSG_PULLED,
-                                               .first = panel->place.slot,
-                                               .step = panel->place.serial,
-                                               .aux = panel->attempt,
-                                               .hash = task->is_right ? task->hash : ~task->hash,
-                                               .busy_ns = task->busy_ns});
+    uplink_send(disk->uplink,
+                (struct message){.kind = MSG_PULLED,
+                                 .pulled = {.slot = panel->place.slot,
+                                            .serial = panel->place.serial,
+                                            .attempt = panel->attempt,
+                                            .hash = task->is_right ? task->hash : ~task->hash,
+                                            .busy_ns = task->busy_ns}});
 }
 
 void panel_disk_advance(struct panel_disk *disk)

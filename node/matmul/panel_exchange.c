@@ -70,48 +70,50 @@ static bool add_parts(struct panel_exchange *exchange, struct stored_panel *pane
 
 static struct panel_place place_of(const struct message *head)
 {
-    return (struct panel_place){head->first, head->step};
+    return (struct panel_place){head->panel.slot, head->panel.serial};
 }
 
 static const char *replace_panel(struct panel_exchange *exchange, const struct message *head)
 {
-    struct stored_panel *old = panel_store_at(exchange->store, head->first);
+    struct stored_panel *old = panel_store_at(exchange->store, head->panel.slot);
 
     if (old && old->source_id != 0)
         stop_pull(exchange, old);
     if (old)
         panel_disk_stop_read(&exchange->disk, old);
-    return panel_store_replace(exchange->store, place_of(head), head->total_len);
+    return panel_store_replace(exchange->store, place_of(head), head->panel.panel_bytes);
 }
 
 static const char *on_operand(struct panel_exchange *exchange, const struct input *input)
 {
     const struct message *head = &input->head;
 
-    if (head->aux == 0) {
+    if (head->operand.offset_bytes == 0) {
         const char *error = replace_panel(exchange, head);
 
-        if (error || head->total_len == 0)
+        if (error || head->operand.panel_bytes == 0)
             return error;
     }
     struct stored_panel *panel = panel_store_find(exchange->store, place_of(head));
-    if (!panel || panel->source_id != 0 || head->count > PANEL_IS_PACKED ||
-        !add_parts(exchange, panel, head->count == PANEL_IS_PACKED, head->aux, input->body,
-                   input->body_len))
+    if (!panel || panel->source_id != 0 || head->operand.encoding > PANEL_IS_PACKED ||
+        !add_parts(exchange, panel, head->operand.encoding == PANEL_IS_PACKED,
+                   head->operand.offset_bytes, input->body, input->body_len))
         return "received an unexpected part of an operand";
     return NULL;
 }
 
 static const char *on_pull(struct panel_exchange *exchange, const struct message *head)
 {
-    if (head->total_len == 0 || head->count == 0 || head->aux >= BLOCK_SLOTS)
+    if (head->pull.panel_bytes == 0 || head->pull.source_id == 0 ||
+        head->pull.source_slot >= BLOCK_SLOTS)
         return "received a malformed PULL";
     const char *error = replace_panel(exchange, head);
     if (error)
         return error;
-    struct stored_panel *panel = panel_store_at(exchange->store, head->first);
-    panel->source_id = head->count;
-    panel->source = (struct panel_place){(uint32_t)head->aux, head->hash};
+    struct stored_panel *panel = panel_store_at(exchange->store, head->pull.slot);
+    panel->source_id = head->pull.source_id;
+    panel->source =
+        (struct panel_place){(uint32_t)head->pull.source_slot, head->pull.source_serial};
     TAILQ_INSERT_TAIL(&exchange->pulls, panel, pull);
     return NULL;
 }
@@ -123,7 +125,7 @@ static const char *on_read(struct panel_exchange *exchange, const struct input *
     if (error)
         return error;
     return panel_disk_on_read(&exchange->disk, input,
-                              panel_store_at(exchange->store, input->head.first));
+                              panel_store_at(exchange->store, input->head.read.slot));
 }
 
 static const char *on_peers(struct panel_exchange *exchange, const struct input *input)
@@ -132,9 +134,9 @@ static const char *on_peers(struct panel_exchange *exchange, const struct input 
     struct panel_peers peers;
 
     if (!panel_peers_decode(&peers, input->body, input->body_len) ||
-        (exchange->has_view && input->head.step <= uplink->view))
+        (exchange->has_view && input->head.peers.serial <= uplink->view))
         return "received a malformed list of peers";
-    uplink->view = input->head.step;
+    uplink->view = input->head.peers.serial;
     exchange->has_view = true;
     peering_close_unlisted(exchange->peering, peers.list, peers.count);
     peering_set_view(exchange->peering, peers.list, peers.count);
@@ -155,13 +157,14 @@ static void on_part(struct panel_exchange *exchange, const struct panel_chunk *c
     if (panel->received < panel->len)
         return;
     end_pull(exchange, panel);
-    uplink_send(exchange->peering->uplink, (struct message){.kind = MSG_PULLED,
-                                                            .first = panel->place.slot,
-                                                            .count = chunk->sender,
-                                                            .step = panel->place.serial,
-                                                            .aux = panel->attempt,
-                                                            .hash = panel->hash,
-                                                            .pulled_len = panel->pulled_len});
+    uplink_send(exchange->peering->uplink,
+                (struct message){.kind = MSG_PULLED,
+                                 .pulled = {.slot = panel->place.slot,
+                                            .source_id = chunk->sender,
+                                            .serial = panel->place.serial,
+                                            .attempt = panel->attempt,
+                                            .hash = panel->hash,
+                                            .received_bytes = panel->pulled_len}});
 }
 
 static void on_stop(struct panel_exchange *exchange, const struct panel_chunk *chunk)
@@ -296,18 +299,21 @@ static void report_links(struct panel_exchange *exchange)
 {
     const struct peers *peers = &exchange->peering->peers;
     const struct message *old = &exchange->reported;
-    struct message links = {.kind = MSG_LINKS, .step = exchange->peering->uplink->view};
+    struct message head = {.kind = MSG_LINKS,
+                           .links.peers_serial = exchange->peering->uplink->view};
 
     for (const struct peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
         if (peer->link)
-            links.aux |= UINT64_C(1) << peer->rank;
+            head.links.linked_ranks |= UINT64_C(1) << peer->rank;
         else if (peer->has_settled)
-            links.hash |= UINT64_C(1) << peer->rank;
+            head.links.failed_ranks |= UINT64_C(1) << peer->rank;
     }
-    if (links.step == old->step && links.aux == old->aux && links.hash == old->hash)
+    if (head.links.peers_serial == old->links.peers_serial &&
+        head.links.linked_ranks == old->links.linked_ranks &&
+        head.links.failed_ranks == old->links.failed_ranks)
         return;
-    exchange->reported = links;
-    uplink_send(exchange->peering->uplink, links);
+    exchange->reported = head;
+    uplink_send(exchange->peering->uplink, head);
 }
 
 void panel_exchange_advance(struct panel_exchange *exchange)

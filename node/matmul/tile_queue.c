@@ -45,7 +45,7 @@ static uint64_t turn_of(struct tile_queue *queue, uint64_t operation)
 static struct queued_tile *add_tile(struct tile_queue *queue, const struct input *input,
                                     const struct block *block)
 {
-    const struct message *head = &input->head;
+    const struct message_block *fields = &input->head.block;
     const size_t c_len = block_len(block, BLOCK_C),
                  bounds_len = matches_bounds_count(block) * sizeof(float);
     const struct tile_op *op = tile_op_of(block);
@@ -59,15 +59,15 @@ static struct queued_tile *add_tile(struct tile_queue *queue, const struct input
         free(tile);
         return NULL;
     }
-    *tile = (struct queued_tile){.serial = head->step,
-                                 .slices = head->slices,
+    *tile = (struct queued_tile){.serial = fields->tile_serial,
+                                 .slices = fields->slice_count,
                                  .op = op,
                                  .c = c,
                                  .c_len = c_len,
                                  .is_band = block->is_band,
                                  .f64 = block->f64,
-                                 .operation = head->hash,
-                                 .turn = turn_of(queue, head->hash)};
+                                 .operation = fields->operation,
+                                 .turn = turn_of(queue, fields->operation)};
     bounds_store_copy(&queue->bounds, block, input->body + BLOCK_ENCODED_LEN, tile->bounds);
     STAILQ_INIT(&tile->waiting);
     while (next && next->serial < tile->serial)
@@ -87,14 +87,16 @@ static bool is_expected(const struct tile_queue *queue, const struct queued_tile
 {
     const size_t c_len = block_len(block, BLOCK_C);
 
-    if (queue->slices_count == BLOCK_SLICES_MAX || head->aux >= head->slices ||
-        (head->slices > 1 && !shape_op_of(block)->has_slices))
+    if (queue->slices_count == BLOCK_SLICES_MAX || head->block.slice >= head->block.slice_count ||
+        (head->block.slice_count > 1 && !shape_op_of(block)->has_slices))
         return false;
     if (tile && (block->is_band != tile->is_band || block->f64 != tile->f64))
         return false;
     if (tile)
-        return head->aux == tile->received && head->slices == tile->slices && c_len == tile->c_len;
-    return head->aux == 0 && queue->count < BLOCK_DEPTH_MAX && c_len <= memory - queue->c_len;
+        return head->block.slice == tile->received && head->block.slice_count == tile->slices &&
+               c_len == tile->c_len;
+    return head->block.slice == 0 && queue->count < BLOCK_DEPTH_MAX &&
+           c_len <= memory - queue->c_len;
 }
 
 /* The block is followed by the slots of a search's bounds, or by the pieces of a product's B. */
@@ -125,12 +127,12 @@ static const struct stored_panel *add_operand(struct queued_slice *slice,
 static bool find_operands(struct queued_slice *slice, const struct panel_store *store,
                           const struct message *head)
 {
-    const struct stored_panel *panel = add_operand(slice, store, head->first);
+    const struct stored_panel *panel = add_operand(slice, store, head->block.a_slot);
 
     if (!panel || panel->len != block_len(&slice->block, BLOCK_A))
         return false;
     if (slice->pieces.count == 0) {
-        panel = add_operand(slice, store, head->count);
+        panel = add_operand(slice, store, head->block.b_slot);
         return panel && panel->len == block_len(&slice->block, BLOCK_B);
     }
     for (uint32_t i = 0; i < slice->pieces.count; i++) {
@@ -147,7 +149,7 @@ const char *tile_queue_add(struct tile_queue *queue, const struct panel_store *s
                            const struct input *input)
 {
     const struct message *head = &input->head;
-    struct queued_tile *tile = tile_queue_find(queue, head->step);
+    struct queued_tile *tile = tile_queue_find(queue, head->block.tile_serial);
     struct queued_slice slice = {.operands_count = 0};
 
     if (!decode(queue, &slice, input) ||

@@ -332,8 +332,9 @@ int engine_prepare(struct engine *engine, const struct message *head, const uint
                    struct nn_error *error)
 {
     const uint64_t hash = identity_of(body, head->body_len);
-    const bool continues = hash == engine->welcome_hash &&
-                           (head->run_id == engine->run_id || head->aux == PURPOSE_RESUMED);
+    const bool continues =
+        hash == engine->welcome_hash &&
+        (head->run_id == engine->run_id || head->welcome.purpose == PURPOSE_RESUMED);
     int err = 0;
 
     if (!continues || !engine->replica || engine->diverged)
@@ -404,14 +405,15 @@ void engine_keep_best(const struct engine *engine)
 void engine_send_reports(struct engine *engine, struct uplink *uplink, uint64_t first)
 {
     const struct message head = {
-        .kind = MSG_REPORT, .step = first, .count = (uint32_t)(engine->step - first)};
-    const size_t len = (size_t)head.count * STEP_REPORT_BYTES;
+        .kind = MSG_REPORT,
+        .report = {.first_step = first, .step_count = (uint32_t)(engine->step - first)}};
+    const size_t len = (size_t)head.report.step_count * STEP_REPORT_BYTES;
 
     assert(engine_remembers(engine, first));
     struct wire_cursor w =
         wire_writer(actions_new_body(uplink->out, uplink_send(uplink, head), len), len);
 
-    for (uint32_t i = 0; w.start && i < head.count; i++)
+    for (uint32_t i = 0; w.start && i < head.report.step_count; i++)
         wire_step_report(&w, engine_report(engine, first + i + 1));
 }
 

@@ -106,11 +106,12 @@ static void send_fault(struct executor *executor)
 {
     const struct exchange_outcome *outcome = &executor->exchange->outcome;
     const bool is_weights = outcome->status == EXCHANGE_BAD_WEIGHTS;
-    struct action *send = uplink_send(
-        executor->uplink, (struct message){.kind = MSG_FAULT,
-                                           .step = outcome->step,
-                                           .first = is_weights ? FAULT_WEIGHTS : FAULT_GRADIENT,
-                                           .aux = outcome->bad});
+    struct action *send =
+        uplink_send(executor->uplink,
+                    (struct message){.kind = MSG_FAULT,
+                                     .fault = {.step = outcome->step,
+                                               .cause = is_weights ? FAULT_WEIGHTS : FAULT_GRADIENT,
+                                               .location = outcome->bad}});
     uint8_t body[BODY_REFUSE_MAX];
 
     if (is_weights)
@@ -203,12 +204,12 @@ static const char *open_exchange(struct executor *executor, const struct input *
     config.workers = &engine->workers;
     config.settings = engine->welcome.strategy;
     config.step = engine->step;
-    config.count = run->head.count;
+    config.count = run->head.run.step_count;
     config.has_all_samples = engine->supplies[BODY_TRAIN].missing == 0;
     config.message = peering_message;
     config.has_capacity = peering_has_capacity;
     config.context = executor->peering;
-    if (!engine_holds(engine, run->head.step) || !read_run(executor, run, &config))
+    if (!engine_holds(engine, run->head.run.step) || !read_run(executor, run, &config))
         return bad_run;
     engine_keep_best(engine);
     executor->exchange = exchange_open(&config, executor->uplink->now);

@@ -37,7 +37,7 @@ static void add(struct feed *feed, struct message head, struct mail *body)
         return;
     }
     head.kind = MSG_PIECE;
-    head.feed = feed->id;
+    head.piece.feed_id = feed->id;
     *record = (struct feed_record){.head = head, .body = body};
     *(feed->first ? &feed->last->next : &feed->first) = record;
     feed->last = record;
@@ -67,7 +67,7 @@ static bool add_workers(struct feed *feed, const struct engine *engine,
     const size_t floats = request->only_slices ? layout.total_residual : layout.floats;
 
     for (uint32_t worker = span.first; floats > 0 && worker < span.first + span.count; worker++) {
-        add_copy(feed, (struct message){.first = kind, .count = worker},
+        add_copy(feed, (struct message){.piece = {.record = kind, .worker = worker}},
                  worker_set_state(held, worker) + first, floats * sizeof(float));
     }
     return floats > 0;
@@ -83,11 +83,11 @@ bool feed_start(struct feed *feed, const struct engine *engine, const struct inp
     struct feed_request request = {0};
 
     wire_feed_request(&r, &request);
-    if (!read_done(&r) || !engine_holds(engine, input->head.step) ||
+    if (!read_done(&r) || !engine_holds(engine, input->head.feed.step) ||
         request.vectors * parameters > engine->state_floats)
         return false;
     feed_end(feed);
-    *feed = (struct feed){.id = input->head.feed,
+    *feed = (struct feed){.id = input->head.feed.feed_id,
                           .is_donor = request.vectors > 0,
                           .followers = request.followers,
                           .path = PATH_PENDING,
@@ -96,7 +96,7 @@ bool feed_start(struct feed *feed, const struct engine *engine, const struct inp
     if (!add_workers(feed, engine, &request))
         return false;
     for (uint32_t i = 0; i < request.vectors; i++) {
-        add_copy(feed, (struct message){.first = PIECE_VECTOR, .count = i},
+        add_copy(feed, (struct message){.piece = {.record = PIECE_VECTOR, .vector = i}},
                  replica_state(engine->replica) + i * parameters, parameters * sizeof(float));
     }
     return true;
@@ -104,10 +104,10 @@ bool feed_start(struct feed *feed, const struct engine *engine, const struct inp
 
 void feed_allow(struct feed *feed, const struct message *head)
 {
-    if (head->feed == 0)
+    if (head->feed.feed_id == 0)
         feed_end(feed);
-    else if (head->feed == feed->id)
-        feed->pieces_allowed = head->aux;
+    else if (head->feed.feed_id == feed->id)
+        feed->pieces_allowed = head->feed.allowed_pieces;
 }
 
 void feed_end(struct feed *feed)
@@ -119,10 +119,10 @@ void feed_end(struct feed *feed)
 
 void feed_add_run(struct feed *feed, const struct input *run)
 {
-    const struct message head = {.first = PIECE_RUN,
-                                 .step = run->head.step,
-                                 .count = run->head.count,
-                                 .hash = run->head.hash};
+    const struct message head = {.piece = {.record = PIECE_RUN,
+                                           .step = run->head.run.step,
+                                           .step_count = run->head.run.step_count,
+                                           .weights_hash = run->head.run.weights_hash}};
 
     if (feed->is_donor)
         add_copy(feed, head, run->body, run->body_len);
@@ -131,7 +131,7 @@ void feed_add_run(struct feed *feed, const struct input *run)
 void feed_add_totals(struct feed *feed, struct mail_queue *totals)
 {
     while (feed->is_donor && totals->head)
-        add(feed, (struct message){.first = PIECE_TOTAL}, mail_pop(totals));
+        add(feed, (struct message){.piece.record = PIECE_TOTAL}, mail_pop(totals));
     mail_free_all(totals);
 }
 
@@ -179,16 +179,16 @@ static void send_record(struct feed *feed, struct peering *peering)
         const size_t left = feed->first->body->len - feed->sent_len;
         const size_t len = left < feed->piece_len ? left : feed->piece_len;
 
-        head.aux = left - len;
+        head.piece.remaining_bytes = left - len;
         send_piece(feed, peering, head, len);
         feed->sent_len += len;
         feed->pieces_sent++;
-    } while (head.aux > 0 && feed->pieces_sent < feed->pieces_allowed);
-    if (head.aux == 0)
+    } while (head.piece.remaining_bytes > 0 && feed->pieces_sent < feed->pieces_allowed);
+    if (head.piece.remaining_bytes == 0)
         drop_first(feed);
     if (feed->path == PATH_DIRECT) {
         head.kind = MSG_SENT;
-        head.step = feed->pieces_sent - sent_before;
+        head.sent.piece_count = feed->pieces_sent - sent_before;
         uplink_send(peering->uplink, head);
     }
 }
@@ -199,7 +199,8 @@ void feed_send(struct feed *feed, struct peering *peering)
         const enum feed_failure failure = feed->has_failed ? FEED_QUEUE_FULL : FEED_LINK_LOST;
 
         uplink_send(peering->uplink,
-                    (struct message){.kind = MSG_PIECE, .aux = failure, .feed = feed->id});
+                    (struct message){.kind = MSG_PIECE,
+                                     .piece = {.failure = failure, .feed_id = feed->id}});
         feed_end(feed);
         return;
     }

@@ -75,11 +75,11 @@ static struct follower_record *record_for(struct follower *follower, const struc
     /* An encoded total may carry each value twice. */
     const size_t floats = 2 * follower->executor->engine->parameters + layout_of(follower).floats;
 
-    if (piece->head.aux > floats * sizeof(float) + TRAINING_BODY_MAX)
+    if (piece->head.piece.remaining_bytes > floats * sizeof(float) + TRAINING_BODY_MAX)
         return NULL;
     if (follower->first && follower->last->filled < follower->last->len)
         return follower->last;
-    const size_t len = piece->body_len + (size_t)piece->head.aux;
+    const size_t len = piece->body_len + (size_t)piece->head.piece.remaining_bytes;
     struct follower_record *record = malloc(sizeof *record + len);
 
     if (!record)
@@ -96,7 +96,8 @@ void follower_on_piece(struct follower *follower, const struct input *input)
         follower->is_active && input->body_len > 0 && follower->untaken < TRAINING_PIECES_MAX;
     struct follower_record *record = is_welcome ? record_for(follower, input) : NULL;
 
-    if (!record || input->body_len + input->head.aux != record->len - record->filled) {
+    if (!record ||
+        input->body_len + input->head.piece.remaining_bytes != record->len - record->filled) {
         follower_stop(follower);
         return;
     }
@@ -119,7 +120,8 @@ static bool copy_floats(const struct follower_record *record, float *to, size_t 
 static bool is_next_worker(const struct follower *follower, const struct follower_record *record,
                            uint32_t taken)
 {
-    return taken < follower->workers.count && record->head.count == follower->workers.first + taken;
+    return taken < follower->workers.count &&
+           record->head.piece.worker == follower->workers.first + taken;
 }
 
 static bool take_worker(struct follower *follower, const struct follower_record *record)
@@ -132,7 +134,7 @@ static bool take_worker(struct follower *follower, const struct follower_record 
     if (follower->worker_count++ == 0 &&
         !engine_open_workers(engine, follower->workers, engine->welcome.strategy.workers))
         return false;
-    return copy_floats(record, worker_set_state(&engine->workers, record->head.count),
+    return copy_floats(record, worker_set_state(&engine->workers, record->head.piece.worker),
                        engine->workers.worker_floats);
 }
 
@@ -141,7 +143,7 @@ static bool take_vector(struct follower *follower, const struct follower_record 
     struct engine *engine = follower->executor->engine;
     const size_t first = follower->vectors * engine->parameters;
 
-    if (follower->run_end > 0 || record->head.count != follower->vectors ||
+    if (follower->run_end > 0 || record->head.piece.vector != follower->vectors ||
         first == engine->state_floats)
         return false;
     engine->has_state = false;
@@ -151,16 +153,16 @@ static bool take_vector(struct follower *follower, const struct follower_record 
 
 /* The donor leaves out the vectors that the first RUN makes obsolete, so the state is whole only
  * after that. */
-static bool adopt_state(struct follower *follower, const struct message *run)
+static bool adopt_state(struct follower *follower, const struct message *head)
 {
     struct engine *engine = follower->executor->engine;
 
     if (follower->vectors == 0 || follower->worker_count < follower->workers.count ||
-        run->step > schedule_steps(&engine->schedule))
+        head->run.step > schedule_steps(&engine->schedule))
         return false;
     if (follower->workers.count == 0)
         engine_drop_workers(engine);
-    engine_set_state(engine, run->step, run->hash, &(struct scores){.stale = 0});
+    engine_set_state(engine, head->run.step, head->run.weights_hash, &(struct scores){.stale = 0});
     follower->lacks_run = true;
     return true;
 }
@@ -172,10 +174,10 @@ static bool take_run(struct follower *follower, const struct follower_record *re
 
     if (follower->run_end == 0 && !adopt_state(follower, &run.head))
         return false;
-    if (engine_report(engine, engine->step)->hash != run.head.hash ||
+    if (engine_report(engine, engine->step)->hash != run.head.run.weights_hash ||
         !executor_follow(follower->executor, &run, follower->workers))
         return false;
-    follower->run_end = run.head.step + run.head.count;
+    follower->run_end = run.head.run.step + run.head.run.step_count;
     follower->slices = 0;
     follower->lacks_slices = layout_of(follower).total_residual > 0;
     return true;
@@ -187,7 +189,7 @@ static bool take_slice(struct follower *follower, const struct follower_record *
     const struct worker_layout layout = layout_of(follower);
 
     if (follower->run_end == 0 || !is_next_worker(follower, record, follower->slices) ||
-        !copy_floats(record, worker_set_state(workers, record->head.count) + layout.residual,
+        !copy_floats(record, worker_set_state(workers, record->head.piece.worker) + layout.residual,
                      layout.total_residual))
         return false;
     follower->lacks_slices = ++follower->slices < follower->workers.count;
@@ -204,7 +206,7 @@ static bool take_total(const struct follower *follower, const struct follower_re
 
 static bool take(struct follower *follower, const struct follower_record *record)
 {
-    switch (record->head.first) {
+    switch (record->head.piece.record) {
     case PIECE_WORKER:
         return take_worker(follower, record);
     case PIECE_VECTOR:
@@ -234,7 +236,7 @@ static bool is_due(const struct follower *follower, const struct follower_record
     if (!record || record->filled < record->len)
         return false;
     return is_idle(follower) ||
-           (record->head.first == PIECE_TOTAL && exchange && exchange->awaits_total);
+           (record->head.piece.record == PIECE_TOTAL && exchange && exchange->awaits_total);
 }
 
 /* The end of a RUN counts only when it is in the replica.  0: it has no state yet. */
@@ -252,15 +254,16 @@ static uint64_t step_reached(const struct follower *follower)
 /* The pieces of the first record count as taken, so that one whole record can arrive in advance. */
 static void report(struct follower *follower)
 {
-    const struct message taken = {.kind = MSG_TAKEN,
-                                  .count = follower->first ? follower->first->untaken : 0,
-                                  .step = step_reached(follower)};
+    const struct message head = {
+        .kind = MSG_TAKEN,
+        .taken = {.piece_count = follower->first ? follower->first->untaken : 0,
+                  .step = step_reached(follower)}};
 
-    if (taken.count == 0 && taken.step == follower->reported)
+    if (head.taken.piece_count == 0 && head.taken.step == follower->reported)
         return;
-    uplink_send(follower->executor->uplink, taken);
-    follower->reported = taken.step;
-    follower->untaken -= taken.count;
+    uplink_send(follower->executor->uplink, head);
+    follower->reported = head.taken.step;
+    follower->untaken -= head.taken.piece_count;
     if (follower->first)
         follower->first->untaken = 0;
 }

@@ -7,8 +7,9 @@ enum { LEN_MAX = 64 * PROBE_LEN_MAX };
 
 bool link_timer_start(struct link_timer *timer, const struct message *head)
 {
-    *timer = (struct link_timer){.partner_id = head->first, .relayed_rtt_ns = head->step};
-    return head->first != 0;
+    *timer = (struct link_timer){.partner_id = head->time_link.partner_id,
+                                 .relayed_rtt_ns = head->time_link.relayed_rtt_ns};
+    return head->time_link.partner_id != 0;
 }
 
 static void answer(struct link_timer *timer, struct uplink *uplink)
@@ -16,8 +17,9 @@ static void answer(struct link_timer *timer, struct uplink *uplink)
     struct message head = {.kind = MSG_LINK_TIMED};
 
     if (timer->echo.state == ECHO_DONE) {
-        head.step = step_conn_stats(uplink->ep, timer->conn).rtt_min_ns;
-        head.aux = (uint64_t)echo_bytes_per_s(&timer->echo, head.step);
+        head.link_timed.rtt_ns = step_conn_stats(uplink->ep, timer->conn).rtt_min_ns;
+        head.link_timed.rate_bytes_per_s =
+            (uint64_t)echo_bytes_per_s(&timer->echo, head.link_timed.rtt_ns);
     }
     uplink_send(uplink, head);
     *timer = (struct link_timer){.partner_id = 0};
@@ -41,7 +43,7 @@ static void send_probes(struct link_timer *timer, struct peering *peering)
         struct action *action = peering_send(peering, timer->conn, head);
 
         action->body = probe_padding();
-        action->body_len = head.count;
+        action->body_len = head.probe.answer_bytes;
     }
 }
 
@@ -84,18 +86,18 @@ void link_timer_advance(struct link_timer *timer, struct peering *peering)
 
 bool link_timer_on_probe(struct uplink *uplink, const struct input *input)
 {
-    const struct message *probe = &input->head;
+    const struct message *request = &input->head;
     const struct rdt_stats stats = step_conn_stats(uplink->ep, input->conn);
     struct message head = echo_answer(&stats);
 
-    if (probe->count > PROBE_LEN_MAX)
+    if (request->probe.answer_bytes > PROBE_LEN_MAX)
         return false;
-    head.run_id = probe->run_id;
-    head.view = probe->view;
-    head.aux = probe->aux;
+    head.run_id = request->run_id;
+    head.view = request->view;
+    head.probed.is_last = request->probe.is_last;
     struct action *echo = actions_send(uplink->out, input->conn, head);
 
     echo->body = probe_padding();
-    echo->body_len = probe->count;
+    echo->body_len = request->probe.answer_bytes;
     return true;
 }

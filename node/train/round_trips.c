@@ -12,14 +12,16 @@ void round_trips_advance(struct round_trips *round_trips, struct peering *peerin
     uint32_t kept = 0;
 
     for (uint32_t i = 0; i < round_trips->count; i++) {
-        struct message answer = {.kind = MSG_LINK_TIMED, .first = round_trips->partner_ids[i]};
+        struct message answer = {.kind = MSG_LINK_TIMED,
+                                 .link_timed.partner_id = round_trips->partner_ids[i]};
         struct rdt_conn conn;
-        const enum peering_path path = peering_path_to(peering, answer.first, &conn);
+        const enum peering_path path =
+            peering_path_to(peering, answer.link_timed.partner_id, &conn);
 
         if (path == PATH_DIRECT)
-            answer.step = step_conn_stats(peering->uplink->ep, conn).rtt_min_ns;
+            answer.link_timed.rtt_ns = step_conn_stats(peering->uplink->ep, conn).rtt_min_ns;
         if (path == PATH_PENDING)
-            round_trips->partner_ids[kept++] = answer.first;
+            round_trips->partner_ids[kept++] = answer.link_timed.partner_id;
         else
             uplink_send(peering->uplink, answer);
     }

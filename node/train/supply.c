@@ -73,11 +73,12 @@ void supply_flush(struct supply *supply, struct uplink *uplink)
 {
     while (supply->sent < supply->queued) {
         uint64_t ids[SUPPLY_QUEUE / WANTS_IN_FLIGHT];
-        struct message head = {.kind = MSG_WANT, .first = supply->which};
+        struct message head = {.kind = MSG_WANT, .want.set = supply->which};
 
-        while (supply->sent < supply->queued && head.count < per_want(supply))
-            ids[head.count++] = supply->queue[supply->sent++ % SUPPLY_QUEUE];
-        actions_copy_body(uplink->out, uplink_send(uplink, head), ids, head.count * sizeof *ids);
+        while (supply->sent < supply->queued && head.want.sample_count < per_want(supply))
+            ids[head.want.sample_count++] = supply->queue[supply->sent++ % SUPPLY_QUEUE];
+        actions_copy_body(uplink->out, uplink_send(uplink, head), ids,
+                          head.want.sample_count * sizeof *ids);
     }
 }
 

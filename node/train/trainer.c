@@ -26,8 +26,8 @@ enum { REHEARSALS_MAX = 4 };
 
 struct trainer {
     struct job job;
-    struct nn_error error; /* of preparing */
-    struct message eval;   /* that the job computes */
+    struct nn_error error;      /* of preparing */
+    struct message job_request; /* the EVAL that the job computes */
     struct nn_result *results;
 
     struct uplink *uplink;
@@ -126,7 +126,7 @@ static void halt(void *state)
     trainer->load.is_active = false;
     trainer->link_timer = (struct link_timer){.partner_id = 0};
     trainer->request.kind = 0;
-    trainer->eval.kind = 0; /* the result of an evaluation in progress is not wanted */
+    trainer->job_request.kind = 0; /* the result of an evaluation in progress is not wanted */
     trainer->evals_count = 0;
     trainer->loaded_floats = 0;
 }
@@ -136,12 +136,13 @@ static void halt(void *state)
 static void run_job(struct job *job)
 {
     const struct trainer *trainer = (const struct trainer *)job;
+    const struct message_eval *eval = &trainer->job_request.eval;
     struct replica *replica = trainer->engine.replica;
 
     if (job->kind == JOB_MEASURE)
         replica_rehearse(replica);
     else
-        replica_evaluate(replica, (struct span){trainer->eval.first, trainer->eval.count},
+        replica_evaluate(replica, (struct span){eval->first_leaf, eval->leaf_count},
                          trainer->results);
 }
 
@@ -154,13 +155,13 @@ static void start_job(struct trainer *trainer, enum job_kind kind, double sample
 }
 
 /* Requests the samples that are missing. */
-static bool has_test_samples(struct trainer *trainer, const struct message *eval)
+static bool has_test_samples(struct trainer *trainer, const struct message *head)
 {
     struct supply *supply = &trainer->engine.supplies[BODY_TEST];
-    const struct slice last =
-        schedule_eval_leaf(nn_dataset_count(supply->data), eval->first + eval->count - 1);
+    const struct slice last = schedule_eval_leaf(nn_dataset_count(supply->data),
+                                                 head->eval.first_leaf + head->eval.leaf_count - 1);
     const uint64_t end = last.position + last.count;
-    uint64_t id = (uint64_t)eval->first * SCHEDULE_EVAL_LEAF;
+    uint64_t id = (uint64_t)head->eval.first_leaf * SCHEDULE_EVAL_LEAF;
 
     while (id < end && nn_dataset_has(supply->data, id))
         id++;
@@ -176,27 +177,28 @@ static bool has_test_samples(struct trainer *trainer, const struct message *eval
 
 static const char *start_eval(struct trainer *trainer)
 {
-    assert(engine_holds(&trainer->engine, trainer->evals[0].step));
-    trainer->eval = trainer->evals[0];
+    assert(engine_holds(&trainer->engine, trainer->evals[0].eval.step));
+    trainer->job_request = trainer->evals[0];
     memmove(trainer->evals, trainer->evals + 1, --trainer->evals_count * sizeof *trainer->evals);
     free(trainer->results);
-    trainer->results = calloc(trainer->eval.count, sizeof *trainer->results);
+    trainer->results = calloc(trainer->job_request.eval.leaf_count, sizeof *trainer->results);
     if (!trainer->results)
         return "not enough memory to evaluate";
-    start_job(trainer, JOB_EVALUATE, (double)trainer->eval.count * SCHEDULE_EVAL_LEAF);
+    start_job(trainer, JOB_EVALUATE,
+              (double)trainer->job_request.eval.leaf_count * SCHEDULE_EVAL_LEAF);
     return NULL;
 }
 
 static void send_evaluated(struct trainer *trainer)
 {
     const struct nn_result *results = trainer->results;
-    struct message head = trainer->eval;
+    struct message head = trainer->job_request;
     uint8_t *body;
 
     head.kind = MSG_EVALUATED;
     body = actions_new_body(trainer->uplink->out, uplink_send(trainer->uplink, head),
-                            body_evaluated_len(head.count));
-    for (uint32_t i = 0; body && i < head.count; i++)
+                            body_evaluated_len(head.evaluated.leaf_count));
+    for (uint32_t i = 0; body && i < head.evaluated.leaf_count; i++)
         body_evaluated_put(body, i,
                            &(struct body_result){results[i].loss, (uint32_t)results[i].correct});
 }
@@ -258,7 +260,7 @@ static struct node_job_error on_computed(void *state, const struct input *input)
         executor_on_computed(&trainer->executor, input);
     else if (done->kind == JOB_MEASURE)
         on_rehearsed(trainer, input->busy_ns);
-    else if (trainer->eval.kind == MSG_EVAL)
+    else if (trainer->job_request.kind == MSG_EVAL)
         send_evaluated(trainer);
     return (struct node_job_error){.text = NULL};
 }
@@ -281,9 +283,9 @@ static const char *on_eval(struct trainer *trainer, const struct message *head)
 {
     const uint64_t leaves = schedule_eval_leaves(trainer->engine.welcome.test.count);
 
-    if (trainer->request.kind != 0 || !engine_holds(&trainer->engine, head->step) ||
-        trainer->evals_count == TRAINING_EVALS_MAX || head->count == 0 ||
-        (uint64_t)head->first + head->count > leaves)
+    if (trainer->request.kind != 0 || !engine_holds(&trainer->engine, head->eval.step) ||
+        trainer->evals_count == TRAINING_EVALS_MAX || head->eval.leaf_count == 0 ||
+        (uint64_t)head->eval.first_leaf + head->eval.leaf_count > leaves)
         return bad_request;
     trainer->evals[trainer->evals_count++] = *head;
     return NULL;
@@ -314,9 +316,9 @@ static const char *on_request(struct trainer *trainer, const struct input *input
     if (head->kind == MSG_LOADED)
         return transfer_on_loaded(&trainer->engine, &trainer->loaded_floats, input) ? NULL
                                                                                     : bad_request;
-    if (head->kind != MSG_HISTORY || !engine_remembers(&trainer->engine, head->step))
+    if (head->kind != MSG_HISTORY || !engine_remembers(&trainer->engine, head->history.first_step))
         return bad_request;
-    engine_send_reports(&trainer->engine, trainer->uplink, head->step);
+    engine_send_reports(&trainer->engine, trainer->uplink, head->history.first_step);
     return NULL;
 }
 
@@ -336,8 +338,8 @@ static const char *on_introduce(struct trainer *trainer, const struct input *inp
 {
     if (!peering_on_introduce(trainer->peering, input))
         return bad_request;
-    if (input->head.first != 0)
-        round_trips_add(&trainer->round_trips, input->head.first);
+    if (input->head.introduce.timed_peer_id != 0)
+        round_trips_add(&trainer->round_trips, input->head.introduce.timed_peer_id);
     return NULL;
 }
 
@@ -349,8 +351,8 @@ static const char *on_message(void *state, const struct input *input)
     trainer->messages += head->kind == MSG_CHUNK || head->kind == MSG_SAMPLES;
     if (head->kind == MSG_CHUNK)
         return executor_on_chunk(&trainer->executor, input);
-    if (head->kind == MSG_SAMPLES && head->first <= BODY_TEST)
-        return supply_on_samples(&trainer->engine.supplies[head->first], input->body,
+    if (head->kind == MSG_SAMPLES && head->samples.set <= BODY_TEST)
+        return supply_on_samples(&trainer->engine.supplies[head->samples.set], input->body,
                                  input->body_len);
     if (head->kind == MSG_EVAL)
         return on_eval(trainer, head);
@@ -365,12 +367,13 @@ static const char *on_message(void *state, const struct input *input)
         return NULL;
     }
     if (head->kind == MSG_POLL) {
-        uplink_send(trainer->uplink,
-                    (struct message){.kind = MSG_ACTIVITY,
-                                     .first = trainer->uplink->jobs > 0,
-                                     .count = (uint32_t)trainer->messages,
-                                     .aux = executor_waited_ns(&trainer->executor),
-                                     .jobs_done = trainer->executor.segment_jobs_done});
+        uplink_send(
+            trainer->uplink,
+            (struct message){.kind = MSG_ACTIVITY,
+                             .activity = {.is_computing = trainer->uplink->jobs > 0,
+                                          .messages_received = (uint32_t)trainer->messages,
+                                          .peer_wait_ns = executor_waited_ns(&trainer->executor),
+                                          .jobs_done = trainer->executor.segment_jobs_done}});
         return NULL;
     }
     if (head->kind != MSG_HALT)
@@ -379,9 +382,10 @@ static const char *on_message(void *state, const struct input *input)
     trainer->uplink->view = head->view;
     trainer->request = *head;
     trainer->next_sample = 0;
-    if (head->aux & HALT_CATCH_UP)
-        follower_start(&trainer->follower, (struct span){head->first, head->count});
-    if (head->aux & HALT_MEASURE)
+    if (head->halt.tasks & HALT_CATCH_UP)
+        follower_start(&trainer->follower,
+                       (struct span){head->halt.first_worker, head->halt.worker_count});
+    if (head->halt.tasks & HALT_MEASURE)
         trainer->rehearsals = REHEARSALS_MAX;
     return NULL;
 }
@@ -420,8 +424,8 @@ static void send_status(struct trainer *trainer)
     status.hash = engine_report(engine, engine->step)->hash;
     status.scores = engine->scores;
     status.workers = engine->workers.span;
-    if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.step))
-        status.asked_hash = engine_report(engine, trainer->request.step)->hash;
+    if (trainer->request.kind == MSG_HALT && engine_remembers(engine, trainer->request.halt.step))
+        status.asked_hash = engine_report(engine, trainer->request.halt.step)->hash;
     peering_report(trainer->peering, &status);
     if (trainer->measured_ns > 0) {
         status.leaf_ns = trainer->measured_ns;
@@ -434,7 +438,8 @@ static void send_status(struct trainer *trainer)
     wire_status(&w, &status);
     actions_copy_body(
         uplink->out,
-        uplink_send(uplink, (struct message){.kind = MSG_STATUS, .aux = trainer->sample_wait_ns}),
+        uplink_send(uplink, (struct message){.kind = MSG_STATUS,
+                                             .status.sample_wait_ns = trainer->sample_wait_ns}),
         body, w.len);
     trainer->stats = stats;
     trainer->executor.measured = (struct status){.leaves = 0};
@@ -470,7 +475,7 @@ static const char *advance(void *state)
         return error;
     if (trainer->evals_count > 0)
         return has_test_samples(trainer, trainer->evals) ? start_eval(trainer) : NULL;
-    if (trainer->request.kind == MSG_HALT && trainer->request.aux & HALT_FETCH_SAMPLES &&
+    if (trainer->request.kind == MSG_HALT && trainer->request.halt.tasks & HALT_FETCH_SAMPLES &&
         !has_all_samples(trainer))
         return NULL;
     if (trainer->rehearsals > 0) {

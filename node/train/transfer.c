@@ -26,12 +26,14 @@ static float *locate(const struct engine *engine, uint64_t first, uint64_t end)
 bool transfer_on_fetch(const struct engine *engine, struct uplink *uplink,
                        const struct message *head)
 {
-    const uint64_t end = head->end;
+    const uint64_t end = head->fetch.end_float;
 
-    if (!engine->has_state || engine->step != head->step || !locate(engine, head->aux, end))
+    if (!engine->has_state || engine->step != head->fetch.step ||
+        !locate(engine, head->fetch.first_float, end))
         return false;
-    for (uint64_t at = head->aux; at < end; at += TRAINING_STATE_FLOATS) {
-        struct action *action = uplink_send(uplink, (struct message){.kind = MSG_STATE, .aux = at});
+    for (uint64_t at = head->fetch.first_float; at < end; at += TRAINING_STATE_FLOATS) {
+        struct action *action =
+            uplink_send(uplink, (struct message){.kind = MSG_STATE, .state.first_float = at});
 
         action->body = locate(engine, at, end);
         assert(action->body);
@@ -50,17 +52,18 @@ static size_t held_floats(const struct engine *engine)
 
 bool transfer_on_state(struct engine *engine, size_t *loaded, const struct input *input)
 {
-    const struct message *head = &input->head;
+    const struct message_state *state = &input->head.state;
     const size_t count = input->body_len / sizeof(float);
     const size_t skipped = *loaded < engine->state_floats
                                ? 0
                                : engine->workers.span.first * engine->workers.worker_floats;
-    float *to =
-        head->aux == *loaded + skipped ? locate(engine, head->aux, head->aux + count) : NULL;
+    float *to = state->first_float == *loaded + skipped
+                    ? locate(engine, state->first_float, state->first_float + count)
+                    : NULL;
 
-    if (!to ||
-        (*loaded == 0 &&
-         !engine_open_workers(engine, (struct span){head->first, head->count}, head->workers)))
+    if (!to || (*loaded == 0 && !engine_open_workers(
+                                    engine, (struct span){state->first_worker, state->worker_count},
+                                    state->total_workers)))
         return false;
     engine->has_state = false;
     memcpy(to, input->body, count * sizeof(float));
@@ -77,9 +80,9 @@ bool transfer_on_loaded(struct engine *engine, size_t *loaded, const struct inpu
     wire_scores(&r, &scores);
     assert(*loaded == 0 || !engine->has_state); /* a partly loaded state is never used */
     if (!read_done(&r) || *loaded != held_floats(engine) ||
-        input->head.step > schedule_steps(&engine->schedule))
+        input->head.loaded.step > schedule_steps(&engine->schedule))
         return false;
     *loaded = 0;
-    engine_set_state(engine, input->head.step, input->head.hash, &scores);
+    engine_set_state(engine, input->head.loaded.step, input->head.loaded.weights_hash, &scores);
     return true;
 }

@@ -29,8 +29,8 @@ static void run_round(struct echo *echo, struct echo_path *path, struct rdt_stat
     struct message answer = echo_answer(peer);
     uint32_t count = 0, len = 0;
 
-    for (struct message probe; echo_next_probe(echo, &probe); count++)
-        len += probe.count;
+    for (struct message head; echo_next_probe(echo, &head); count++)
+        len += head.probe.answer_bytes;
     ck_assert_uint_gt(count, 0);
     ck_assert_uint_le(len, LEN_MAX);
     const uint64_t out_ns = deliver(&path->stats, len, rates.out);
@@ -38,7 +38,7 @@ static void run_round(struct echo *echo, struct echo_path *path, struct rdt_stat
 
     path->now_ns += out_ns > in_ns ? out_ns : in_ns;
     for (; count > 0; count--) {
-        answer.aux = count == 1;
+        answer.probed.is_last = count == 1;
         echo_on_answer(echo, path, &answer);
     }
 }

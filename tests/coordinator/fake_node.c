@@ -18,7 +18,7 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
 
     if (message_channel(kind) != CHANNEL_STREAM || kind == MSG_SAMPLES || kind == MSG_STATE ||
         kind == MSG_CONSTANTS || kind == MSG_INTRODUCE || kind == MSG_PROBED ||
-        (kind == MSG_PROBE && action->head.aux == 0))
+        (kind == MSG_PROBE && action->head.probe.is_last == 0))
         return;
     assert(kind == MSG_HALT || node->request.kind == 0);
     if (kind == MSG_RUN || kind == MSG_FETCH || kind == MSG_EVAL)
@@ -35,8 +35,8 @@ void fake_node_receive(struct fake_node *node, const struct action *action)
         r.failed = !view_decode(&node->view, action->body, action->body_len);
     if (kind == MSG_RUN || kind == MSG_LOADED) {
         wire_scores(&r, &node->status.scores);
-        node->status.step = action->head.step;
-        node->status.hash = action->head.hash;
+        node->status.step = action->head.position.step;
+        node->status.hash = action->head.position.weights_hash;
     }
     assert(!r.failed);
 }
@@ -50,7 +50,7 @@ static struct message report(const struct fake_node *node, uint64_t step, struct
 {
     wire_step_report(w, &(struct step_report){
                             .loss = 1, .hash = hash_at(node, step + 1), .taken_ns = UINT32_MAX});
-    return (struct message){.kind = MSG_REPORT, .step = step, .count = 1};
+    return (struct message){.kind = MSG_REPORT, .report = {.first_step = step, .step_count = 1}};
 }
 
 static struct message work(struct fake_node *node, struct wire_cursor *w)
@@ -58,32 +58,33 @@ static struct message work(struct fake_node *node, struct wire_cursor *w)
     struct message *request = &node->request;
     struct status *status = &node->status;
 
-    if (request->kind == MSG_RUN && status->step < request->step + request->count) {
+    if (request->kind == MSG_RUN && status->step < request->run.step + request->run.step_count) {
         status->hash = hash_at(node, ++status->step);
         return node->view.group.rank == 0 ? report(node, status->step - 1, w)
                                           : (struct message){.kind = 0};
     }
-    if (request->kind == MSG_HISTORY && request->step < status->step)
-        return report(node, request->step++, w);
-    if (request->kind == MSG_FETCH && request->aux < request->end) {
-        const uint64_t first = request->aux;
+    if (request->kind == MSG_HISTORY && request->history.first_step < status->step)
+        return report(node, request->history.first_step++, w);
+    if (request->kind == MSG_FETCH && request->fetch.first_float < request->fetch.end_float) {
+        const uint64_t first = request->fetch.first_float;
         const float value = (float)status->step;
 
-        for (; request->aux < request->end && request->aux - first < TRAINING_STATE_FLOATS;
-             request->aux++)
+        for (; request->fetch.first_float < request->fetch.end_float &&
+               request->fetch.first_float - first < TRAINING_STATE_FLOATS;
+             request->fetch.first_float++)
             write_bytes(w, &value, sizeof value);
-        return (struct message){.kind = MSG_STATE, .aux = first};
+        return (struct message){.kind = MSG_STATE, .state.first_float = first};
     }
     if (request->kind == MSG_PROBE) {
         request->kind = 0;
-        return (struct message){.kind = MSG_PROBED, .aux = 1};
+        return (struct message){.kind = MSG_PROBED, .probed.is_last = 1};
     }
     if (request->kind == MSG_TIME_LINK) {
         request->kind = 0;
         return (struct message){.kind = MSG_LINK_TIMED}; /* it reaches no peer */
     }
-    status->asked_hash = request->kind == MSG_HALT && request->step <= status->step
-                             ? hash_at(node, request->step)
+    status->asked_hash = request->kind == MSG_HALT && request->halt.step <= status->step
+                             ? hash_at(node, request->halt.step)
                              : 0;
     request->kind = 0;
     wire_status(w, status);
@@ -98,8 +99,8 @@ struct message fake_node_next(struct fake_node *node, uint8_t body[BODY_MAX])
     if (node->evals_count > 0) {
         head = node->evals[--node->evals_count];
         head.kind = MSG_EVALUATED;
-        head.body_len = (uint32_t)body_evaluated_len(head.count);
-        for (uint32_t i = 0; i < head.count; i++)
+        head.body_len = (uint32_t)body_evaluated_len(head.evaluated.leaf_count);
+        for (uint32_t i = 0; i < head.evaluated.leaf_count; i++)
             body_evaluated_put(body, i, &(struct body_result){node->test_loss, 1});
     } else if (node->request.kind != 0) {
         head = work(node, &w);

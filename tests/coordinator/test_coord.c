@@ -91,7 +91,7 @@ START_TEST(coord__more_correct_samples_than_there_are_cost_the_connection)
     ck_assert(run_until(MSG_EVAL));
     head = bench.nodes[0].evals[0];
     head.kind = MSG_EVALUATED;
-    ck_assert_uint_eq(head.count, 1);
+    ck_assert_uint_eq(head.evaluated.leaf_count, 1);
     body_evaluated_put(body, 0, &(struct body_result){1, SCHEDULE_EVAL_LEAF + 1});
     hear(0, head, body, sizeof body);
     ck_assert_ptr_nonnull(did(ACT_ABORT));
@@ -109,7 +109,8 @@ START_TEST(coord__early_stopping_fetches_the_best_weights)
     ck_assert_uint_eq(coord_steps(bench.coord), 6);
     ck_assert_uint_eq(bench.nodes[0].status.scores.best.step, 3);
     /* The last FETCH ended with the third vector of the state. */
-    ck_assert_uint_eq(bench.nodes[0].request.end, 3 * nn_model_parameters(bench.config.model));
+    ck_assert_uint_eq(bench.nodes[0].request.fetch.end_float,
+                      3 * nn_model_parameters(bench.config.model));
     close_bench();
 }
 END_TEST
@@ -119,7 +120,7 @@ START_TEST(coord__chunks_are_relayed_within_their_view)
     struct message head = {.kind = MSG_CHUNK};
 
     open_running(2);
-    head.first = bench.nodes[0].view.peers[0].id;
+    head.chunk.receiver_id = bench.nodes[0].view.peers[0].id;
     head.view = bench.nodes[0].request.view;
     hear(0, head, "body", 4);
     ck_assert_uint_eq(must(did(ACT_SEND))->conn.slot, 1);

@@ -44,7 +44,7 @@ END_TEST
 
 START_TEST(failure__a_lost_link_halts_the_group_once)
 {
-    struct message fault = {.kind = MSG_FAULT, .first = FAULT_LINK};
+    struct message fault = {.kind = MSG_FAULT, .fault.cause = FAULT_LINK};
 
     open_running(2);
     fault.view = bench.nodes[0].request.view;
@@ -93,7 +93,7 @@ START_TEST(journal__unreported_steps_come_from_a_node_that_is_ahead)
     answer(1);
     lose(0);
     ck_assert(run_until(MSG_HISTORY) && run_until(MSG_RUN));
-    ck_assert_uint_eq(bench.nodes[1].request.step, 2);
+    ck_assert_uint_eq(bench.nodes[1].request.run.step, 2);
     ck_assert_uint_eq(bench.steps_recorded, 2);
     close_bench();
 }
@@ -143,11 +143,12 @@ static void poll_for(uint64_t seconds, const char *roles)
         if (!sent(MSG_POLL))
             continue;
         for (uint32_t i = 0; roles[i]; i++) {
-            const struct message head = {.kind = MSG_ACTIVITY,
-                                         .view = bench.nodes[i].request.view,
-                                         .first = roles[i] == 'c',
-                                         .count = roles[i] == 'r' ? tick : 0,
-                                         .aux = roles[i] == 'c' ? 0 : tick * UINT64_C(100000000)};
+            const struct message head = {
+                .kind = MSG_ACTIVITY,
+                .view = bench.nodes[i].request.view,
+                .activity = {.is_computing = roles[i] == 'c',
+                             .messages_received = roles[i] == 'r' ? tick : 0,
+                             .peer_wait_ns = roles[i] == 'c' ? 0 : tick * UINT64_C(100000000)}};
 
             if (roles[i] != 's')
                 hear(i, head, NULL, 0);
@@ -315,7 +316,8 @@ START_TEST(failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer)
     answer(0);
     hear(1,
          (struct message){
-             .kind = MSG_FAULT, .step = 1, .first = FAULT_GRADIENT, .aux = UINT64_C(3) << 32 | 4},
+             .kind = MSG_FAULT,
+             .fault = {.step = 1, .cause = FAULT_GRADIENT, .location = UINT64_C(3) << 32 | 4}},
          NULL, 0);
     expect_exit(EXIT_NUMERIC);
     ck_assert(said(_i ? "(node n1, worker 4, layers[2])" : "(node n1, leaf 4, layers[2])"));
@@ -328,13 +330,13 @@ START_TEST(failure__the_last_node_hands_its_state_over_before_it_leaves)
 {
     open_running(1);
     answer(0);
-    hear(0, (struct message){.kind = MSG_FAULT, .first = FAULT_LEAVING}, NULL, 0);
+    hear(0, (struct message){.kind = MSG_FAULT, .fault.cause = FAULT_LEAVING}, NULL, 0);
     ck_assert(run_until(MSG_FETCH) && !run_until(MSG_RUN) && did(ACT_ABORT));
     lose(0);
     join(1, 2);
     ready(1);
     ck_assert(run_until(MSG_RUN) && !said("rewound"));
-    ck_assert_uint_eq(bench.nodes[1].request.step, 1);
+    ck_assert_uint_eq(bench.nodes[1].request.run.step, 1);
     close_bench();
 }
 END_TEST

@@ -9,18 +9,18 @@
 static struct message inspect(uint32_t idx, uint32_t protocol)
 {
     feed((struct input){.kind = IN_CONNECTED, .conn = conn_of(idx), .incoming = true});
-    hear(idx, (struct message){.kind = MSG_INSPECT, .first = protocol}, NULL, 0);
+    hear(idx, (struct message){.kind = MSG_INSPECT, .inspect.protocol = protocol}, NULL, 0);
     return must(actions_sent(&bench.actions, MSG_INSPECTED))->head;
 }
 
 START_TEST(inspection__leaves_a_running_job_alone_and_has_a_budget)
 {
-    const struct message probe = {.kind = MSG_PROBE, .count = PROBE_LEN_MAX};
+    const struct message probe = {.kind = MSG_PROBE, .probe.answer_bytes = PROBE_LEN_MAX};
 
     open_running(1);
     const uint64_t view = bench.life->members.view;
 
-    ck_assert_uint_eq(inspect(1, MESSAGE_PROTOCOL).count, PROBE_BULK_BUSY);
+    ck_assert_uint_eq(inspect(1, MESSAGE_PROTOCOL).inspected.allowed_probes, PROBE_BULK_BUSY);
     for (int i = 0; i < 2 * PROBE_BULK_BUSY + PROBE_OTHERS; i++) {
         hear(1, probe, NULL, 0);
         ck_assert_uint_eq(must(actions_sent(&bench.actions, MSG_PROBED))->body_len, PROBE_LEN_MAX);
@@ -43,7 +43,7 @@ START_TEST(inspection__allows_only_valid_probes)
     ready(0);
     ck_assert(did(ACT_ABORT) && bench.life->members.able == 0);
     inspect(1, MESSAGE_PROTOCOL);
-    hear(1, (struct message){.kind = MSG_PROBE, .count = PROBE_LEN_MAX + 1}, NULL, 0);
+    hear(1, (struct message){.kind = MSG_PROBE, .probe.answer_bytes = PROBE_LEN_MAX + 1}, NULL, 0);
     ck_assert(!sent(MSG_PROBED) && did(ACT_ABORT));
     close_bench();
 }
@@ -54,11 +54,11 @@ START_TEST(inspection__is_limited_by_version_number_and_time)
     configure_bench(&bench_config, 1);
     bench.config.lifecycle.wait_ns *= 10;
     start_bench();
-    ck_assert_uint_eq(inspect(0, MESSAGE_PROTOCOL + 1).first, MESSAGE_PROTOCOL);
+    ck_assert_uint_eq(inspect(0, MESSAGE_PROTOCOL + 1).inspected.protocol, MESSAGE_PROTOCOL);
     ck_assert(!sent(MSG_WELCOME) && did(ACT_CLOSE));
     for (uint32_t i = 1; i <= INSPECTIONS_MAX; i++)
-        ck_assert_uint_eq(inspect(i, MESSAGE_PROTOCOL).count, PROBE_BULK_IDLE);
-    ck_assert_uint_eq(inspect(INSPECTIONS_MAX + 1, MESSAGE_PROTOCOL).count, 0);
+        ck_assert_uint_eq(inspect(i, MESSAGE_PROTOCOL).inspected.allowed_probes, PROBE_BULK_IDLE);
+    ck_assert_uint_eq(inspect(INSPECTIONS_MAX + 1, MESSAGE_PROTOCOL).inspected.allowed_probes, 0);
     pass_seconds(121);
     ck_assert_uint_eq(must(did(ACT_ABORT))->conn.slot, 1);
     close_bench();

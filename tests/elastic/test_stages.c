@@ -45,7 +45,7 @@ static void receive(struct rank *rank, const struct action *action)
 
     rank->starts += action->head.kind == MSG_GROUP_START;
     rank->halts += action->head.kind == MSG_GROUP_HALT;
-    if (action->head.kind == MSG_GROUP_HALT && action->head.aux == HALT_ALL)
+    if (action->head.kind == MSG_GROUP_HALT && action->head.group_halt.mode == HALT_ALL)
         rank->report.halted = action->head.view;
     if (action->head.kind == MSG_REFUSE)
         ck_assert(body_refuse_decode(rank->refusal, action->body, action->body_len));

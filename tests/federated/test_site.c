@@ -49,7 +49,7 @@ static void feed(struct input input)
 static void request(struct message head, const void *body, size_t len)
 {
     did = (struct reaction){.sent = 0};
-    head.total_len = len;
+    head.in_pieces.total_bytes = len;
     feed((struct input){.kind = IN_MESSAGE, .head = head, .body = body, .body_len = len});
 }
 
@@ -60,7 +60,8 @@ static void welcome(uint64_t purpose)
     feed((struct input){.kind = IN_TIME});
     request(
         (struct message){
-            .kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .count = 1, .aux = purpose},
+            .kind = MSG_WELCOME,
+            .welcome = {.protocol = MESSAGE_PROTOCOL, .node_id = 1, .purpose = purpose}},
         config.run.welcome, config.run.welcome_len);
 }
 
@@ -99,7 +100,7 @@ static void assign(enum federated_task task, const char *labels, const char *gro
     for (uint32_t i = 0; i < cohort.count; i++)
         numbers[i] = (uint8_t)(labels[i] - '0');
     federated_cohort_encode(&cohort, body);
-    request((struct message){.kind = MSG_FED_TASK, .first = task}, body,
+    request((struct message){.kind = MSG_FED_TASK, .fed_task.type = task}, body,
             federated_cohort_len(&cohort));
 }
 
@@ -122,13 +123,13 @@ END_TEST
 
 static const struct message unfit[] = {{.kind = MSG_WANT},
                                        {.kind = MSG_FETCH},
-                                       {.kind = MSG_EVAL, .count = 1},
+                                       {.kind = MSG_EVAL, .eval.leaf_count = 1},
                                        {.kind = MSG_FED_SETUP},
                                        {.kind = MSG_FED_WEIGHTS},
                                        {.kind = MSG_FED_SECURE},
                                        {.kind = MSG_FED_SAVED},
-                                       {.kind = MSG_FED_TASK, .first = TASK_STATISTICS},
-                                       {.kind = MSG_FED_TASK, .first = TASK_TRAIN}};
+                                       {.kind = MSG_FED_TASK, .fed_task.type = TASK_STATISTICS},
+                                       {.kind = MSG_FED_TASK, .fed_task.type = TASK_TRAIN}};
 
 START_TEST(site__answers_no_request_out_of_place)
 {
@@ -264,10 +265,12 @@ END_TEST
 
 START_TEST(pieces__must_continue_the_body)
 {
-    const struct message wrong[] = {{.aux = 3, .total_len = 8},
-                                    {.aux = 4, .total_len = 9},
-                                    {.kind = MSG_FED_SCHEMA, .aux = 4, .total_len = 8}};
-    struct input input = {.head.total_len = 8, .body = (const uint8_t *)"abcde", .body_len = 4};
+    const struct message wrong[] = {
+        {.in_pieces = {.offset_bytes = 3, .total_bytes = 8}},
+        {.in_pieces = {.offset_bytes = 4, .total_bytes = 9}},
+        {.kind = MSG_FED_SCHEMA, .fed_schema = {.offset_bytes = 4, .total_bytes = 8}}};
+    struct input input = {
+        .head.in_pieces.total_bytes = 8, .body = (const uint8_t *)"abcde", .body_len = 4};
     struct pieces pieces = {.len = 0};
 
     ck_assert_int_eq(pieces_add(&pieces, &input, 7), PIECES_MALFORMED);
@@ -276,7 +279,7 @@ START_TEST(pieces__must_continue_the_body)
         input.head = wrong[i];
         ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
     }
-    input.head = (struct message){.aux = 4, .total_len = 8};
+    input.head = (struct message){.in_pieces = {.offset_bytes = 4, .total_bytes = 8}};
     input.body_len = 5;
     ck_assert_int_eq(pieces_add(&pieces, &input, 9), PIECES_MALFORMED);
     input.body_len = 4;

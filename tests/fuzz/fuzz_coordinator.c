@@ -101,7 +101,7 @@ static void join(struct peer *peer, uint8_t shape)
         peer->live = true;
         feed((struct input){.kind = IN_CONNECTED, .conn = peer->conn, .incoming = true});
     }
-    hear(peer, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body,
+    hear(peer, (struct message){.kind = MSG_JOIN, .join.protocol = MESSAGE_PROTOCOL}, body,
          body_join_encode(&join, body));
 }
 

@@ -165,7 +165,7 @@ static void open_node(const struct feed_kind *kind)
         abort();
     feed((struct input){.kind = IN_TIME});
     feed((struct input){.kind = IN_CONNECTED});
-    request((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL},
+    request((struct message){.kind = MSG_WELCOME, .welcome.protocol = MESSAGE_PROTOCOL},
             body_welcome_encode(&welcome, body));
 }
 
@@ -177,9 +177,9 @@ static void run_steps(struct mode mode)
     wire_scores(&w, &(struct scores){.stale = 0});
     wire_mode(&w, &mode);
     request((struct message){.kind = MSG_RUN,
-                             .step = node.status.step,
-                             .hash = node.status.hash,
-                             .count = RUN_STEPS},
+                             .run = {.step = node.status.step,
+                                     .weights_hash = node.status.hash,
+                                     .step_count = RUN_STEPS}},
             w.len);
     assert(node.has_status);
 }
@@ -190,7 +190,9 @@ static void start_feed(struct feed_request feed_request)
 
     wire_feed_request(&w, &feed_request);
     request(
-        (struct message){.kind = MSG_FEED, .step = node.status.step, .aux = PIECES_MAX, .feed = 1},
+        (struct message){
+            .kind = MSG_FEED,
+            .feed = {.step = node.status.step, .allowed_pieces = PIECES_MAX, .feed_id = 1}},
         w.len);
 }
 
@@ -202,9 +204,9 @@ static uint64_t workers_hash(const struct feed_kind *kind)
     const size_t first = 2 * parameters + kind->workers.first * floats;
 
     request((struct message){.kind = MSG_FETCH,
-                             .step = node.status.step,
-                             .aux = first,
-                             .end = first + kind->workers.count * floats},
+                             .fetch = {.step = node.status.step,
+                                       .first_float = first,
+                                       .end_float = first + kind->workers.count * floats}},
             0);
     return node.state_hash;
 }
@@ -239,10 +241,10 @@ static void hear_altered(const struct piece *piece, struct fuzz_input *input)
 
     memcpy(copy, piece->body, piece->len);
     memcpy(copy + at, patch.at, patch.left);
-    head.first ^= fuzz_u8(input);
-    head.count ^= fuzz_u32(input);
-    head.aux ^= fuzz_u64(input);
-    head.step ^= fuzz_u64(input);
+    head.piece.record ^= fuzz_u8(input);
+    head.piece.worker ^= fuzz_u32(input);
+    head.piece.remaining_bytes ^= fuzz_u64(input);
+    head.piece.step ^= fuzz_u64(input);
     hear(head, copy, len);
 }
 
@@ -259,9 +261,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     open_node(kind);
     request((struct message){.kind = MSG_HALT,
                              .view = 1,
-                             .first = kind->workers.first,
-                             .count = kind->workers.count,
-                             .aux = HALT_CATCH_UP},
+                             .halt = {.first_worker = kind->workers.first,
+                                      .worker_count = kind->workers.count,
+                                      .tasks = HALT_CATCH_UP}},
             0);
     for (const struct piece *at = recording->pieces; at < recording->pieces + recording->count;
          at++) {

@@ -29,13 +29,14 @@ static void welcome(float first_weight)
     bench.now += UINT64_C(5000000000);
     tick();
     connect_bench();
-    hear((struct message){.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL}, body,
+    hear((struct message){.kind = MSG_WELCOME, .welcome.protocol = MESSAGE_PROTOCOL}, body,
          body_welcome_encode(&run, body), NULL);
 }
 
 static void hear_piece(size_t from, size_t to)
 {
-    hear((struct message){.kind = MSG_CONSTANTS, .aux = from, .total_len = weights_len()},
+    hear((struct message){.kind = MSG_CONSTANTS,
+                          .constants = {.offset_bytes = from, .total_bytes = weights_len()}},
          (const uint8_t *)weights + from, to - from, NULL);
 }
 

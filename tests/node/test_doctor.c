@@ -20,7 +20,7 @@ static const struct {
      CHECK_VERSION,
      false},
     {{.kind = IN_CLOSED, .reason = RDT_CLOSED_REFUSED}, "no more nodes", CHECK_JOB, false},
-    {{.kind = IN_MESSAGE, .head = {.kind = MSG_INSPECTED, .first = 99}},
+    {{.kind = IN_MESSAGE, .head = {.kind = MSG_INSPECTED, .inspected.protocol = 99}},
      "protocol 99",
      CHECK_VERSION,
      true},
@@ -83,7 +83,7 @@ START_TEST(doctor__dropped_batches_get_the_switch)
     check_offload(&offload, &link, true);
     ck_assert_int_eq(offload.verdict, VERDICT_OK);
     link_test_on_answer(&link, &(struct uplink){.ep = NULL},
-                        &(struct message){.first = PROBED_DROPS_BATCHES});
+                        &(struct message){.probed.datagram_bytes = PROBED_DROPS_BATCHES});
     check_offload(&offload, &link, true);
     ck_assert_int_eq(offload.verdict, VERDICT_WARN);
     ck_assert_ptr_nonnull(strstr(offload.text, "from the coordinator"));

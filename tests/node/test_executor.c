@@ -38,7 +38,8 @@ static void run(uint64_t step, struct mode mode)
 
     wire_scores(&w, &(struct scores){.stale = 0});
     wire_mode(&w, &mode);
-    hear((struct message){.kind = MSG_RUN, .step = step, .count = 1}, body, w.len, NULL);
+    hear((struct message){.kind = MSG_RUN, .run = {.step = step, .step_count = 1}}, body, w.len,
+         NULL);
 }
 
 /* A gradient of zeros for the last leaf. */
@@ -62,7 +63,7 @@ static void compute_all(void)
 static uint64_t waited_ns(void)
 {
     hear((struct message){.kind = MSG_POLL}, body, 0, NULL);
-    return must(sent(MSG_ACTIVITY))->head.aux;
+    return must(sent(MSG_ACTIVITY))->head.activity.peer_wait_ns;
 }
 
 START_TEST(executor__a_chunk_that_comes_before_its_run_is_kept)
@@ -72,7 +73,7 @@ START_TEST(executor__a_chunk_that_comes_before_its_run_is_kept)
         send_peer_chunk();
         run(step, (struct mode){0});
         compute_all();
-        ck_assert_uint_eq(must(sent(MSG_REPORT))->head.step, step);
+        ck_assert_uint_eq(must(sent(MSG_REPORT))->head.report.first_step, step);
     }
     close_bench();
 }
@@ -104,7 +105,8 @@ START_TEST(executor__only_the_wait_for_peers_counts_as_waiting)
     send_peer_chunk();
     compute_all();
     ck_assert_uint_eq(waited_ns(), 0);
-    ck_assert_uint_eq(must(sent(MSG_ACTIVITY))->head.jobs_done, 0); /* it would hide a straggler */
+    /* A job would hide a straggler. */
+    ck_assert_uint_eq(must(sent(MSG_ACTIVITY))->head.activity.jobs_done, 0);
     close_bench();
 }
 END_TEST

@@ -19,7 +19,8 @@ static void reconnect(void)
 
 static void welcome(enum message_purpose purpose)
 {
-    const struct message head = {.kind = MSG_WELCOME, .first = MESSAGE_PROTOCOL, .aux = purpose};
+    const struct message head = {.kind = MSG_WELCOME,
+                                 .welcome = {.protocol = MESSAGE_PROTOCOL, .purpose = purpose}};
     uint8_t body[BLOCK_BODY_MAX];
     const size_t len = block_welcome_encode(&(struct block_welcome){.kernel = "Haswell"}, body);
 
@@ -57,19 +58,19 @@ END_TEST
 START_TEST(job__a_matrix_node_forgets_its_operands_with_the_connection)
 {
     static const uint8_t half[PANEL_PART_LEN];
-    struct message operand = {.kind = MSG_OPERAND, .total_len = 2 * sizeof half};
+    struct message head = {.kind = MSG_OPERAND, .operand.panel_bytes = 2 * sizeof half};
 
     tick();
     connect_bench();
     welcome(PURPOSE_PRODUCT);
     compute();
-    hear(operand, half, sizeof half, NULL);
+    hear(head, half, sizeof half, NULL);
     ck_assert_ptr_null(did(ACT_ABORT));
     reconnect();
     welcome(PURPOSE_PRODUCT);
     compute();
-    operand.aux = sizeof half;
-    hear(operand, half, sizeof half, NULL);
+    head.operand.offset_bytes = sizeof half;
+    hear(head, half, sizeof half, NULL);
     ck_assert_ptr_nonnull(did(ACT_ABORT));
 }
 END_TEST

@@ -59,7 +59,7 @@ static void open_in_group(uint32_t size)
 
 static void run(uint64_t step, uint32_t count)
 {
-    request((struct message){.kind = MSG_RUN, .step = step, .count = count});
+    request((struct message){.kind = MSG_RUN, .run = {.step = step, .step_count = count}});
 }
 
 static uint64_t hash_after(uint32_t steps)
@@ -69,7 +69,7 @@ static uint64_t hash_after(uint32_t steps)
     open_in_group(1);
     run(0, steps);
     hash = await_status().hash;
-    ck_assert_uint_eq(must(sent(MSG_REPORT))->head.count, steps);
+    ck_assert_uint_eq(must(sent(MSG_REPORT))->head.report.step_count, steps);
     close_bench();
     return hash;
 }
@@ -80,7 +80,8 @@ static const struct action *fetch(uint64_t step, size_t first, size_t end)
     const size_t parameters = nn_model_parameters(bench.problem->model);
 
     request((struct message){
-        .kind = MSG_FETCH, .step = step, .aux = first * parameters, .end = end * parameters});
+        .kind = MSG_FETCH,
+        .fetch = {.step = step, .first_float = first * parameters, .end_float = end * parameters}});
     return must(sent(MSG_STATE));
 }
 
@@ -98,7 +99,7 @@ START_TEST(trainer__a_chunk_leaves_before_the_backward_pass_ends)
     bench_config.hidden = 16;
     run(0, 1);
     compute();
-    ck_assert_uint_eq(must(sent(MSG_CHUNK))->head.first, 9);
+    ck_assert_uint_eq(must(sent(MSG_CHUNK))->head.chunk.receiver_id, 9);
     ck_assert_uint_gt(bench.jobs_count, 0);
     ck_assert_int_eq(bench.jobs[0]->kind, JOB_GRADIENT);
     close_bench();
@@ -114,7 +115,7 @@ START_TEST(trainer__a_halt_at_any_point_leaves_the_state_of_a_whole_step)
     run(0, 6);
     for (int i = 0; i < _i; i++)
         compute();
-    request((struct message){.kind = MSG_HALT, .view = 6, .aux = 1});
+    request((struct message){.kind = MSG_HALT, .view = 6, .halt.tasks = 1});
     status = await_status();
     ck_assert_uint_eq(status.step, ((unsigned)_i + 1) / 2);
     ck_assert_uint_ne(status.asked_hash, 0);
@@ -142,7 +143,7 @@ START_TEST(trainer__a_fetched_state_continues_on_another_node)
     open_bench();
     prepare();
     hear((struct message){.kind = MSG_STATE}, body, len, NULL);
-    request((struct message){.kind = MSG_LOADED, .step = 2});
+    request((struct message){.kind = MSG_LOADED, .loaded.step = 2});
     set_view(1);
     run(2, 4);
     ck_assert_uint_eq(await_status().hash, want);
@@ -152,10 +153,11 @@ END_TEST
 
 START_TEST(trainer__the_state_survives_a_reconnect_to_the_same_or_a_resumed_run)
 {
-    const struct message welcome = {.kind = MSG_WELCOME,
-                                    .run_id = _i ? 100 : 99,
-                                    .first = MESSAGE_PROTOCOL,
-                                    .aux = _i == 1 ? PURPOSE_RESUMED : PURPOSE_TRAINING};
+    const struct message welcome = {
+        .kind = MSG_WELCOME,
+        .run_id = _i ? 100 : 99,
+        .welcome = {.protocol = MESSAGE_PROTOCOL,
+                    .purpose = _i == 1 ? PURPOSE_RESUMED : PURPOSE_TRAINING}};
 
     open_in_group(1);
     run(0, 1);
@@ -177,7 +179,7 @@ END_TEST
 START_TEST(trainer__an_evaluation_for_a_lost_coordinator_is_dropped)
 {
     open_in_group(1);
-    request((struct message){.kind = MSG_EVAL, .view = 5, .count = 1});
+    request((struct message){.kind = MSG_EVAL, .view = 5, .eval.leaf_count = 1});
     feed((struct input){.kind = IN_CLOSED, .conn = bench.conn, .reason = RDT_CLOSED_DEAD});
     compute();
     ck_assert_ptr_null(did(ACT_SEND));
@@ -234,15 +236,18 @@ static void record_feed(void)
     uint64_t hash = await_status().hash;
 
     wire_feed_request(&w, &feed);
-    hear((struct message){.kind = MSG_FEED, .step = 1, .feed = 7}, body, w.len, NULL);
-    request((struct message){.kind = MSG_RUN, .step = 1, .count = 2, .hash = hash});
+    hear((struct message){.kind = MSG_FEED, .feed = {.step = 1, .feed_id = 7}}, body, w.len, NULL);
+    request((struct message){.kind = MSG_RUN,
+                             .run = {.step = 1, .step_count = 2, .weights_hash = hash}});
     hash = await_status().hash;
     scores.last.step = scores.best.step = 3;
-    request((struct message){.kind = MSG_RUN, .step = 3, .count = 2, .hash = hash});
+    request((struct message){.kind = MSG_RUN,
+                             .run = {.step = 3, .step_count = 2, .weights_hash = hash}});
     scores.last.step = scores.best.step = 0;
     await_status();
     for (uint32_t i = 0; i < FED_PIECES; i++) {
-        hear((struct message){.kind = MSG_FEED, .aux = i + 1, .feed = 7}, NULL, 0, NULL);
+        hear((struct message){.kind = MSG_FEED, .feed = {.allowed_pieces = i + 1, .feed_id = 7}},
+             NULL, 0, NULL);
         const struct action *piece = must(sent(MSG_PIECE));
 
         pieces[i].head = piece->head;
@@ -255,7 +260,7 @@ static void record_feed(void)
 static void follow_feed(uint32_t count)
 {
     open_keeping_best();
-    hear((struct message){.kind = MSG_HALT, .view = 6, .aux = HALT_CATCH_UP}, NULL, 0, NULL);
+    hear((struct message){.kind = MSG_HALT, .view = 6, .halt.tasks = HALT_CATCH_UP}, NULL, 0, NULL);
     for (uint32_t i = 0; i < count; i++) {
         hear(pieces[i].head, pieces[i].body, pieces[i].len, NULL);
         if (bench.jobs_count > 0)
@@ -269,7 +274,7 @@ START_TEST(trainer__a_follower_reaches_the_weights_and_the_best_weights)
 
     record_feed();
     follow_feed(FED_PIECES);
-    ck_assert_uint_eq(must(sent(MSG_TAKEN))->head.step, FED_STEPS);
+    ck_assert_uint_eq(must(sent(MSG_TAKEN))->head.taken.step, FED_STEPS);
     hear((struct message){.kind = MSG_HALT, .view = 7}, NULL, 0, NULL);
     ck_assert_uint_eq(await_status().scores.best.step, 3);
     ck_assert_uint_eq(hash_of_vector(FED_STEPS, 0), last);
@@ -284,11 +289,11 @@ START_TEST(trainer__a_follower_gives_up_on_a_bad_piece)
     const uint64_t want = hash_after(3);
 
     record_feed();
-    pieces[bad].head.hash += _i == 0;
-    pieces[bad].head.step += _i == 1;
+    pieces[bad].head.piece.weights_hash += _i == 0;
+    pieces[bad].head.piece.step += _i == 1;
     pieces[bad].len -= _i == 2 || _i == 3;
-    pieces[bad].head.aux += _i == 4 ? UINT64_MAX : 0;
-    pieces[bad].head.first += _i == 5 ? PIECE_SLICE : 0;
+    pieces[bad].head.piece.remaining_bytes += _i == 4 ? UINT64_MAX : 0;
+    pieces[bad].head.piece.record += _i == 5 ? PIECE_SLICE : 0;
     follow_feed(bad + 1);
     const struct status status = await_status();
 
@@ -349,7 +354,7 @@ START_TEST(trainer__a_sum_that_is_not_finite_is_a_fault_and_leaves_the_weights)
     ck_assert_uint_eq(bench.jobs_count, 0); /* a chunk of an earlier view is ignored */
     hear((struct message){.kind = MSG_CHUNK, .view = 5}, body, len, NULL);
     const struct status status = await_status();
-    ck_assert_uint_eq(must(sent(MSG_FAULT))->head.first, FAULT_WEIGHTS);
+    ck_assert_uint_eq(must(sent(MSG_FAULT))->head.fault.cause, FAULT_WEIGHTS);
     ck_assert_uint_eq(hash_of_vector(0, 0), status.hash);
     close_bench();
 }
@@ -359,21 +364,21 @@ START_TEST(trainer__a_request_that_does_not_fit_ends_the_connection)
 {
     static const struct message bad[] = {
         {.kind = MSG_RUN},
-        {.kind = MSG_RUN, .count = 7},
-        {.kind = MSG_RUN, .step = 1, .count = 1},
+        {.kind = MSG_RUN, .run.step_count = 7},
+        {.kind = MSG_RUN, .run = {.step = 1, .step_count = 1}},
         {.kind = MSG_VIEW},
-        {.kind = MSG_FETCH, .step = 1},
-        {.kind = MSG_FETCH, .end = 100000},
-        {.kind = MSG_STATE, .aux = 1},
+        {.kind = MSG_FETCH, .fetch.step = 1},
+        {.kind = MSG_FETCH, .fetch.end_float = 100000},
+        {.kind = MSG_STATE, .state.first_float = 1},
         {.kind = MSG_LOADED},
-        {.kind = MSG_LOAD, .first = 9, .end = 100000},
+        {.kind = MSG_LOAD, .load = {.donor_id = 9, .float_count = 100000}},
         {.kind = MSG_INTRODUCE},
-        {.kind = MSG_TIME_LINK, .first = 0},
-        {.kind = MSG_HISTORY, .step = 1},
+        {.kind = MSG_TIME_LINK, .time_link.partner_id = 0},
+        {.kind = MSG_HISTORY, .history.first_step = 1},
         {.kind = MSG_EVAL},
-        {.kind = MSG_EVAL, .step = 1, .count = 1},
-        {.kind = MSG_EVAL, .first = UINT32_MAX, .count = 2},
-        {.kind = MSG_SAMPLES, .first = 2},
+        {.kind = MSG_EVAL, .eval = {.step = 1, .leaf_count = 1}},
+        {.kind = MSG_EVAL, .eval = {.first_leaf = UINT32_MAX, .leaf_count = 2}},
+        {.kind = MSG_SAMPLES, .samples.set = 2},
         {.kind = MSG_CHUNK, .view = 5},
     };
 

@@ -252,9 +252,9 @@ static void end_transfers(struct participant *p)
 static void on_halt(struct participant *p, const struct message *head)
 {
     p->halt = head->view;
-    if (head->aux == HALT_AFTER_EXCHANGE)
+    if (head->group_halt.mode == HALT_AFTER_EXCHANGE)
         return;
-    if (p->view.rank < p->view.size || head->aux == HALT_ALL)
+    if (p->view.rank < p->view.size || head->group_halt.mode == HALT_ALL)
         follower_set_transfer(&p->follower, 0, 0);
     leave_view(p);
 }
@@ -383,18 +383,18 @@ static const char *on_end(struct participant *p, const struct input *input)
     struct elastic_result result = {.is_saved = false};
 
     wire_elastic_result(&r, &result);
-    if (!read_done(&r) || input->head.aux > END_RELEASE)
+    if (!read_done(&r) || input->head.group_end.action > END_RELEASE)
         return "cannot read the coordinator's result";
     if (p->group == 0) /* it has not been admitted, and may be of a different run */
         return NULL;
     stop_following(p);
     const bool has_result = history_equal(p->log.end, result.history) && p->leaving == LEAVING_NOT;
 
-    if (input->head.aux == END_SAVE) {
+    if (input->head.group_end.action == END_SAVE) {
         p->must_save = has_result;
-    } else if (input->head.aux == END_RELEASE || has_result) {
+    } else if (input->head.group_end.action == END_RELEASE || has_result) {
         p->is_released = true;
-        p->is_main = input->head.aux == END_MAIN;
+        p->is_main = input->head.group_end.action == END_MAIN;
         p->result = result;
     }
     return NULL;
@@ -462,7 +462,7 @@ static const char *on_message(void *state, const struct input *input)
         bulletin_set(&p->received, input->body, input->body_len);
     if (input->head.kind == MSG_GROUP_HALT)
         on_halt(p, &input->head);
-    if (input->head.kind == MSG_GROUP_START && input->head.aux == START_AFTER_TRIAL)
+    if (input->head.kind == MSG_GROUP_START && input->head.group_start.phase == START_AFTER_TRIAL)
         p->view.is_trial = false;
     if (input->head.kind == MSG_GROUP_START && p->phase == VIEW_INSTALLED) {
         p->phase = VIEW_RUNNING;
@@ -796,10 +796,11 @@ void participant_step(struct participant *participant, struct worker *worker,
         uint8_t body[BODY_REFUSE_MAX];
 
         participant->uplink->out = out;
-        actions_copy_body(out,
-                          uplink_send(participant->uplink,
-                                      (struct message){.kind = MSG_LEAVE, .aux = LEAVE_DECLINED}),
-                          body, body_refuse_encode(failure, body));
+        actions_copy_body(
+            out,
+            uplink_send(participant->uplink,
+                        (struct message){.kind = MSG_LEAVE, .leave.reason = LEAVE_DECLINED}),
+            body, body_refuse_encode(failure, body));
     }
     const struct input stop = {.kind = IN_STOP, .ep = input->ep};
     const bool leaves = input->kind == IN_TIME && must_begin_leaving(participant);

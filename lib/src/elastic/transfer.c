@@ -267,7 +267,8 @@ static void give_up(struct outgoing *out, struct peering *peering)
     block_release(out->block);
     out->block = NULL;
     uplink_send(peering->uplink,
-                (struct message){.kind = MSG_FAULT, .first = ELASTIC_FAULT_BEHIND, .aux = out->id});
+                (struct message){.kind = MSG_FAULT,
+                                 .fault = {.cause = ELASTIC_FAULT_BEHIND, .peer_id = out->id}});
 }
 
 void donor_advance(struct donor *donor, const struct update_log *log, struct peering *peering)

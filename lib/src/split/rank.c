@@ -55,11 +55,11 @@ static const char *on_end(struct rank *rank, const struct input *input)
     struct wire_cursor r = wire_reader(input->body, input->body_len);
 
     wire_elastic_result(&r, &rank->result);
-    if (!read_done(&r) || input->head.aux > END_RELEASE)
+    if (!read_done(&r) || input->head.group_end.action > END_RELEASE)
         return "cannot read the coordinator's result";
     rank->report.saving = SAVING_DONE;
-    rank->report.is_main |= input->head.aux == END_MAIN;
-    rank->is_released |= input->head.aux != END_SAVE && rank->report.is_finished;
+    rank->report.is_main |= input->head.group_end.action == END_MAIN;
+    rank->is_released |= input->head.group_end.action != END_SAVE && rank->report.is_finished;
     rank->has_news = true;
     return NULL;
 }
@@ -82,7 +82,8 @@ static const char *on_message(void *state, const struct input *input)
     if (head->kind == MSG_GROUP_START && rank->phase == RANK_INSTALLED)
         rank->phase = RANK_RUNNING;
     rank->is_halting |= head->kind == MSG_GROUP_HALT;
-    if (head->kind == MSG_GROUP_HALT && head->aux == HALT_ALL) { /* it has been absent */
+    if (head->kind == MSG_GROUP_HALT && head->group_halt.mode == HALT_ALL) {
+        /* It has been absent. */
         rank->report.halted = head->view;
         rank->phase = RANK_NO_VIEW;
         rank->has_news = true;

@@ -240,8 +240,8 @@ static void deliver(struct happening *happening)
     else
         model_node_on_happening(&model.nodes[happening->node], happening);
     if (happening->kind == AT_NODE && happening->head.kind == MSG_PULL)
-        model_node_on_request(&model.nodes[members_entry(members, happening->head.count)->idx],
-                              happening);
+        model_node_on_request(
+            &model.nodes[members_entry(members, happening->head.pull.source_id)->idx], happening);
     if (happening->kind == AT_NODE && happening->user) {
         happening->kind = AT_RELEASED;
         fabric_schedule(&model.fabric, happening,

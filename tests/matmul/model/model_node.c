@@ -71,7 +71,8 @@ void model_node_open(struct model_node *node)
     TAILQ_INIT(&node->pulls);
     text_format(join.name, sizeof join.name, "n%" PRIu32, node->idx);
     const size_t len = body_join_encode(&join, body);
-    answer(node, (struct message){.kind = MSG_JOIN, .first = MESSAGE_PROTOCOL}, body, len, len);
+    answer(node, (struct message){.kind = MSG_JOIN, .join.protocol = MESSAGE_PROTOCOL}, body, len,
+           len);
 }
 
 void model_node_close(struct model_node *node)
@@ -103,17 +104,18 @@ static void on_welcome(struct model_node *node, const struct message *head)
     const struct budget budget = budget_of(&node->plan);
     const double probe_ns = block_cost(&tile_probe) * node->plan.cost_ns;
     uint8_t body[BODY_MAX];
-    const size_t len = body_ready_encode(&(struct body_ready){.fingerprint = head->hash}, body);
+    const size_t len =
+        body_ready_encode(&(struct body_ready){.fingerprint = head->welcome.fingerprint}, body);
 
     node->run_id = head->run_id;
     answer(node, (struct message){.kind = MSG_ADDRESSES}, NULL, 0, 1); /* an empty list */
     answer(node, (struct message){.kind = MSG_READY}, body, len, len);
     answer(node,
            (struct message){.kind = MSG_CAPACITY,
-                            .count = node->plan.threads,
-                            .aux = budget.matrix_len,
-                            .hash = budget.working_len,
-                            .busy_ns = (uint64_t)probe_ns},
+                            .capacity = {.threads = node->plan.threads,
+                                         .memory_bytes = budget.matrix_len,
+                                         .working_bytes = budget.working_len,
+                                         .probe_ns = (uint64_t)probe_ns}},
            &budget.working_len_max, sizeof(uint64_t), sizeof(uint64_t));
 }
 
@@ -137,10 +139,10 @@ static struct model_panel *slot_at(struct model_node *node, uint64_t slot)
 static void serve_pulls(struct model_node *node)
 {
     for (struct model_pull *one = TAILQ_FIRST(&node->pulls), *next; one; one = next) {
-        const struct model_panel *panel = slot_at(node, one->pull.head.aux);
+        const struct model_panel *panel = slot_at(node, one->pull.head.pull.source_slot);
 
         next = TAILQ_NEXT(one, link);
-        if (panel->serial != one->pull.head.hash || !panel->is_complete)
+        if (panel->serial != one->pull.head.pull.source_serial || !panel->is_complete)
             continue;
         one->pull.len = panel->packed_len;
         fabric_pull(node->fabric, &one->pull, node->idx, one->asked_ns);
@@ -180,42 +182,44 @@ static uint64_t hash_of_zeros(size_t len)
 
 static void on_pull(struct model_node *node, const struct message *head)
 {
-    struct model_panel *panel = slot_at(node, head->first);
-    const uint32_t attempt = panel->serial == head->step ? panel->attempt + 1 : 0;
+    struct model_panel *panel = slot_at(node, head->pull.slot);
+    const uint32_t attempt = panel->serial == head->pull.serial ? panel->attempt + 1 : 0;
 
-    *panel = (struct model_panel){head->step, head->count, false, attempt, 0};
+    *panel = (struct model_panel){head->pull.serial, head->pull.source_id, false, attempt, 0};
 }
 
-static void on_pulled(struct model_node *node, const struct message *pull, size_t packed_len)
+static void on_pulled(struct model_node *node, const struct message *head, size_t packed_len)
 {
-    struct model_panel *panel = slot_at(node, pull->first);
+    struct model_panel *panel = slot_at(node, head->pull.slot);
 
-    if (panel->serial != pull->step || panel->source_id != pull->count)
+    if (panel->serial != head->pull.serial || panel->source_id != head->pull.source_id)
         return;
     panel->is_complete = true;
     panel->packed_len = packed_len;
     report(node, (struct message){.kind = MSG_PULLED,
-                                  .first = pull->first,
-                                  .step = pull->step,
-                                  .count = pull->count,
-                                  .aux = panel->attempt,
-                                  .hash = hash_of_zeros(pull->total_len),
-                                  .pulled_len = packed_len});
+                                  .pulled = {.slot = head->pull.slot,
+                                             .serial = head->pull.serial,
+                                             .source_id = head->pull.source_id,
+                                             .attempt = panel->attempt,
+                                             .hash = hash_of_zeros(head->pull.panel_bytes),
+                                             .received_bytes = packed_len}});
     serve_pulls(node);
 }
 
 static void on_operand(struct model_node *node, const struct happening *message)
 {
     const struct message *head = &message->head;
-    struct model_panel *panel = slot_at(node, head->first);
-    const size_t packed_len = (head->aux > 0 ? panel->packed_len : 0) + message->len;
+    struct model_panel *panel = slot_at(node, head->operand.slot);
+    const size_t packed_len =
+        (head->operand.offset_bytes > 0 ? panel->packed_len : 0) + message->len;
     uint32_t len = (uint32_t)message->len;
 
-    if (head->count == PANEL_IS_PACKED)
+    if (head->operand.encoding == PANEL_IS_PACKED)
         memcpy(&len, message->body + RUN_LEN_OFFSET, sizeof len);
-    const bool is_complete = len > 0 && head->aux + len == head->total_len;
+    const bool is_complete =
+        len > 0 && head->operand.offset_bytes + len == head->operand.panel_bytes;
 
-    *panel = (struct model_panel){head->step, 0, is_complete, 0, packed_len};
+    *panel = (struct model_panel){head->operand.serial, 0, is_complete, 0, packed_len};
     if (is_complete)
         serve_pulls(node);
 }
@@ -261,18 +265,20 @@ static struct model_tile *tile_from(const struct model_node *node, uint64_t seri
 static void on_block(struct model_node *node, const struct happening *message)
 {
     const struct message *head = &message->head;
-    struct model_tile *next = tile_from(node, head->step);
+    struct model_tile *next = tile_from(node, head->block.tile_serial);
     const uint8_t *names = message->body + BLOCK_ENCODED_LEN;
     const float seen[] = {node->seen[names[BLOCK_A]], node->seen[names[BLOCK_B]]};
 
-    require(slot_at(node, head->first)->is_complete && slot_at(node, head->count)->is_complete,
+    require(slot_at(node, head->block.a_slot)->is_complete &&
+                slot_at(node, head->block.b_slot)->is_complete,
             "a slice has come before its panels");
-    if (next && next->serial == head->step) {
+    if (next && next->serial == head->block.tile_serial) {
         next->received++;
         return;
     }
     struct model_tile *tile = require_memory(sizeof *tile);
-    *tile = (struct model_tile){.serial = head->step, .slices = head->slices, .received = 1};
+    *tile = (struct model_tile){
+        .serial = head->block.tile_serial, .slices = head->block.slice_count, .received = 1};
     require(block_decode(&tile->block, message->body, BLOCK_ENCODED_LEN), "a BLOCK is malformed");
     tile->matches = count_matches(&tile->block, seen);
     if (next)
@@ -286,12 +292,14 @@ static void end_tile(struct model_node *node, struct model_tile *tile, uint64_t 
     const struct match_list list = {.count = tile->matches};
     const size_t len = tile->block.op == BLOCK_SEARCH ? matches_len(&list, sizeof list)
                                                       : block_len(&tile->block, BLOCK_C);
-    struct message head = {.kind = MSG_RESULT, .step = tile->serial, .busy_ns = thread_ns};
+    struct message head = {.kind = MSG_RESULT,
+                           .result = {.tile_serial = tile->serial, .busy_ns = thread_ns}};
 
     if (tile->is_cancelled)
         report(node, head);
-    for (; !tile->is_cancelled && head.aux < len; head.aux += BODY_MAX)
-        answer(node, head, &list, sizeof list, MIN(len - head.aux, BODY_MAX));
+    for (; !tile->is_cancelled && head.result.offset_bytes < len;
+         head.result.offset_bytes += BODY_MAX)
+        answer(node, head, &list, sizeof list, MIN(len - head.result.offset_bytes, BODY_MAX));
     TAILQ_REMOVE(&node->tiles, tile, link);
     free(tile);
 }
@@ -336,7 +344,8 @@ static void start_job(struct model_node *node)
     const double share = is_shared ? (double)threads / node->plan.threads : 1;
     const double draw = (double)random_below(&node->random, JITTER_STEPS) / JITTER_STEPS;
     const uint64_t busy_ns = (uint64_t)(cost * node->plan.cost_ns * (1 + node->jitter * draw));
-    const struct happening end = {.kind = AT_COMPUTED, .node = node->idx, .head.busy_ns = busy_ns};
+    const struct happening end = {
+        .kind = AT_COMPUTED, .node = node->idx, .head.progress.busy_ns = busy_ns};
     fabric_schedule(node->fabric, &end, node->fabric->now + (uint64_t)(share * (double)busy_ns));
 }
 
@@ -351,11 +360,19 @@ static void on_computed(struct model_node *node, uint64_t busy_ns)
                 break;
             }
             report(node, (struct message){.kind = MSG_PROGRESS,
-                                          .step = tile->serial,
-                                          .aux = tile->done,
-                                          .busy_ns = busy_ns});
+                                          .progress = {.tile_serial = tile->serial,
+                                                       .done_slices = tile->done,
+                                                       .busy_ns = busy_ns}});
         }
     }
+}
+
+static void on_peers(struct model_node *node, const struct message *head)
+{
+    const struct message_links links = {.peers_serial = head->peers.serial,
+                                        .linked_ranks = UINT64_MAX};
+
+    report(node, (struct message){.kind = MSG_LINKS, .links = links});
 }
 
 static void on_message(struct model_node *node, const struct happening *message)
@@ -365,17 +382,17 @@ static void on_message(struct model_node *node, const struct happening *message)
     if (head->kind == MSG_WELCOME)
         on_welcome(node, head);
     else if (head->kind == MSG_PEERS)
-        report(node, (struct message){.kind = MSG_LINKS, .step = head->step, .aux = UINT64_MAX});
+        on_peers(node, head);
     else if (head->kind == MSG_OPERAND)
         on_operand(node, message);
     else if (head->kind == MSG_PULL)
         on_pull(node, head);
     else if (head->kind == MSG_BOUNDS)
-        memcpy(&node->seen[head->first], message->body, sizeof(float));
+        memcpy(&node->seen[head->bounds.slot], message->body, sizeof(float));
     else if (head->kind == MSG_BLOCK)
         on_block(node, message);
     else if (head->kind == MSG_CANCEL)
-        on_cancel(node, head->step);
+        on_cancel(node, head->cancel.tile_serial);
     else if (head->kind != MSG_TIMEOUT) /* the model has no keepalives */
         require(false, "the model of a node does not know %s", message_name(head->kind));
 }
@@ -385,7 +402,7 @@ void model_node_on_happening(struct model_node *node, const struct happening *ha
     if (happening->kind == AT_PULLED)
         on_pulled(node, &happening->head, happening->len);
     else if (happening->kind == AT_COMPUTED)
-        on_computed(node, happening->head.busy_ns);
+        on_computed(node, happening->head.progress.busy_ns);
     else
         on_message(node, happening);
     if (!node->is_computing)
