@@ -22,9 +22,10 @@ enum {
 struct tunnel {
     int input_fd, output_fd, socket_fd;
     struct rdt_addr address;
-    size_t input_len;
+    size_t input_len, text_len;
     size_t output_head, output_tail; /* the bytes between them wait for the stream */
     uint8_t input[BUFFER_LEN], output[BUFFER_LEN];
+    char text[BUFFER_LEN];
 };
 
 union socket_name {
@@ -109,7 +110,7 @@ int tunnel_connect(const struct tunnel *tunnel, const struct rdt_addr *endpoint)
     return connect(tunnel->socket_fd, &name.any, len);
 }
 
-static bool has_output(const struct tunnel *tunnel)
+bool tunnel_has_output(const struct tunnel *tunnel)
 {
     return tunnel->output_head < tunnel->output_tail;
 }
@@ -117,7 +118,7 @@ static bool has_output(const struct tunnel *tunnel)
 void tunnel_prepare_poll(const struct tunnel *tunnel, struct pollfd polled[TUNNEL_POLLED])
 {
     polled[0] = (struct pollfd){.fd = tunnel->input_fd, .events = POLLIN};
-    if (has_output(tunnel))
+    if (tunnel_has_output(tunnel))
         polled[1] = (struct pollfd){.fd = tunnel->output_fd, .events = POLLOUT};
     else
         polled[1] = (struct pollfd){.fd = tunnel->socket_fd, .events = POLLIN};
@@ -141,8 +142,16 @@ static enum tunnel_status deliver_input(struct tunnel *tunnel)
     size_t left = tunnel->input_len + (size_t)len, datagram_len;
     enum tunnel_record status;
 
-    while ((status = tunnel_record_read(record, left, &datagram_len)) == TUNNEL_RECORD_COMPLETE) {
-        send(tunnel->socket_fd, record + TUNNEL_HEADER, datagram_len, 0);
+    for (;;) {
+        status = tunnel_record_read(record, left, &datagram_len);
+        if (status == TUNNEL_RECORD_COMPLETE) {
+            send(tunnel->socket_fd, record + TUNNEL_HEADER, datagram_len, 0);
+        } else if (status == TUNNEL_RECORD_TEXT) {
+            memcpy(tunnel->text + tunnel->text_len, record + TUNNEL_HEADER, datagram_len);
+            tunnel->text_len += datagram_len;
+        } else {
+            break;
+        }
         record += TUNNEL_HEADER + datagram_len;
         left -= TUNNEL_HEADER + datagram_len;
     }
@@ -167,6 +176,25 @@ static void collect_output(struct tunnel *tunnel)
     }
 }
 
+bool tunnel_collect_text(struct tunnel *tunnel, int fd)
+{
+    assert(!tunnel_has_output(tunnel));
+    const ssize_t len = read(fd, tunnel->output + TUNNEL_HEADER, TUNNEL_DATAGRAM_MAX);
+
+    if (len <= 0)
+        return len < 0 && is_transient(errno);
+    tunnel_record_write_text_header(tunnel->output, (size_t)len);
+    tunnel->output_head = 0;
+    tunnel->output_tail = TUNNEL_HEADER + (size_t)len;
+    return true;
+}
+
+const char *tunnel_text(const struct tunnel *tunnel, size_t *len)
+{
+    *len = tunnel->text_len;
+    return tunnel->text;
+}
+
 static enum tunnel_status write_output(struct tunnel *tunnel)
 {
     const ssize_t len = write(tunnel->output_fd, tunnel->output + tunnel->output_head,
@@ -181,11 +209,12 @@ static enum tunnel_status write_output(struct tunnel *tunnel)
 enum tunnel_status tunnel_on_polled(struct tunnel *tunnel,
                                     const struct pollfd polled[TUNNEL_POLLED])
 {
+    tunnel->text_len = 0;
     const enum tunnel_status status = polled[0].revents ? deliver_input(tunnel) : TUNNEL_OPEN;
 
     if (status != TUNNEL_OPEN || !polled[1].revents)
         return status;
-    if (!has_output(tunnel))
+    if (!tunnel_has_output(tunnel))
         collect_output(tunnel);
-    return has_output(tunnel) ? write_output(tunnel) : TUNNEL_OPEN;
+    return tunnel_has_output(tunnel) ? write_output(tunnel) : TUNNEL_OPEN;
 }

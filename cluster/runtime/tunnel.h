@@ -41,4 +41,14 @@ void tunnel_prepare_poll(const struct tunnel *tunnel, struct pollfd polled[TUNNE
 enum tunnel_status tunnel_on_polled(struct tunnel *tunnel,
                                     const struct pollfd polled[TUNNEL_POLLED]);
 
+/* Whether some output still waits for the stream. */
+bool tunnel_has_output(const struct tunnel *tunnel);
+
+/* Reads once from `fd`, and makes that text the output, of which there must be none.  Returns false
+ * at the end of the text. */
+bool tunnel_collect_text(struct tunnel *tunnel, int fd);
+
+/* The text that has arrived during the latest tunnel_on_polled.  It is not terminated. */
+const char *tunnel_text(const struct tunnel *tunnel, size_t *len);
+
 #endif

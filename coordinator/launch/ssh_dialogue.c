@@ -19,7 +19,10 @@ enum {
 /* The script stands in single quotes.  All shells agree on those as long as it has no single quote,
  * backslash, exclamation mark or newline. */
 static const char script_start[] =
-    "exec 3>&1 >&2; echo; echo \"gradwire-login $SSH_CONNECTION\"; IFS= read -r node || exit; ";
+    "greet() { echo; echo \"gradwire-login $SSH_CONNECTION\"; }; greet >&2; greet; "
+    "while read -r stream || exit; do case $stream in stderr) break;; "
+    "stdout) exec 2>&1; export " TUNNEL_LOG_VARIABLE "=1; break;; esac; done; "
+    "exec 3>&1 >&2; IFS= read -r node || exit; ";
 
 /* The search follows in the braces that this opens. */
 static const char script_given[] = "[ -e \"$node\" ] || command -v \"$node\" >/dev/null || { "
@@ -67,12 +70,17 @@ static const char *after(const char *prefix, const char *line)
     return strncmp(line, prefix, strlen(prefix)) == 0 ? line + strlen(prefix) : NULL;
 }
 
+bool ssh_dialogue_is_login(const char *line)
+{
+    return after("gradwire-login ", line) != NULL;
+}
+
 static void on_login(struct ssh_dialogue *dialogue, const char *connection, uint16_t port)
 {
     const size_t len = strcspn(connection, " ");
     char text[RDT_ADDR_TEXT_MAX];
 
-    *dialogue = (struct ssh_dialogue){.phase = SSH_LOGGED_IN};
+    *dialogue = (struct ssh_dialogue){.phase = SSH_LOGGED_IN, .uses_stdout = dialogue->uses_stdout};
     text_format(text, sizeof text, memchr(connection, ':', len) ? "[%.*s]:%u" : "%.*s:%u", (int)len,
                 connection, port);
     if (len == 0 || rdt_addr_parse(&dialogue->client, text) < 0 || dialogue->client.port != port)
@@ -161,7 +169,7 @@ void ssh_dialogue_on_line(struct ssh_dialogue *dialogue, const struct ssh_job *j
         dialogue->error[0] = '\0';
         text_format(dialogue->version, sizeof dialogue->version, "%s", version);
         invite(job, &dialogue->client, out->answer);
-    } else if (line[0] && !(dialogue->error[0] && is_consequence(line))) {
+    } else if (line[0] && !connection && !(dialogue->error[0] && is_consequence(line))) {
         text_format(dialogue->error, sizeof dialogue->error, "%s", line);
         dialogue->needs_terminal =
             dialogue->phase == SSH_CONNECTING &&
@@ -173,6 +181,9 @@ void ssh_dialogue_explain(const struct ssh_dialogue *dialogue, int status, char 
 {
     const bool has_run = dialogue->phase == SSH_RUNNING;
     const bool is_other_release = has_run && strcmp(dialogue->version, release_name_here()) != 0;
+    const bool has_skipped_command = dialogue->phase == SSH_CONNECTING && WIFEXITED(status) &&
+                                     WEXITSTATUS(status) != EXIT_SSH_FAILED &&
+                                     !after("cannot run ssh: ", dialogue->error);
 
     /* A node that understands its options is refused by the coordinator, with both versions. */
     if (is_other_release && after("--", dialogue->error)) {
@@ -180,6 +191,12 @@ void ssh_dialogue_explain(const struct ssh_dialogue *dialogue, int status, char 
                     "version mismatch: the node has %s and the coordinator has %s; install the "
                     "same release on both",
                     dialogue->version, release_name_here());
+    } else if (has_skipped_command) {
+        text_format(out, SSH_TEXT_MAX,
+                    "the login did not run Gradwire's command; the likely cause is a login script "
+                    "(such as \"exec zsh\" in ~/.bashrc) or a forced command");
+        if (dialogue->error[0])
+            text_append(out, SSH_TEXT_MAX, "; last message: %s", dialogue->error);
     } else if (dialogue->error[0]) {
         text_format(out, SSH_TEXT_MAX, "%s", dialogue->error);
     } else if (WIFSIGNALED(status)) {

@@ -5,15 +5,18 @@
 /*
  * What passes through one ssh to start a node.  It does no I/O.
  *
- *     the host's stderr                       its stdin
+ *     the host's output                       its stdin
  *     banners, and the messages of ssh
- *     gradwire-login CLIENT_ADDRESS ...       the path of the node
+ *     gradwire-login CLIENT_ADDRESS ...       the stream to use, and the path of the node
  *     gradwire-missing                        the usual path, if the host lacks --remote-node
  *     gradwire-node VERSION                   the invitation, with the key
  *     the node's log
  *
- * Nothing is sent before it is asked for, so a shell that does not run our command never sees the
- * key.
+ * A login script may have redirected either output, so the host writes gradwire-login to both.  The
+ * rest goes to its stderr if that arrives separately, and otherwise to its stdout.
+ *
+ * The key is not sent before it is asked for, so a shell that does not run our command never sees
+ * it.
  */
 
 #include <cluster/proto/invitation.h>
@@ -21,7 +24,10 @@
 
 #include <limits.h>
 
-enum { SSH_COMMAND_MAX = 1536, SSH_TEXT_MAX = 256, SSH_VERSION_MAX = 24 };
+enum { SSH_COMMAND_MAX = 2048, SSH_TEXT_MAX = 256, SSH_VERSION_MAX = 24 };
+
+/* Our command skips this line, whereas a shell that has taken its place obeys it. */
+#define SSH_PROBE "exit\n"
 
 /* What is the same for all hosts. */
 struct ssh_job {
@@ -41,6 +47,7 @@ struct ssh_dialogue {
     char version[SSH_VERSION_MAX];
     char error[SSH_TEXT_MAX]; /* the line that best explains a failure */
     bool needs_terminal;      /* a password or a confirmation may help */
+    bool uses_stdout;         /* the caller sets it before it passes a login line from there */
     bool has_joined;
     bool is_tunnelled;
 };
@@ -55,6 +62,8 @@ struct ssh_reaction {
 /* The command for the host's login shell, which may also be csh or fish. */
 void ssh_dialogue_command(const struct ssh_job *job, const struct listed_host *host,
                           char out[SSH_COMMAND_MAX]);
+
+bool ssh_dialogue_is_login(const char *line);
 
 void ssh_dialogue_on_line(struct ssh_dialogue *dialogue, const struct ssh_job *job,
                           const char *line, struct ssh_reaction *out);

@@ -180,10 +180,11 @@ static bool next_missing(struct ssh_nodes *nodes, const struct members *members,
 
         if (state == SSH_ENDED || has_arrived(members, host->name))
             continue;
-        event_format(out, EVENT_WARNING_TEXT, "host %s has not joined so far: %s",
-                     host->destination,
-                     state == SSH_STARTED ? "its node runs, but has not reached this machine's port"
-                                          : "ssh has not started its node");
+        event_format(
+            out, EVENT_WARNING_TEXT, "host %s has not joined so far: %s", host->destination,
+            state == SSH_STARTED
+                ? "its node runs, but has not reached this machine's port"
+                : "ssh has not started its node; if the host is reachable, check its login script");
         return true;
     }
     return false;

@@ -25,6 +25,8 @@
 enum {
     LOGINS_MAX = 8,       /* at once; by default, a jump host drops some from the tenth on */
     LOGIN_TURN_MS = 3000, /* a login that takes longer no longer holds up the others */
+    STDERR_WAIT_MS = 500, /* for the login line, after it has come on the standard output */
+    PROBE_AFTER_MS = 3000,
     END_WAIT_MS = 3000,
     RETRY_LOGIN_MS = 60000,
     TUNNEL_SILENCE_MS = 20000, /* a node sends something at least every few seconds */
@@ -38,10 +40,13 @@ struct session {
     enum ssh_state state;
     pid_t pid; /* 0: none */
     bool has_asked;
-    bool is_garbled;       /* foreign output has ended its tunnel */
-    const char *abandoned; /* why we have killed its ssh; NULL: we have not */
-    int64_t begun_ms;      /* the login, or the pause */
-    int64_t heard_ms;      /* when its ssh last had output */
+    bool is_probed;
+    bool is_garbled;                 /* foreign output has ended its tunnel */
+    const char *abandoned;           /* why we have killed its ssh; NULL: we have not */
+    int64_t begun_ms;                /* the login, or the pause */
+    int64_t heard_ms;                /* when its ssh last had output */
+    int64_t greeted_ms;              /* when stdout_login came */
+    char stdout_login[SSH_TEXT_MAX]; /* the login line from the standard output; may be empty */
     struct ssh_streams streams;
     struct ssh_dialogue dialogue;
     struct ssh_retry retry; /* it lasts from one login to the next */
@@ -224,6 +229,8 @@ static void on_line(struct runner *runner, uint32_t idx, const char *line)
         return;
     const bool is_running = session->dialogue.phase == SSH_RUNNING;
 
+    if (ssh_dialogue_is_login(line))
+        dprintf(session->streams.data.fd, session->dialogue.uses_stdout ? "stdout\n" : "stderr\n");
     dprintf(session->streams.data.fd, "%s\n", reaction.answer);
     rdt_wipe(&reaction, sizeof reaction);
     if (is_running && !listed_host_is_local(&runner->list->hosts[idx]))
@@ -241,7 +248,22 @@ static void read_log(struct runner *runner, uint32_t idx)
             on_line(runner, idx, line);
 }
 
-/* Before the node runs, only the user's profile can have written there. */
+static void on_data_line(struct runner *runner, uint32_t idx, const char *line)
+{
+    struct session *session = &runner->sessions[idx];
+    const bool is_running = session->dialogue.phase == SSH_RUNNING;
+
+    if (is_running && strcmp(line, TUNNEL_GREETING) == 0) {
+        if (!ssh_streams_open_tunnel(&session->streams, idx, &runner->local))
+            abandon(session, "cannot open a UDP socket on loopback for its tunnel");
+    } else if (is_running || session->dialogue.uses_stdout) {
+        on_line(runner, idx, line);
+    } else if (ssh_dialogue_is_login(line)) {
+        text_format(session->stdout_login, sizeof session->stdout_login, "%s", line);
+        session->greeted_ms = now_ms();
+    }
+}
+
 static void read_data_as_text(struct runner *runner, uint32_t idx)
 {
     struct session *session = &runner->sessions[idx];
@@ -249,13 +271,53 @@ static void read_data_as_text(struct runner *runner, uint32_t idx)
     const char *line;
 
     for (int i = 0; i < READS_MAX && !streams->tunnel && ssh_stream_read(&streams->data, &line);
-         i++) {
-        if (!line || session->dialogue.phase != SSH_RUNNING || session->is_garbled)
-            continue;
-        if (strcmp(line, TUNNEL_GREETING) != 0)
+         i++)
+        if (line && !session->is_garbled)
+            on_data_line(runner, idx, line);
+}
+
+static enum tunnel_status serve_tunnel(struct runner *runner, uint32_t idx,
+                                       const struct pollfd polled[TUNNEL_POLLED])
+{
+    struct ssh_streams *streams = &runner->sessions[idx].streams;
+    const enum tunnel_status status = tunnel_on_polled(streams->tunnel, polled);
+    size_t len;
+    const char *text = tunnel_text(streams->tunnel, &len);
+
+    for (size_t i = 0; i < len; i++) {
+        const char *line = ssh_stream_add_byte(&streams->data, text[i]);
+
+        if (line)
             on_line(runner, idx, line);
-        else if (!ssh_streams_open_tunnel(streams, idx, &runner->local))
-            abandon(session, "cannot open a UDP socket on loopback for its tunnel");
+    }
+    return status;
+}
+
+/* The node's last words may still be in it. */
+static void drain_tunnel(struct runner *runner, uint32_t idx)
+{
+    const struct ssh_streams *streams = &runner->sessions[idx].streams;
+    struct pollfd polled[TUNNEL_POLLED] = {{.fd = streams->data.fd, .events = POLLIN}};
+
+    for (int i = 0; i < READS_MAX && streams->tunnel && poll(polled, 1, 0) > 0; i++)
+        if (serve_tunnel(runner, idx, polled) != TUNNEL_OPEN)
+            return;
+}
+
+/* A login script may have redirected the standard error, or replaced the shell. */
+static void advance_login(struct runner *runner, uint32_t idx, int64_t now)
+{
+    struct session *session = &runner->sessions[idx];
+    const bool is_greeted = session->stdout_login[0] != '\0';
+
+    if (session->dialogue.phase != SSH_CONNECTING)
+        return;
+    if (is_greeted && now - session->greeted_ms >= STDERR_WAIT_MS) {
+        session->dialogue.uses_stdout = true;
+        on_line(runner, idx, session->stdout_login);
+    } else if (!is_greeted && !session->is_probed && now - session->begun_ms >= PROBE_AFTER_MS) {
+        session->is_probed = true;
+        send(session->streams.data.fd, SSH_PROBE, strlen(SSH_PROBE), MSG_NOSIGNAL);
     }
 }
 
@@ -277,7 +339,7 @@ static void on_polled(struct runner *runner, uint32_t idx,
 {
     struct session *session = &runner->sessions[idx];
     struct tunnel *tunnel = session->streams.tunnel;
-    const enum tunnel_status status = tunnel ? tunnel_on_polled(tunnel, polled + 1) : TUNNEL_OPEN;
+    const enum tunnel_status status = tunnel ? serve_tunnel(runner, idx, polled + 1) : TUNNEL_OPEN;
 
     if ((polled[0].revents || polled[1].revents) && !session->is_garbled)
         session->heard_ms = now_ms();
@@ -347,6 +409,7 @@ static void on_ended(struct runner *runner, uint32_t idx, int status)
     /* A proxy of ssh may keep the sockets open, so their end is not awaited. */
     read_log(runner, idx);
     read_data_as_text(runner, idx);
+    drain_tunnel(runner, idx);
     ssh_streams_close(&session->streams);
     /* An ssh that is killed at its prompt leaves the echo off. */
     if (session->state == SSH_ASKING && is_foreground)
@@ -393,6 +456,7 @@ static void wait_for_news(struct runner *runner)
         runner->fd = -1;
     for (size_t i = 0; i < count; i++) {
         on_polled(runner, owners[i], polled + 1 + i * SSH_STREAMS_POLLED);
+        advance_login(runner, owners[i], now_ms());
         abandon_if_stalled(&runner->sessions[owners[i]], before_ms);
     }
 }

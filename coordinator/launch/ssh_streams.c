@@ -42,6 +42,18 @@ void ssh_streams_close(struct ssh_streams *streams)
     close_stream(&streams->log);
 }
 
+const char *ssh_stream_add_byte(struct ssh_stream *stream, char byte)
+{
+    if (byte == '\n') {
+        stream->line[stream->line_len] = '\0';
+        stream->line_len = 0;
+        return stream->line;
+    }
+    if (byte != '\r' && stream->line_len < sizeof stream->line - 1)
+        stream->line[stream->line_len++] = byte;
+    return NULL;
+}
+
 bool ssh_stream_read(struct ssh_stream *stream, const char **line)
 {
     char bytes[READ_LEN];
@@ -59,15 +71,8 @@ bool ssh_stream_read(struct ssh_stream *stream, const char **line)
     const size_t wanted_len = (size_t)(newline ? newline + 1 - bytes : waiting_len);
     const ssize_t len = recv(stream->fd, bytes, wanted_len, MSG_DONTWAIT);
 
-    for (ssize_t i = 0; i < len; i++) {
-        if (bytes[i] == '\n') {
-            stream->line[stream->line_len] = '\0';
-            stream->line_len = 0;
-            *line = stream->line;
-        } else if (bytes[i] != '\r' && stream->line_len < sizeof stream->line - 1) {
-            stream->line[stream->line_len++] = bytes[i];
-        }
-    }
+    for (ssize_t i = 0; i < len; i++)
+        *line = ssh_stream_add_byte(stream, bytes[i]);
     return true;
 }
 

@@ -38,6 +38,9 @@ void ssh_streams_close(struct ssh_streams *streams);
  * there may be more.  *line is NULL, or valid until the next call. */
 bool ssh_stream_read(struct ssh_stream *stream, const char **line);
 
+/* Returns the line that this byte completes, valid until the next call, or else NULL. */
+const char *ssh_stream_add_byte(struct ssh_stream *stream, char byte);
+
 /* Leads the tunnel of the host `idx` to a coordinator that is bound to `local`.  false: with errno.
  */
 bool ssh_streams_open_tunnel(struct ssh_streams *streams, uint32_t idx,

@@ -176,6 +176,9 @@ START_TEST(tunnel_record__has_a_length_within_limits)
         ck_assert_int_eq(tunnel_record_read(bytes, part, &len), TUNNEL_RECORD_INCOMPLETE);
     ck_assert_int_eq(tunnel_record_read(bytes, sizeof bytes, &len), TUNNEL_RECORD_COMPLETE);
     ck_assert_uint_eq(len, 0x102);
+    bytes[1] = 0x81;
+    ck_assert_int_eq(tunnel_record_read(bytes, sizeof bytes, &len), TUNNEL_RECORD_TEXT);
+    ck_assert_uint_eq(len, 0x102);
     bytes[1] = 0x20;
     ck_assert_int_eq(tunnel_record_read(bytes, 2, &len), TUNNEL_RECORD_MALFORMED);
 }

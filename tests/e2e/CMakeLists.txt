@@ -91,7 +91,7 @@ foreach(case jobs shells_and_paths failing_hosts endings questions many)
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts.py ${case})
 endforeach()
 foreach(case every_job shells_and_master changing_paths different_job_at_the_address second_login
-    noisy_script silent_loss no_second_question)
+    noisy_script login_scripts silent_loss no_second_question)
   gradwire_script_test(NAME e2e_hosts_${case} TIMEOUT 180 LABELS e2e integration
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts_tunnel.py ${case})
 endforeach()

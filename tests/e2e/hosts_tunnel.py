@@ -24,6 +24,7 @@ from gradwire import (
 from hosts import (
     LAB,
     PROFILES,
+    install_node,
     processes,
     read_question,
     set_up_lab,
@@ -142,6 +143,54 @@ def noisy_script():
         wait_for_no_processes()
 
 
+def login_scripts():
+    """They redirect the outputs, delay the command, or never run it."""
+    scripts = {
+        "merged": "exec 2>&1; echo hello",
+        "discarded": "exec 2>/dev/null",
+        "closed": "exec 2>&-",
+        "filed": "exec 2>>~/errors.log",
+        "copied": "exec > >(tee -a ~/session.log) 2>&1",
+        "slow": "sleep 5",
+        "reading": "read -r -t 1 answer",
+    }
+    direct_only = {"mute": "exec >/dev/null", "swapped": "exec >&2"}
+    broken = {"replaced": "exec zsh", "left": "exit 0"}
+    for name, script in (scripts | direct_only | broken).items():
+        with (LAB / "passwd").open("a") as users:
+            users.write(f"{name}:*:0:0::{LAB}/{name}:/bin/bash\n")
+        write(LAB / name / ".bashrc", script)
+        install_node(LAB / name / ".local/bin/gradwire-node")
+
+    def on_a(names):
+        return "--hosts", ",".join(f"{name}@a" for name in names), "--nodes", len(names), "--threads", 1
+
+    with Place() as place:
+        write_inputs(place)
+        for name in broken:
+            _, error = finish(start(place, *SEARCH, *on_a([name])), 3)
+            assert re.search(f"{name}@a has failed: the login did not run .* login script", error), error
+
+        _, error = finish(start(place, *SEARCH, *on_a(scripts | direct_only)))
+        check_search(place)
+        assert "has failed" not in error and "different program" not in error, error
+
+        firewall("meta l4proto udp drop", None)
+        _, error = finish(start(place, *PRODUCT, *on_a(scripts)))
+        check_product(place)
+        assert tunnelled(error) == {f"{name}@a" for name in scripts}, error
+        wait_for_no_processes()
+
+        run = start(place, *SERVICE, *on_a(["merged", "discarded"]))
+        wait_for(run, "2/2 nodes joined")
+        os.kill(int(nodes_of("a")[0].name), signal.SIGTERM)
+        wait_for(run, r"merged@a has failed: stopped by the user\n")
+        os.kill(int(nodes_of("a-2")[0].name), signal.SIGKILL)
+        wait_for(run, "discarded@a has failed: .*logging in again")
+        run.kill()
+        wait_for_no_processes()
+
+
 def changing_paths():
     """A host takes the direct path whenever it has one, also if that is not the first address."""
     shell("ip address add 192.0.2.101/24 dev lan")
@@ -248,5 +297,5 @@ if __name__ == "__main__":
     isolate()
     set_up_lab()
     cases = (every_job, shells_and_master, changing_paths, different_job_at_the_address)
-    cases += (noisy_script, second_login, silent_loss, no_second_question)
+    cases += (noisy_script, login_scripts, second_login, silent_loss, no_second_question)
     main({case.__name__: case for case in cases})

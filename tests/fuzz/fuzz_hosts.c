@@ -59,9 +59,16 @@ static void read_records(const uint8_t *bytes, size_t len)
     uint8_t header[TUNNEL_HEADER];
     size_t datagram_len;
 
-    while (tunnel_record_read(bytes, len, &datagram_len) == TUNNEL_RECORD_COMPLETE) {
+    for (;;) {
+        const enum tunnel_record record = tunnel_record_read(bytes, len, &datagram_len);
+
+        if (record == TUNNEL_RECORD_COMPLETE)
+            tunnel_record_write_header(header, datagram_len);
+        else if (record == TUNNEL_RECORD_TEXT)
+            tunnel_record_write_text_header(header, datagram_len);
+        else
+            return;
         assert(TUNNEL_HEADER + datagram_len <= len);
-        tunnel_record_write_header(header, datagram_len);
         assert(memcmp(header, bytes, sizeof header) == 0);
         bytes += TUNNEL_HEADER + datagram_len;
         len -= TUNNEL_HEADER + datagram_len;
