@@ -10,6 +10,7 @@ import os
 import re
 import resource
 import shlex
+import shutil
 import signal
 import subprocess
 import time
@@ -202,6 +203,16 @@ class Rules:
             self.ask("stop", which)
             job.expect(4)
             self.assertEqual(self.status()["exit_code"], 4)
+
+    def test_status_and_stop_find_a_job_whose_cache_was_emptied(self):
+        job = self.begin("train")
+        job.wait_for("1/2 nodes joined")
+        (socket,) = self.root.glob("host/.cache/gradwire/commands/*.sock")
+        shutil.rmtree(self.root / "host/.cache")
+        wait_until(socket.exists, job.log)
+        self.assertEqual(self.status()["pid"], job.process.pid)
+        self.ask("stop")
+        job.expect(4)
 
     def test_nodes_end_when_their_job_is_killed(self):
         for name, kill in (("train", os.kill), ("train", os.killpg), ("serve", os.kill)):

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Decides what `gradwire status` says of a machine between a pool's runs: that it waits, or why it cannot join."""
 
-import contextlib
 import math
 import shutil
 import time
@@ -20,8 +19,6 @@ _CHECK_S = 3
 
 
 def _local_obstacle() -> str:
-    with contextlib.suppress(OSError):  # Without its socket, the machine can still join.
-        SESSION.keep_reachable()
     try:
         program("node")
         check_cache()

@@ -44,9 +44,11 @@ def _address(path: Path) -> Iterator[str]:
 
 
 class Listener:
-    def __init__(self, describe: Callable[[], Description], stop: Callable[[], None]) -> None:
+    def __init__(self, describe: Callable[[], Description], stop: Callable[[], None], name: str = "") -> None:
+        """`name` is that of an earlier listener of this command, whose directory it then keeps."""
+        self.name = name or secrets.token_hex(8)
         self._describe, self._stop = describe, stop
-        self._path = _directory() / f"{secrets.token_hex(8)}.sock"
+        self._path = _directory() / f"{self.name}.sock"
         self.directory = self._path.with_suffix(_FILES)  # The command may make it, for files that have no other place.
         for directory in (cache_directory(), _directory()):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -14,6 +14,7 @@ from . import _control
 from ._output import Output
 
 OUTPUT_FILE = "output.log"
+_SOCKET_CHECK_S = 2
 
 
 class Session:
@@ -22,6 +23,7 @@ class Session:
     def __init__(self) -> None:
         self._output: Output | None = None
         self._listener: _control.Listener | None = None
+        self._listener_name = ""
         self._facts: _control.Description = {}
         self._phase: Callable[[], str] = str
         self._is_stopping = False
@@ -36,19 +38,14 @@ class Session:
                        "has_coordinator": False, "exit_code": None, "pool": None, "jobs_ahead": 0}
         self._phase, self._is_stopping = lambda: "preparing", False
         self._is_stop_requested = self._is_job = False
-        self.directory = None
+        self._listener_name, self.directory = "", None
         with contextlib.ExitStack() as stack:
             stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_IGN))
             self._output = stack.enter_context(contextlib.closing(Output()))
             stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, self._interrupt))
             if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
                 stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, self._interrupt))
-            stack.callback(self._close_listener)
-            try:
-                self.keep_reachable()
-            except OSError as error:
-                log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
-                    f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
+            stack.enter_context(self._listening())
             try:
                 code = main()
             except Exception:  # a traceback that is printed any later would not be kept
@@ -59,12 +56,35 @@ class Session:
                 _control.note_last({**self._describe(), "exit_code": code})
             return code
 
-    def keep_reachable(self) -> None:
-        """Makes the socket for `status` and `stop`, unless it still exists. Raises OSError if the cache is unusable."""
-        if self._output and not (self._listener and self._listener.is_reachable()):
-            self._close_listener()
-            self._listener = _control.Listener(self._describe, self.stop)
-            self.directory = self._listener.directory
+    @contextlib.contextmanager
+    def _listening(self) -> Iterator[None]:
+        """In the block, the command has a socket for `status` and `stop`, even after its cache was emptied."""
+        has_ended = threading.Event()
+        with contextlib.ExitStack() as stack:
+            stack.callback(self._close_listener)
+            watcher = threading.Thread(target=self._keep_listening, args=[has_ended, self._listen()], daemon=True)
+            watcher.start()
+            stack.callback(watcher.join)
+            stack.callback(has_ended.set)
+            yield
+
+    def _keep_listening(self, has_ended: threading.Event, is_listening: bool) -> None:
+        while not has_ended.wait(_SOCKET_CHECK_S):
+            if not (self._listener and self._listener.is_reachable()):
+                is_listening = self._listen(warns=is_listening)
+
+    def _listen(self, *, warns: bool = True) -> bool:
+        """Returns whether the socket could be made."""
+        self._close_listener()
+        try:
+            self._listener = _control.Listener(self._describe, self.stop, self._listener_name)
+        except OSError as error:
+            if warns:
+                log(f"warning: `gradwire status` and `stop` will not find this command, since {cache_directory()} "
+                    f"cannot hold its socket ({error.strerror}); GRADWIRE_CACHE chooses a different directory")
+            return False
+        self._listener_name, self.directory = self._listener.name, self._listener.directory
+        return True
 
     def _close_listener(self) -> None:
         listener, self._listener = self._listener, None
