@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 static const char program[] = "gradwire-coordinator";
+static bool has_json_notes;
 
 static bool is_known(const struct command *const *list, const char *option)
 {
@@ -221,6 +222,7 @@ enum command_request command_read(struct args *args, const struct command *const
             text_append_word(text, sizeof text, argv[2]);
         command_misused(option, text, why);
     }
+    has_json_notes = args->json;
     return request == COMMAND_RUN && check(args, why) != 0 ? COMMAND_INVALID : request;
 }
 
@@ -239,6 +241,19 @@ int command_fail(int code, const char *why)
 {
     fprintf(stderr, "%s: %s\n", program, why);
     return code;
+}
+
+void command_warn(const char *text)
+{
+    struct json_writer json;
+
+    if (!has_json_notes) {
+        fprintf(stderr, "%s%s\n", isatty(STDERR_FILENO) ? "\n" : "", text);
+        return;
+    }
+    json_write_begin(&json, stderr, JSON_LAYOUT_SPACED);
+    json_write_text(&json, "note", text);
+    json_write_end(&json);
 }
 
 /* The signal handler writes the line, so it is made now.  A progress line may be open on a

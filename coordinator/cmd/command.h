@@ -62,4 +62,7 @@ int command_find_weights(struct args *args, char why[COMMAND_WHY_MAX]);
 /* Then names the config.json beside that weights file.  0 or an exit code. */
 int command_find_config(const struct args *args, char config[PATH_MAX], char why[COMMAND_WHY_MAX]);
 
+/* Prints a line on stderr, or a note with --json.  Any thread may call it. */
+void command_warn(const char *text);
+
 #endif

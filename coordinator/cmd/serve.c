@@ -85,8 +85,11 @@ static void announce(const struct server *server, uint32_t nodes)
 
 static struct unix_listener_config listener_config(struct server *server)
 {
-    return (struct unix_listener_config){server->socket, matrix_client_serve, matrix_client_refuse,
-                                         &server->matrices, .allows_stand_in = false};
+    return (struct unix_listener_config){.path = server->socket,
+                                         .serve = matrix_client_serve,
+                                         .refuse = matrix_client_refuse,
+                                         .context = &server->matrices,
+                                         .warn = command_warn};
 }
 
 /* The client of --client-fd is greeted once the service is ready.  false: the service ends. */

@@ -14,7 +14,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { ACCEPT_PAUSE_MS = 10 }; /* when descriptors have run out */
+enum {
+    ACCEPT_PAUSE_MS = 10, /* when descriptors have run out */
+    PATH_CHECK_MS = 1000,
+    WARNING_MAX = 320
+};
 
 struct connection {
     const struct unix_listener_config *config; /* NULL: unused */
@@ -26,7 +30,9 @@ struct connection {
 struct unix_listener {
     struct unix_listener_config config;
     struct sockaddr_un name;
+    pthread_mutex_t mutex; /* held to replace the socket, and to begin draining */
     int fd;
+    bool is_lost; /* the socket was removed, and could not be made again */
     pthread_t thread;
     _Atomic bool draining;
     struct connection connections[UNIX_CONNECTIONS_MAX];
@@ -76,11 +82,61 @@ static void start_connection(struct unix_listener *listener, int fd)
     refuse(listener, fd, true);
 }
 
+/* Returns the descriptor, or -1 with errno. */
+static int listen_at_path(const struct unix_listener *listener)
+{
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return -1;
+    const bool bound = socket_path_bind(fd, &listener->name, listener->config.allows_stand_in) == 0;
+    if (bound && listen(fd, SOMAXCONN) == 0)
+        return fd;
+    const int err = errno;
+    if (bound)
+        unlink(listener->name.sun_path);
+    close(fd);
+    errno = err;
+    return -1;
+}
+
+/* A user or a cleaner of old files may remove the socket.  Call it with the mutex. */
+static void restore_path(struct unix_listener *listener)
+{
+    const char *path = listener->name.sun_path;
+    char text[WARNING_MAX];
+
+    if (listener->draining || access(path, F_OK) == 0 || errno != ENOENT)
+        return;
+    const int fd = listen_at_path(listener);
+    const bool is_news = fd >= 0 || !listener->is_lost;
+
+    listener->is_lost = fd < 0;
+    if (listener->is_lost) {
+        text_format(text, sizeof text,
+                    "warning: the socket %s was removed and cannot be made again (%s), so no new "
+                    "client can connect; the service keeps trying",
+                    path, strerror(errno));
+    } else {
+        close(listener->fd);
+        listener->fd = fd;
+        text_format(text, sizeof text, "warning: the socket %s was removed, and exists again", path);
+    }
+    if (is_news && listener->config.warn)
+        listener->config.warn(text);
+}
+
 static void *accept_all(void *arg)
 {
     struct unix_listener *listener = arg;
 
     while (!listener->draining) {
+        if (poll(&(struct pollfd){.fd = listener->fd, .events = POLLIN}, 1, PATH_CHECK_MS) <= 0) {
+            pthread_mutex_lock(&listener->mutex);
+            restore_path(listener);
+            pthread_mutex_unlock(&listener->mutex);
+            continue;
+        }
         const int fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC);
 
         if (fd < 0) {
@@ -95,20 +151,18 @@ static void *accept_all(void *arg)
 }
 
 /* Returns 0 or an errno. */
-static int start(struct unix_listener *listener, const struct sockaddr_un *name)
+static int start(struct unix_listener *listener)
 {
-    const int fd = listener->fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-
-    if (fd < 0)
+    listener->fd = listen_at_path(listener);
+    if (listener->fd < 0)
         return errno;
-    const bool bound = socket_path_bind(fd, name, listener->config.allows_stand_in) == 0;
-    const int err = bound && listen(fd, SOMAXCONN) == 0
-                        ? pthread_create(&listener->thread, NULL, accept_all, listener)
-                        : errno;
-    if (err != 0 && bound)
-        unlink(name->sun_path);
-    if (err != 0)
-        close(fd);
+    listener->mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    const int err = pthread_create(&listener->thread, NULL, accept_all, listener);
+
+    if (err != 0) {
+        unlink(listener->name.sun_path);
+        close(listener->fd);
+    }
     return err;
 }
 
@@ -129,7 +183,7 @@ int unix_listener_open(struct unix_listener **out, const struct unix_listener_co
     if (listener) {
         listener->config = *config;
         listener->name = name;
-        err = start(listener, &name);
+        err = start(listener);
     }
     if (err == 0) {
         *out = listener;
@@ -161,7 +215,9 @@ bool unix_listener_drain(struct unix_listener *listener)
     bool idle = true;
 
     if (!listener->draining) {
+        pthread_mutex_lock(&listener->mutex);
         listener->draining = true;
+        pthread_mutex_unlock(&listener->mutex);
         unlink(listener->name.sun_path);
         shutdown(listener->fd, SHUT_RDWR);
         pthread_join(listener->thread, NULL);

@@ -2,7 +2,8 @@
 #ifndef COORDINATOR_LISTEN_UNIX_LISTENER_H
 #define COORDINATOR_LISTEN_UNIX_LISTENER_H
 
-/* A Unix socket of type SOCK_SEQPACKET with mode 0600, and a thread for each connection. */
+/* A Unix socket of type SOCK_SEQPACKET with mode 0600, and a thread for each connection.  If its
+ * file is removed, the listener makes it again as soon as the directory exists. */
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -19,6 +20,8 @@ struct unix_listener_config {
     void (*refuse)(int fd, bool is_full);
     void *context;
     bool allows_stand_in; /* the clients use socket_path_connect */
+    /* Gets one line when a removed socket was made again, or could not be.  May be NULL. */
+    void (*warn)(const char *text);
 };
 
 /* 0, or an exit code with one line in `why`. */

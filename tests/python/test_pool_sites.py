@@ -17,6 +17,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import numpy as np
 from builtin_case import MATMUL, BuiltinCase
 from gradwire import Cluster, InputError, _installation
 from gradwire._hosting import _operations
@@ -181,6 +182,29 @@ class WaitingTest(SiteCase):
         self.wait_for_status("a", ": waiting for the next run")
         self.printed("a", "stop")
         joiner.expect(4)
+
+    def test_a_node_that_its_machine_stops_does_not_mention_ctrl_c(self):
+        joiner = self.start("a", "join", "--stay", self.new_pool())
+        self.start("host", "serve", *POOL)
+        joiner.wait_for("joined")
+        self.printed("a", "stop")
+        joiner.expect(4)
+        self.assertNotIn("Ctrl-C again to exit immediately", joiner.log())
+
+    def test_a_service_makes_its_socket_again(self):
+        path = self.root / "host/sockets/service"
+        path.parent.mkdir()
+        service = self.start("host", "serve", "--socket", "sockets/service", "--standalone", 0, "--threads", 1)
+        service.wait_for("ready")
+        shutil.rmtree(path.parent)
+        service.wait_for("was removed and cannot be made again")
+        path.parent.mkdir()
+        service.wait_for("exists again")
+        with contextlib.chdir(path.parent), Cluster(path.name) as cluster:
+            self.assertEqual(cluster.matmul(np.full((1, 1), 2.0), np.full((1, 1), 3.0)).item(), 6)
+        service.process.terminate()
+        service.expect(0)
+        self.assertFalse(path.exists())
 
     def test_a_closed_tunnel_is_reported(self):
         self.start("a", "join", "--stay", "--address", IDLE_POOL.addresses[0], IDLE_POOL.word()).wait_for(WAITS)
