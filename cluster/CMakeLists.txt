@@ -73,7 +73,7 @@ add_library(cluster STATIC
   schedule/schedule.c
   runtime/event.c
   runtime/step.c
-  runtime/owner.c runtime/process.c
+  runtime/memory_watch.c runtime/owner.c runtime/process.c
   util/text.c
   proto/token.c
   runtime/wire.c

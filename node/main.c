@@ -5,6 +5,7 @@
 #include <cluster/proto/token.h>
 #include <cluster/runtime/host.h>
 #include <cluster/runtime/impair.h>
+#include <cluster/runtime/memory_watch.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/budget.h>
 #include <cluster/util/options.h>
@@ -502,6 +503,11 @@ static enum host_tcp tcp_preference(void)
     return value && strcmp(value, "prefer") == 0 ? HOST_TCP_PREFER : HOST_TCP_DIAL;
 }
 
+static void warn(const char *text)
+{
+    fprintf(stderr, "%s\n", text);
+}
+
 /* Before any thread starts.  0 or an exit code. */
 static int set_up_process(struct node_args *args, char **argv, char why[WHY_MAX])
 {
@@ -511,7 +517,12 @@ static int set_up_process(struct node_args *args, char **argv, char why[WHY_MAX]
         process_allow_restart(argv);
     if (strcmp(args->join, "-") == 0 && !invited_begin(&args->invitation, args->name, why, WHY_MAX))
         return EXIT_BAD_USAGE;
-    process_defer_stop("stopping; press Ctrl-C again to exit immediately\n");
+    /* No Ctrl-C reaches a member of `gradwire join`, which stops it and says why. */
+    const bool is_member = getenv("GRADWIRE_LOCAL_MEMBER") != NULL;
+
+    process_defer_stop(is_member ? NULL : "stopping; press Ctrl-C again to exit immediately\n");
+    if (!getenv(MACHINE_LOCAL_NODES)) /* Otherwise its coordinator watches the same cgroup. */
+        memory_watch_start(warn);
     return 0;
 }
 

@@ -9,6 +9,7 @@ enum {
     MIB = 1 << 20,
     RESERVE_LEN = 48 * MIB,     /* for the transport's messages, and small allocations */
     BLAS_TOUCHED_LEN = 4 * MIB, /* of a caller's buffer */
+    KERNEL_LEN = 2 * MIB,       /* page tables, sockets, and the code and files in use */
     HELPER_THREADS = 6,         /* for the network, the journal, hashing and HTTP */
     ARENA_LEN = 64 * MIB,       /* of address space, which glibc would take for every thread */
     SPARE_CALLERS = 16,         /* so that short requests and checks do not wait for long ones */
@@ -147,13 +148,18 @@ static bool exceeds(struct budget *budget, enum budget_limit limit, double neede
     return true;
 }
 
+double budget_held_len(const struct machine_limits *machine)
+{
+    return machine->is_memory_high ? machine->resident_len + KERNEL_LEN : 0;
+}
+
 static bool is_refused(struct budget *budget, const struct machine_limits *machine,
                        const struct demand *demand)
 {
     const double least_space = machine->mapped_len + demand->least_len + demand->unused_len +
                                (demand->calls_blas ? BUDGET_BLAS_BUFFER_LEN : 0);
-    const double least_memory =
-        demand->least_len + demand->more_memory_len + blas_touched_len(demand, 1);
+    const double least_memory = budget_held_len(machine) + demand->least_len +
+                                demand->more_memory_len + blas_touched_len(demand, 1);
 
     return exceeds(budget, BUDGET_MEMORY, least_memory, machine->memory) ||
            exceeds(budget, BUDGET_ADDRESS_SPACE, least_space, machine->address_space) ||

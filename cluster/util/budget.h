@@ -76,6 +76,10 @@ struct budget {
 
 struct budget budget_for(const struct machine_limits *machine, const struct demand *demand);
 
+/* What a refusal adds to a job's lower bound: under memory.high, what the process already uses.
+ * A job that narrowly exceeds a different limit is killed, but there it would stall for ever. */
+double budget_held_len(const struct machine_limits *machine);
+
 /* How many of `threads` may each hold `thread_len` bytes of `scratch_len`.  At least 1. */
 uint32_t budget_threads_within(uint64_t scratch_len, uint32_t threads, size_t thread_len);
 

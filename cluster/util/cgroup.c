@@ -131,6 +131,27 @@ double cgroup_memory_bytes(const char *root)
     return fmin(tightest_limit(root, "memory", memory_max).value, cgroup_memory_high_bytes(root));
 }
 
+static double reached_memory_high(const char *dir, bool is_v2)
+{
+    const double full_share = 0.95;
+    const double limit = memory_high(dir, is_v2);
+
+    if (limit <= 0)
+        return 0;
+    const double cached = read_statistic(dir, "memory.stat", "active_file ") +
+                          read_statistic(dir, "memory.stat", "inactive_file ");
+    const double held = read_number(dir, "memory.current", 0) - cached;
+
+    return held > full_share * limit ? limit : 0;
+}
+
+double cgroup_reached_memory_high(const char *root)
+{
+    const double limit = tightest_limit(root, "memory", reached_memory_high).value;
+
+    return isinf(limit) ? 0 : limit;
+}
+
 /* The root has a file cpu.shares too, but no other group to compete with. */
 static bool is_v1_root(const char *dir)
 {

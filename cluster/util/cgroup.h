@@ -13,6 +13,9 @@
 double cgroup_memory_bytes(const char *root);
 double cgroup_memory_high_bytes(const char *root);
 
+/* The memory.high of a group that is nearly full of memory other than cached files, or else 0. */
+double cgroup_reached_memory_high(const char *root);
+
 /* The quota divided by its period, which may be a fraction. */
 double cgroup_cpus(const char *root);
 

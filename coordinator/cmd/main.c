@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* gradwire-coordinator: runs a command, or assembles --help from all of them. */
+#include <cluster/runtime/memory_watch.h>
 #include <cluster/runtime/owner.h>
 #include <cluster/runtime/process.h>
 #include <cluster/util/text.h>
@@ -155,6 +156,8 @@ int main(int argc, char **argv)
     }
     if (image_loading_init(args.json, why) < 0)
         return command_fail(EXIT_USAGE, why);
+    if (args.command->runs_job)
+        memory_watch_start(command_warn);
     const int code =
         args_have_hosts(&args) ? launch_on_hosts(&args, why) : args.command->run(&args, why);
     if (code != EXIT_DONE && why[0])

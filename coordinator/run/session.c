@@ -136,10 +136,22 @@ static double memory_of(const struct session *session)
     return (run > test ? run : test) + (2 + nodes) * frozen;
 }
 
+/* Stored weights are in memory by now, and must not count twice. */
+static double least_memory(const struct session *session)
+{
+    const struct machine_limits machine = machine_here();
+    const double job_len = memory_of(session), held_len = budget_held_len(&machine);
+    const bool has_weights = session->args->resumes || nn_model_frozen(session->setup.model) > 0;
+
+    if (!has_weights)
+        return job_len + held_len;
+    return job_len > held_len ? job_len : held_len;
+}
+
 void session_no_memory(const struct session *session, char *why, size_t cap)
 {
     const struct machine_limits machine = machine_here();
-    const double need = memory_of(session), have = memory_here();
+    const double need = least_memory(session), have = memory_here();
     char limit[BUDGET_TEXT_MAX];
 
     if (need > have) {
@@ -179,7 +191,7 @@ int session_begin(struct session *session)
     if (setup->test)
         checkpoint->test = nn_dataset_digest(setup->test);
     text_format(checkpoint->kernel, sizeof checkpoint->kernel, "%s", CHECKPOINT_KERNEL);
-    if (memory_of(session) > memory_here() ||
+    if (least_memory(session) > memory_here() ||
         nn_fingerprint(setup->model, setup->config.train.seed, setup->schedule.leaf,
                        &checkpoint->fingerprint) < 0) {
         session_no_memory(session, why, sizeof why);

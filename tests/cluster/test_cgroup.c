@@ -85,6 +85,19 @@ START_TEST(cgroup__v1_shares_become_a_weight_except_at_the_root)
 }
 END_TEST
 
+START_TEST(cgroup__cached_files_do_not_reach_memory_high)
+{
+    put("proc/self/cgroup", "0::/a/b");
+    put("sys/fs/cgroup/a/b/memory.high", "1000");
+    put("sys/fs/cgroup/a/b/memory.current", "1010");
+    put("sys/fs/cgroup/a/b/memory.stat", "inactive_file 300\nactive_file 200");
+    ck_assert_double_eq(cgroup_reached_memory_high(root), 0);
+    put("sys/fs/cgroup/a/memory.high", "4000");
+    put("sys/fs/cgroup/a/memory.current", "4010");
+    ck_assert_double_eq(cgroup_reached_memory_high(root), 4000);
+}
+END_TEST
+
 START_TEST(cgroup__memory_high_of_any_ancestor_is_a_limit)
 {
     put("proc/self/cgroup", "0::/a/b");
@@ -248,6 +261,7 @@ int main(void)
     tcase_add_test(tcase, cgroup__the_pids_limit_is_the_one_that_leaves_least);
     tcase_add_test(tcase, usage__respects_the_limit_and_follows_a_wrapping_energy_counter);
     tcase_add_test(tcase, cgroup__v1_shares_become_a_weight_except_at_the_root);
+    tcase_add_test(tcase, cgroup__cached_files_do_not_reach_memory_high);
     tcase_add_test(tcase, cgroup__memory_high_of_any_ancestor_is_a_limit);
     tcase_add_test(tcase, usage__the_commit_limit_counts_only_in_mode_2);
     tcase_add_test(tcase, usage__huge_pages_count_only_if_always_on);

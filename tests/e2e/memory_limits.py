@@ -75,6 +75,29 @@ def named_limits() -> None:
         assert place.bytes("high") == place.bytes("fewer")
 
 
+def small_memory_high() -> None:
+    """The process's own memory counts against memory.high, and a full cgroup gets a warning."""
+    with Files() as place:
+        place.save(a=RANDOM.random((900, 900), "f4"))
+        (place.path / "cgroup/memory").mkdir(parents=True)
+
+        def limited(mib: int, files: dict[str, object]) -> tuple[str, ...]:
+            for directory in ("cgroup", "cgroup/memory"):
+                for name, text in {"memory.high": mib * MIB, **files}.items():
+                    (place.path / directory / name).write_text(f"{text}\n")
+            return mounted(place, {"/sys/fs/cgroup": "cgroup"})
+
+        words = (COORDINATOR, "matmul", "a.npy", "a.npy", "--standalone", 0, "-o")
+        hard = {"memory.high": "max", "memory.max": 8 * MIB, "memory.limit_in_bytes": 8 * MIB}
+        one_line(finish(place.start(*limited(8, {}), *words, "none"), 3)[1], "memory.high allows 8 MiB")
+        finish(place.start(*limited(8, hard), *words, "hard"))
+
+        full = {"memory.max": "max", "memory.limit_in_bytes": 0, "memory.current": 129 * MIB}
+        service, node = start_service(place, *limited(128, full))
+        for process in (place.start(*limited(128, full), *node), service):
+            wait_for(process, "have reached its memory.high of 128 MiB")
+
+
 def stolen_buffer() -> None:
     """OpenBLAS would retry for ever."""
     if platform.machine() != "x86_64":
@@ -131,4 +154,5 @@ def refused_node() -> None:
 
 
 if __name__ == "__main__":
-    main({case.__name__: case for case in (small_jobs, named_limits, stolen_buffer, idle_nodes, refused_node)})
+    cases = (small_jobs, named_limits, small_memory_high, stolen_buffer, idle_nodes, refused_node)
+    main({case.__name__: case for case in cases})
