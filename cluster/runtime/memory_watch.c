@@ -11,19 +11,22 @@
 #include <signal.h>
 #include <unistd.h>
 
-enum { MIB = 1 << 20, STACK_LEN = 256 << 10, CHECKS_IN_A_ROW = 2, TEXT_MAX = 240 };
+enum { MIB = 1 << 20, STACK_LEN = 256 << 10, CHECKS_IN_A_ROW = 3, TEXT_MAX = 240 };
 
 static void (*warn_user)(const char *text);
+static struct cgroup_gauge gauge;
 
+/* The first check comes at once, since only that one allocates. */
 static void *watch(void *unused)
 {
-    double limit = 0;
+    double limit;
     char text[TEXT_MAX];
 
-    for (int count = 0; count < CHECKS_IN_A_ROW;) {
-        sleep(1);
-        limit = cgroup_reached_memory_high("");
+    for (int count = 0;; sleep(1)) {
+        limit = cgroup_gauge_reached_limit(&gauge);
         count = limit > 0 ? count + 1 : 0;
+        if (count == CHECKS_IN_A_ROW)
+            break;
     }
     text_format(text, sizeof text,
                 "warning: the processes of this cgroup have reached its memory.high of %.0f MiB, "
@@ -41,7 +44,7 @@ void memory_watch_start(void (*warn)(const char *text))
     pthread_t thread;
     sigset_t all, before;
 
-    if (isinf(cgroup_memory_high_bytes("")) || pthread_attr_init(&attributes) != 0)
+    if (!cgroup_gauge_open(&gauge, "") || pthread_attr_init(&attributes) != 0)
         return;
     warn_user = warn;
     pthread_attr_setstacksize(&attributes, STACK_LEN);

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: MIT */
+#define _GNU_SOURCE /* O_CLOEXEC, pread */
+
 #include <cluster/util/cgroup.h>
 
 #include <cluster/util/text.h>
 
+#include <fcntl.h>
 #include <math.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -10,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PATH_BYTES = 4096, DEFAULT_WEIGHT = 100, DEFAULT_SHARES = 1024 };
+enum { PATH_BYTES = 4096, STATISTICS_BYTES = 4096, DEFAULT_WEIGHT = 100, DEFAULT_SHARES = 1024 };
 
 /* The limit set in one group's directory; zero or negative if there is none. */
 typedef double limit_fn(const char *dir, bool is_v2);
@@ -131,25 +134,47 @@ double cgroup_memory_bytes(const char *root)
     return fmin(tightest_limit(root, "memory", memory_max).value, cgroup_memory_high_bytes(root));
 }
 
-static double reached_memory_high(const char *dir, bool is_v2)
+static int open_in(const char *dir, const char *name)
 {
-    const double full_share = 0.95;
-    const double limit = memory_high(dir, is_v2);
+    char path[PATH_BYTES];
 
-    if (limit <= 0)
-        return 0;
-    const double cached = read_statistic(dir, "memory.stat", "active_file ") +
-                          read_statistic(dir, "memory.stat", "inactive_file ");
-    const double held = read_number(dir, "memory.current", 0) - cached;
-
-    return held > full_share * limit ? limit : 0;
+    text_format(path, sizeof path, "%s/%s", dir, name);
+    return open(path, O_RDONLY | O_CLOEXEC);
 }
 
-double cgroup_reached_memory_high(const char *root)
+bool cgroup_gauge_open(struct cgroup_gauge *gauge, const char *root)
 {
-    const double limit = tightest_limit(root, "memory", reached_memory_high).value;
+    const struct limit high = tightest_limit(root, "memory", memory_high);
 
-    return isinf(limit) ? 0 : limit;
+    if (isinf(high.value))
+        return false;
+    *gauge = (struct cgroup_gauge){.high = open_in(high.dir, "memory.high"),
+                                   .current = open_in(high.dir, "memory.current"),
+                                   .statistics = open_in(high.dir, "memory.stat")};
+    return true;
+}
+
+/* The number after the first `key` in an open file; 0 without it. */
+static double reread_number(int fd, const char *key)
+{
+    char text[STATISTICS_BYTES];
+    const ssize_t len = fd < 0 ? 0 : pread(fd, text, sizeof text - 1, 0);
+
+    text[len > 0 ? len : 0] = '\0';
+    const char *found = strstr(text, key);
+
+    return found ? strtod(found + strlen(key), NULL) : 0;
+}
+
+double cgroup_gauge_reached_limit(const struct cgroup_gauge *gauge)
+{
+    const double full_share = 0.95;
+    const double limit = reread_number(gauge->high, "");
+    const double cached = reread_number(gauge->statistics, "\nactive_file ") +
+                          reread_number(gauge->statistics, "\ninactive_file ");
+    const double held = reread_number(gauge->current, "") - cached;
+
+    return held > full_share * limit ? limit : 0;
 }
 
 /* The root has a file cpu.shares too, but no other group to compete with. */

@@ -120,7 +120,8 @@ static void restore_path(struct unix_listener *listener)
     } else {
         close(listener->fd);
         listener->fd = fd;
-        text_format(text, sizeof text, "warning: the socket %s was removed, and exists again", path);
+        text_format(text, sizeof text, "warning: the socket %s was removed, and exists again",
+                    path);
     }
     if (is_news && listener->config.warn)
         listener->config.warn(text);

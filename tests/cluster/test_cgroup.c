@@ -87,14 +87,17 @@ END_TEST
 
 START_TEST(cgroup__cached_files_do_not_reach_memory_high)
 {
+    struct cgroup_gauge gauge;
+
     put("proc/self/cgroup", "0::/a/b");
-    put("sys/fs/cgroup/a/b/memory.high", "1000");
-    put("sys/fs/cgroup/a/b/memory.current", "1010");
-    put("sys/fs/cgroup/a/b/memory.stat", "inactive_file 300\nactive_file 200");
-    ck_assert_double_eq(cgroup_reached_memory_high(root), 0);
-    put("sys/fs/cgroup/a/memory.high", "4000");
-    put("sys/fs/cgroup/a/memory.current", "4010");
-    ck_assert_double_eq(cgroup_reached_memory_high(root), 4000);
+    ck_assert(!cgroup_gauge_open(&gauge, root));
+    put("sys/fs/cgroup/a/memory.high", "1000");
+    put("sys/fs/cgroup/a/memory.current", "1010");
+    put("sys/fs/cgroup/a/memory.stat", "anon 510\ninactive_file 0\nactive_file 500");
+    ck_assert(cgroup_gauge_open(&gauge, root));
+    ck_assert_double_eq(cgroup_gauge_reached_limit(&gauge), 0);
+    put("sys/fs/cgroup/a/memory.stat", "anon 1000\ninactive_file 5\nactive_file 5");
+    ck_assert_double_eq(cgroup_gauge_reached_limit(&gauge), 1000);
 }
 END_TEST
 
