@@ -64,7 +64,7 @@ LAYERS = {
     "cluster/runtime/recorder.c": ({"cluster/", "rdt/include/"},  TEXT | {"time.h"}),
     "nn/src/base/memory.c":      ({"nn/include/"},                TEXT | {"sys/mman.h"}),
     "nn/src/base/cpu.c":         ({"nn/src/"},                    TEXT | {"sys/auxv.h"}),
-    "cluster/util/cgroup.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
+    "cluster/util/cgroup.c":     ({"cluster/"},                   TEXT | {"fcntl.h", "unistd.h"}),
     "cluster/util/memory.c":     ({"cluster/"},                   TEXT | {"unistd.h"}),
     "cluster/runtime/interfaces.c": ({"cluster/"},                   ANY),
     "cluster/runtime/memory_watch.c": ({"cluster/"},                 ANY),

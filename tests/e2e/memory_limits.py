@@ -92,6 +92,11 @@ def small_memory_high() -> None:
         one_line(finish(place.start(*limited(8, {}), *words, "none"), 3)[1], "memory.high allows 8 MiB")
         finish(place.start(*limited(8, hard), *words, "hard"))
 
+        with Place(train=64, test=8, epochs=1) as training:
+            words = ("train", training.path / "run.json", "--out", "run", "--standalone", 0)
+            process = place.start(*limited(2, {"memory.max": "max", "memory.limit_in_bytes": 0}), COORDINATOR, *words)
+            one_line(finish(process, 1)[1], "not enough memory", "memory.high")
+
         full = {"memory.max": "max", "memory.limit_in_bytes": 0, "memory.current": 129 * MIB}
         service, node = start_service(place, *limited(128, full))
         for process in (place.start(*limited(128, full), *node), service):
