@@ -54,6 +54,10 @@ def small_jobs() -> None:
         words = ("train", "run.json", "--out", "limited", "--standalone", 2, "--threads", 1)
         finish(place.start(*data_limit(200), COORDINATOR, *words))
         assert place.hash("limited") == place.hash("free")
+        # A training that could never connect to all of its nodes does not wait for them.
+        words = ("train", "run.json", "--out", "crowded", "--nodes", 64, "--listen", "127.0.0.1:0")
+        log = finish(place.start(*data_limit(200), COORDINATOR, *words), 3)[1]
+        assert re.search(r"connections to 64 nodes need .* ulimit", log), log
 
 
 def named_limits() -> None:
