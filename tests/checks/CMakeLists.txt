@@ -16,6 +16,7 @@ gradwire_script_test(NAME check_cli_reference LABELS checks quick COMMAND ${tool
 gradwire_script_test(NAME check_scoreboard LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scoreboard.py)
 gradwire_script_test(NAME check_links LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/links.py)
 gradwire_script_test(NAME check_folders LABELS checks quick COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/folders.py)
+gradwire_script_test(NAME check_hardware_chart LABELS checks quick COMMAND ${tools}/bench/scaling/curves.py --check)
 gradwire_script_test(NAME check_bench_setup LABELS checks
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bench_setup.py)
 gradwire_script_test(NAME check_planted_faults TIMEOUT 300 LABELS checks long
