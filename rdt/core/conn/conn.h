@@ -197,6 +197,7 @@ struct conn {
     uint64_t asked_ns;    /* a PING left that nobody keeps a record of */
     uint64_t ask_again_ns;
     uint32_t asked_count;  /* such PINGs in a row */
+    uint32_t hurried;      /* packets still to be acknowledged one by one */
     uint64_t paced_bytes;  /* of the train that is being written */
     uint64_t floor_sent;   /* last announced */
     uint32_t pto_count;    /* in a row */
@@ -204,7 +205,6 @@ struct conn {
     uint16_t full_channel; /* of the newest full datagram with data */
     uint16_t grant_copies; /* still to be sent */
     uint16_t urgent;       /* datagrams that passed the window since the last acknowledgement */
-    uint32_t hurried;      /* packets still to be acknowledged one by one */
 
     struct liveness live;
     struct ranges received;
