@@ -239,7 +239,8 @@ void process_watch_mapping(void)
 
 void process_unwatch_mapping(void)
 {
-    setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {0}}, NULL);
+    if (refused_buffer[0]) /* Otherwise the timer may be a profiler's. */
+        setitimer(ITIMER_PROF, &(struct itimerval){.it_value = {0}}, NULL);
 }
 
 /* ---------- the start and the end ---------- */
