@@ -64,12 +64,14 @@ row() {
 
 pure="$network|$clock|$thread|$file|$process|$print|$chance"
 row "rdt/core" only "$memory|$string|$compiler|$sanitizer|$mathematics|$crypto|$loader|$pages" \
-    rdt -path '*/core/*'
+    rdt -path '*.dir/core/*'
 row "rdt/trace" never "$network|$clock|$thread|$process|$chance" rdt -path '*/trace/*'
 row "nn" never "$network|$thread|$clock|$chance|rdt_.*" nn -path '*/src/*'
 row "cluster without host" never "$network|$clock|$thread|$chance" \
     cluster -not -name host.c.o -not -name process.c.o -not -name lookup.c.o \
-    -not -name thread_system.c.o
+    -not -name thread_system.c.o -not -name tunnel.c.o -not -name memory_watch.c.o
+row "cluster's tunnel" never "$clock|$thread|$chance" cluster -name tunnel.c.o
+row "cluster's watch of memory" never "$network|$chance" cluster -name memory_watch.c.o
 row "cluster's signals" never "$network|$thread|$chance" cluster -name process.c.o
 row "coordinator's step function" never "$pure" \
     coordinator -path '*/coordinator_core.dir/*'
