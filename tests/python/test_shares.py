@@ -113,8 +113,13 @@ class Script(Case):
         tickets = set()
         for is_last in (False, True):
             host = self.start("host", "run", *LOOPBACK, "--pool", "lab", "--out", "out", "t.py")
-            tickets.add(host.ticket())
-            joiner = self.start("a", "join", "--yes", host.ticket())
+            if is_last:  # On SMB, others can read the log, so only the pool's first job prints its ticket.
+                host.wait_for("to add a machine")
+                ticket = (self.root / "host/.local/state/gradwire/pools/lab/ticket").read_text().strip()
+            else:
+                ticket = host.ticket()
+            tickets.add(ticket)
+            joiner = self.start("a", "join", "--yes", ticket)
             joiner.wait_for("member runs")
             if is_last:
                 self.write({"end": ""}, "a")
