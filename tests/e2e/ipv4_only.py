@@ -5,6 +5,7 @@
 Each case runs on a machine whose IPv6 sockets fail, as with ipv6.disable=1, and on one with the sysctl disable_ipv6.
 """
 
+import os
 import sys
 
 import manual
@@ -111,6 +112,7 @@ def host_and_join(machine, gradwire, command, *words):
 
 
 def pool(lan, machine):
+    os.umask(0o077)  # A later job prints the ticket only into a private log.
     host_and_join(machine, GRADWIRE, *matrix_jobs.SEARCH, "--pool", "lab", "--threads", 1)
     matrix_jobs.check_search(lan)
     machine.shell(DROP_UDP.replace("udp dport", "ip daddr 10.9.0.1 udp dport"))
