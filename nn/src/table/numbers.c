@@ -140,14 +140,16 @@ static void write_shortest(double value, char out[NUMBER_TEXT_MAX])
 {
     const bool has_exponent = fabs(value) >= exponent_from;
     /* %g leaves out trailing zeros, so a normal number need not try fewer digits. */
-    int digits = has_exponent || !isnormal(value) ? 1 : DBL_DIG;
+    const int fewest = has_exponent || !isnormal(value) ? 1 : DBL_DIG;
 
-    do {
+    for (int digits = fewest; digits <= DBL_DECIMAL_DIG; digits++) {
         if (has_exponent)
             snprintf(out, NUMBER_TEXT_MAX, "%.*e", digits - 1, value);
         else
             snprintf(out, NUMBER_TEXT_MAX, "%.*g", digits, value);
-    } while (strtod(out, NULL) != value && ++digits <= DBL_DECIMAL_DIG);
+        if (strtod(out, NULL) == value)
+            return;
+    }
 }
 
 struct cell nn_numbers_cell(const struct numbers *numbers, size_t row, size_t column, char decimal)
