@@ -4,6 +4,7 @@
 #include "../io/encoding.h"
 #include "../io/table.h"
 
+#include <assert.h>
 #include <float.h>
 #include <math.h>
 #include <stdio.h>
@@ -143,10 +144,10 @@ static void write_shortest(double value, char out[NUMBER_TEXT_MAX])
     const int fewest = has_exponent || !isnormal(value) ? 1 : DBL_DIG;
 
     for (int digits = fewest; digits <= DBL_DECIMAL_DIG; digits++) {
-        if (has_exponent)
-            snprintf(out, NUMBER_TEXT_MAX, "%.*e", digits - 1, value);
-        else
-            snprintf(out, NUMBER_TEXT_MAX, "%.*g", digits, value);
+        const int len = has_exponent ? snprintf(out, NUMBER_TEXT_MAX, "%.*e", digits - 1, value)
+                                     : snprintf(out, NUMBER_TEXT_MAX, "%.*g", digits, value);
+
+        assert(len < NUMBER_TEXT_MAX);
         if (strtod(out, NULL) == value)
             return;
     }
