@@ -58,20 +58,20 @@ def imitated_cores(label: str, example: str) -> Curve:
 
 PANELS = {
     ("Training", "Cores"): [
-        measured("LeNet-5, batch 2,048", "Training", 1),
+        measured("LeNet-5, batch 2,048", "Training", 0),
         imitated_cores("The same", "cluster"),
         imitated_cores("LeNet-5, small batch", "lenet5"),
     ],
-    ("A product", "Cores"): [measured("Order 6,000", "A product", 1)],
-    ("A search", "Cores"): [measured("40,000 rows", "A search", 1)],
+    ("A product", "Cores"): [measured("Order 6,000", "A product", 0)],
+    ("A search", "Cores"): [measured("40,000 rows", "A search", 0)],
     ("Training", "Nodes"): [
-        measured("LeNet-5, over loopback", "Training", 2),
+        measured("LeNet-5, over loopback", "Training", 1),
         Curve("A residual CNN", IMITATED, (8,), "training.md#Sharing every step", r"Residual CNN.*\| @ \|$"),
         Curve("A model for a table", IMITATED, (4,), "training.md#The models that init writes", r"rows \| @"),
         Curve("4 ms for each sample", SIMULATED, (64, 256, 1024), "training.md#Sharing every step", "are @, @ and @"),
     ],
     ("A product", "Nodes"): [
-        measured("Order 6,000, over loopback", "A product", 2),
+        measured("Order 6,000, over loopback", "A product", 1),
         Curve("Genotypes", IMITATED, (4, 8), "matrices.md#The model against real nodes", r"G G'.*?\| @ \|.*?\| @"),
         Curve(
             "Order 50,000",
@@ -82,7 +82,7 @@ PANELS = {
         ),
     ],
     ("A search", "Nodes"): [
-        measured("40,000 rows, over loopback", "A search", 2),
+        measured("40,000 rows, over loopback", "A search", 1),
         Curve("28,000 rows", IMITATED, (4, 16), "neighbours.md#On several nodes", "nodes are @ times.*?were @"),
         Curve(
             "A million rows",
