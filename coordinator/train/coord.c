@@ -185,13 +185,14 @@ static bool on_report(struct coord *coord, struct roster_node *node, const struc
 static void on_leaving(struct coord *coord, struct roster_node *node)
 {
     const bool has_workers = coord->roster.saved_workers > 0 || coord->group.has_workers;
-    /* A rank may be the only one that has finished the last step, which a halt finds out. */
-    const bool is_rank = node->view == coord->group.view;
+    /* This rank may be the only one that has finished the last step.  A run that continues repeats
+     * that step, which costs less than a transfer of the state, but one that ends would lose it. */
+    const bool may_hold_result = coord->end_code != EXIT_DONE && node->view == coord->group.view;
     bool is_needed = coord->life.phase != LIFECYCLE_GATHER && !node->on_standby;
 
     node->leaving = true;
     for (const struct roster_node *other = NULL; (other = roster_next(&coord->roster, other));)
-        is_needed &= has_workers || is_rank || other->leaving || other->request != MSG_RUN;
+        is_needed &= has_workers || may_hold_result || other->leaving || other->request != MSG_RUN;
     if (is_needed)
         coord->must_halt = coord->any_leaving = true;
     else

@@ -341,17 +341,27 @@ START_TEST(failure__the_last_node_hands_its_state_over_before_it_leaves)
 }
 END_TEST
 
-START_TEST(failure__a_leaving_node_hands_over_a_step_that_only_it_finished)
+START_TEST(failure__a_stopped_run_keeps_a_step_that_only_a_leaving_node_finished)
 {
     open_running(2);
     answer(0);
     answer(1);
     answer(0);
+    feed((struct input){.kind = IN_STOP});
     hear(0, (struct message){.kind = MSG_FAULT, .fault.cause = FAULT_LEAVING}, NULL, 0);
     ck_assert(run_until(MSG_FETCH) && !run_until(MSG_RUN) && did(ACT_ABORT));
     lose(0);
-    ck_assert(run_until(MSG_RUN) && !said("rewound"));
-    ck_assert_uint_eq(bench.nodes[1].request.run.step, 2);
+    expect_exit(EXIT_STOPPED);
+    ck_assert_float_eq(coord_result(bench.coord)[0], 2);
+    close_bench();
+}
+END_TEST
+
+START_TEST(failure__a_run_that_continues_does_not_wait_for_a_leaving_node)
+{
+    open_running(2);
+    hear(0, (struct message){.kind = MSG_FAULT, .fault.cause = FAULT_LEAVING}, NULL, 0);
+    ck_assert_ptr_nonnull(did(ACT_ABORT));
     close_bench();
 }
 END_TEST
@@ -380,7 +390,8 @@ int main(void)
     tcase_add_loop_test(tcase, failure__a_gradient_that_is_not_finite_names_node_leaf_and_layer, 0,
                         2);
     tcase_add_test(tcase, failure__the_last_node_hands_its_state_over_before_it_leaves);
-    tcase_add_test(tcase, failure__a_leaving_node_hands_over_a_step_that_only_it_finished);
+    tcase_add_test(tcase, failure__a_stopped_run_keeps_a_step_that_only_a_leaving_node_finished);
+    tcase_add_test(tcase, failure__a_run_that_continues_does_not_wait_for_a_leaving_node);
     tcase_add_test(tcase, failure__metrics_do_not_keep_a_stalled_node);
     tcase_add_loop_test(tcase, failure__the_straggler_timeout_allows_for_the_slowest_recent_steps,
                         0, 2);

@@ -18,6 +18,8 @@ def all_stopped():
         nodes = [place.node(port) for _ in range(2)]
         steps_done(place, "run", 35)
         logged = steps_logged(place, "run")
+        # A step is logged when rank 0 has finished it. The next one shows that all ranks have.
+        steps_done(place, "run", logged + 1)
         for process in (*nodes, run):
             process.terminate()
         _, error = finish(run, expect=4)
