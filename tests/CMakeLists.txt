@@ -9,6 +9,12 @@ foreach(part ${parts})
   gradwire_depend_on_all_but_tests(all_for_core ${part})
 endforeach()
 
+add_library(gradwire_leak_check OBJECT EXCLUDE_FROM_ALL leak_check.c)
+target_link_libraries(gradwire_leak_check PRIVATE gradwire_options)
+if(GRADWIRE_SANITIZE MATCHES "address")
+  target_sources(gradwire_test_options INTERFACE $<TARGET_OBJECTS:gradwire_leak_check>)
+endif()
+
 function(test_folder name)
   set(GRADWIRE_FOLDER_LABELS tests/${name}/ ${ARGN})
   add_subdirectory(${name})

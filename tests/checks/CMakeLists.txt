@@ -37,3 +37,6 @@ if(NOT GRADWIRE_SANITIZE)
   gradwire_script_test(NAME check_passes LABELS checks quick
     COMMAND python3 tests/checks/selection.py ${PROJECT_BINARY_DIR})
 endif()
+if(GRADWIRE_SANITIZE MATCHES "address")
+  gradwire_test(NAME test_leak_check SOURCES test_leak_check.c)
+endif()
