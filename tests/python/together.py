@@ -15,6 +15,8 @@ import sys
 import time
 from pathlib import Path
 
+from forked_python import run_and_exit
+
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tools"))
 import passes  # noqa: E402
 
@@ -59,8 +61,8 @@ class Tests:
             os.execv(self._supervise, [self._supervise, name, "--child", str(pid)])
         signal.alarm(LIMIT_S)
         sys.argv = [os.path.abspath(file), *arguments]
-        runpy.run_path(sys.argv[0], run_name="__main__")
-        sys.exit(0)
+        sys.path.insert(0, os.path.dirname(sys.argv[0]))
+        run_and_exit(lambda: runpy.run_path(sys.argv[0], run_name="__main__"))
 
     def wait_until_at_most(self, count):
         while len(self._running) > count:
