@@ -51,7 +51,7 @@ SELECTIONS = {
     # Other builds and libraries
     "asan": Selection(excluded="unit|slow|checks|pytorch|integration"),
     "tsan": Selection(("threads",)),
-    "versions": Selection(("pytorch|versions", SHARED_IMPORTS)),
+    "versions": Selection(("pytorch|versions", SHARED_IMPORTS), excluded="compat"),
     "ciphers": Selection(("ciphers",)),
     "portability": Selection(("portability",)),
     "musl": Selection(("program|musl",), excluded="slow|long|serial"),

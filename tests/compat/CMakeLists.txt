@@ -53,9 +53,13 @@ if(NOT GRADWIRE_SANITIZE)
       unfinished_products_0_6_0 flags_0_6_0)
     compat_test(${case} e2e long)
   endforeach()
-  foreach(case pytorch estimators finetune_nf4_0_5_0 finetune_elastic_0_7_0 finetune_split_0_7_0
-      elastic_0_7_0 run_and_join_0_7_0 trainer_0_7_0 split_0_7_0)
-    compat_torch_test(${case} pytorch)
+  compat_torch_test(estimators pytorch)
+  foreach(case pytorch elastic_0_7_0 run_and_join_0_7_0)
+    compat_torch_test(${case} pytorch imports_torch)
+  endforeach()
+  foreach(case finetune_nf4_0_5_0 finetune_elastic_0_7_0 finetune_split_0_7_0 trainer_0_7_0
+      split_0_7_0)
+    compat_torch_test(${case} pytorch imports_transformers)
   endforeach()
   foreach(case elastic split finetune_elastic finetune_split finetune_nf4 run_and_join trainer
       finetune_nf4_0_4_0 finetune_elastic_0_4_0 finetune_split_0_4_0 finetune_full chat merge

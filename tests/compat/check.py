@@ -4,6 +4,7 @@
 Compares a build with what the releases did in the same cases (default: all).  The Python package and the headers are
 those of this checkout, or of the one that GRADWIRE_SOURCE names.
 """
+import contextlib
 import json
 import os
 import pathlib
@@ -29,6 +30,15 @@ def differences(where, old, new):
         yield f"{where}: got {new!r}, the release gave {old!r}"
 
 
+def python_starts():
+    """Under tests/python/together.py, the cases' Python programs are forked with the libraries that it has imported."""
+    if "torch" not in sys.modules:
+        return contextlib.nullcontext()
+    from forked_python import forking
+
+    return forking()
+
+
 def main():
     if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(CASES):
         sys.exit(f"{__doc__}Cases: {' '.join(CASES)}")
@@ -37,7 +47,7 @@ def main():
     for name in sys.argv[2:] or CASES:
         expected = json.loads((FIXTURES / f"expected/{name}.json").read_text())
         assert expected, f"nothing was recorded for {name}"
-        with Workspace(source, pathlib.Path(sys.argv[1]).resolve(), later_releases(name)) as work:
+        with Workspace(source, pathlib.Path(sys.argv[1]).resolve(), later_releases(name)) as work, python_starts():
             found = list(differences(name, expected, CASES[name](work)))
         print("\n".join(found) or f"{name}: ok", flush=True)
         failed |= bool(found)
