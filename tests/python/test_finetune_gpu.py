@@ -2,8 +2,12 @@
 """The real `gradwire finetune` on a simulated GPU, with a second one joined by ticket. The oracle is a plain PEFT loop.
 
 Every run has a config that names code and kernels, an empty Hugging Face cache, and a hub that records requests.
+One test starts the installed command. The others fork its processes from this one, which has the libraries imported.
 """
+# ruff: noqa: E402  # The libraries read the environment when they are imported.
+import contextlib
 import http.server
+import importlib
 import json
 import os
 import shutil
@@ -12,14 +16,27 @@ import threading
 import unittest
 
 from gradwire._hosting.local._machine import installed_version
+from standin_imports import hide_optional_libraries
+
+
+class EmptyHub(http.server.BaseHTTPRequestHandler):
+    """Answers every request with an error."""
+
+    def log_message(self, *_):
+        self.server.requests.append(self.requestline)
+
 
 if not all(map(installed_version, ("torch", "transformers", "peft"))):
     print("skipped: this Python lacks torch, transformers or peft")
     sys.exit(77)
-os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_THREADS="1")
+HUB = http.server.HTTPServer(("127.0.0.1", 0), EmptyHub)  # the hub's client reads its address when it is imported
+os.environ.update(HF_ENDPOINT=f"http://127.0.0.1:{HUB.server_port}", no_proxy="127.0.0.1", HF_HUB_OFFLINE="1",
+                  HF_HUB_DISABLE_PROGRESS_BARS="1", OMP_NUM_THREADS="1", CUDA_VISIBLE_DEVICES="")
 os.environ.pop("USE_HUB_KERNELS", None)
+hide_optional_libraries()
 
-import standin  # noqa: F401  # compiles the device before any command's time limit runs
+from children import FORK, Child
+from forked_python import forking
 from gradwire._check._job import ARGUMENTS, MODEL, OUT, STEPS, write_job
 from gradwire._check._reference import Reference
 from join_case import JoinCase, wait_until
@@ -73,11 +90,18 @@ after_import("torch", watch_steps)
 '''
 
 
-class EmptyHub(http.server.BaseHTTPRequestHandler):
-    """Answers every request with an error."""
+def setUpModule():
+    """Compiles the device before any command's time limit runs. Each command adds its own card, so a child does it."""
+    compiler = FORK.Process(target=importlib.import_module, args=["standin"])
+    compiler.start()
+    compiler.join()
+    threading.Thread(target=HUB.serve_forever, daemon=True).start()
 
-    def log_message(self, *_):
-        self.server.requests.append(self.requestline)
+
+def difference_from_reference(job, adapter):
+    """Runs in a child, because a process cannot be forked after a backward pass."""
+    sys.modules["bitsandbytes"] = None  # PEFT would import it, for seconds
+    return Reference(job).adapter_difference(adapter)
 
 
 class TwoGpus(JoinCase):
@@ -89,17 +113,16 @@ class TwoGpus(JoinCase):
         self.write({f"{MODEL}/config.json": json.dumps({**config, **FETCHING}),
                     f"{MODEL}/planted.py": f"open({str(self.root / 'code has run')!r}, 'w')"})
         (self.root / "preload.py").write_text(PRELOAD)
-
-        self.hub = self.enterContext(http.server.HTTPServer(("127.0.0.1", 0), EmptyHub))
-        self.hub.requests = []
-        threading.Thread(target=self.hub.serve_forever, daemon=True).start()
-        self.addCleanup(self.hub.shutdown)
+        HUB.requests = []
+        self.is_forked = True
 
     def command(self, machine, *words, leaving_step=0):
         variables = {**environment(CARDS[machine]), "STANDIN_PRELOAD": str(self.root / "preload.py"),
                      "LEAVING_STEP": str(leaving_step), "GRADWIRE_BIND": "127.0.0.1:0", "HF_HUB_OFFLINE": "0",
-                     "HF_ENDPOINT": f"http://127.0.0.1:{self.hub.server_port}", "no_proxy": "127.0.0.1",
                      "HF_HOME": str(self.root / machine / "hf")}
+        if self.is_forked:
+            with forking():
+                return self.start(machine, *words, environment=variables)
         is_installed = installed_version("gradwire") and shutil.which("gradwire")
         return self.start(machine, *words, environment=variables, prefix=INSTALLED if is_installed else ())
 
@@ -119,10 +142,12 @@ class TwoGpus(JoinCase):
         self.assertEqual(last_step not in host.log(), host_leaves, logs())
 
         out = self.root / "host" / OUT
-        self.assertLess(Reference(self.root / "plain").adapter_difference(out / "adapter"), tolerance)
+        with contextlib.chdir(self.root):
+            comparison = Child(self, difference_from_reference, self.root / "plain", out / "adapter")
+            self.assertLess(comparison.result(), tolerance)
         report = json.loads((out / "report.json").read_text())
         self.assertLess(report["after"]["loss"], report["before"]["loss"])
-        self.assertEqual(self.hub.requests, [])
+        self.assertEqual(HUB.requests, [])
         self.assertFalse((self.root / "code has run").exists())
         return host.log(), joiner.log()
 
@@ -135,6 +160,7 @@ class TwoGpus(JoinCase):
             self.assertNotIn("validation alone", log)
 
     def test_elastic_with_each_card_in_its_own_type(self):
+        self.is_forked = False
         self.check_own_types("Elastic")
 
     def test_split_with_each_card_in_its_own_type(self):

@@ -10,12 +10,10 @@ import sys
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from standin_imports import after_import  # noqa: E402
+from standin_imports import after_import, hide_optional_libraries  # noqa: E402
 
 after_import("torch", lambda _: importlib.import_module("standin"))
-
-# transformers would spend seconds on importing these, which the extra `finetune` does not install.
-sys.modules.update(dict.fromkeys(["sklearn", "scipy", "torchvision"]))
+hide_optional_libraries()
 
 if script := os.environ.get("STANDIN_PRELOAD"):
     runpy.run_path(script)
