@@ -2,11 +2,14 @@
 """A test's forked processes clean up what they start, and leave what their parent started."""
 
 import os
+import subprocess
+import sys
 import unittest
 from pathlib import Path
 
 from children import Child
 from elastic_case import GroupCase, in_scratch_directory
+from forked_python import forking
 from gradwire._coordinator_process import Coordinator
 from ports import free_port
 
@@ -43,6 +46,24 @@ class Cleanups(GroupCase):
             self.addCleanup(coordinator.kill)
             coordinator.wait_for_address()
         self.assertEqual(coordinator.process.wait(60), 4)  # This is the exit code of a stopped run.
+
+
+class ForkedPrograms(unittest.TestCase):
+    def run_code(self, code):
+        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout, done.stderr.splitlines()[-1:]
+
+    def test_a_forked_program_ends_as_a_started_one_does(self):
+        for ending in ("pass", "sys.exit(3)", "sys.exit(True)", "sys.exit('why')", "assert False"):
+            code = f"import atexit, sys; atexit.register(print, 'handled'); {ending}"
+            expected = self.run_code(code)
+            with forking():
+                self.assertEqual(self.run_code(code), expected)
+
+    def test_a_forked_program_keeps_the_libraries_but_not_gradwire(self):
+        with forking():
+            printed = self.run_code("import sys; print('torch' in sys.modules, 'gradwire' in sys.modules)")[1]
+        self.assertEqual(printed, "True False\n")
 
 
 if __name__ == "__main__":
