@@ -62,6 +62,7 @@ def _reset_process(flags, options):
     variables = dict(options.get("env") or os.environ)
     os.environ.clear()
     os.environ.update({name: os.fspath(value) for name, value in variables.items()})
+    sys.dont_write_bytecode = bool(os.environ.get("PYTHONDONTWRITEBYTECODE"))
 
 
 def _reset_modules(flags, words):
