@@ -214,6 +214,34 @@ def linters(root):
                 expect_fault(f"{stage} on {file}", root, ["tools/check", stage], message)
 
 
+def lint(root):
+    """The gate's clang-tidy, in the tree that linters() made."""
+    if shutil.which("clang-tidy") is None:
+        print("planted_faults: clang-tidy is not installed, so its stage is not tested")
+        return
+    for file in (".clang-tidy", "CMakePresets.json"):
+        shutil.copy(SOURCE / file, root / file)
+    (root / "CMakeLists.txt").write_text(
+        "cmake_minimum_required(VERSION 3.22)\nproject(small C)\nset(CMAKE_EXPORT_COMPILE_COMMANDS ON)\n"
+        "add_library(small cluster/clean.c)\n")
+    command = ["tools/check", "lint"]
+    if not expect_pass("lint", root, command):
+        return
+    faults = {
+        "#define _MACRO 1": "reserved",
+        "struct _Tag { int a; };": "'_Tag' is reserved",
+        "union pair { int __member; };": "'__member' is reserved",
+        "typedef int _type;": "'_type' is reserved",
+        "typedef int callback(int _Parameter);": "parameter '_Parameter'",
+        "int __function(void);": "'__function' is reserved",
+        "int null(void) { int *p = 0; return *p; }": "core.NullDereference",
+        "void *malloc(__SIZE_TYPE__ size); int leak(void) { void *p = malloc(1); return !p; }": "unix.Malloc",
+    }
+    messages = [rf"clean\.c:{line}:.*{re.escape(message)}" for line, message in enumerate(faults.values(), 1)]
+    with planted(root / "cluster/clean.c", "\n".join(faults) + "\n"):
+        expect_faults("lint", root, command, messages)
+
+
 def symbols(root, build, compiler):
     """The objects of the real build, and one more that calls what it must not."""
     command = ["tools/symbols.sh", str(build)]
@@ -289,6 +317,7 @@ def main():
         style(root)
         configuration(root)
         linters(root / "small")
+        lint(root / "small")
         symbols(root, build, compiler)
         options(root, compiler)
     for failure in failures:

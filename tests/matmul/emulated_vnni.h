@@ -26,9 +26,9 @@ __attribute__((noinline)) static emulated_bits emulated_dot(emulated_bits sums, 
     return (emulated_bits)result;
 }
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming) */
 #define _mm256_dpbusd_avx_epi32 emulated_dot
 #define _mm512_dpbusd_epi32     emulated_dot
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */
 
 #endif

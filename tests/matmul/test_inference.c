@@ -23,7 +23,7 @@ static _Atomic uint32_t packings, scratches, shared_scratches, pool_loops, lates
 static uint64_t (*time_on)(uint32_t threads); /* of a sample; NULL: the clock is the real one */
 static _Thread_local bool is_in_test;         /* the pool's own threads keep the real clock */
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the linker's names */
 int __real_nn_inference_open(struct nn_inference **, const struct nn_model *, const float *);
 int __real_nn_inference_scratch_open(struct nn_inference_scratch **, const struct nn_model *,
                                      const struct nn_pool_config *);
@@ -83,7 +83,7 @@ uint64_t __wrap_thread_clock_ns(void)
 {
     return is_in_test && time_on ? imitated_ns : __real_thread_clock_ns();
 }
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */
 
 static void compute_expected(void)
 {

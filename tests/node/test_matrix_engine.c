@@ -33,7 +33,7 @@ int nn_device_gemm_add(struct nn_device *device, const struct nn_gemm *gemm)
 
 static _Atomic uint32_t latest_parts; /* of a loop, which wakes a thread for all but one */
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the linker's names */
 void __real_thread_pool_run(struct thread_pool *, uint32_t, thread_part_fn *, void *);
 void __wrap_thread_pool_run(struct thread_pool *, uint32_t, thread_part_fn *, void *);
 
@@ -42,7 +42,7 @@ void __wrap_thread_pool_run(struct thread_pool *pool, uint32_t parts, thread_par
     latest_parts = parts;
     __real_thread_pool_run(pool, parts, fn, arg);
 }
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */
 
 static struct matrix_engine open_engine(const char *kernel, bool has_device)
 {

@@ -59,7 +59,7 @@ struct exchange {
 /* The linker routes BBR's calls through this, so that a test can compare with plain BBR. */
 static bool is_corrected = true;
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the linker's names. */
 __typeof__(cc_duplex_on_ack) __real_cc_duplex_on_ack, __wrap_cc_duplex_on_ack;
 
 void __wrap_cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m,
@@ -68,7 +68,7 @@ void __wrap_cc_duplex_on_ack(struct cc_duplex *d, const struct cc_model *m,
     if (is_corrected)
         __real_cc_duplex_on_ack(d, m, ack);
 }
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */
 
 static void on_event(struct sim_pair *sim, int side, const struct rdt_event *event, void *ctx)
 {

@@ -11,7 +11,7 @@ static const double rotated_encode_ns = 3, rotated_decode_ns = 1.5;
 static const double dense_encode_ns = 0.5, dense_decode_ns = 0.25;
 static const double flop_ns = 0.03;
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the linker's names. */
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the linker's names. */
 /* NOLINTBEGIN(readability-non-const-parameter): the library's signatures. */
 __typeof__(rotated_encode) __wrap_rotated_encode;
 __typeof__(rotated_decode) __wrap_rotated_decode;
@@ -73,4 +73,4 @@ bool __wrap_outliers_measure(const struct outliers *outliers, const struct bucke
     return true;
 }
 /* NOLINTEND(readability-non-const-parameter) */
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */

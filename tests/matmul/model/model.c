@@ -41,7 +41,7 @@ static struct {
 
 /* ---------- the transport's statistics, and the hash of panels ---------- */
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
+/* NOLINTBEGIN(*-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 __typeof__(rdt_endpoint_stats) __wrap_rdt_endpoint_stats;
 __typeof__(rdt_conn_stats) __wrap_rdt_conn_stats;
 __typeof__(rdt_silence_ns) __wrap_rdt_silence_ns;
@@ -88,7 +88,7 @@ uint64_t __wrap_nn_hash64(const void *bytes, size_t len)
 
     return is_short ? hash : len;
 }
-/* NOLINTEND(bugprone-reserved-identifier,cert-dcl*,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,cert-dcl*,readability-identifier-naming) */
 
 /* ---------- the coordinator's files and threads ---------- */
 
