@@ -64,8 +64,6 @@ function(gradwire_test)
     gradwire_test_options PkgConfig::CHECK Threads::Threads m rt)
   if(GRADWIRE_TESTS_WERROR)
     target_compile_options(${T_NAME} PRIVATE -O1 -Werror)
-  elseif(GRADWIRE_SANITIZE MATCHES "address" AND NOT "${T_LABELS}" MATCHES "${GRADWIRE_NOT_UNIT}")
-    target_compile_options(${T_NAME} PRIVATE -Og) # it compiles in three quarters of the time
   endif()
   # Beside build/bin, not in it: a user looking for the programs should see only those.
   set_target_properties(${T_NAME} PROPERTIES
@@ -134,6 +132,15 @@ function(gradwire_depend_on_all_but_tests dependent folder)
   foreach(subfolder ${subfolders})
     gradwire_depend_on_all_but_tests(${dependent} ${subfolder})
   endforeach()
+endfunction()
+
+# Leaves UBSan's checks of pointers out of the tests' own code, where they are slow to
+# compile.  ASan still checks each access, and product sources in a test program keep all checks.
+function(gradwire_skip_pointer_checks folder)
+  file(GLOB sources ${PROJECT_SOURCE_DIR}/tests/*/*.c)
+  get_directory_property(subfolders DIRECTORY ${folder} SUBDIRECTORIES)
+  set_property(SOURCE ${sources} DIRECTORY ${subfolders}
+    APPEND PROPERTY COMPILE_OPTIONS -fno-sanitize=pointer-overflow,null,alignment,object-size)
 endfunction()
 
 # ctest -j counts halves of a processor: a test that computes takes two of them, one that mostly
