@@ -8,11 +8,11 @@
 #include <stddef.h>
 #include <unistd.h>
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming): the sanitizer's names.
+/* NOLINTBEGIN(*-reserved-identifier,readability-identifier-naming): the sanitizer's names.
  */
 size_t __sanitizer_get_current_allocated_bytes(void);
 int __lsan_is_turned_off(void);
-/* NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTEND(*-reserved-identifier,readability-identifier-naming) */
 
 /* The child's first message to Check's runner makes stdio allocate a buffer, which remains. */
 enum { MESSAGE_BUFFER_LEN = 4096 };
@@ -33,7 +33,7 @@ __attribute__((constructor)) static void watch_forks(void)
     pthread_atfork(NULL, NULL, on_fork_in_child);
 }
 
-/* NOLINTNEXTLINE(bugprone-reserved-identifier,readability-identifier-naming) */
+/* NOLINTNEXTLINE(*-reserved-identifier,readability-identifier-naming) */
 int __lsan_is_turned_off(void)
 {
     const size_t allocated_len = __sanitizer_get_current_allocated_bytes();
