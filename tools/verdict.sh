@@ -49,6 +49,7 @@ run_tests() {
 build_selection() {
     local targets
     targets=$(python3 tools/passes.py targets "$@")
+    [ -n "$targets${goal:-}" ] || return 0 # Without a target, ninja would build everything.
     # shellcheck disable=SC2086,SC2154 # lists of names, and lib.sh sets jobs
     ninja -C "$1" -j "$jobs" $targets ${goal:-}
 }
