@@ -45,7 +45,7 @@ _FINETUNE = Suite(
 
 # Results are compared by these names, so a case whose conditions change gets a new name.
 CASES = {
-    "lossy-link": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 40),
+    "lossy-link-15s": Case(_TRANSPORT, "A transfer over gigabit with 20 % loss", 190),
     "clean-link": Case(_TRANSPORT, "A transfer over clean gigabit", 30),
     "loopback": Case(_TRANSPORT, "A transfer over loopback", 10),
     "encrypted-link": Case(_WITH_QUIC, "An encrypted transfer over gigabit with 1 % loss", 20),
@@ -70,4 +70,4 @@ CASES = {
     "finetune-two": Case(_FINETUNE, "Fine-tuning on worked answers on two machines", 340),
 }
 # The README repeats these cases beside the chart. They must include losses.
-HEADLINES = ("lossy-link", "loopback", "all-reduce-unlimited", "product", "embeddings", "elastic")
+HEADLINES = ("lossy-link-15s", "loopback", "all-reduce-unlimited", "product", "embeddings", "elastic")

@@ -16,6 +16,7 @@ from records import Record  # noqa: E402
 from suites import CLEAN_REQUEST_PATH, GB, LOSSY_REQUEST_PATH, MB, SMALL_MESSAGE, loss_path  # noqa: E402
 
 _ROUNDS, _LIMIT_S, _VARYING_S, _TRIAL_S = 3, 2, 6, 1
+_LOSSY_S = 15  # Under heavy loss, TCP stalls for seconds, so a round must span several stalls.
 _TUNED_ROUTE = "rto_min 1ms quickack 1"
 
 Place = type[places.Place]
@@ -67,9 +68,15 @@ def transfers(ours: tuple[str, Place], peers: Peers, size: int, is_trial: bool) 
     return _compare(ours, peers, run, _gigabyte_s, is_trial)
 
 
-def on_gigabit(loss_percent: int, is_trial: bool) -> Record:
-    _, link, _ = loss_path("", 1000, 1, loss_percent)
+def on_gigabit(is_trial: bool) -> Record:
+    _, link, _ = loss_path("", 1000, 1, 0)
     return transfers(("rdt", link), _tcp(link) | _tuned_tcp(link), 200 * MB, is_trial)
+
+
+def on_lossy_gigabit(is_trial: bool) -> Record:
+    _, link, _ = loss_path("", 1000, 1, 20)
+    run = partial(measure.bulk, size=MB if is_trial else 10 * GB, secs=_TRIAL_S if is_trial else _LOSSY_S)
+    return _compare(("rdt", link), _tcp(link) | _tuned_tcp(link), run, _gigabyte_s, is_trial)
 
 
 def against_quic(is_trial: bool) -> Record:
@@ -92,8 +99,8 @@ def requests(link: type[places.Link], percentile: str, secs: float, is_trial: bo
 if __name__ == "__main__":
     comparison.main(
         {
-            "clean-link": partial(on_gigabit, 0),
-            "lossy-link": partial(on_gigabit, 20),
+            "clean-link": on_gigabit,
+            "lossy-link-15s": on_lossy_gigabit,
             "loopback": partial(transfers, ("rdt", places.NarrowLoopback), _tcp(places.NarrowLoopback), 2 * GB),
             "encrypted-link": against_quic,
             "varying-link": on_varying_link,
