@@ -69,8 +69,8 @@ struct gradwire_layout {
 
 /* Like gradwire_cache, for `count` elements.  Data has the type `dtype`, which may be any but
  * GRADWIRE_BF16.  A handle's elements are rounded to it, and it is GRADWIRE_F32 or GRADWIRE_F64.
- * Narrow types stay narrow, and calls of either type can use the copy.  That of an attached file is
- * on the service's disk. */
+ * Narrow types stay narrow, and calls of either type can use the copy.  The copy of an attached
+ * file is on the service's disk. */
 GRADWIRE_API int gradwire_cache_typed(struct gradwire_cluster *cluster,
                                       const struct gradwire_operand *source, size_t count,
                                       enum gradwire_dtype dtype, uint32_t *handle);

@@ -160,7 +160,7 @@ struct gradwire_pass {
     /* 1: for batch norm, a last micro-batch of one sample takes a second from the one before it.
      * If `micro_batch` is 2, the two are joined into one of 3. */
     uint32_t avoids_single_samples;
-    uint32_t reserved; /* 0 */
+    uint32_t reserved; /* must be 0 */
 
     /* Optional; copied.  Sample s of a task takes a time in proportion to costs[s % costs_count],
      * which is positive.  List one epoch, or all if their orders differ.  A step is then divided by
@@ -178,8 +178,9 @@ struct gradwire_pass {
 };
 
 /* Starts the next pass.  If the group is already past it, or has been stopped, the next task is
- * DONE.  Within a pass it continues that pass instead.  This and the next three cancel a COMPUTE
- * task, and with it the unfinished step; any other task must have been carried out.
+ * DONE.  Within a pass it continues that pass instead.  This call, `barrier`, `stop` and `finish`
+ * cancel a COMPUTE task, and with it the unfinished step; any other task must have been carried
+ * out.
  *
  * The caller may change its weights between passes, if all members do so alike. */
 GRADWIRE_API int gradwire_elastic_begin(struct gradwire_elastic *member,

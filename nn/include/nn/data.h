@@ -258,7 +258,7 @@ void nn_schema_restore(const struct nn_schema *schema, float *targets, size_t co
 
 /* ---------- one schema for data at several sites ---------- */
 
-/* From the text of nn_schema_json. */
+/* Restores a schema from the text of nn_schema_json. */
 int nn_schema_parse(struct nn_schema **out, const char *json, size_t len);
 
 /* A schema for arrays or images, without seeing any.  classes: a list, or "" for labels from 0. */

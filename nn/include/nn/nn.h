@@ -294,7 +294,7 @@ struct nn_result {
 int nn_gradient(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
                 float *grad, struct nn_result *result);
 
-/* Forward only: loss and accuracy.  NN_EINVAL: likewise. */
+/* Runs only the forward pass, for the loss and accuracy.  It has the errors of nn_gradient. */
 int nn_evaluate(struct nn_scratch *scratch, const float *weights, const struct nn_batch *batch,
                 struct nn_result *result);
 
@@ -343,7 +343,7 @@ size_t nn_tensor_cols(const struct nn_tensor *tensor);
 /* out (rows, cols) = a tile that nn_backward has reached.  Threads may read at the same time. */
 void nn_packed_read(const struct nn_packed *packed, const struct nn_tile *tile, float *out);
 
-/* ---------- optimisers ---------- */
+/* ---------- optimizers ---------- */
 
 enum nn_optim_kind { NN_SGD, NN_MOMENTUM, NN_ADAM, NN_NESTEROV, NN_ADAMW, NN_RMSPROP };
 
@@ -544,7 +544,7 @@ int nn_safetensors_metadata(const char *path, const char *key, char *out, size_t
 int nn_safetensors_read(const char *path, const struct nn_model *model, float *vector,
                         struct nn_error *error);
 
-/* The same for the state of an optimiser that has any: every tensor once for each of its vectors,
+/* The same for the state of an optimizer that has any: every tensor once for each of its vectors,
  * "momentum.0.weight"; "first.0.weight" and "second.0.weight" for Adam's moments, the second alone
  * for RMSProp. */
 int nn_optim_write(const char *path, const struct nn_model *model, const struct nn_optim *optim,

@@ -38,13 +38,13 @@ bool nn_tuning_is_frozen(const struct nn_tuning *tuning, uint32_t layer);
  * no layer is left to train. */
 int nn_model_tune(struct nn_model **model, const struct nn_tuning *tuning, struct nn_error *error);
 
-/* The model before it was tuned; or the same. */
+/* Returns the model before tuning, or the same model if it is not tuned. */
 const struct nn_model *nn_model_whole(const struct nn_model *model);
 
 /* The position of the last layer that has weights. */
 uint32_t nn_model_head(const struct nn_model *model);
 
-/* The outputs; 2 for a single output with the loss NN_BCE. */
+/* Returns the number of classes: that of the outputs, or 2 for one output with the loss NN_BCE. */
 size_t nn_model_classes(const struct nn_model *model);
 
 /* Floats in all constants, and in their frozen tensors alone. */

@@ -393,12 +393,14 @@ RDT_API uint64_t rdt_silence_ns(const struct rdt_endpoint *ep, struct rdt_conn c
                                 uint64_t now_ns);
 
 /* Replaces dead_ns and outage_ns for this side of one connection; 0 restores them.  The silence so
- * far counts.  PINGs go every fifth of it, if that is less than ping_ns.  RDT_ECONN. */
+ * far counts.  A PING is sent after a fifth of this limit, or after ping_ns if that is less.
+ * RDT_ECONN. */
 RDT_API int rdt_set_dead(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t dead_ns,
                          uint64_t now_ns);
 
-/* Replaces ping_ns for this side of one connection, until the next rdt_set_dead.  PINGs still go at
- * least every fifth of the silence that ends it.  RDT_ECONN; RDT_EINVAL if ping_ns is 0. */
+/* Replaces ping_ns for this side of one connection, until the next rdt_set_dead.  A PING is still
+ * sent within a fifth of the silence that ends the connection.  RDT_ECONN; RDT_EINVAL if ping_ns is
+ * 0. */
 RDT_API int rdt_set_ping(struct rdt_endpoint *ep, struct rdt_conn conn, uint64_t ping_ns,
                          uint64_t now_ns);
 
@@ -641,11 +643,11 @@ struct rdt_event {
  */
 
 /*
- * Saves the events of a GRO batch.  After an RDT_EV_SEGMENT, takes the next events as far as they
- * are segments of the same length that continue it, and returns their count.  The i-th of them,
- * from 1, lies at event.segment + i * *stride, and has the offset event.offset + i * event.len.
- * All stay valid as long as the event's own segment.  0: none, or the event was of a different
- * kind.
+ * Avoids one event for each datagram of a GRO batch.  After an RDT_EV_SEGMENT, takes the next
+ * events as far as they are segments of the same length that continue it, and returns their count.
+ * The i-th of them, from 1, lies at event.segment + i * *stride, and has the offset event.offset +
+ * i * event.len.  All stay valid as long as the event's own segment.  0: none, or the event was of
+ * a different kind.
  */
 RDT_API size_t rdt_take_segments(struct rdt_endpoint *ep, size_t *stride);
 

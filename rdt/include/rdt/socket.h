@@ -107,7 +107,7 @@ RDT_API int rdt_socket_close(struct rdt_socket *s, uint64_t timeout_ns);
 
 RDT_API void rdt_socket_peer(const struct rdt_socket *s, struct rdt_addr *out);
 
-/* false: the connection has not ended. */
+/* Returns false if the connection has not ended. */
 RDT_API bool rdt_socket_ended(struct rdt_socket *s, enum rdt_closed *reason);
 
 /* Whether the peer has closed the connection after all its messages had arrived.  false if it
