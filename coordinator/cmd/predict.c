@@ -79,11 +79,23 @@ static int predict_as_array(const struct args *args, const struct setup *setup,
     return prediction_array_close(&array, code == EXIT_DONE, error) < 0 ? EXIT_OTHER : code;
 }
 
-static bool names_array(const char *path)
+static bool has_suffix(const char *path, const char *wanted)
 {
     const char *suffix = path ? strrchr(path, '.') : NULL;
 
-    return suffix && strcasecmp(suffix, ".npy") == 0;
+    return suffix && strcasecmp(suffix, wanted) == 0;
+}
+
+/* Scripts may rely on CSV under any name, so a name that promises otherwise is not refused. */
+static void warn_of_misleading_name(const char *path)
+{
+    static const char *const suffixes[] = {".parquet", ".npz",   ".arrow", ".feather", ".xlsx",
+                                           ".json",    ".jsonl", ".tsv",   ".gz",      ".zip"};
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++)
+        if (has_suffix(path, suffixes[i]))
+            fprintf(stderr, "warning: -o %s: this file will hold CSV (formats: .csv, .npy)\n",
+                    path);
 }
 
 static int predict(const struct args *args, const struct setup *setup, struct nn_error *error)
@@ -106,8 +118,9 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
         datasets_print_notes(&setup->notes, false);
         if (error->text[0])
             fprintf(stderr, "warning: %s\n", error->text);
-        code = names_array(args->out) ? predict_as_array(args, setup, weights, error)
-                                      : predict_as_csv(args, setup, weights, error);
+        warn_of_misleading_name(args->out);
+        code = has_suffix(args->out, ".npy") ? predict_as_array(args, setup, weights, error)
+                                             : predict_as_csv(args, setup, weights, error);
     }
     nn_floats_free(weights);
     if (code == EXIT_DONE && args->out)

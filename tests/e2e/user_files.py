@@ -235,6 +235,8 @@ def columns_by_name():
     put("new.csv", [["glow", "tilt", "buzz"], *features])
     assert "lacks the column 'hum'" in run("predict", model.dir, "new.csv", code=2).stderr
     assert "would replace" in run("predict", model.dir, "t.csv", "-o", "t.csv", code=2).stderr
+    assert "will hold CSV" in run("predict", model.dir, "t.csv", "-o", "p.parquet").stderr
+    assert "will hold CSV" not in run("predict", model.dir, "t.csv", "-o", "p.txt").stderr
     write_tensors(model.model, model.tensors)  # as version 0.1 saved it
     assert model.predict("test.csv") == expected
     put("test.csv", [["tilt", "glow", "buzz", "kind"], *ROWS])
