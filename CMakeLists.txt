@@ -19,7 +19,7 @@ endforeach()
 
 if(PROJECT_IS_TOP_LEVEL AND SKBUILD)
   add_subdirectory(python)
-elseif(PROJECT_IS_TOP_LEVEL AND NOT GRADWIRE_CORE) # a package has every feature
+elseif(PROJECT_IS_TOP_LEVEL)
   add_subdirectory(packaging)
 endif()
 

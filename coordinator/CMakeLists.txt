@@ -43,9 +43,14 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 
 if(NOT GRADWIRE_CORE)
   # Not through pkg-config, which would also require the development files of GnuTLS.
-  find_library(MICROHTTPD microhttpd REQUIRED)
+  find_library(MICROHTTPD microhttpd)
   pkg_check_modules(ZIP REQUIRED IMPORTED_TARGET libzip)
-  pkg_check_modules(NCURSES REQUIRED IMPORTED_TARGET ncursesw)
+  pkg_check_modules(NCURSES IMPORTED_TARGET ncursesw)
+  if(NOT MICROHTTPD OR NOT NCURSES_FOUND)
+    message(FATAL_ERROR "--http needs libmicrohttpd, and top needs ncursesw (Debian: "
+      "libmicrohttpd-dev libncurses-dev). Install them, or build without these features: "
+      "cmake --preset core")
+  endif()
 endif()
 
 # Adds STEM.c, the only user of a library, to a target.  The core build takes STEM_absent.c instead.

@@ -48,4 +48,6 @@ add_custom_target(manual ALL
 install(DIRECTORY ${manual}/ DESTINATION ${CMAKE_INSTALL_DATAROOTDIR}/doc/gradwire)
 install(FILES gradwire-node.service DESTINATION lib/systemd/system)
 
-include(debian/packages.cmake)
+if(NOT GRADWIRE_CORE) # A package has every feature.
+  include(debian/packages.cmake)
+endif()

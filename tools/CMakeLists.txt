@@ -1,4 +1,7 @@
 # SPDX-License-Identifier: MIT
-foreach(tool netem bench/codec bench/core bench/cores bench/transport bench/nn)
-  add_subdirectory(${tool})
-endforeach()
+add_subdirectory(netem)
+if(NOT GRADWIRE_CORE)
+  foreach(suite codec core cores transport nn)
+    add_subdirectory(bench/${suite})
+  endforeach()
+endif()

@@ -43,13 +43,20 @@ static bool check_npz_support(struct matmul *matmul)
 {
     const char *path = matmul->args->out, *package = npz_missing_package();
     const bool is_binary_npz = strcmp(matmul->request.kind->result->suffix, ".npz") == 0;
-    const bool needs_npz = output_file_has_suffix(path, ".parquet") ||
-                           (is_binary_npz && !output_file_has_suffix(path, ".csv"));
+    const bool is_parquet = output_file_has_suffix(path, ".parquet");
+    const bool needs_npz = is_parquet || (is_binary_npz && !output_file_has_suffix(path, ".csv"));
 
     if (!package || !needs_npz)
         return true;
+    if (is_parquet) {
+        return failure_set(&matmul->failure, EXIT_USAGE,
+                           "-o %.400s: this core build cannot write Parquet files, which need %s "
+                           "and Python; end the name in .csv, or use the Python package's "
+                           "`gradwire` command",
+                           path, package);
+    }
     return failure_set(&matmul->failure, EXIT_USAGE,
-                       "-o %.400s: this core build cannot write .npz or Parquet files; end the "
+                       "-o %.400s: this core build cannot write .npz files; end the "
                        "name in .csv, or install %s and make the default build",
                        path, package);
 }

@@ -21,7 +21,9 @@ MODULES = ("libpng", "libjpeg", "libtiff-4", "libwebp", "libwebpdemux", "libexif
 HEADERS = r"/(png|jpeglib|tiffio|webp/\w+|exif-data|zip|expat|microhttpd|curses)\.h\b"
 
 
-def configure(place: Place, preset: str, build: Path, hidden: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
+def configure(
+    place: Place, preset: str, build: Path, hidden: tuple[str, ...], *options: str
+) -> subprocess.CompletedProcess[str]:
     """Uses a pkg-config that does not find the hidden modules."""
     pkg_config = place.path / "pkg-config"
     pkg_config.write_text(
@@ -30,7 +32,7 @@ def configure(place: Place, preset: str, build: Path, hidden: tuple[str, ...]) -
     )
     pkg_config.chmod(0o755)
     (build / "CMakeCache.txt").unlink(missing_ok=True)
-    command = ["cmake", "--preset", preset, "-B", str(build), "-DGRADWIRE_WERROR=ON", "-DGRADWIRE_TESTS=OFF"]
+    command = ["cmake", "--preset", preset, "-B", str(build), "-DGRADWIRE_WERROR=ON", "-DGRADWIRE_TESTS=OFF", *options]
     environment = os.environ | {"PKG_CONFIG": str(pkg_config)}
     return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
 
@@ -39,6 +41,15 @@ def check_default_needs_everything(place: Place) -> None:
     for module in MODULES:
         result = configure(place, "release", place.path / "lacking", (module,))
         check(result.returncode != 0 and f"{module} is hidden" in result.stdout + result.stderr, str(result))
+        check("cmake --preset core" in " ".join(result.stderr.split()), result.stderr)
+
+
+def check_fast_math_is_ignored(place: Place) -> None:
+    build = place.path / "fast"
+    result = configure(place, "core", build, MODULES, "-DCMAKE_C_FLAGS=-Ofast -ffast-math -fstack-protector")
+    check("Ignoring -Ofast -ffast-math" in result.stdout, str(result))
+    rules = (build / "build.ninja").read_text()
+    check("-fstack-protector" in rules and "-Ofast" not in rules and "-ffast-math" not in rules, "wrong flags")
 
 
 def build_core(place: Place, build: Path) -> None:
@@ -51,6 +62,13 @@ def build_core(place: Place, build: Path) -> None:
     headers = set(re.findall(HEADERS, included))
     check(not headers, f"the core build includes {headers}")
     check(not (build / "CPackConfig.cmake").exists(), "the core build could be made into packages")
+
+
+def check_installation(place: Place, build: Path) -> None:
+    prefix = place.path / "prefix"
+    subprocess.run(["cmake", "--install", build, "--prefix", prefix], check=True, stdout=subprocess.DEVNULL)
+    for name in ("bin/gradwire-node", "lib/systemd/system/gradwire-node.service", "share/man/man1/gradwire-node.1"):
+        check((prefix / name).exists(), f"the core build does not install {name}")
 
 
 def compile_commands(build: Path) -> set[str]:
@@ -78,7 +96,9 @@ def main() -> None:
     build = Path(sys.argv[1]).resolve()
     with Place(train=1, test=1) as place:
         check_default_needs_everything(place)
+        check_fast_math_is_ignored(place)
         build_core(place, build)
+        check_installation(place, build)
         check_same_flags(place, build)
         check_tutorial_hash(place, build)
     check_programs(build / "bin")
