@@ -448,7 +448,10 @@ static enum trainer_result apply(struct trainer *t, struct gradwire_task *task, 
     if (!record(t, entry.list, entry.count))
         return task_fail_history(t);
     t->must_end_rounds = t->has_agreed && !t->progress.is_local;
-    t->has_unshared_state = t->must_end_rounds && entry.count > 1;
+    if (t->must_end_rounds)
+        t->has_unshared_state = entry.count > 1;
+    else /* It may take steps alone until the others have asked for its state. */
+        t->has_unshared_state &= own && entry.count == 1;
     if (contribution_alarm(entry.list, entry.count) != ALARM_NONE) {
         local_discard(t);
         return recovery_restore(t);
