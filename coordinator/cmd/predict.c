@@ -6,6 +6,7 @@
 #include <coordinator/inference/dataset_outputs.h>
 #include <coordinator/inference/prediction.h>
 #include <coordinator/inference/prediction_array.h>
+#include <coordinator/matmul/output_file.h>
 #include <coordinator/setup/datasets.h>
 #include <coordinator/store/csv_writer.h>
 #include <coordinator/train/coord.h>
@@ -13,7 +14,6 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <string.h>
-#include <strings.h>
 
 struct all_outputs {
     float *values; /* (samples, width) */
@@ -79,13 +79,6 @@ static int predict_as_array(const struct args *args, const struct setup *setup,
     return prediction_array_close(&array, code == EXIT_DONE, error) < 0 ? EXIT_OTHER : code;
 }
 
-static bool has_suffix(const char *path, const char *wanted)
-{
-    const char *suffix = path ? strrchr(path, '.') : NULL;
-
-    return suffix && strcasecmp(suffix, wanted) == 0;
-}
-
 /* Scripts may rely on CSV under any name, so a name that promises otherwise is not refused. */
 static void warn_of_misleading_name(const char *path)
 {
@@ -93,7 +86,7 @@ static void warn_of_misleading_name(const char *path)
                                            ".json",    ".jsonl", ".tsv",   ".gz",      ".zip"};
 
     for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++)
-        if (has_suffix(path, suffixes[i]))
+        if (output_file_has_suffix(path, suffixes[i]))
             fprintf(stderr, "warning: -o %s: this file will hold CSV (formats: .csv, .npy)\n",
                     path);
 }
@@ -103,6 +96,7 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
     const char *input =
         args->out ? datasets_replaced_by(setup, args->out, args->first, args->second) : NULL;
     const uint64_t total = nn_dataset_count(setup->test);
+    const bool is_array = args->out && output_file_has_suffix(args->out, ".npy");
     int code = EXIT_USAGE;
 
     if (input) {
@@ -118,9 +112,10 @@ static int predict(const struct args *args, const struct setup *setup, struct nn
         datasets_print_notes(&setup->notes, false);
         if (error->text[0])
             fprintf(stderr, "warning: %s\n", error->text);
-        warn_of_misleading_name(args->out);
-        code = has_suffix(args->out, ".npy") ? predict_as_array(args, setup, weights, error)
-                                             : predict_as_csv(args, setup, weights, error);
+        if (args->out)
+            warn_of_misleading_name(args->out);
+        code = is_array ? predict_as_array(args, setup, weights, error)
+                        : predict_as_csv(args, setup, weights, error);
     }
     nn_floats_free(weights);
     if (code == EXIT_DONE && args->out)
