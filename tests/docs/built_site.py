@@ -34,7 +34,7 @@ def words_of(text):
 def headers():
     """Each with its page."""
     for library, folder in C_LIBRARIES.items():
-        for header in (ROOT / folder).rglob("*.h"):
+        for header in (ROOT / folder).glob("*/*.h"):
             yield header, SITE / f"api/{library}/{header.name}.html"
 
 
