@@ -7,12 +7,10 @@ endif()
 
 set(with_package env PYTHONPATH=${PROJECT_SOURCE_DIR}/python PYTHONDONTWRITEBYTECODE=1)
 foreach(part binary_frames eviction group host_memory init_arrays job_kind join keys launcher_ranks model option_values phases project rdt session version warnings
-    predictions lazy_imports)
+    predictions lazy_imports builtin_commands)
   gradwire_script_test(NAME python_${part} LABELS python e2e TIMEOUT 180
     COMMAND ${with_package} python3 tests/python/test_${part}.py)
 endforeach()
-gradwire_script_test(NAME python_builtin_commands LABELS python e2e long TIMEOUT 180
-  COMMAND ${with_package} python3 tests/python/test_builtin_commands.py)
 gradwire_script_test(NAME python_sweeps_cores LABELS python e2e TIMEOUT 180
   COMMAND ${with_package} python3 tests/python/test_sweeps.py Cores)
 gradwire_script_test(NAME python_sweeps_endings LABELS python e2e TIMEOUT 180
